@@ -22,6 +22,7 @@ type Allowance struct {
 	LogCeiling int64 // how far this replica's commands may raise that; 0: no limit
 
 	MayWrite, MaySend bool // one snapshot
+	MayKeepNeedless   bool // all replicas together have few entries in memory
 
 	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
 	// its next commands make needless.
@@ -152,7 +153,7 @@ const busyCacheBytes = 128 << 10
 // because the others are copied then.
 func (d *Driver) evictNeedless() {
 	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
-	if !c.allowance.IsBusy || c.log.cachedBytes <= limit {
+	if !c.allowance.IsBusy || c.allowance.MayKeepNeedless || c.log.cachedBytes <= limit {
 		return
 	}
 	for _, p := range c.peers {

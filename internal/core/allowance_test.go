@@ -29,14 +29,20 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 	r := busyCluster(t)
 	d := r.node("a").driver
 	d.settings.LogCacheBytes = 1 << 30
+	d.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 30, MayKeepNeedless: true})
+	requireKept := func(why string) {
+		for range 4 {
+			r.propose("a", strings.Repeat("x", busyCacheBytes/2))
+			r.drain()
+		}
+		require.Equal(t, d.core.log.last(), d.applied)
+		require.Greater(t, d.core.log.cachedBytes, 2*busyCacheBytes, why)
+	}
+	requireKept("the host keeps little")
+
 	d.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 30})
 	r.hold("a", "c")
-	for range 4 {
-		r.propose("a", strings.Repeat("x", busyCacheBytes/2))
-		r.drain()
-	}
-	require.Equal(t, d.core.log.last(), d.applied)
-	require.Greater(t, d.core.log.cachedBytes, 2*busyCacheBytes)
+	requireKept("c lacks them")
 	r.release("a", "c")
 	r.drain()
 	require.LessOrEqual(t, d.core.log.cachedBytes, busyCacheBytes)

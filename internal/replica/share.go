@@ -32,6 +32,10 @@ type Budgets struct {
 // maxSnapshots is how many snapshots a host writes at once, how many it sends, and how many it receives.
 const maxSnapshots = 4
 
+// cheapCacheBytes is how much the replicas of a busy host keep in memory before they drop needless entries. A smaller
+// heap would only be collected more often.
+const cheapCacheBytes = 16 << 20
+
 // NewBudgets returns the budgets of a host.
 func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b := &Budgets{snapshotRate: snapshotRate}
@@ -89,6 +93,7 @@ func (r *Replica) allowance() core.Allowance {
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
+		MayKeepNeedless: s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
 	}
 }
 
