@@ -82,9 +82,7 @@ func (h *Host) write(ctx context.Context) {
 			return
 		}
 		for more := true; more && ctx.Err() == nil; more = h.shared.Write() {
-			if h.shared.IsBusy() {
-				runtime.Gosched() // replicas that are about to save may share this sync
-			}
+			h.shared.GatherSaves(runtime.Gosched)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
@@ -127,9 +128,35 @@ func (h *Host) Write() bool {
 	return h.writeOnce()
 }
 
-// IsBusy reports whether saves have lately come from several replicas at a time. A write then takes more of them if
-// other goroutines run first.
+// IsBusy reports whether saves have lately come from several replicas at a time.
 func (h *Host) IsBusy() bool { return h.Budgets.IsBusy.Load() }
+
+const (
+	quietYields  = 3                // in a row without a new save; a message passes several goroutines before it causes one
+	maxGathering = time.Millisecond // a yield takes long in a process that has other work
+)
+
+// GatherSaves lets other goroutines run before a write of a busy host, for as long as that brings more saves.
+// With idle processors it returns at once.
+func (h *Host) GatherSaves(yield func()) {
+	if !h.IsBusy() {
+		return
+	}
+	until, most := h.env.Now()+maxGathering, h.writer.queued()
+	for quiet := 0; quiet < quietYields && h.env.Now() < until; {
+		yield()
+		quiet++
+		if n := h.writer.queued(); n > most {
+			most, quiet = n, 0
+		}
+	}
+}
+
+func (w *writer) queued() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.queue)
+}
 
 // Syncs returns the durations of the writes.
 func (h *Host) Syncs() *meter.Histogram { return &h.writer.syncs }

@@ -268,6 +268,7 @@ func (m *hostMachine) write() {
 	}
 	saves := m.count(func(n *node) bool { return n.saving != nil })
 	m.isWriting = false
+	m.shared.GatherSaves(func() {}) // nothing else runs within an event
 	if !m.shared.Write() {
 		m.checkFiles()
 		return
