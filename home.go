@@ -23,6 +23,8 @@ type home interface {
 	listen(disk *startedDisk) error
 	// stopListening ends that for good. cause is why the node has stopped.
 	stopListening(ctx context.Context, cause error) error
+	// configuredPeers returns the addresses that the user has given for this start.
+	configuredPeers() map[NodeID]string
 	// setPeers returns once the transport has the addresses.
 	setPeers(map[NodeID]string)
 	directory() replica.Directory

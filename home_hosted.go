@@ -194,6 +194,13 @@ func (h *hostedHome) listen(disk *startedDisk) error {
 	return nil
 }
 
+func (h *hostedHome) configuredPeers() map[NodeID]string {
+	if peers := h.node.config.Peers; len(peers) > 0 {
+		return peers
+	}
+	return h.host.config.Peers
+}
+
 func (h *hostedHome) setPeers(peers map[NodeID]string) {
 	if delivered := h.updatePeers(peers); delivered != nil {
 		select {

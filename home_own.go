@@ -130,7 +130,9 @@ func (h *ownHome) endDisk() {
 	h.feed.close()
 }
 
-func (h *ownHome) save(batch SaveBatch)             { h.saves <- batch }
+func (h *ownHome) save(batch SaveBatch)               { h.saves <- batch }
+func (h *ownHome) configuredPeers() map[NodeID]string { return h.node.config.Peers }
+
 func (h *ownHome) setPeers(peers map[NodeID]string) { h.node.transport.UpdatePeers(peers) }
 
 func (h *ownHome) updatePeers(peers map[NodeID]string) <-chan struct{} {

@@ -46,7 +46,7 @@ func (n *Node) start(ctx context.Context) error {
 // storage to start the replica with.
 func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
 	c := &n.config
-	storage, done, err := recovery.SeparateCopy(ctx, n.storage, recovery.StartSettings{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers})
+	storage, done, err := recovery.SeparateCopy(ctx, n.storage, recovery.StartSettings{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: n.home.configuredPeers()})
 	switch done {
 	case recovery.ReturnedToCluster:
 		n.log.Info("return to cluster", zap.String("because", "it has its former name or address, and has done nothing as a copy"))

@@ -174,7 +174,7 @@ func (a *adoption) move(source *openStorage, survivor Survivor, target *host.Off
 	if err := target.BeginAdoption(state, token); err != nil {
 		return err
 	}
-	if err := copyLog(source, state, target); err != nil {
+	if err := copyLog(source, state, target, a.group); err != nil {
 		return err
 	}
 	if err := copyFiles(a.fs, a.nodeDir, target.Dir()); err != nil {

@@ -24,8 +24,8 @@ const (
 )
 
 // copyLog saves the state and the entries of a storage to an empty log.
-func copyLog(from store.Storage, state proto.StorageState, to store.LogWriter) error {
-	hard, err := withoutLastUse(state.HardState)
+func copyLog(from store.Storage, state proto.StorageState, to store.LogWriter, group proto.GroupID) error {
+	hard, err := adoptedState(state.HardState, group)
 	if err != nil {
 		return err
 	}
@@ -45,14 +45,20 @@ func copyLog(from store.Storage, state proto.StorageState, to store.LogWriter) e
 	return nil
 }
 
-// withoutLastUse forgets the cluster name and the address of the node. The host may have others for both, and the
-// replica would then take itself for a copy and leave its cluster.
-func withoutLastUse(hard proto.HardState) (proto.HardState, error) {
+// adoptedAddress is the address of no host.
+const adoptedAddress = "(adopted)"
+
+// adoptedState returns the hard state of the replica. It keeps the node's cluster name, by which a copy is detected.
+// The members of a group other than 0 convert together, and perhaps only some get new addresses. All of them count
+// as moved, so that under a new name they all get the same new fingerprint.
+func adoptedState(hard proto.HardState, group proto.GroupID) (proto.HardState, error) {
 	var learned proto.Learned
 	if err := learned.Unmarshal(hard.Learned); err != nil {
 		return hard, err
 	}
-	learned.LastUse = proto.NameAndAddress{}
+	if group != 0 && learned.LastUse.IsKnown() {
+		learned.LastUse.Address = adoptedAddress
+	}
 	hard.Learned = learned.Marshal()
 	return hard, nil
 }

@@ -144,7 +144,8 @@ func TestStoppedClusterBecomesAGroup(t *testing.T) {
 				require.Equal(t, append(want, "hosted"), s.awaitEqual(7, abc...))
 				for _, id := range abc {
 					require.Equal(t, []opening{{7, false}, {7, false}}, s.opened(id))
-					require.Equal(t, s.plain[id].Status().Fingerprint, s.node(id, 7).Status().Fingerprint)
+					isSame := s.plain[id].Status().Fingerprint == s.node(id, 7).Status().Fingerprint
+					require.Equal(t, configure == nil, isSame, "a new name brings a new fingerprint")
 				}
 			})
 		})
