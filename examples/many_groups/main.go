@@ -47,9 +47,6 @@ func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, li
 	if err := host.Start(ctx); err != nil {
 		log.Fatal(err)
 	}
-	for group := range raft.GroupID(groups) {
-		must(host.Create(ctx, group, peers)) // after a restart it finds the replica running
-	}
 	return host
 }
 
@@ -66,6 +63,9 @@ func main() {
 		host := start(ctx, id, peers, listener, filepath.Join(dir, string(id)))
 		defer host.Stop(ctx)
 		hosts = append(hosts, host)
+		for group := range raft.GroupID(groups) {
+			must(host.Create(ctx, group, peers)) // only to found the group; later its replica starts with the host
+		}
 	}
 	for i, word := range []string{"to", "be", "or", "not", "to", "be"} {
 		node, _ := hosts[i%3].Node(groupOf(word)) // any host takes any word
