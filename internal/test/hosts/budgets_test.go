@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -231,6 +232,21 @@ func TestIdleGroupsPinNoFiles(t *testing.T) {
 	})
 }
 
+// logFileBytes asks the file system what the log in a directory takes.
+func logFileBytes(t *testing.T, dir string) (sum int64) {
+	synctest.Wait() // so that no file is renamed meanwhile
+	entries, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	for _, entry := range entries {
+		info, err := entry.Info()
+		require.NoError(t, err)
+		if !info.IsDir() {
+			sum += info.Size()
+		}
+	}
+	return sum
+}
+
 func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
 	logBytes := 4 << 20
@@ -262,6 +278,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 				})
 			}
 			load.Wait()
+			most.files = max(most.files, logFileBytes(t, root+"/a"))
 			time.Sleep(2 * electionTimeout) // a bubble keeps the stopped timer of each write to a pipe until it is due
 			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
 		}

@@ -2,6 +2,7 @@ package hosts_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,11 +15,24 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
+var idleGroups = flag.Int("idle-groups", 4, "how many groups without callers TestAllGroupsSettleAfterAnElectionStorm adds")
+
 // The link of one host after another fails. It returns before, during or after the elections that this causes.
 func TestAllGroupsSettleAfterAnElectionStorm(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(testenv.Size(12, 80))
-		before := f.terms(groups)
+		all := slices.Clone(groups)
+		for range *idleGroups {
+			group := raft.GroupID(len(all) + 1)
+			all = append(all, group)
+			for _, id := range abc {
+				f.create(id, group, abc...)
+			}
+		}
+		for _, group := range all {
+			f.leader(group)
+		}
+		before := f.terms(all)
 		f.slowDisks(3 * time.Millisecond)
 		storm, end := context.WithCancel(t.Context())
 		acknowledged := make([][]string, len(groups))
@@ -38,12 +52,14 @@ func TestAllGroupsSettleAfterAnElectionStorm(t *testing.T) {
 		load.Wait()
 
 		time.Sleep(6 * electionTimeout)
-		for _, group := range groups {
+		for _, group := range all {
 			require.NotEmpty(t, f.leaderNow(group), "group %d", group)
 		}
-		settled := f.terms(groups)
-		for i, group := range groups {
+		settled := f.terms(all)
+		for i, group := range all {
 			require.Greater(t, settled[i], before[i], "group %d has had an election", group)
+		}
+		for i, group := range groups {
 			require.NotEmpty(t, acknowledged[i])
 			f.propose(group, "after")
 		}
@@ -52,7 +68,7 @@ func TestAllGroupsSettleAfterAnElectionStorm(t *testing.T) {
 			kept := slices.DeleteFunc(f.awaitEqual(group, abc...), func(command string) bool { return !slices.Contains(acknowledged[i], command) })
 			require.Equal(t, acknowledged[i], kept, "group %d", group)
 		}
-		require.Equal(t, settled, f.terms(groups))
+		require.Equal(t, settled, f.terms(all))
 	})
 }
 
