@@ -115,7 +115,7 @@ func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 			b.electionDeadline, r.now = shortest, shortest-1
 			request := proto.VoteRequest{Term: b.currentTerm + 1, LastLogIndex: b.log.last() - test.lacks, LastLogTerm: b.log.lastTerm(), PreVote: true}
 			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
-			require.Equal(t, shortest, b.electionDeadline, "a fit voter waits no longer")
+			require.Equal(t, shortest, b.electionDeadline, "a fit voter keeps its deadline")
 
 			b.penalty = penaltySlow
 			b.campaign(shortest)

@@ -332,13 +332,19 @@ func TestManyFoundersAreNamedInTurns(t *testing.T) {
 	require.Less(t, most, 1<<20, "a log takes a hard state of 1 MiB")
 }
 
-// W3: a snapshot of another founding does not commit entries of this one.
-func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
+// newUncommittedFounding returns a rig in which b has entries 2 and 3 of founding 7.
+func newUncommittedFounding(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("b")
 	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
 	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
+	return r
+}
+
+// W3: a snapshot of another founding does not commit entries of this one.
+func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
+	r := newUncommittedFounding(t)
 	r.ask("c", "b", &proto.InstallSnapshot{Header: proto.Header{Founding: 9}, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
 	require.Equal(t, proto.Term(3), r.core("b").currentTerm)
 	require.Equal(t, proto.Index(1), r.core("b").commitIndex)
@@ -373,11 +379,7 @@ func TestSnapshotReachesAFounderThatIsNamedLate(t *testing.T) {
 
 // After a crash the abandoned entries would be back, and the snapshot could not replace them.
 func TestSnapshotWaitsUntilAnAbandonedFoundingIsReplaced(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.founding = true
-	r.start("b")
-	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
-	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
+	r := newUncommittedFounding(t)
 	r.stall("b")
 	r.entries = map[entryPosition]content{} // two clusters: what stands at an index and term differs
 	other := proto.Header{Founding: 9}
