@@ -506,6 +506,7 @@ const (
 	ForwardChecksum       ForwardKind = 13 // to any member
 	ForwardStatus         ForwardKind = 14 // to any member
 	ForwardFound          ForwardKind = 15 // to a node that waits
+	ForwardPulse          ForwardKind = 16 // from host to host
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

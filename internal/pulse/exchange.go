@@ -1,0 +1,137 @@
+// Package pulse keeps the links between hosts, over which their idle groups sleep. Like package core it is a function
+// of state, time and events.
+//
+// A host sends numbered pulses to each peer, one at a time, and repeats each until it is answered. Such a series is a
+// link. Pulses carry the notices of the sender's leaders, and answers those of the receiver's followers. So two hosts have
+// a link in each direction.
+//
+// A link promises one thing: the last notice of each group arrives, after the earlier ones that arrive, or else both
+// ends learn that the link has ended. It ends after an election timeout of silence. The receiver numbers its links and never uses
+// a number twice, so neither a restart nor a late message brings one back.
+package pulse
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Exchange is one host's end of all its links.
+type Exchange struct {
+	settings Settings
+	out      []outbound // sorted by peer
+	in       []inbound  // sorted by ID
+	lastLink uint64
+
+	isStalled  bool
+	alarm      time.Duration // what the last tick has returned
+	graceUntil time.Duration // silence ends no link before
+	effects    Effects
+}
+
+// Settings are those of the host.
+type Settings struct {
+	HeartbeatInterval, ElectionTimeout time.Duration
+}
+
+// period is the time between the pulses of a link without notices. It allows for the loss of one.
+func (s Settings) period() time.Duration { return max(s.HeartbeatInterval, s.ElectionTimeout/4) }
+
+// Effects are what the host must do. It first publishes [Exchange.Links], and then does the rest.
+type Effects struct {
+	Notices  []proto.RoutedNotice // for its replicas, in order
+	Woken    []proto.GroupID      // these replicas must turn, because a link that they may sleep on has ended
+	Returned []proto.NodeID       // leaders that sleep without these peers, or have passed them over, must call them
+	Lost     []proto.NodeID
+	Calls    []Call // [Exchange.Answered] or [Exchange.Failed] must follow each, within an election timeout
+}
+
+// Call is a pulse to send.
+type Call struct {
+	To proto.NodeID
+	proto.Pulse
+}
+
+// New returns an exchange without links. random must differ between the runs of a host.
+func New(settings Settings, random uint64) *Exchange {
+	return &Exchange{settings: settings, lastLink: random >> 1}
+}
+
+// TakeEffects returns the effects of all calls since the last one.
+func (x *Exchange) TakeEffects() Effects {
+	e := x.effects
+	x.effects = Effects{}
+	return e
+}
+
+// Links returns what the replicas may know.
+func (x *Exchange) Links() *proto.Links {
+	all := make([]proto.Link, 0, len(x.out)+len(x.in))
+	for i := range x.out {
+		all = append(all, x.out[i].Link)
+	}
+	for i := range x.in {
+		all = append(all, x.in[i].Link)
+	}
+	return &proto.Links{Out: all[:len(x.out):len(x.out)], In: all[len(x.out):], Period: x.settings.period()}
+}
+
+// Send queues a replica's notice. If its link has ended, the replica is woken to see that.
+func (x *Exchange) Send(n proto.RoutedNotice) {
+	if o := x.outboundTo(n.Peer); n.IsOfLeader && o != nil && o.ID == n.Link {
+		o.mail.add(n.SleepNotice)
+	} else if i := x.inboundFrom(n.Peer, n.Link); !n.IsOfLeader && i != nil {
+		i.mail.add(n.SleepNotice)
+	} else if n.Sleeps {
+		x.effects.Woken = append(x.effects.Woken, n.Group)
+	}
+}
+
+// Tick ends the silent links, sends the pulses that are due, and returns when the next tick is due. A host
+// whose disk is stalled has no links.
+func (x *Exchange) Tick(now time.Duration, isStalled bool) (alarm time.Duration) {
+	s := x.settings
+	if x.alarm > 0 && now >= x.alarm+s.period() && now >= x.graceUntil+s.ElectionTimeout { // this process was paused, so pulses may be unread
+		x.graceUntil = now + s.ElectionTimeout/2
+	}
+	x.isStalled, x.alarm = isStalled, nextMultiple(now, s.period())
+	x.tickInbound(now)
+	for i := range x.out {
+		x.tickOutbound(now, &x.out[i])
+	}
+	return x.alarm
+}
+
+// nextMultiple makes the pulses to all peers leave together, so that the process wakes once for them.
+func nextMultiple(now, step time.Duration) time.Duration { return now - now%step + step }
+
+// mustEnd reports whether a link is over, and otherwise makes sure that a tick comes in time to end it.
+func (x *Exchange) mustEnd(now time.Duration, l proto.Link) bool {
+	end := max(l.HeardAt+x.settings.ElectionTimeout, x.graceUntil)
+	if x.isStalled || now >= end {
+		return true
+	}
+	x.alarm = min(x.alarm, end)
+	return false
+}
+
+func (x *Exchange) deliver(l proto.Link, isOfLeader bool, notices []proto.SleepNotice) {
+	for _, n := range notices {
+		x.effects.Notices = append(x.effects.Notices, proto.RoutedNotice{Peer: l.Peer, Link: l.ID, IsOfLeader: isOfLeader, SleepNotice: n})
+	}
+}
+
+func (x *Exchange) wakeSleepers(m *mail) {
+	x.effects.Woken = append(x.effects.Woken, proto.SortedKeys(m.sleepers)...)
+}
+
+// HasSleepers reports whether a replica relies on a link with a peer.
+func (x *Exchange) HasSleepers(peer proto.NodeID) bool {
+	for i := range x.in {
+		if x.in[i].Peer == peer && len(x.in[i].mail.sleepers) > 0 {
+			return true
+		}
+	}
+	o := x.outboundTo(peer)
+	return o != nil && len(o.mail.sleepers) > 0
+}

@@ -1,0 +1,74 @@
+package pulse
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// inbound is the end of a link that answers. A peer that has restarted has two for a moment.
+type inbound struct {
+	proto.Link
+	mail mail
+
+	number  uint64            // of the last pulse
+	answer  proto.PulseAnswer // to that pulse, which may come again
+	unasked uint64
+}
+
+const (
+	maxInbound = 4096 // further peers get no link, and their groups stay awake
+	maxCalling = 256  // sleepers of all peers that call a host at a time, when that has returned
+)
+
+func (x *Exchange) inboundFrom(peer proto.NodeID, id uint64) *inbound {
+	if i, ok := slices.BinarySearchFunc(x.in, id, func(i inbound, id uint64) int { return cmp.Compare(i.ID, id) }); ok && x.in[i].Peer == peer {
+		return &x.in[i]
+	}
+	return nil
+}
+
+// Receive answers a pulse. The caller adds whether the host is draining.
+func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) proto.PulseAnswer {
+	if p.Link == 0 && !x.isStalled && len(x.in) < maxInbound {
+		x.lastLink++
+		p.Link = x.lastLink
+		x.in = append(x.in, inbound{Link: proto.Link{Peer: from, ID: p.Link}})
+	}
+	i := x.inboundFrom(from, p.Link)
+	if i == nil || p.Number != i.number && p.Number != i.number+1 {
+		return proto.PulseAnswer{}
+	}
+	if i.HeardAt, i.unasked = now, p.Unasked; p.Number > i.number {
+		i.number = p.Number
+		i.answer.Notices, i.answer.HasMore = i.mail.take()
+		x.deliver(i.Link, true, p.Notices)
+	}
+	i.answer.Link, i.answer.Window = i.ID, uint64(max(1, maxCalling/len(x.in)))
+	if p.Number == 0 { // the other peers may not have asked for their links yet
+		i.answer.Window = 1
+	}
+	return i.answer
+}
+
+func (x *Exchange) tickInbound(now time.Duration) {
+	x.in = slices.DeleteFunc(x.in, func(i inbound) bool {
+		ends := x.mustEnd(now, i.Link)
+		if ends {
+			x.wakeSleepers(&i.mail)
+		}
+		return ends
+	})
+}
+
+// Unasked returns the peers that have replicas which may not have called this host yet.
+func (x *Exchange) Unasked() (peers []proto.NodeID) {
+	for i := range x.in {
+		if x.in[i].unasked > 0 && !slices.Contains(peers, x.in[i].Peer) {
+			peers = append(peers, x.in[i].Peer)
+		}
+	}
+	return peers
+}
