@@ -3,6 +3,7 @@ package raft
 import (
 	"context"
 	"sync"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -12,6 +13,7 @@ import (
 // distinguishes the two kinds of nodes.
 type home interface {
 	newRunner(*loop) runner
+	epoch() time.Time // when the clock of a new replica was 0
 
 	// These are called by Run, and by the jobs between two disks. They may block.
 

@@ -219,6 +219,7 @@ func (h *hostedHome) watchLeader(tcp *TCPTransport, term Term, leader NodeID, _ 
 	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.replica, term)
 }
 
+func (h *hostedHome) epoch() time.Time                  { return h.host.epoch }
 func (h *hostedHome) save(batch SaveBatch)              { h.tenant.BeginSave(batch, h.saved) }
 func (h *hostedHome) awaitSave()                        { h.tenant.AwaitSave() }
 func (h *hostedHome) noteResult(peer NodeID, err error) { h.host.shared.NoteResult(peer, err) }

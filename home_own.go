@@ -156,3 +156,5 @@ func (h *ownHome) awaitSave()               {}
 func (h *ownHome) prepareScrub()            {}
 func (h *ownHome) noteResult(NodeID, error) {}
 func (h *ownHome) end(error)                {}
+
+func (*ownHome) epoch() time.Time { return time.Now() }

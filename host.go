@@ -124,6 +124,7 @@ func (h *Host) run(started chan<- struct{}) (err error) {
 	}
 	h.startWorkers()
 	if err = h.listen(); err == nil {
+		h.pulseCalls.Go(func() { h.pulse(h.pulseContext) })
 		close(h.opened)
 		h.log.Info("host started", zap.Int("groups", len(tenants)))
 		h.active.Go(func() {
@@ -153,17 +154,17 @@ func (h *Host) listen() error {
 	return nil
 }
 
-// stopReplicas stops all nodes at once, so that their handovers overlap, and waits for them.
+// stopReplicas hands over all leadership, stops all nodes, and waits for them.
 func (h *Host) stopReplicas() {
 	h.shared.RefuseNew(proto.StoppedError(h.config.ID, hostFailureIn(h.ctx)))
 	h.mu.Lock()
 	h.stopping = true
-	var handovers sync.WaitGroup
-	for _, home := range h.homes {
-		handovers.Go(func() { home.node.beginStop(h.ctx) })
-	}
 	h.mu.Unlock()
-	handovers.Wait()
+	h.handOverAll()
+	h.endPulses()
+	for _, home := range h.sortedHomes() {
+		home.node.beginStop(h.pulseContext) // which has ended, so it does not hand over again
+	}
 	h.shared.Log().CancelWaits()
 	h.active.Wait()
 }

@@ -46,6 +46,11 @@ type HostConfig struct {
 
 	// MaxGroups bounds the replicas of the host, stopped ones included. Default 16,384.
 	MaxGroups int
+
+	// BalanceLeaders spreads the leaders over the hosts. Each group ranks its voters of equal Priority by a hash, and a leader on
+	// this host hands over to a fit voter that comes before it, 10 election timeouts after its election at the earliest. So it also
+	// undoes a [Node.TransferLeadership]. Set it on all hosts.
+	BalanceLeaders bool
 }
 
 // hostFields are the fields of Config that HostConfig.Open must not change.
@@ -86,7 +91,8 @@ func (c HostConfig) validate() error {
 func (c *HostConfig) hostSettings() host.Settings {
 	s := host.Settings{
 		ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
-		ElectionTimeout: c.ElectionTimeout, SnapshotRate: c.SnapshotRate,
+		HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, DiskStallLimit: c.DiskStallLimit,
+		BalanceLeaders: c.BalanceLeaders, Random: randomOdd(), SnapshotRate: c.SnapshotRate,
 		MemoryBytes: c.MemoryBytes, LogBytes: c.LogBytes, MaxGroups: c.MaxGroups,
 	}
 	if disk, ok := c.Storage.(testDisk); ok {

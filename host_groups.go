@@ -54,6 +54,16 @@ func (h *Host) Create(ctx context.Context, group GroupID, peers map[NodeID]strin
 
 // awaitSettled returns once the directory is open, and the replica of a group is not in the middle of its stop.
 func (h *Host) awaitSettled(ctx context.Context, group GroupID) error {
+	if err := h.awaitOpened(ctx); err != nil {
+		return err
+	}
+	if n, ok := h.Node(group); ok && n.replica.Inbox.ClosedBecause() != nil {
+		return awaitStop(ctx, n.done, "node", h.config.ID)
+	}
+	return nil
+}
+
+func (h *Host) awaitOpened(ctx context.Context) error {
 	h.mu.RLock()
 	ran := h.ran
 	h.mu.RUnlock()
@@ -69,9 +79,6 @@ func (h *Host) awaitSettled(ctx context.Context, group GroupID) error {
 		return proto.StoppedError(h.config.ID, h.Err())
 	case <-ctx.Done():
 		return replica.ContextError(ctx)
-	}
-	if n, ok := h.Node(group); ok && n.replica.Inbox.ClosedBecause() != nil {
-		return awaitStop(ctx, n.done, "node", h.config.ID)
 	}
 	return nil
 }

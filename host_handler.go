@@ -44,6 +44,9 @@ func (h *hostHandler) HandleTimeoutNow(ctx context.Context, request *TimeoutNow)
 }
 
 func (h *hostHandler) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
+	if proto.IsPulse(request) {
+		return await[*ForwardResponse](ctx, h.begin, request)
+	}
 	t, err := h.host.shared.BeginForwarded(request)
 	if err != nil {
 		return nil, err

@@ -23,10 +23,16 @@ type hostWorkers struct {
 	feed        *addressFeed
 	workers     sync.WaitGroup
 	stopWorking context.CancelFunc
+
+	pulsing      chan struct{}  // holds one token while the pulser has work
+	pulseCalls   sync.WaitGroup // with the pulser; grows only until pulseContext ends
+	pulseContext context.Context
+	cancelPulses context.CancelFunc
 }
 
 func newHostWorkers() hostWorkers {
-	return hostWorkers{writable: make(chan struct{}, 1), feed: newAddressFeed()}
+	ctx, cancel := context.WithCancel(context.Background())
+	return hostWorkers{writable: make(chan struct{}, 1), pulsing: make(chan struct{}, 1), feed: newAddressFeed(), pulseContext: ctx, cancelPulses: cancel}
 }
 
 // hostEnv is the [host.Env] of a Host.
@@ -37,9 +43,12 @@ func (e hostEnv) Start(t *host.Tenant)                { e.homeOf(t).start() }
 func (e hostEnv) UpdatePeers(peers map[NodeID]string) { e.feed.send(peers) }
 func (e hostEnv) Fail(err error)                      { e.cancel(hostFailure{err}) }
 
-func (e hostEnv) WakeWriter() {
+func (e hostEnv) WakeWriter() { signal(e.writable) }
+
+// signal puts a token into a channel, unless that has one.
+func signal(tokens chan<- struct{}) {
 	select {
-	case e.writable <- struct{}{}:
+	case tokens <- struct{}{}:
 	default:
 	}
 }
@@ -62,6 +71,7 @@ func (h *Host) startWorkers() {
 	})
 	h.workers.Go(func() { scrub.New(c.ScrubInterval, c.ScrubRate).Run(ctx, h.scrub) })
 	h.workers.Go(func() { watchLog(ctx, c.ElectionTimeout, log.CheckName, h.failForDamage) })
+	h.workers.Go(func() { h.watchRoom(ctx) })
 	hostEnv{h}.WakeWriter() // the log may need cleaning
 }
 

@@ -44,7 +44,7 @@ type loop struct {
 }
 
 func newLoop(n *Node) *loop {
-	l := &loop{node: n, home: n.home, epoch: time.Now()}
+	l := &loop{node: n, home: n.home, epoch: n.home.epoch()}
 	l.runner = n.home.newRunner(l)
 	return l
 }
@@ -117,7 +117,10 @@ func (l *loop) turn() (goesOn bool) {
 }
 
 func (l *loop) setTimer(at time.Duration) {
-	l.timerAt = at
+	if l.timerAt = at; at == replica.NoAlarm {
+		l.timer.Stop()
+		return
+	}
 	if wait := at - l.Now(); wait > 0 {
 		l.timer.Reset(wait)
 		return

@@ -47,6 +47,9 @@ type Status struct {
 	// a majority last answered. It is zero until the first contact since the start.
 	LeaderContact time.Time `json:"leader_contact,omitzero"`
 
+	// Asleep says that the node is on a [Host], and its group is idle. The pulses between the hosts then count as contact.
+	Asleep bool `json:"asleep,omitempty"`
+
 	// ApplicationVersion is that of the node's Config. Releases up to 0.2.0 leave it empty.
 	ApplicationVersion string `json:"application_version,omitempty"`
 

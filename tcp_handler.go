@@ -97,10 +97,10 @@ func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 	return string(proto.HeaderOf(r.message).From), err
 }
 
-// Class lets reads pass forwarded commands. They are few, since the reads of a follower share
+// Class lets reads and pulses pass forwarded commands. They are few, since the reads of a follower share
 // one question.
 func (r *tcpRequest) Class() rpc.Class {
-	if forward, ok := r.message.(*ForwardRequest); ok && forward.Kind == ForwardReadIndex {
+	if forward, ok := r.message.(*ForwardRequest); ok && (forward.Kind == ForwardReadIndex || forward.Kind == ForwardPulse) {
 		return rpc.Urgent
 	}
 	return r.class

@@ -283,7 +283,7 @@ func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *I
 func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
 	size := len(request.Payload)
 	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
-	call.Quiet = request.Kind == ForwardStatus // it also goes to nodes that were removed long ago
+	call.Quiet = request.Kind == ForwardStatus || request.Kind == ForwardPulse // these also go to nodes that were removed long ago
 	return callTCP(ctx, t, call, new(ForwardResponse))
 }
 

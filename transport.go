@@ -162,6 +162,7 @@ const (
 	ForwardChecksum       ForwardKind = proto.ForwardChecksum // to any member
 	ForwardStatus         ForwardKind = proto.ForwardStatus   // to any member
 	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits
+	ForwardPulse          ForwardKind = proto.ForwardPulse    // from host to host; as urgent as a heartbeat
 )
 
 // transportFeatures is what a transport offers beyond [Transport]. A field is nil if it lacks that.

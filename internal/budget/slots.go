@@ -1,7 +1,8 @@
 package budget
 
 import (
-	"slices"
+	"cmp"
+	"container/list"
 	"sync"
 	"sync/atomic"
 )
@@ -10,9 +11,9 @@ import (
 type Slots struct {
 	Size int
 
-	mu    sync.Mutex // guards what follows
-	taken int
-	line  []*Claim
+	mu             sync.Mutex // guards what follows
+	taken          int
+	urgent, others list.List // the line, of claims
 }
 
 // Taken returns how many slots are held.
@@ -27,6 +28,8 @@ type Claim struct {
 	Slots *Slots
 	Wake  func() // is called when the claim gets a slot; must not block
 
+	place    *list.Element // in line; guarded by the mu of the slots
+	isUrgent bool
 	isWanted bool
 	isHeld   atomic.Bool
 }
@@ -39,26 +42,44 @@ func (c *Claim) Want(isWanted bool) {
 	if isWanted == c.isWanted {
 		return
 	}
-	c.isWanted = isWanted
+	c.isWanted, c.isUrgent = isWanted, false
 	s := c.Slots
 	s.mu.Lock()
 	switch {
 	case isWanted:
-		s.line = append(s.line, c)
+		c.place = s.others.PushBack(c)
 	case c.isHeld.Swap(false):
 		s.taken--
 	default:
-		s.line = slices.DeleteFunc(s.line, func(other *Claim) bool { return other == c })
+		c.leaveLine()
 	}
 	var next *Claim
-	if s.taken < s.Size && len(s.line) > 0 {
-		next, s.line[0], s.line = s.line[0], nil, s.line[1:]
+	if first := cmp.Or(s.urgent.Front(), s.others.Front()); s.taken < s.Size && first != nil {
+		next = first.Value.(*Claim)
+		next.leaveLine()
 		next.isHeld.Store(true)
 		s.taken++
 	}
 	s.mu.Unlock()
 	if next != nil {
 		next.Wake()
+	}
+}
+
+func (c *Claim) leaveLine() {
+	c.Slots.urgent.Remove(c.place) // a list ignores the elements of another
+	c.Slots.others.Remove(c.place)
+	c.place = nil
+}
+
+// Hurry moves a claim that waits ahead of those that were not hurried.
+func (c *Claim) Hurry() {
+	s := c.Slots
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.place != nil && !c.isUrgent {
+		c.leaveLine()
+		c.place, c.isUrgent = s.urgent.PushBack(c), true
 	}
 }
 

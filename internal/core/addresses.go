@@ -103,6 +103,12 @@ func (a *addresses) pick(id proto.NodeID, logged string) string {
 	return known[a.turns[id]%len(known)]
 }
 
+// isOnlyOneKnown reports whether there is no other address to try for a member.
+func (a *addresses) isOnlyOneKnown(id proto.NodeID) bool {
+	logged := a.logged[id]
+	return cmp.Or(a.advertised[id], logged) == logged && cmp.Or(a.configured[id], logged) == logged
+}
+
 // AddressInUse reports that the host reaches a node at another address than this replica has chosen. The
 // replica's calls succeed, so it would never try that address, and its log would keep the old one.
 type AddressInUse struct {

@@ -27,6 +27,27 @@ type Allowance struct {
 	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
 	// its next commands make needless.
 	IsBusy bool
+
+	LacksPlace bool // see [electionPlace]
+}
+
+// HostState is what a host tells all its replicas.
+type HostState struct {
+	Links      *proto.Links // nil: no replica sleeps
+	IsDraining bool
+	Stall      time.Duration // how long the host's write has taken, once that exceeds DiskStallLimit; otherwise 0
+
+	// Unasked are the peers whose groups have not all called this host since it returned. One of them may be the
+	// group that a replica is about to found.
+	Unasked []proto.NodeID
+}
+
+// SeeHost sets what the next steps know of the host. It must be at least as new as their events.
+func (d *Driver) SeeHost(s HostState) { d.core.host = s }
+
+// mayBeCalledSoon reports whether a host that is no founder may have a replica of this group that has not called yet.
+func (c *Core) mayBeCalledSoon(isFounder func(proto.NodeID) bool) bool {
+	return slices.ContainsFunc(c.host.Unasked, func(id proto.NodeID) bool { return !isFounder(id) })
 }
 
 // Demand is what a replica uses of the budgets of its host, or waits for.
@@ -41,6 +62,9 @@ type Demand struct {
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
 	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
+
+	Elects   bool // it uses a place for an election, or waits for one
+	IsUrgent bool // something waits for that election
 }
 
 // Allow limits the steps that follow.
@@ -65,6 +89,8 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
+	demand.Elects = c.place.isWanted || c.place.isUsed
+	demand.IsUrgent = c.place.isWanted && (now < c.place.urgentUntil || len(d.sleep.rollCalls) > 0)
 	demand.Unwritten = c.log.bytesAfter(c.log.durable)
 	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.log.grown-d.budget.grown); c.role != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
@@ -153,6 +179,9 @@ const busyCacheBytes = 128 << 10
 // because the others are copied then.
 func (d *Driver) evictNeedless() {
 	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
+	if d.sleep.isAsleep { // it would not notice that others need the memory
+		c.log.evictUpTo(needless, 0)
+	}
 	if !c.allowance.IsBusy || c.allowance.MayKeepNeedless || c.log.cachedBytes <= limit {
 		return
 	}

@@ -76,12 +76,26 @@ type ChecksumComputed struct {
 
 // isComparisonDue reports whether this node leads and is to begin a comparison.
 func (d *Driver) isComparisonDue(now time.Duration) bool {
-	c, p, interval := d.core, &d.comparison, d.settings.CompareInterval
-	if c.recompare {
-		interval = min(interval, 10*c.settings.ElectionTimeout)
+	c, p := d.core, &d.comparison
+	if d.sleep.isAsleep && !d.hasUncomparedEntries() {
+		return false
 	}
-	return c.role == proto.Leader && now-p.since >= interval && len(c.configuration.Members) > 1 &&
+	return c.role == proto.Leader && now >= d.nextComparison() && len(c.configuration.Members) > 1 &&
 		c.handover == nil && !c.configuration.Restore.IsUnderWay() && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
+}
+
+func (d *Driver) nextComparison() time.Duration {
+	interval := min(d.settings.CompareInterval, Never/2)
+	if d.core.recompare {
+		interval = min(interval, 10*d.core.settings.ElectionTimeout)
+	}
+	return d.comparison.since + interval
+}
+
+// hasUncomparedEntries reports whether a sleeping leader has to wake for a comparison.
+func (d *Driver) hasUncomparedEntries() bool {
+	c := d.core
+	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.last() || c.recompare)
 }
 
 // advanceComparison does what is due by time.

@@ -93,7 +93,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 			proto.ErrOtherDisk, id)
 	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
-	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
+	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout, c.mayBeCalledSoon(first.IsVoter):
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
 	}
 	isFirst = first.Members[0].ID == id

@@ -14,8 +14,11 @@ import (
 // isDead reports whether a member has not answered this leader for RemoveDeadAfter. Time in which this process was
 // paused does not count.
 func (d *Driver) isDead(now time.Duration, p *progress) bool {
-	limit := max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout)
-	return !p.removed && p.disk != proto.AwaitedDisk && now-max(p.contact, d.core.awakeSince) >= limit
+	return !p.removed && p.disk != proto.AwaitedDisk && now >= d.deadAt(p)
+}
+
+func (d *Driver) deadAt(p *progress) time.Duration {
+	return max(p.contact, d.core.awakeSince) + min(max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout), Never/2)
 }
 
 // deadMembers returns the members that are to be removed. A replacement may have the address of one of them, and

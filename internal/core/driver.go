@@ -52,6 +52,7 @@ type Driver struct {
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise
 
+	sleep           sleep
 	backlog         backlog
 	survey          clusterSurvey
 	compaction      compaction
@@ -157,6 +158,7 @@ type Work struct {
 	Piece             *RestoreCall // whose next piece is to be read
 	Room              RoomWork
 	Requests          []Request
+	Notices           []proto.RoutedNotice
 	Replies           []reply
 	Failed            []FailedRun
 	Outcomes          []waitOutcome
@@ -253,6 +255,7 @@ func NewDriver(c *Core, settings DriverSettings) *Driver {
 // proposals, and returns the resulting work. The loop dequeues as many batches as ProposalRoom
 // allows.
 func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBatch) Work {
+	d.catchUpWithPulses(now)
 	for _, event := range events {
 		d.handle(now, event)
 	}
@@ -272,6 +275,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.advanceSurvey(now)
 	d.advanceComparison(now)
 	d.finishResolutions(now)
+	d.advanceSleep(now)
 	d.core.recordName()
 	effects := d.core.finish(now)
 	d.collect(effects)
@@ -284,6 +288,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 		d.applyingSince = now
 	}
 	d.schedule(now)
+	d.setSleepAlarm(now)
 	d.evictNeedless()
 	d.core.log.evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
@@ -294,7 +299,10 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 
 // Deadline returns when the driver must be advanced at the latest.
 func (d *Driver) Deadline() time.Duration {
-	next := d.core.deadline()
+	next := d.sleep.alarm
+	if !d.sleep.isAsleep {
+		next = d.core.deadline()
+	}
 	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline()} {
 		if at > 0 {
 			next = min(next, at)
@@ -408,6 +416,12 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.handleIntentWaitCancelled(e)
 	case RoomMeasured:
 		d.handleRoomMeasured(now, proto.DiskRoom(e))
+	case RoomChanged:
+		d.noteFilesChanged()
+	case NoticeReceived:
+		d.handleNotice(now, proto.RoutedNotice(e))
+	case PeerReturned:
+		d.handlePeerReturned(now, e)
 	case OlderDropped:
 		d.handleOlderDropped(now, e)
 	case SaveRefused:
@@ -489,6 +503,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	if c.role != proto.Leader {
+		c.noteCallerWithoutLeader(now)
 		err := &proto.NotLeaderError{Leader: c.leader, Address: d.leaderAddress()}
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
 		return
@@ -700,6 +715,7 @@ func (d *Driver) Stop(cause error) Work {
 	d.endMembershipWaits(err)
 	d.endReads(err)
 	d.endResolutions(err)
+	d.endSleep(err)
 	d.failRestore(d.restore, err)
 	return d.work
 }

@@ -52,6 +52,9 @@ func (c *Core) campaign(now time.Duration) {
 			_ = c.fail(c.removedError())
 			return
 		}
+		if c.Counts(c.configuration) && !c.takePlace(now) {
+			return
+		}
 		c.electionDeadline = now + c.drawElectionWait()
 		if c.Counts(c.configuration) { // this node may have moved, and the request tells the others its address
 			c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
@@ -60,7 +63,7 @@ func (c *Core) campaign(now time.Duration) {
 	}
 	if c.diskHangs(now, c.settings.ElectionTimeout) {
 		c.electionDeadline = now + c.drawElectionWait()
-		c.info("do not campaign", "", "the election wait is over, but the disk has not answered for %v", now-c.writingSince)
+		c.info("do not campaign", "", "the election wait is over, but the disk has not answered for %v", c.diskWait(now))
 		return
 	}
 	if c.isInstalling() {
@@ -72,10 +75,13 @@ func (c *Core) campaign(now time.Duration) {
 		c.startElection(now)
 		return
 	}
-	if hadLeader && c.penalty > noPenalty {
+	if hadLeader && (c.penalty > noPenalty || c.host.IsDraining) {
 		// The waits of all other voters end within this time, even if they have received one more heartbeat.
 		c.electionDeadline = max(now+c.settings.ElectionTimeout, c.askedAgainBy) + c.settings.HeartbeatInterval
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
+		return
+	}
+	if !c.takePlace(now) {
 		return
 	}
 	switch c.role {

@@ -43,14 +43,14 @@ func (c *Core) watchedTerm() proto.Term {
 }
 
 // handleLeaderEnded ends this node's quiet period. The survivors ask for pre-votes in turns, so that they do not
-// split the vote. A survivor with a higher penalty gets a later turn.
+// split the vote. A survivor with a higher penalty, or on a draining host, gets a later turn.
 func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	if e.Term != c.watchedTerm() {
 		return
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
-	f.turn += time.Duration(int(c.penalty)*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	f.turn += time.Duration((int(c.penalty)+int(proto.BoolToUint(c.host.IsDraining)))*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
 	for _, m := range c.configuration.Members {
 		if m.ID != c.leader && c.configuration.IsVoter(m.ID) && c.precedes(m.ID, c.settings.ID) {
 			f.turn += c.settings.ElectionTimeout / turnsPerTimeout
@@ -59,10 +59,10 @@ func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	c.info("give up on leader", c.leader, "it closed its connections, and its address refuses new ones")
 }
 
-// precedes reports whether one member's turn comes before another's: by priority, then by ID.
+// precedes reports whether one member's turn comes before another's: by priority, then by rank.
 func (c *Core) precedes(one, other proto.NodeID) bool {
 	a, b := c.priorityOf(one), c.priorityOf(other)
-	return a > b || a == b && one < other
+	return a > b || a == b && c.compareRanks(one, other) < 0
 }
 
 // delayEarlyVote delays the answer to an early request for up to a heartbeat interval, and reports whether
@@ -108,6 +108,10 @@ func (c *Core) advanceFailover(now time.Duration) {
 	}
 	f.turn = 0
 	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || !c.isFitToLead(now) {
+		return
+	}
+	if !c.takePlace(now) {
+		f.turn = now
 		return
 	}
 	f.tried = f.term

@@ -3,6 +3,7 @@ package core
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -10,12 +11,28 @@ import (
 
 // sendHeartbeats starts a round of heartbeats to all peers. A heartbeat proves contact. It says
 // nothing about the log beyond what the follower has acknowledged.
-func (c *Core) sendHeartbeats(now time.Duration) {
+func (c *Core) sendHeartbeats(now time.Duration) { c.sendHeartbeatsTo(now, c.peers) }
+
+// sendDueHeartbeats is sendHeartbeats without the followers that rest, see [followerRest].
+func (c *Core) sendDueHeartbeats(now time.Duration) {
+	peers := c.peers
+	if rests := func(p *progress) bool { return now < p.restsUntil }; slices.ContainsFunc(peers, rests) {
+		peers = slices.DeleteFunc(slices.Clone(peers), rests)
+	}
+	c.sendHeartbeatsTo(now, peers)
+}
+
+func (c *Core) sendHeartbeatsTo(now time.Duration, peers []*progress) {
+	interval := c.settings.HeartbeatInterval
+	if c.heartbeatDue = now + interval; c.host.Links != nil { // the leaders of a host share their writes to a socket
+		c.heartbeatDue -= now % interval
+	}
+	if c.renewKindReport(); len(peers) == 0 && len(c.peers) > 0 {
+		return
+	}
 	c.beginRound(now)
 	c.heartbeatAt = now
-	c.heartbeatDue = now + c.settings.HeartbeatInterval
-	c.renewKindReport()
-	for _, p := range c.peers {
+	for _, p := range peers {
 		c.sendHeartbeat(now, p)
 	}
 }
@@ -143,7 +160,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	if p := c.peer(e.From); p != nil {
-		p.contact, p.lastError = now, ""
+		p.contact, p.slack, p.lastError = now, 0, ""
 		if response.Round >= p.answered {
 			c.recordPenalty(p, penalty(response.Handicap))
 			p.isFull, p.room = response.DiskFull, response.Room
@@ -201,11 +218,19 @@ func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
 // commit entries, but the leader would contribute nothing.
 func (c *Core) checkDisk(now time.Duration) {
 	if c.diskHangs(now, c.settings.DiskStallLimit) {
-		c.info("step down", "", "the disk has not answered for %v", now-c.writingSince)
+		c.info("step down", "", "the disk has not answered for %v", c.diskWait(now))
 		c.becomeFollower(now, c.currentTerm, "")
 	}
 }
 
 func (c *Core) diskHangs(now, limit time.Duration) bool {
-	return c.isWriting && now >= c.writingSince+limit
+	return (c.isWriting || c.host.Stall > 0) && c.diskWait(now) >= limit
+}
+
+// diskWait returns how long the write under way has taken. On a host it may be that of another group.
+func (c *Core) diskWait(now time.Duration) time.Duration {
+	if c.isWriting {
+		return max(now-c.writingSince, c.host.Stall)
+	}
+	return c.host.Stall
 }

@@ -45,7 +45,8 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	s.KnowsNone = c.isNew() && !c.settings.NeverFounds && now >= d.missedUntil && len(s.Survivors) == 0 ||
+	mayExist := c.settings.NeverFounds || now < d.missedUntil || c.mayBeCalledSoon(func(id proto.NodeID) bool { return d.settings.Peers[id] != "" })
+	s.KnowsNone = c.isNew() && !mayExist && len(s.Survivors) == 0 ||
 		c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {
 		if expectsFounder(c.configuration, founder) {

@@ -33,6 +33,9 @@ func (d *Driver) receiveRequest(now time.Duration, e *RequestReceived) {
 	if !d.acceptsRequest(now, e) {
 		return
 	}
+	if len(d.sleep.leading.peers) > 0 {
+		d.noteCaller(now, e.Request)
+	}
 	if isCall {
 		d.handleForward(now, call, e.Respond)
 		return

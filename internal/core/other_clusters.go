@@ -46,7 +46,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 	if c.role == proto.Leader {
 		c.leaderSeesOtherCluster = len(s.foreign) > 0
 	}
-	if now < s.dueAt {
+	if now < s.dueAt || d.sleep.isAsleep {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil

@@ -62,6 +62,10 @@ type heartbeatTimes struct {
 	took     time.Duration // how long its answers take, as a moving average
 	quiet    time.Duration // how long it says it refuses votes after a heartbeat
 
+	calledAt   time.Duration // when it was last sent a heartbeat
+	restsUntil time.Duration // nothing is sent to it before, see [followerRest]
+	slack      time.Duration // how much older its contact may be, because that is by pulses
+
 	penalty          penalty // as it last reported
 	mayHaveRestarted bool    // a message to it has failed since
 }

@@ -53,7 +53,9 @@ type Core struct {
 	room      room // on the disk; the driver sets it
 	isHosted  bool
 	allowance Allowance // zero without a host
-	maxSpare  int       // bytes of a [spareBatch]; the driver sets it
+	host      HostState // likewise
+	place     electionPlace
+	maxSpare  int // bytes of a [spareBatch]; the driver sets it
 
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown
@@ -111,6 +113,7 @@ type leadership struct {
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 	preferAt     time.Duration // no handover to a voter of higher priority before this time
 	yieldAt      time.Duration // no handover because of this node's penalty before this time
+	drainAt      time.Duration // no handover because the host is draining before this time
 	resignAt     time.Duration // no handover because of this node's divergence before this time
 	awakeSince   time.Duration // when the last long pause of this process ended
 	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
@@ -135,6 +138,7 @@ type Settings struct {
 	Join                bool // the node may start without a configuration and wait until it is added
 	AsksToJoin          bool // with a new disk it asks to be added
 	NeverFounds         bool // its host knows that the group exists, or has existed
+	Balances            bool // leadership goes to the voter with the first rank
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
 	SnapshotRate        int  // bytes per second to one follower
@@ -260,6 +264,7 @@ func (c *Core) finish(now time.Duration) effects {
 		c.scheduleNotice(now)
 	}
 	c.endObsoleteTransfer()
+	c.releasePlace(now)
 	out := c.out
 	c.out = effects{}
 	return out
@@ -267,9 +272,11 @@ func (c *Core) finish(now time.Duration) effects {
 
 // tick does what is due by time alone.
 func (c *Core) tick(now time.Duration) {
+	wantedPlace := c.place.isWanted
+	c.place.isWanted = false
 	c.advanceFailover(now)
 	c.resumeLeading(now)
-	if c.role == proto.Leader && c.allowance.IsBusy && now < min(c.deadline(), c.checkDue) {
+	if c.role == proto.Leader && c.allowance.IsBusy && !wantedPlace && now < min(c.deadline(), c.checkDue) {
 		return
 	}
 	if c.role == proto.Leader {
@@ -290,7 +297,7 @@ func (c *Core) tick(now time.Duration) {
 		if now >= c.heartbeatDue && c.mayOmitHeartbeats(now) {
 			c.heartbeatDue = now + c.settings.HeartbeatInterval
 		} else if now >= c.heartbeatDue {
-			c.sendHeartbeats(now)
+			c.sendDueHeartbeats(now)
 		}
 		if c.hedgeAt > 0 && now >= c.hedgeAt {
 			c.hedge(now)
@@ -308,7 +315,7 @@ func (c *Core) tick(now time.Duration) {
 // deadline returns when the next tick is due.
 func (c *Core) deadline() time.Duration {
 	if c.role != proto.Leader {
-		return c.failover.before(c.electionDeadline)
+		return c.followerDeadline()
 	}
 	next := c.heartbeatDue // often enough for the checks in tick, too
 	if c.handover != nil {

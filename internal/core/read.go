@@ -110,6 +110,7 @@ func (d *Driver) handleRead(now time.Duration, w *ReadWait) {
 	case fresh.known && o.MaxStaleness > 0 && now-fresh.at <= o.MaxStaleness:
 		d.awaitApplied(w, fresh.index)
 	case c.leader == "" && !d.holdsCalls:
+		c.noteCallerWithoutLeader(now)
 		d.endWait(w.Done, 0, d.notLeader())
 	case o.Level == proto.ReadLinearizable && c.holdsLease(now):
 		r.renew(proto.ReadLinearizable, now, c.commitIndex)

@@ -80,7 +80,7 @@ func (p *heartbeatTimes) latency(now time.Duration) time.Duration {
 // ask records that a heartbeat of a round is sent. Several may be under way, but only one is timed
 // at once.
 func (p *heartbeatTimes) ask(now time.Duration, round uint64) {
-	p.asked = round
+	p.asked, p.calledAt = round, now
 	if p.timed <= p.answered {
 		p.timed, p.timedAt = round, now
 	}

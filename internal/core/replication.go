@@ -20,7 +20,7 @@ import (
 // A new commit index is announced without entries when [commitNotice] allows it.
 func (c *Core) replicate(now time.Duration, p *progress) {
 	p.awaitsTransfer, p.paced = false, false
-	if c.yieldStuckTransfer(now, p); p.disk == proto.AwaitedDisk {
+	if c.yieldStuckTransfer(now, p); p.disk == proto.AwaitedDisk || p.restsUntil > 0 {
 		return
 	}
 	if c.lacksCompacted(p) && !p.otherDisk {

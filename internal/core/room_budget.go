@@ -52,12 +52,15 @@ type (
 		Than proto.EntryID
 		Err  error
 	}
+	// RoomChanged reports that the last measurement is outdated.
+	RoomChanged struct{}
 	// SaveRefused reports that the disk had no room for the write under way. Nothing was written.
 	SaveRefused struct{ Batch proto.SaveBatch }
 )
 
 func (RoomMeasured) isEvent() {}
 func (OlderDropped) isEvent() {}
+func (RoomChanged) isEvent()  {}
 func (SaveRefused) isEvent()  {}
 
 // LimitRoom gives a new driver the first measurement of its disk. Without one, it knows no limit.
@@ -275,6 +278,9 @@ func (d *Driver) noteSync(now time.Duration, err error) {
 func (d *Driver) advanceRoom(now time.Duration) {
 	c, b, r := d.core, &d.budget, &d.core.room
 	if b.measuring || !r.isLimited && b.unsaved == nil {
+		return
+	}
+	if d.sleep.isAsleep && b.changes == 0 && !d.lacksRoom() { // its host watches the volume
 		return
 	}
 	interval := c.settings.ElectionTimeout

@@ -64,6 +64,7 @@ func (d *Driver) Progress() (kept, reached proto.Index) {
 func (d *Driver) StartClock(now time.Duration) {
 	d.core.electionDeadline += now
 	d.core.quietUntil += now
+	d.core.startedAt += now
 	d.backlog.movedAt, d.comparison.since = now, now
 }
 

@@ -22,6 +22,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		ConfigurationIndex: c.configuration.Index, Joint: c.configuration.IsJoint(),
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
 		Receiving:    c.incoming.status(now),
+		Asleep:       d.sleep.isAsleep,
 		Refused:      d.refused,
 		Comparison:   comparisonStatus(d.comparisonResult()),
 		OtherCluster: append([]proto.NodeID(nil), d.survey.foreign...),
@@ -82,7 +83,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	if shortage != nil {
 		s.Addf(proto.CauseDiskStalled, "the log waits for a free file descriptor: %v", shortage)
 	} else if c.diskHangs(now, c.settings.ElectionTimeout) {
-		s.Addf(proto.CauseDiskStalled, "the disk has not answered for %v", (now - c.writingSince).Round(time.Millisecond))
+		s.Addf(proto.CauseDiskStalled, "the disk has not answered for %v", c.diskWait(now).Round(time.Millisecond))
 	}
 	switch {
 	case c.role == proto.Leader:

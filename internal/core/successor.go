@@ -60,7 +60,7 @@ func (c *Core) penaltyOf(now time.Duration, p *progress) penalty {
 	seen, interval := noPenalty, c.settings.HeartbeatInterval
 	isOverdue := len(p.inflight) > 0 && now >= p.inflight[0].sent+c.settings.ElectionTimeout/2
 	switch {
-	case p.lastError != "" || now >= p.contact+2*interval:
+	case p.lastError != "" || now >= p.contact+2*interval+p.slack:
 		seen = penaltySilent
 	case c.lacksCompacted(p):
 		seen = penaltyUnready
@@ -98,13 +98,14 @@ func (c *Core) bestSuccessor(now time.Duration) proto.NodeID {
 }
 
 // compareSuccessors is negative if p is the better successor: by the least penalty, then by keeping its
-// vote, then by the highest priority, then by the longest log.
+// vote, then by preference, then by the longest log, then by rank.
 func (c *Core) compareSuccessors(now time.Duration, p, q *progress) int {
 	return cmp.Or(
 		cmp.Compare(c.penaltyOf(now, p), c.penaltyOf(now, q)),
 		cmp.Compare(proto.BoolToUint(c.keepsVote(q.id)), proto.BoolToUint(c.keepsVote(p.id))),
-		cmp.Compare(c.priorityOf(q.id), c.priorityOf(p.id)),
+		c.comparePreferences(p.id, q.id),
 		cmp.Compare(q.match, p.match),
+		c.compareRanks(p.id, q.id),
 	)
 }
 
@@ -122,36 +123,36 @@ func (c *Core) priorityOf(id proto.NodeID) uint8 {
 	return m.Priority
 }
 
-// preferBetter hands leadership over to an up-to-date voter without a penalty, if that has a higher
-// priority or this leader is far behind with applying. It tries that at most once in ten election timeouts.
+// preferBetter hands leadership over to an up-to-date voter without a penalty, if that is preferred
+// or this leader is far behind with applying. It tries that at most once in ten election timeouts, or two on a draining host.
 func (c *Core) preferBetter(now time.Duration) {
 	if c.IsDiverged() {
 		c.resignDiverged(now)
 		return
 	}
 	yields := c.penalty == penaltyUnready && now >= c.yieldAt
-	if !yields && (now < c.preferAt || !c.isOutranked()) || !c.mayResign() {
+	if !yields && (now < c.nextPreference() || !c.isOutranked()) || !c.mayResign() {
 		return
 	}
 	p := c.peer(c.bestSuccessor(now))
-	if p == nil || p.answered == 0 || p.match < c.commitIndex || c.penaltyOf(now, p) > noPenalty {
+	mayLag := c.settings.Balances || c.host.IsDraining // under load a spare follower always does
+	if p == nil || p.answered == 0 || p.match < c.commitIndex && !mayLag || c.penaltyOf(now, p) > noPenalty {
 		return
 	}
 	if yields {
 		c.warn("give up leadership", p.id, "this node cannot serve")
-	} else if !c.keepsVote(p.id) || c.priorityOf(p.id) <= c.priorityOf(c.settings.ID) {
+	} else if !c.keepsVote(p.id) || c.comparePreferences(p.id, c.settings.ID) >= 0 || !c.takePlace(now) {
 		return
 	}
 	c.preferAt = now + 10*c.settings.ElectionTimeout
-	c.yieldAt = c.preferAt
+	c.yieldAt, c.drainAt = c.preferAt, now+2*c.settings.ElectionTimeout
 	c.startHandover(now, handoverRequested{to: p.id})
 }
 
-// isOutranked reports whether a member has a higher priority than this node.
-func (c *Core) isOutranked() bool {
-	var highest uint8
-	for i := range c.configuration.Members {
-		highest = max(highest, c.configuration.Members[i].Priority)
+// nextPreference returns when this leader may hand over to a preferred voter.
+func (c *Core) nextPreference() time.Duration {
+	if c.host.IsDraining {
+		return c.drainAt
 	}
-	return highest > 0 && highest > c.priorityOf(c.settings.ID)
+	return c.preferAt
 }

@@ -44,6 +44,7 @@ type View struct {
 	CommonKind    proto.EntryKind // the last kind of entries that all members understand
 	LeaseEnd      time.Duration   // 0: there is no lease
 
+	IsAsleep        bool
 	Applied         proto.Index
 	Applying        bool // the applier has a task
 	WritingSnapshot bool
@@ -55,6 +56,6 @@ func (d *Driver) View() View {
 	return View{
 		coreView: d.core.View(), LeaderAddress: d.leaderAddress(),
 		WatchedTerm: d.core.watchedTerm(), CommonKind: d.core.commonKind(), LeaseEnd: d.leaseEnd(),
-		Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+		IsAsleep: d.sleep.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
 	}
 }

@@ -55,14 +55,40 @@ func (t *Tenant) UpdatePeers(addresses map[proto.NodeID]string) {
 	t.addresses = addresses
 	peers := slices.Concat(proto.SortedKeys(before), proto.SortedKeys(addresses))
 	slices.Sort(peers)
+	hasOtherHosts := false
 	for _, peer := range slices.Compact(peers) {
 		if peer != h.settings.ID && before[peer] != addresses[peer] {
+			wasHost := b.peers[peer].isHost()
 			isChanged = h.replaceChoice(t, peer, before[peer], addresses[peer]) || isChanged
+			hasOtherHosts = hasOtherHosts || wasHost != b.peers[peer].isHost()
 		}
 	}
 	if isChanged {
 		h.publishAddresses()
 	}
+	if hasOtherHosts {
+		h.publishPulsePeers()
+	}
+}
+
+// isHost reports whether a group other than 0 knows the peer.
+func (p *peerAddresses) isHost() bool {
+	if p == nil {
+		return false
+	}
+	for t := range p.choosers {
+		if t.Group != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Tenant) hasAddressOf(peer proto.NodeID) bool {
+	b := &t.host.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return t.addresses[peer] != ""
 }
 
 // sharedAddress returns the address that the host uses for a peer whatever this replica chooses, or "" if the host
@@ -172,15 +198,15 @@ func isRefusalOfOneGroup(err error) bool {
 	return isRefusal && !errors.Is(err, proto.ErrWrongNode) && !errors.Is(err, proto.ErrWrongCluster)
 }
 
-// noteHeartbeat records that a peer leads a group from its current address.
-func (h *Host) noteHeartbeat(beat *proto.Heartbeat) {
+// noteLeaderAt records that a peer leads a group from an address.
+func (h *Host) noteLeaderAt(peer proto.NodeID, address string) {
 	b := &h.book
 	if b.contested.Load() == 0 {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p := b.peers[beat.From]; p != nil && p.current == beat.LeaderAddress {
+	if p := b.peers[peer]; p != nil && p.current == address {
 		p.leadsUntil = h.env.Now() + h.settings.ElectionTimeout
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 // bookEnv is an [Env] for a host whose replicas only choose addresses.
 type bookEnv struct {
+	Env
 	now   time.Duration
 	peers map[proto.NodeID]string
 }
@@ -22,6 +23,7 @@ func (e *bookEnv) Now() time.Duration                        { return e.now }
 func (e *bookEnv) UpdatePeers(peers map[proto.NodeID]string) { e.peers = peers }
 func (e *bookEnv) Start(*Tenant)                             {}
 func (e *bookEnv) WakeWriter()                               {}
+func (e *bookEnv) WakePulser()                               {}
 func (e *bookEnv) Fail(error)                                {}
 
 // openWithOldAddress returns a host with one tenant. Its settings have the address "old" for b.

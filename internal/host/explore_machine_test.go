@@ -297,3 +297,9 @@ func (stateless) Snapshot() ([]byte, error)    { return []byte("state"), nil }
 func (stateless) Restore([]byte) error         { return nil }
 
 func addressOf(id proto.NodeID) string { return "address of " + string(id) }
+
+// These hosts send no pulses, so their groups stay awake.
+
+func (*machine) WakePulser()                                                     {}
+func (*machine) SendPulse(*proto.ForwardRequest, time.Duration, proto.Responder) {}
+func (*machine) ReportPeer(proto.NodeID, bool)                                   {}

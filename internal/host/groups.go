@@ -30,6 +30,9 @@ func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Te
 	if err != nil {
 		return nil, false, err
 	}
+	if h.tenants[group] == nil && h.IsDraining() {
+		return nil, false, h.drainingError(group)
+	}
 	l := last.successor()
 	if _, isFounder := peers[h.settings.ID]; last.state == labelDeleted && isFounder && len(peers) == 1 {
 		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and so never founds it again: take another number", proto.ErrOtherDisk, h.settings.ID, group)
@@ -51,6 +54,10 @@ func (h *Host) checkRoomFor(group proto.GroupID) (label, error) {
 			h.settings.ID, len(h.tenants), h.settings.MaxGroups, group), proto.ErrOverloaded)
 	}
 	return h.label(group)
+}
+
+func (h *Host) drainingError(group proto.GroupID) error {
+	return fmt.Errorf("%w: host %s is draining, and takes no replica of group %d", proto.ErrNotAccepted, h.settings.ID, group)
 }
 
 // add replaces the tenant of a group by one that is opening. mu is held.

@@ -6,9 +6,11 @@ import (
 	iofs "io/fs"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/pulse"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
@@ -22,15 +24,21 @@ type Host struct {
 	env      Env
 	log      *wal.Shared
 	Budgets  *replica.Budgets
+	openedAt time.Duration
 
 	writer writer
 	book   addressBook
+	pulses pulses
+
+	isIntroduced atomic.Bool // all groups of the linked peers have called since the start
+	watchedFree  int64       // of the volume, when all sleepers last measured it
 
 	mu           sync.RWMutex // guards what follows, and the states of the tenants
 	tenants      map[proto.GroupID]*Tenant
 	closed       error                   // why no replica begins any more
 	refusals     map[proto.GroupID]error // why the application has not opened these lately
 	refusedUntil time.Duration
+	missed       map[proto.GroupID]time.Duration // until when a leader is taken to count on a replica that is not here
 }
 
 // Settings are the parts of HostConfig that a host needs.
@@ -44,7 +52,10 @@ type Settings struct {
 	Dir string
 	Log wal.Options
 
-	ElectionTimeout                  time.Duration
+	HeartbeatInterval, ElectionTimeout, DiskStallLimit time.Duration
+	BalanceLeaders                                     bool
+	Random                                             uint64 // differs for each start
+
 	MemoryBytes, LogBytes, MaxGroups int
 	SnapshotRate                     int
 }
@@ -56,6 +67,12 @@ type Env interface {
 	Start(*Tenant)
 	// WakeWriter has [Host.Write] called until it returns false.
 	WakeWriter()
+	// WakePulser has [Host.Pulse] called soon.
+	WakePulser()
+	// SendPulse makes a call, and passes its outcome to done, later.
+	SendPulse(request *proto.ForwardRequest, timeout time.Duration, done proto.Responder)
+	// ReportPeer logs that the link to a peer has ended, or that there is one again.
+	ReportPeer(peer proto.NodeID, isLinked bool)
 	// UpdatePeers replaces the addresses of other hosts. It must not call the host.
 	UpdatePeers(map[proto.NodeID]string)
 	// Fail stops the host with all its replicas, because its log has failed.
@@ -71,14 +88,20 @@ func Open(settings Settings, env Env) (*Host, error) {
 	}
 	h := &Host{
 		settings: settings, env: env, log: log, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
-		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{},
+		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
+		pulses: pulses{
+			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
+			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{},
+		},
 	}
+	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})
 	h.writer.init()
 	h.publishLogBytes()
 	h.book.peers = map[proto.NodeID]*peerAddresses{}
 	if err := h.load(); err != nil {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
+	h.openedAt = env.Now()
 	return h, nil
 }
 
@@ -173,6 +196,12 @@ func (h *Host) Tenants() []*Tenant {
 		all = append(all, h.tenants[group])
 	}
 	return all
+}
+
+func (h *Host) groups() []proto.GroupID {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return proto.SortedKeys(h.tenants)
 }
 
 // Groups returns how many tenants there are.

@@ -18,11 +18,8 @@ import (
 // recycled files.
 func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	h := t.host
-	h.writer.measuring <- struct{}{}
-	room := h.log.MeasureRoom(release)
-	<-h.writer.measuring
-	_, all := h.log.LiveBytes(t.key())
-	share := t.logShare(room.IsKnown() && all > room.Entries || h.hasRefusedWrite())
+	room := h.measureRoom(release)
+	share := t.logShare(h.isVolumeShort(room))
 	if room.IsKnown() { // all groups may grow at once, and each has measured the same free space
 		share.Step = min(share.Step, max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups()))))
 	}

@@ -9,10 +9,14 @@ import (
 
 // Receive passes the request of a peer to the replica of its group, or refuses it. It does not block.
 func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
+	if call, ok := request.(*proto.ForwardRequest); ok && proto.IsPulse(call) {
+		respond(h.answerPulse(call))
+		return
+	}
 	group := proto.GroupID(proto.HeaderOf(request).Group)
 	if t := h.serving(group); t != nil {
 		if beat, ok := request.(*proto.Heartbeat); ok {
-			h.noteHeartbeat(beat)
+			h.noteLeaderAt(beat.From, beat.LeaderAddress)
 		}
 		t.replica.Receive(request, respond)
 		return
@@ -60,8 +64,13 @@ func (h *Host) openFor(group proto.GroupID, request proto.PeerRequest) (*Tenant,
 	case call.cluster != h.settings.Cluster:
 		return nil, fmt.Errorf("%w: host %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, id, h.settings.Cluster, call.from, call.cluster)
 	}
+	if !call.isQuestion {
+		h.noteMissed(group)
+	}
 	last, err := h.checkRoomFor(group)
 	switch {
+	case err == nil && call.isQuestion && h.IsDraining():
+		return nil, finalRefusal(h.drainingError(group))
 	case errors.Is(err, proto.ErrOverloaded):
 		return nil, finalRefusal(err)
 	case err != nil:

@@ -108,6 +108,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 // was removed would ask to be added again whenever its host starts.
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
+	s.SendNotices, s.Core.Balances = t.host.sendNotices, t.host.settings.BalanceLeaders
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.isSettled() {

@@ -28,7 +28,8 @@ type writer struct {
 	measuring chan struct{} // held while the room of the log is measured
 	syncs     meter.Histogram
 
-	shortUntil atomic.Int64 // an election timeout after the last save that has found no room
+	phase      atomic.Uint64 // counts the beginnings and the ends of writes
+	shortUntil atomic.Int64  // an election timeout after the last save that has found no room
 
 	mu    sync.Mutex // guards queue, and isQueued of each save
 	queue []*save    // in the order of their arrival
@@ -169,10 +170,12 @@ func (h *Host) writeOnce() bool {
 	}
 	if w.closed == nil {
 		began := h.env.Now()
+		w.phase.Add(1)
 		if err := h.log.Append(w.changes); err != nil {
 			w.closed = fmt.Errorf("raft: host %s cannot write to its log: %w", h.settings.ID, store.DiskError(err))
 			h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
 		}
+		w.phase.Add(1)
 		w.syncs.Time(h.env.Now()-began, 1)
 		h.publishLogBytes()
 	}

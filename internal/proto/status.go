@@ -28,6 +28,7 @@ type Status struct {
 	OtherCluster       []NodeID          `json:"other_cluster,omitempty"`
 	LeaderSince        time.Time         `json:"leader_since,omitzero"`
 	LeaderContact      time.Time         `json:"leader_contact,omitzero"`
+	Asleep             bool              `json:"asleep,omitempty"`
 	ApplicationVersion string            `json:"application_version,omitempty"`
 	ConfigurationIndex Index             `json:"configuration_index"`
 	Joint              bool              `json:"joint,omitempty"`
@@ -155,6 +156,6 @@ func (s Status) Clone() Status {
 // Inactive returns the status of a node that takes no part in its cluster.
 func (s Status) Inactive(cause Cause, reason string) Status {
 	s.Role, s.Leader, s.LeaderAddress, s.LeaderSince, s.Peers = Follower, "", "", time.Time{}, nil
-	s.Reason, s.Causes = reason, []Cause{cause}
+	s.Reason, s.Causes, s.Asleep = reason, []Cause{cause}, false
 	return s
 }

@@ -51,6 +51,7 @@ type Replica struct {
 	// What other goroutines may read.
 	lease      leaseView
 	values     valueLog
+	isAsleep   atomic.Bool
 	tuning     atomic.Pointer[Tuning]         // nil: the settings hold
 	identity   atomic.Pointer[proto.Header]   // of a request to the leader
 	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
@@ -83,6 +84,8 @@ type Settings struct {
 
 	// LogCeiling is set with Budgets. It returns [core.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
+	// SendNotices is set with Budgets. It does not block.
+	SendNotices func([]proto.RoutedNotice)
 }
 
 type replicaState uint8

@@ -22,6 +22,9 @@ type Budgets struct {
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
+	Elections               budget.Slots
+
+	Host atomic.Pointer[HostState] // never nil
 
 	IsBusy atomic.Bool // several groups write at a time
 
@@ -32,6 +35,9 @@ type Budgets struct {
 // maxSnapshots is how many snapshots a host writes at once, how many it sends, and how many it receives.
 const maxSnapshots = 4
 
+// MaxElections is how many elections the replicas of a host begin at once.
+const MaxElections = 256
+
 // cheapCacheBytes is how much the replicas of a busy host keep in memory before they drop needless entries. A smaller
 // heap would only be collected more often.
 const cheapCacheBytes = 16 << 20
@@ -41,6 +47,8 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b := &Budgets{snapshotRate: snapshotRate}
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
+	b.Elections.Size = MaxElections
+	b.Host.Store(new(HostState))
 	return b
 }
 
@@ -54,6 +62,7 @@ type share struct {
 	*Budgets
 	cache                 budget.Loan
 	write, send, receive  budget.Claim
+	election              budget.Claim
 	ownRoom, ownUnwritten int64
 	isFeeding             bool
 	writesLater           bool          // see [core.Demand]
@@ -71,9 +80,10 @@ func newShare(b *Budgets, wake func()) *share {
 	}
 	return &share{
 		Budgets: b, cache: budget.Loan{Pool: &b.Caches},
-		write:   budget.Claim{Slots: &b.Writes, Wake: wake},
-		send:    budget.Claim{Slots: &b.Sends, Wake: wake},
-		receive: budget.Claim{Slots: &b.Receives},
+		write:    budget.Claim{Slots: &b.Writes, Wake: wake},
+		send:     budget.Claim{Slots: &b.Sends, Wake: wake},
+		receive:  budget.Claim{Slots: &b.Receives},
+		election: budget.Claim{Slots: &b.Elections, Wake: wake},
 	}
 }
 
@@ -93,6 +103,7 @@ func (r *Replica) allowance() core.Allowance {
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
+		LacksPlace:      !s.election.IsHeld(),
 		MayKeepNeedless: s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
 	}
 }
@@ -104,6 +115,9 @@ func (s *share) hold(demand core.Demand) {
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
+	if s.election.Want(demand.Elects); demand.IsUrgent {
+		s.election.Hurry()
+	}
 	s.writesLater = demand.WritesLater
 	if demand.IsFeeding != s.isFeeding {
 		s.isFeeding = demand.IsFeeding

@@ -83,6 +83,7 @@ func (r *Replica) finalStatus(cause error) proto.Status {
 func (r *Replica) endWork(cause error) {
 	r.Inbox.endDeferring().report(r.driver)
 	w := r.driver.Stop(cause)
+	r.publishSleep(&w, false)
 	core.SendReplies(w.Replies)
 	for _, chunk := range r.receiving.chunks {
 		chunk.Respond(nil, proto.StoppedError(r.ID(), cause))

@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -14,7 +13,7 @@ import (
 )
 
 // NoAlarm is the alarm of a replica that turns only when it is woken.
-const NoAlarm = time.Duration(math.MaxInt64)
+const NoAlarm = core.Never
 
 // Turn takes everything that waits in the inbox, steps the driver with it, and hands out the
 // resulting work. It steps the procedures before and after that. It returns when the next turn is due at
@@ -34,7 +33,9 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		d.Allow(r.allowance())
 	}
 	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
-	in.deferral.report(d)
+	if in.deferral.report(d); r.share != nil {
+		d.SeeHost(*r.share.Host.Load())
+	}
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
 	if r.stepTasks(now); len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
@@ -76,7 +77,10 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 // On a busy host it also moves an alarm that is about to cause a needless turn.
 func (r *Replica) setAlarm(now time.Duration) {
 	deadline, left := r.driver.Deadline(), r.alarm-now
-	if left <= 0 || deadline < r.alarm || (deadline-now)/2 > left && r.isHostBusy() {
+	if r.share != nil && r.share.receive.IsHeld() { // only a turn gives that back
+		deadline = min(deadline, now+2*r.settings.Core.ElectionTimeout)
+	}
+	if left <= 0 || deadline < r.alarm || deadline == NoAlarm || (deadline-now)/2 > left && r.isHostBusy() {
 		r.alarm = deadline
 	}
 }
@@ -94,6 +98,7 @@ func (r *Replica) execute(w *core.Work, v *core.View) error {
 		return w.Failure
 	}
 	r.publishIdentity(v)
+	r.publishSleep(w, v.IsAsleep)
 	if w.Peers != nil {
 		r.env.UpdatePeers(w.Peers)
 	}

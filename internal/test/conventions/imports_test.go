@@ -13,7 +13,8 @@ import (
 // and "raft" is the root. docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
 	"raft":      "host replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire workpool",
-	"host":      "replica store proto budget meter vfs wal wire",
+	"host":      "replica pulse store proto budget meter vfs wal wire",
+	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",
 	"replica":   "procedure core store proto backup budget buffer meter quarantine session snapshot vfs wal wire",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal",

@@ -59,6 +59,9 @@ func TestOnlyGroupsWithLeasesReadWhileTheirHostIsCutOff(t *testing.T) {
 			_, err := f.node("a", group).ReadIndex(ctx)
 			return err == nil
 		}
+		for _, group := range groups {
+			require.True(t, reads(group)) // a sleeper has no lease
+		}
 		f.network.Isolate("a")
 		for _, group := range groups {
 			require.Equal(t, group%2 == 0, reads(group), "group %d", group)

@@ -57,6 +57,10 @@ func (c *client) act() {
 	if c.faultsOver {
 		return
 	}
+	if lull := c.lullUntil - c.world.Now(); lull > 0 {
+		c.world.After(lull, c.act)
+		return
+	}
 	if c.replica != nil && c.replica.HasStopped() {
 		c.callStopped(c.replica)
 		c.replica = nil

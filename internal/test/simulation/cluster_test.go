@@ -32,7 +32,8 @@ type simulation struct {
 	directory  map[proto.NodeID]string // the current addresses, which operators give to a node that starts
 	random     *rand.Rand              // for delays of disks and the like
 	settings   runSettings
-	faultsOver bool // the phase with faults has ended
+	lullUntil  time.Duration // no client calls before
+	faultsOver bool          // the phase with faults has ended
 	members    memberRecords
 	commits    []commitTime
 	trace      *sim.Trace  // nil unless the run is recorded

@@ -101,9 +101,10 @@ func (n *node) isWritingSnapshot() bool {
 // checkReturned checks a host on which no replica runs.
 func (m *hostMachine) checkReturned() {
 	b := m.shared.Budgets
-	held := [...]int64{b.Proposals.Used(), b.Received.Used(), b.Caches.Used(), int64(b.Writes.Taken()), int64(b.Sends.Taken()), int64(b.Receives.Taken())}
+	held := [...]int64{b.Proposals.Used(), b.Received.Used(), b.Caches.Used(), int64(b.Writes.Taken()), int64(b.Sends.Taken()), int64(b.Receives.Taken()),
+		int64(b.Elections.Taken())}
 	if held != [len(held)]int64{} || b.MemoryBytes() != 0 {
-		m.judge.Failf("stopped replicas hold nothing", "%s has lent %v of proposals, received entries, caches, writes, sends and receives", m.id, held)
+		m.judge.Failf("stopped replicas hold nothing", "%s has lent %v of proposals, received entries, caches, writes, sends, receives and elections", m.id, held)
 	}
 	m.world.Count("budgets found returned")
 }

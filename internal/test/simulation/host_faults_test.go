@@ -18,7 +18,7 @@ var hostFaults = []sim.FaultKind{
 	sim.Kill, sim.PowerCut, sim.Blackout, sim.Freeze, sim.Drift, sim.Leap, sim.SlowDisk, sim.HungDisk, sim.BadDisk, sim.SlowApply,
 	sim.Wipe, sim.Move, sim.Corrupt, sim.BadMachine, sim.BadStart, sim.Transfer,
 	sim.CrashAtOperation, sim.BadWrite, sim.FullDisk, sim.CorruptRecords, sim.RefuseOpen, sim.BlockApply, sim.Flood,
-	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica, sim.Adopt,
+	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica, sim.Adopt, sim.Drain,
 }
 
 // drawHostPlan draws the faults of a run. Most runs found their groups in peace, so that there is something to lose.
@@ -153,6 +153,9 @@ func (h hostInjector) Operate(f sim.Fault) {
 		}
 	case sim.Recreate:
 		n.recreate(random)
+	case sim.Drain:
+		m.shared.SetDraining(true)
+		m.later(f.For, func() { m.shared.SetDraining(false) })
 	case sim.Adopt:
 		m.adopt(random)
 	case sim.MoveReplica:

@@ -24,6 +24,11 @@ func (r *hostRun) checkHostLiveness() error {
 	if err := pick(r.random, r.groups...).readAll(r.hasFailed); err != nil {
 		return err
 	}
+	if r.random.IntN(3) == 0 {
+		if err := r.checkSleep(pick(r.random, r.groups[1:]...)); err != nil { // group 0 may have no links
+			return err
+		}
+	}
 	for _, m := range r.machines {
 		if m.shared != nil {
 			m.stop(nil)
@@ -51,7 +56,9 @@ func (r *hostRun) endFaults() {
 		if m.shared != nil && m.maxGroups < len(r.groups) {
 			m.stop(nil)
 		}
-		m.start()
+		if m.start(); m.shared != nil && m.shared.IsDraining() {
+			m.shared.SetDraining(false)
+		}
 	}
 }
 

@@ -104,6 +104,8 @@ func (n *node) create(peers map[proto.NodeID]string) {
 		n.world.Count("calls of Create that found a replica")
 	case errors.Is(err, proto.ErrOverloaded) && m.shared.Groups() >= m.maxGroups:
 		n.world.Count("replicas refused over MaxGroups")
+	case errors.Is(err, proto.ErrNotAccepted) && m.shared.IsDraining():
+		n.world.Count("replicas refused over a drain")
 	case errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(peers) == 1:
 		n.world.Count("sole founders refused over a tombstone")
 	default:

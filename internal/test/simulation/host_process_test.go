@@ -38,12 +38,13 @@ type hostMachine struct {
 	largestBatch int // of the entries in one request to it, in bytes
 
 	// The process; shared is nil if none runs.
-	process   int // counts the starts
-	shared    *host.Host
-	maxGroups int
-	failure   error // that has stopped the log; nil: none
-	isWriting bool  // a write is scheduled, or hangs
-	isInvited bool  // the request that the host is routing may bring a deleted replica back
+	process     int // counts the starts
+	shared      *host.Host
+	maxGroups   int
+	pulseAlarms int   // only the last one counts
+	failure     error // that has stopped the log; nil: none
+	isWriting   bool  // a write is scheduled, or hangs
+	isInvited   bool  // the request that the host is routing may bring a deleted replica back
 }
 
 func (m *hostMachine) upTo(most time.Duration) time.Duration { return m.replicas[0].upTo(most) }
@@ -84,8 +85,9 @@ func (m *hostMachine) beforeNextEvent(do func()) {
 func (m *hostMachine) hostSettings() host.Settings {
 	s := host.Settings{
 		ID: m.id, Address: m.replicas[0].address, Cluster: clusterName, FS: m.disk, Dir: hostDir,
-		Log:             wal.Options{SegmentBytes: m.settings.segmentBytes, Inline: true, Random: m.salts.Uint64, KeepsReserve: true},
-		ElectionTimeout: electionTimeout, SnapshotRate: m.settings.snapshotRate,
+		Log:               wal.Options{SegmentBytes: m.settings.segmentBytes, Inline: true, Random: m.salts.Uint64, KeepsReserve: true},
+		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
+		Random: m.salts.Uint64(), BalanceLeaders: m.sizes.balances, SnapshotRate: m.settings.snapshotRate,
 		MemoryBytes: m.sizes.memoryBytes, LogBytes: m.sizes.logBytes, MaxGroups: m.maxGroups,
 	}
 	if m.sizes.hasPeers || slices.ContainsFunc(m.groups, func(g *simulation) bool { return g.hasNewAddresses }) {
@@ -121,7 +123,7 @@ func (m *hostMachine) start() {
 	}
 	m.shared = shared
 	if b, slots := shared.Budgets, m.sizes.slots; slots > 0 {
-		b.Writes.Size, b.Sends.Size, b.Receives.Size = slots, slots, slots
+		b.Writes.Size, b.Sends.Size, b.Receives.Size, b.Elections.Size = slots, slots, slots, slots
 	}
 	m.note("hosts started", "")
 	for _, n := range m.replicas {
@@ -133,6 +135,8 @@ func (m *hostMachine) start() {
 		hostEnv{m}.Start(t)
 	}
 	hostEnv{m}.WakeWriter()
+	hostEnv{m}.WakePulser()
+	m.later(0, m.watchRoom)
 }
 
 func (m *hostMachine) drawCrashMode() vfs.CrashMode {
@@ -179,6 +183,8 @@ func (m *hostMachine) stop(cause error) {
 	m.note("hosts that stopped", fmt.Sprint(cause))
 	stopped := proto.StoppedError(m.id, cause)
 	m.shared.RefuseNew(stopped)
+	m.shared.AnnounceStop()
+	m.shared.EndPulses()
 	for _, n := range m.replicas {
 		if n.replica != nil {
 			n.reportGone("leaders that were seen to end")

@@ -28,10 +28,11 @@ type hostRun struct {
 type hostSizes struct {
 	hosts, groups         int
 	memoryBytes, logBytes int
-	slots                 int  // for each kind of work on snapshots; 0: as shipped
+	slots                 int  // for each kind of work on snapshots, and for elections; 0: as shipped
 	isCramped             bool // hosts that start during the faults may lack room for one group
 	hasPeers              bool // hosts start with the current addresses in Peers
 	isBusy                bool // hosts mostly count as busy, as if they had many more groups
+	balances              bool
 }
 
 const (
@@ -49,7 +50,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	random := w.Random("host settings")
 	r := &hostRun{sizes: drawHostSizes(random)}
 	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
-	r.sizes.isBusy = random.IntN(4) == 0
+	r.sizes.isBusy, r.sizes.balances = random.IntN(4) == 0, random.IntN(3) == 0
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
@@ -160,6 +161,9 @@ func (r *hostRun) run() error {
 		for i, g := range r.groups {
 			for client := range g.settings.clients {
 				startClient(g, 10*i+client)
+			}
+			if r.random.IntN(2) == 0 {
+				r.world.After(electionTimeout/2, g.scheduleLulls)
 			}
 		}
 	})

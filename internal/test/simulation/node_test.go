@@ -220,7 +220,7 @@ func (n *node) serve() {
 
 // turnOnDisk makes a turn, and passes its result to the judge.
 func (n *node) turnOnDisk() (time.Duration, error) {
-	compared := n.driver.Comparison()
+	compared, wasAsleep := n.driver.Comparison(), n.isAsleep()
 	alarm, err := n.replica.Turn()
 	n.checkComparison(compared)
 	if n.turns++; n.turns%50 == 0 { // it reads the whole log
@@ -238,6 +238,7 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 	}
 	if err == nil && n.host != nil {
 		n.checkSharing()
+		n.countSleep(wasAsleep)
 	}
 	return alarm, err
 }

@@ -1,0 +1,64 @@
+package core
+
+import (
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// When a host returns, its peers have each of their replicas make sure that its group calls it. They ask only a few at
+// a time, and so bound the rate at which a host without its disk gets its replicas back.
+
+// PeerReturned waits until the group's leader has dealt with a host that has returned.
+type PeerReturned struct {
+	Peer proto.NodeID
+	At   time.Duration
+	Done
+}
+
+func (PeerReturned) isEvent() {}
+
+type rollCall struct {
+	PeerReturned
+	until time.Duration
+}
+
+// rollCallTimeouts is for how many election timeouts a group that gets no further holds up the others.
+const rollCallTimeouts = 10
+
+func (d *Driver) handlePeerReturned(now time.Duration, e PeerReturned) {
+	if r := d.sleep.leading.restOf(e.Peer); r != nil && r.link == 0 {
+		d.callAgain(now, r)
+	}
+	d.sleep.rollCalls = append(d.sleep.rollCalls, rollCall{e, now + rollCallTimeouts*d.core.settings.ElectionTimeout})
+}
+
+func (d *Driver) finishRollCalls(now time.Duration) {
+	if len(d.sleep.rollCalls) == 0 {
+		return
+	}
+	d.sleep.rollCalls = slices.DeleteFunc(d.sleep.rollCalls, func(call rollCall) bool {
+		isOver := d.isRollCallOver(now, call)
+		if isOver {
+			d.endWait(call.Done, 0, nil)
+		}
+		return isOver
+	})
+}
+
+func (d *Driver) isRollCallOver(now time.Duration, call rollCall) bool {
+	c, p, slot := d.core, d.core.peer(call.Peer), d.core.configuration.Slot(call.Peer)
+	switch {
+	case slot.ID == "" || c.links().To(call.Peer).ID == 0:
+		return true
+	case p != nil && (p.transfer != nil || p.awaitsTransfer) && now < p.contact+c.settings.ElectionTimeout:
+		return false
+	case now >= call.until:
+		return true
+	case c.role != proto.Leader:
+		return c.leader != "" && c.leaderContact >= call.At
+	default:
+		return p != nil && p.contact >= call.At && !p.otherDisk && !p.probing && !p.removed && !slot.Intent.IsPending()
+	}
+}

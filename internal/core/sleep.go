@@ -1,0 +1,174 @@
+package core
+
+import (
+	"math"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// An idle group on hosts sleeps. The leader and a follower agree that the pulses of a link stand for their heartbeats,
+// until the link ends or one of them says that it is awake. Each says so as soon as a heartbeat or its answer would differ
+// from the last one.
+//
+// Sleep replaces timers, never evidence. A pulse only moves the time of the last contact. It answers no round, so it
+// neither confirms a read nor renews a lease.
+
+// Never is the deadline of a driver that has nothing to do by time.
+const Never = time.Duration(math.MaxInt64)
+
+// sleep is what a driver knows about the sleep of its group.
+type sleep struct {
+	leading   leaderSleep
+	following proto.RoutedNotice // the offer that this follower has agreed to; zero: none
+	offers    uint64
+
+	isAsleep  bool
+	alarm     time.Duration // replaces the deadline of the core meanwhile
+	rollCalls []rollCall
+}
+
+// NoticeReceived carries the notice of a peer.
+type NoticeReceived proto.RoutedNotice
+
+func (NoticeReceived) isEvent() {}
+
+// catchUpWithPulses begins a batch of steps. It does what the heartbeats since the last one would have done.
+func (d *Driver) catchUpWithPulses(now time.Duration) {
+	c, s := d.core, &d.sleep
+	if s.following.Sleeps {
+		if link := c.links().From(s.following.Link); link.ID != 0 {
+			c.hearPulse(link.HeardAt)
+		} else {
+			c.hearPulse(now - c.settings.ElectionTimeout)
+			d.wakeFollower()
+		}
+	}
+	for i := range s.leading.peers {
+		d.catchUpWithFollower(now, &s.leading.peers[i])
+	}
+	if s.isAsleep {
+		c.checkDue, d.survey.ledAt = 0, now
+		d.updateBacklog(now)
+		d.reads.delivery.update(now, c)
+	}
+}
+
+// hearPulse makes a follower's election wait and its quiet period count from a pulse.
+func (c *Core) hearPulse(at time.Duration) {
+	if at > c.leaderContact {
+		c.leaderContact, c.electionDeadline = at, at+c.drawElectionWait()
+	}
+}
+
+func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
+	if !n.IsOfLeader {
+		d.handleFollowerNotice(now, n)
+		return
+	}
+	if n.Link == d.sleep.following.Link {
+		d.wakeFollower()
+	}
+	if !n.Sleeps {
+		return
+	}
+	agrees := d.matchesOffer(n) && d.core.links().From(n.Link).ID != 0
+	if agrees {
+		d.wakeFollower()
+		d.sleep.following = n
+	}
+	d.answerOffer(n, agrees)
+}
+
+// matchesOffer reports whether this node follows the sender of an offer, and has nothing to learn from it or to tell it.
+func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
+	c := d.core
+	follows := c.role == proto.Follower && c.currentTerm == n.Term && c.leader == n.Peer && c.leaderDisk == n.LeaderDisk && !c.failover.isGone
+	isInformed := c.leaderCommit.isConfirmed && d.reconfiguration.announced == c.configuration.Index
+	return follows && isInformed && c.settings.Incarnation == n.FollowerDisk && c.log.last() == n.Last && d.isAtRest()
+}
+
+// isAtRest reports whether the whole log is committed and applied, and this node has no trouble that heartbeats report.
+func (d *Driver) isAtRest() bool {
+	c, last := d.core, d.core.log.last()
+	isDone := d.applied == last && c.commitIndex == last && c.log.durable == last && c.isConfigurationFinal() && !c.configuration.Restore.IsUnderWay()
+	return isDone && c.penalty == noPenalty && !c.room.isFull && len(c.diverged) == 0 && c.ending == nil &&
+		len(d.survey.foreign) == 0 && !c.leaderSeesOtherCluster
+}
+
+func (d *Driver) answerOffer(n proto.RoutedNotice, sleeps bool) {
+	answer := proto.SleepNotice{Group: n.Group, Term: n.Term, Offer: n.Offer, Sleeps: sleeps}
+	d.work.Notices = append(d.work.Notices, proto.RoutedNotice{Peer: n.Peer, Link: n.Link, SleepNotice: answer})
+}
+
+func (d *Driver) wakeFollower() {
+	if s := &d.sleep; s.following.Sleeps {
+		d.answerOffer(s.following, false)
+		s.following = proto.RoutedNotice{}
+	}
+}
+
+// advanceSleep ends the agreements that the steps have outdated, and makes the offers that are due.
+func (d *Driver) advanceSleep(now time.Duration) {
+	s := &d.sleep
+	if d.core.host.Links == nil {
+		return
+	}
+	if s.following.Sleeps && !d.matchesOffer(s.following) {
+		d.wakeFollower()
+	}
+	s.isAsleep = d.advanceLeaderSleep(now) || s.following.Sleeps
+	d.finishRollCalls(now)
+}
+
+// endSleep tells the peers of a node that stops.
+func (d *Driver) endSleep(err error) {
+	d.wakeFollower()
+	d.wakeLeader()
+	for _, call := range d.sleep.rollCalls {
+		d.endWait(call.Done, 0, err)
+	}
+	d.sleep.rollCalls = nil
+}
+
+// setSleepAlarm ends a batch of steps. It finds the next thing that a sleeper has to do by itself.
+func (d *Driver) setSleepAlarm(now time.Duration) {
+	c, s := d.core, &d.sleep
+	if !s.isAsleep {
+		return
+	}
+	s.alarm = Never
+	consider := func(isNeeded bool, at time.Duration) {
+		if isNeeded && at > now {
+			s.alarm = min(s.alarm, at)
+		}
+	}
+	consider(d.hasOwnWork(), now+c.settings.HeartbeatInterval)
+	consider(true, d.compaction.retryAt)
+	consider(true, d.comparison.waitUntil)
+	if c.role != proto.Leader {
+		return
+	}
+	consider(c.isOutranked(), c.nextPreference())
+	consider(d.hasUncomparedEntries(), max(d.nextComparison(), now+c.settings.ElectionTimeout))
+	for _, r := range s.leading.peers {
+		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(c.peer(r.id)))
+	}
+}
+
+// hasOwnWork reports whether something is under way that the peers need not know of.
+func (d *Driver) hasOwnWork() bool {
+	c := d.core
+	return c.isWriting || d.applying || d.compaction.writing || c.incoming != nil || d.reconfiguration.handover != nil ||
+		len(c.failover.held)+len(d.resolutions)+len(d.sleep.rollCalls) > 0
+}
+
+// noLinks is what a node without a host knows.
+var noLinks proto.Links
+
+func (c *Core) links() *proto.Links {
+	if c.host.Links == nil {
+		return &noLinks
+	}
+	return c.host.Links
+}

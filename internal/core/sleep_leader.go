@@ -1,0 +1,209 @@
+package core
+
+import (
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// The leader's part in sleep. It stops calling each follower that agrees. Once those are a majority, it also leaves out
+// the followers whose hosts are absent. It sleeps when it calls nobody.
+
+const (
+	idleIntervals = 2 // heartbeat intervals without news before an offer
+
+	// searchTimeouts is for how many election timeouts an idle leader tries the addresses of a follower, or calls one at
+	// the usual rate that only refuses.
+	searchTimeouts = 4
+)
+
+// leaderSleep is zero unless this node leads and is idle.
+type leaderSleep struct {
+	news  leaderNews
+	since time.Duration
+	round uint64         // the last one that had begun by then
+	peers []followerRest // empty until idleIntervals have passed
+}
+
+// leaderNews is what distinguishes the heartbeats of an idle leader.
+type leaderNews struct {
+	term      proto.Term
+	last      proto.Index
+	kinds     kindReport
+	readRound uint64
+}
+
+// followerRest is how an idle leader treats one follower.
+type followerRest struct {
+	id    proto.NodeID
+	state restState
+	since time.Duration // when it got that state
+	round uint64        // it must answer a later one before an offer
+
+	link, offer uint64 // while offered or agreed
+}
+
+type restState uint8
+
+const (
+	called  restState = iota
+	offered           // and still called
+	agreed
+	leftOut // until its host returns, or it calls
+)
+
+// isIdleLeader reports whether this node leads, and nothing waits for its followers.
+func (d *Driver) isIdleLeader() bool {
+	c, r, k := d.core, &d.reconfiguration, &d.reconciler
+	return c.role == proto.Leader && d.isAtRest() && c.handover == nil && c.departure == 0 && r.postponed == nil && d.restore == nil && !d.admission.isBlocked &&
+		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0
+}
+
+// advanceLeaderSleep reports whether this node sleeps as a leader.
+func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
+	c, s := d.core, &d.sleep.leading
+	if !d.isIdleLeader() {
+		d.wakeLeader()
+		return false
+	}
+	if news := (leaderNews{c.currentTerm, c.log.last(), c.kinds, c.readRound}); news != s.news {
+		d.wakeLeader()
+		s.news, s.since, s.round = news, now, c.round
+	}
+	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || c.kinds.configuration != c.configuration.Index {
+		return false
+	}
+	if s.peers == nil {
+		for _, p := range c.peers {
+			if !p.removed {
+				s.peers = append(s.peers, followerRest{id: p.id, since: s.since, round: s.round})
+			}
+		}
+	}
+	for i := range s.peers {
+		d.advanceOffer(now, &s.peers[i])
+	}
+	hasMajority := c.quorumValue(1, func(p *progress) uint64 { return proto.BoolToUint(s.stateOf(p.id) == agreed) }) == 1
+	for i := range s.peers {
+		d.advanceLeavingOut(now, &s.peers[i], hasMajority)
+	}
+	return !slices.ContainsFunc(c.peers, func(p *progress) bool { return p.restsUntil != Never })
+}
+
+func (s *leaderSleep) restOf(id proto.NodeID) *followerRest {
+	if i := slices.IndexFunc(s.peers, func(r followerRest) bool { return r.id == id }); i >= 0 {
+		return &s.peers[i]
+	}
+	return nil
+}
+
+func (s *leaderSleep) stateOf(id proto.NodeID) restState {
+	if r := s.restOf(id); r != nil {
+		return r.state
+	}
+	return called
+}
+
+// advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
+func (d *Driver) advanceOffer(now time.Duration, r *followerRest) {
+	c, p := d.core, d.core.peer(r.id)
+	isFit := p.match == c.log.last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
+	switch link := c.links().To(r.id); {
+	case r.state == called && isFit && p.answered > r.round && len(p.inflight) == 0 && link.ID != 0:
+		d.sleep.offers++
+		r.state, r.since, r.link, r.offer = offered, now, link.ID, d.sleep.offers
+		d.notifyFollower(r, proto.SleepNotice{Sleeps: true, Last: p.match, LeaderDisk: c.settings.Incarnation, FollowerDisk: p.disk})
+	case r.state == offered && now >= r.since+searchTimeouts*c.settings.ElectionTimeout: // no replica was there to answer
+		d.callAgain(now, r)
+	case r.state == agreed && !isFit:
+		d.callAgain(now, r)
+	}
+}
+
+// advanceLeavingOut decides which followers are not called. One whose host answers for it with refusals has no timer
+// to keep quiet, and is called once in an election timeout.
+func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajority bool) {
+	c, p, link := d.core, d.core.peer(r.id), d.core.links().To(r.id)
+	hasSearched := now >= r.since+searchTimeouts*c.settings.ElectionTimeout
+	isSilent := p.lastError != "" || now >= p.contact+c.settings.ElectionTimeout/2
+	mayRest := hasMajority && r.state == called && isSilent && p.transfer == nil
+	switch {
+	case r.state == leftOut && !hasMajority:
+		d.callAgain(now, r)
+	case mayRest && link.IsAbsent && (hasSearched || d.addresses.isOnlyOneKnown(r.id)):
+		r.state = leftOut
+	}
+	switch {
+	case r.state >= agreed:
+		p.restsUntil = Never
+	case mayRest && hasSearched && link.ID != 0 && p.lastError != "" && p.contact < r.since:
+		p.restsUntil = p.calledAt + c.settings.ElectionTimeout
+	default:
+		p.restsUntil = 0
+	}
+}
+
+// catchUpWithFollower counts the answers to pulses as contact with a follower that has agreed.
+func (d *Driver) catchUpWithFollower(now time.Duration, r *followerRest) {
+	c, p, link := d.core, d.core.peer(r.id), d.core.links().To(r.id)
+	switch {
+	case r.state == offered && link.ID != r.link:
+		d.callAgain(now, r)
+	case r.state == agreed && link.ID == r.link:
+		p.contact, p.slack = max(p.contact, link.HeardAt), c.links().Period
+	case r.state == agreed:
+		p.contact, p.mayHaveRestarted = max(p.contact, now-c.settings.ElectionTimeout), true
+		if d.callAgain(now, r); link.Peer != "" {
+			r.state = leftOut
+		}
+	case r.state == leftOut && !link.IsAbsent: // its silence proves nothing, because it was not asked
+		c.awakeSince = now
+	}
+}
+
+func (d *Driver) handleFollowerNotice(now time.Duration, n proto.RoutedNotice) {
+	s := &d.sleep.leading
+	switch r := s.restOf(n.Peer); {
+	case r == nil || r.link != n.Link || r.offer != n.Offer || n.Term != s.news.term:
+	case n.Sleeps:
+		r.state = agreed
+	default:
+		d.callAgain(now, r)
+	}
+}
+
+// noteCaller has a follower called that shows by a request that it runs, or that it misses its leader.
+func (d *Driver) noteCaller(now time.Duration, request proto.PeerRequest) {
+	r := d.sleep.leading.restOf(proto.HeaderOf(request).From)
+	if _, isVote := request.(*proto.VoteRequest); r != nil && isVote {
+		d.callAgain(now, r)
+	}
+}
+
+// callAgain withdraws the offer to a follower, which gets heartbeats again.
+func (d *Driver) callAgain(now time.Duration, r *followerRest) {
+	c := d.core
+	if r.link != 0 {
+		d.notifyFollower(r, proto.SleepNotice{})
+	}
+	if p := c.peer(r.id); p != nil {
+		p.restsUntil = 0
+	}
+	*r = followerRest{id: r.id, since: now, round: c.round}
+}
+
+func (d *Driver) notifyFollower(r *followerRest, n proto.SleepNotice) {
+	n.Group, n.Term, n.Offer = d.core.settings.Group, d.sleep.leading.news.term, r.offer
+	d.work.Notices = append(d.work.Notices, proto.RoutedNotice{Peer: r.id, Link: r.link, IsOfLeader: true, SleepNotice: n})
+}
+
+func (d *Driver) wakeLeader() {
+	s := &d.sleep.leading
+	for i := range s.peers {
+		d.callAgain(0, &s.peers[i])
+	}
+	if s.news.term != 0 {
+		*s = leaderSleep{}
+	}
+}

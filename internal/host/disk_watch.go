@@ -1,0 +1,59 @@
+package host
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/wal"
+)
+
+// Sleepers do not touch the disk, so their host watches it for them.
+
+// stallWatch finds out how long the write under way has taken, at no cost to the writes.
+type stallWatch struct {
+	wait      time.Duration
+	sampledAt time.Duration
+	isWaiting bool
+	phase     uint64
+}
+
+// sample adds at most longest to the wait, because the whole process may have been paused.
+func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration) {
+	phase := w.phase.Load()
+	if s.wait += min(now-s.sampledAt, longest); !s.isWaiting || phase != s.phase {
+		s.wait = 0
+	}
+	s.sampledAt, s.phase, s.isWaiting = now, phase, phase%2 == 1 || w.queued() > 0
+}
+
+// RoomTimeouts is how many election timeouts pass between two calls of [Host.WatchRoom].
+const RoomTimeouts = 8
+
+// WatchRoom has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
+// eighth. It may block, and one call is under way at a time.
+func (h *Host) WatchRoom() {
+	room := h.measureRoom(false)
+	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
+	if hasChanged {
+		h.watchedFree = room.Free
+	}
+	isShort := h.isVolumeShort(room)
+	if _, all := h.log.LiveBytes(0); !hasChanged && !isShort && all < int64(h.settings.LogBytes)/8*3 {
+		return
+	}
+	for _, group := range h.groups() {
+		if t := h.serving(group); t != nil && t.replica.IsAsleep() && (hasChanged || t.logShare(isShort).IsLong) {
+			t.replica.RoomChanged()
+		}
+	}
+}
+
+func (h *Host) measureRoom(release bool) wal.Room {
+	h.writer.measuring <- struct{}{}
+	defer func() { <-h.writer.measuring }()
+	return h.log.MeasureRoom(release)
+}
+
+func (h *Host) isVolumeShort(room wal.Room) bool {
+	_, all := h.log.LiveBytes(0)
+	return room.IsKnown() && all > room.Entries || h.hasRefusedWrite()
+}

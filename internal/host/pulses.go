@@ -1,0 +1,194 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/pulse"
+	"github.com/raft/raft/internal/replica"
+)
+
+// pulses connects the replicas to the links of their host.
+type pulses struct {
+	peers atomic.Pointer[[]proto.NodeID] // that are to get pulses; nil: unchanged
+
+	mu         sync.Mutex // guards what follows; taken before the host's other locks
+	exchange   *pulse.Exchange
+	rolls      map[proto.NodeID]*roll
+	lost       map[proto.NodeID]bool // for the log
+	stall      stallWatch
+	isDraining bool
+	isStopping bool
+	isEnded    bool
+}
+
+// Pulse does what is due by time, and returns when it must be called again.
+func (h *Host) Pulse() (alarm time.Duration) {
+	alarm = replica.NoAlarm
+	h.withLinks(func(p *pulses, now time.Duration) {
+		if peers := p.peers.Swap(nil); peers != nil {
+			p.exchange.SetPeers(*peers)
+		}
+		p.stall.sample(now, &h.writer, h.settings.ElectionTimeout)
+		alarm = p.exchange.Tick(now, h.stall() > 0)
+	})
+	return alarm
+}
+
+// stall returns [replica.HostState.Stall]. The lock of the pulses is held.
+func (h *Host) stall() time.Duration {
+	if wait := h.pulses.stall.wait; wait >= h.settings.DiskStallLimit {
+		return wait
+	}
+	return 0
+}
+
+// withLinks changes the links, and carries out the effects. It does nothing after [Host.EndPulses].
+func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
+	p := &h.pulses
+	p.mu.Lock()
+	if p.isEnded {
+		p.mu.Unlock()
+		return
+	}
+	now := h.env.Now()
+	change(p, now)
+	e := p.exchange.TakeEffects()
+	state := &replica.HostState{Links: p.exchange.Links(), IsDraining: p.isDraining, Stall: h.stall(), Unasked: p.exchange.Unasked()}
+	h.Budgets.Host.Store(state)
+	for _, n := range e.Notices {
+		if t := h.serving(n.Group); t != nil {
+			t.replica.ReceiveNotice(n)
+		}
+	}
+	h.reportPeers(&e, state.Links)
+	h.advanceRolls(now, e.Returned, state)
+	for i := range e.Calls {
+		e.Calls[i].Address, e.Calls[i].Unasked = h.settings.Address, h.unasked(e.Calls[i])
+	}
+	p.mu.Unlock()
+	for _, c := range e.Calls {
+		h.sendPulse(c)
+	}
+	h.wake(e.Woken)
+}
+
+func (h *Host) wake(groups []proto.GroupID) {
+	for _, group := range groups {
+		if t := h.serving(group); t != nil {
+			t.replica.Wake()
+		}
+	}
+}
+
+func (h *Host) reportPeers(e *pulse.Effects, links *proto.Links) {
+	lost := h.pulses.lost
+	for _, peer := range e.Lost {
+		lost[peer] = true
+		h.env.ReportPeer(peer, false)
+	}
+	for _, peer := range e.Returned {
+		if lost[peer] && links.To(peer).ID != 0 {
+			h.env.ReportPeer(peer, true)
+		}
+		delete(lost, peer)
+	}
+}
+
+func (h *Host) sendPulse(c pulse.Call) {
+	request := &proto.ForwardRequest{Header: proto.Header{From: h.settings.ID, To: c.To}, Kind: proto.ForwardPulse, Payload: c.Marshal()}
+	h.env.SendPulse(request, h.settings.ElectionTimeout/2, func(response proto.PeerResponse, err error) {
+		var answer proto.PulseAnswer
+		if r, ok := response.(*proto.ForwardResponse); ok {
+			err = answer.Unmarshal(r.Payload)
+		}
+		h.withLinks(func(p *pulses, now time.Duration) {
+			if isRefused := err != nil && takesNoPulses(err); err != nil {
+				if p.exchange.Failed(now, c, isRefused); !isRefused {
+					h.NoteResult(c.To, err)
+				}
+				return
+			}
+			if p.exchange.Answered(now, c, answer); p.exchange.HasSleepers(c.To) { // otherwise it may be any host with that ID
+				h.NoteResult(c.To, nil)
+			}
+			if r := p.rolls[c.To]; r != nil {
+				r.window = int64(min(max(1, answer.Window), uint64(h.settings.MaxGroups)))
+			}
+		})
+	})
+}
+
+// takesNoPulses reports whether a pulse has failed although the peer may run.
+func takesNoPulses(err error) bool {
+	return isRefusalOfOneGroup(err) && !proto.IsTemporary(err) || errors.Is(err, proto.ErrUnsupported) || errors.Is(err, proto.ErrInvalidMessage)
+}
+
+// answerPulse answers the pulse of a peer.
+func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, error) {
+	from, id := request.From, h.settings.ID
+	if request.To != id || from == id || !proto.IsValidID(from) {
+		return nil, fmt.Errorf("%w: a pulse from %q to %q arrived at %q", proto.ErrWrongNode, from, request.To, id)
+	}
+	var received proto.Pulse
+	if err := received.Unmarshal(request.Payload); err != nil {
+		return nil, err
+	}
+	var answer proto.PulseAnswer
+	h.withLinks(func(p *pulses, now time.Duration) {
+		answer = p.exchange.Receive(now, from, received)
+		if answer.IsDraining = p.isDraining || p.isStopping; p.exchange.HasSleepers(from) {
+			h.noteLeaderAt(from, received.Address)
+		}
+	})
+	return &proto.ForwardResponse{Payload: answer.Marshal()}, nil
+}
+
+// sendNotices queues the notices of a replica.
+func (h *Host) sendNotices(notices []proto.RoutedNotice) {
+	p := &h.pulses
+	p.mu.Lock()
+	for _, n := range notices {
+		p.exchange.Send(n)
+	}
+	woken := p.exchange.TakeEffects().Woken
+	p.mu.Unlock()
+	h.wake(woken)
+}
+
+// AnnounceStop tells the peers to hand no leadership to this host.
+func (h *Host) AnnounceStop() {
+	h.withLinks(func(p *pulses, _ time.Duration) { p.isStopping = true })
+}
+
+// EndPulses ends all links, before the replicas stop. Their leaders then sleep on, and do not each call in vain.
+func (h *Host) EndPulses() {
+	p := &h.pulses
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isEnded = true
+}
+
+// Links returns the links on which this host sends pulses, in the order of their peers. The slice must not be changed.
+func (h *Host) Links() []proto.Link { return h.Budgets.Host.Load().Links.Out }
+
+// SetDraining makes the host hand over all leadership and refuse new replicas, or ends that.
+func (h *Host) SetDraining(isDraining bool) {
+	h.withLinks(func(p *pulses, _ time.Duration) { p.isDraining = isDraining })
+	h.wake(h.groups())
+}
+
+// IsDraining reports what was last set.
+func (h *Host) IsDraining() bool { return h.Budgets.Host.Load().IsDraining }
+
+// publishPulsePeers lists the peers that are hosts. One that only group 0 knows may be a plain node. The book's mu is held.
+func (h *Host) publishPulsePeers() {
+	peers := slices.DeleteFunc(proto.SortedKeys(h.book.peers), func(id proto.NodeID) bool { return !h.book.peers[id].isHost() })
+	h.pulses.peers.Store(&peers)
+	h.env.WakePulser()
+}

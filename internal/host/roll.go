@@ -1,0 +1,124 @@
+package host
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/pulse"
+	"github.com/raft/raft/internal/replica"
+)
+
+// When a peer returns, the host has each group call it, a few at a time. Its pulses say how many are left. So
+// a host that has lost its disk knows when it has heard of all its replicas.
+
+// roll is the groups that have not yet dealt with the return of a peer.
+type roll struct {
+	began, movedAt time.Duration
+	waiting        []proto.GroupID
+	window         int64 // how many the peer takes at a time
+	open           *atomic.Int64
+}
+
+const (
+	listenTimeouts  = 3  // election timeouts after its start in which a host's running peers have all sent pulses
+	patientTimeouts = 10 // election timeouts for which a replica that starts, or was refused, holds things up
+)
+
+// advanceRolls begins the rolls of the peers that have returned, and continues all. The lock of the pulses is held.
+func (h *Host) advanceRolls(now time.Duration, returned []proto.NodeID, state *replica.HostState) {
+	rolls := h.pulses.rolls
+	for _, peer := range returned {
+		next := &roll{began: now, movedAt: now, waiting: h.groups(), window: 1, open: new(atomic.Int64)}
+		if last := rolls[peer]; last != nil {
+			next.open = last.open
+		}
+		rolls[peer] = next
+	}
+	for _, peer := range proto.SortedKeys(rolls) {
+		r, isAbsent := rolls[peer], state.Links.To(peer).IsAbsent
+		if !isAbsent {
+			h.advanceRoll(now, peer, r)
+		}
+		if isAbsent || r.left() == 0 {
+			delete(rolls, peer)
+		}
+	}
+	if len(state.Unasked) == 0 && now >= h.openedAt+listenTimeouts*h.settings.ElectionTimeout {
+		h.isIntroduced.Store(true)
+	}
+}
+
+func (h *Host) advanceRoll(now time.Duration, peer proto.NodeID, r *roll) {
+	for ; len(r.waiting) > 0 && r.open.Load() < r.window; r.waiting = r.waiting[1:] {
+		if h.isResuming(r.waiting[0]) && now < r.movedAt+patientTimeouts*h.settings.ElectionTimeout {
+			return
+		}
+		if t := h.serving(r.waiting[0]); t != nil && t.hasAddressOf(peer) {
+			r.movedAt = now
+			r.open.Add(1)
+			t.replica.PeerReturned(peer, r.began, func() {
+				r.open.Add(-1)
+				h.env.WakePulser()
+			})
+		}
+	}
+}
+
+func (r *roll) left() uint64 { return uint64(len(r.waiting)) + uint64(r.open.Load()) }
+
+// isResuming reports whether the replica of a group is starting with its host.
+func (h *Host) isResuming(group proto.GroupID) bool {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	t := h.tenants[group]
+	return t != nil && t.state == opening && !t.isAsked
+}
+
+// unasked returns Pulse.Unasked. The lock of the pulses is held.
+func (h *Host) unasked(c pulse.Call) uint64 {
+	if c.Link == 0 {
+		return uint64(h.Groups())
+	}
+	if r := h.pulses.rolls[c.To]; r != nil {
+		return r.left()
+	}
+	return 0
+}
+
+// noteMissed records that a leader counts on a replica which the host lacks. mu is held.
+func (h *Host) noteMissed(group proto.GroupID) {
+	h.isIntroduced.Store(false)
+	if len(h.missed) < h.settings.MaxGroups || h.missed[group] > 0 {
+		h.missed[group] = h.env.Now() + listenTimeouts*h.settings.ElectionTimeout
+	}
+}
+
+// CheckComplete returns an error while groups may count on replicas that the host lacks.
+func (h *Host) CheckComplete() error {
+	if missed := h.missedGroups(); len(missed) > 0 {
+		return fmt.Errorf("leaders count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
+	}
+	switch peers := h.Budgets.Host.Load().Unasked; {
+	case h.isIntroduced.Load():
+		return nil
+	case len(peers) > 0:
+		return fmt.Errorf("groups on %v have not called it yet", peers)
+	default:
+		return fmt.Errorf("it listens for groups that count on it, for %v after its start", listenTimeouts*h.settings.ElectionTimeout)
+	}
+}
+
+// missedGroups returns the groups without a replica whose leaders have called lately.
+func (h *Host) missedGroups() []proto.GroupID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := h.env.Now()
+	for group, until := range h.missed {
+		if t := h.tenants[group]; now >= until || t != nil && t.state == serving {
+			delete(h.missed, group)
+		}
+	}
+	return proto.SortedKeys(h.missed)
+}

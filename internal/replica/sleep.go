@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What a host tells a replica that may be asleep. Any goroutine may call these methods.
+
+// HostState lets a host use that type without importing package core.
+type HostState = core.HostState
+
+// Wake has the replica turn, and so see the present [HostState].
+func (r *Replica) Wake() { r.env.Wake() }
+
+// IsAsleep reports whether the replica slept after its last turn.
+func (r *Replica) IsAsleep() bool { return r.isAsleep.Load() }
+
+// ReceiveNotice passes the notice of a peer to the driver.
+func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(core.NoticeReceived(n)) }
+
+// PeerReturned calls done once the group has dealt with the return of a host, or cannot.
+func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func()) {
+	r.Post(core.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
+}
+
+// RoomChanged has the replica measure its room.
+func (r *Replica) RoomChanged() { r.Post(core.RoomChanged{}) }
+
+// publishSleep hands the notices of a step to the host. Only a turn calls it.
+func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
+	if len(w.Notices) > 0 {
+		r.settings.SendNotices(w.Notices)
+	}
+	if isAsleep != r.isAsleep.Load() {
+		r.isAsleep.Store(isAsleep)
+	}
+}
