@@ -42,7 +42,7 @@ one_test = mkdir -p bin && set -o pipefail && \
 	grep -q '^--- PASS: $(1) ' bin/$@.log
 
 .PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
-	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers bench-groups mutants
+	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers bench-groups bench-sleep mutants
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -166,6 +166,12 @@ bench-groups: ROUNDS = 15
 bench-groups:
 	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/performance.md
 	grep . bin/groups/results.jsonl >docs/performance-groups.jsonl
+
+# Sleeping groups beside dragonboat with quiesce, likewise.
+bench-sleep: ROUNDS = 3
+bench-sleep:
+	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/performance.md
+	grep . bin/sleep/results.jsonl >docs/performance-sleep.jsonl
 
 # Whether the tests notice mistakes: one after another is made in a copy.
 mutants:

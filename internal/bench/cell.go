@@ -42,6 +42,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.lag(ctx, p, s)
 	case manyGroups:
 		err = t.groups(ctx, s)
+	case sleeping:
+		err = t.sleep(ctx, s)
 	case beside:
 		err = t.beside(ctx, p, s)
 	default:
@@ -65,6 +67,7 @@ func (t task) options() options {
 		ShortTimeouts: slices.Contains([]kind{election, restart, rolling, failover}, t.Row.Kind),
 		Members:       t.Row.members(),
 		Groups:        t.Row.Groups,
+		Sleeps:        t.Row.Kind == sleeping,
 		RoundTrip:     t.Row.RoundTrip,
 		Forward:       t.Row.Kind == rolling,
 		LeaseReads:    t.Row.Kind == leaseRead,

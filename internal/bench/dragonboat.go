@@ -69,7 +69,7 @@ func dragonboatConfig(o options) config.NodeHostConfig {
 		tick = 15 * time.Millisecond
 	}
 	return config.NodeHostConfig{NodeHostDir: o.Dir, RTTMillisecond: uint64(tick.Milliseconds()), RaftAddress: o.Addresses[o.Node],
-		Expert: dragonboatTuningFor(o.Groups).expert()}
+		Expert: dragonboatTuningFor(o).expert()}
 }
 
 func openDragonboatHost(o options) (host, error) {
@@ -107,12 +107,24 @@ func (h dragonboatHost) Create(_ context.Context, group int) (replica, error) {
 	shard, id, m := uint64(group), dragonboatReplica(h.options.Node), new(machine)
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{m} }
 	err := h.StartConcurrentReplica(members, false, create, config.Config{
-		ReplicaID: id, ShardID: shard,
+		ReplicaID: id, ShardID: shard, Quiesce: h.options.Sleeps,
 		ElectionRTT: uint64(groupElectionTimeout / groupHeartbeat), HeartbeatRTT: 1, CheckQuorum: true, PreVote: true})
 	if err != nil {
 		return nil, err
 	}
 	return &dragonboatNode{h.NodeHost, shard, id, h.GetNoOPSession(shard), m}, nil
+}
+
+// AwaitSleep waits for the 20 election timeouts after which an idle shard is quiesced, and for two more. No call shows
+// that state.
+func (h dragonboatHost) AwaitSleep(ctx context.Context) error {
+	return pause(ctx, 22*groupElectionTimeout)
+}
+
+// Rouse begins a read. A quiesced follower never misses its leader, and a proposal does not wake it.
+func (h dragonboatHost) Rouse(group int) error {
+	_, err := h.ReadIndex(uint64(group), groupElectionTimeout)
+	return err
 }
 
 func (h dragonboatHost) Close() error {

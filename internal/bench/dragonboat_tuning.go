@@ -11,13 +11,14 @@ import (
 
 // dragonboatTuning holds the settings of dragonboat that depend on the row.
 type dragonboatTuning struct {
-	tan  bool           // instead of Pebble; it reserves 64 MiB of disk for each replica
-	soft map[string]int // the "soft settings" that differ from the defaults
+	tan   bool           // instead of Pebble; it reserves 64 MiB of disk for each replica
+	small bool           // Pebble has a buffer of 4 MiB, as tan always has
+	soft  map[string]int // the "soft settings" that differ from the defaults
 }
 
-// dragonboatTuningFor returns the best setting that was found for a number of groups. README.md lists the
-// trials. 0 stands for the rows of nodes.
-func dragonboatTuningFor(groups int) dragonboatTuning {
+// dragonboatTuningFor returns the best setting that was found for a row. README.md lists the trials.
+func dragonboatTuningFor(o options) dragonboatTuning {
+	groups := o.Groups
 	if groups == 0 { // the default queues refuse the commands of 4096 callers
 		return dragonboatTuning{tan: true, soft: map[string]int{"IncomingProposalQueueLength": 16384, "IncomingReadIndexQueueLength": 16384}}
 	}
@@ -34,7 +35,12 @@ func dragonboatTuningFor(groups int) dragonboatTuning {
 	if groups >= 1000 {
 		soft["InMemEntrySliceSize"], soft["MinEntrySliceFreeSize"] = 64, 8
 	}
-	return dragonboatTuning{tan: groups == 1, soft: soft}
+	if o.Sleeps { // a group has one caller at most, and the workers need not look for new groups all the time
+		soft["InMemEntrySliceSize"], soft["MinEntrySliceFreeSize"] = 8, 2
+		soft["IncomingProposalQueueLength"], soft["IncomingReadIndexQueueLength"] = 4, 4
+		soft["TaskBatchSize"], soft["TaskQueueInitialCap"], soft["NodeReloadMillisecond"] = 4, 4, 5000
+	}
+	return dragonboatTuning{small: o.Sleeps, tan: groups == 1, soft: soft}
 }
 
 // expert has one worker of each kind, and one log. The defaults, 16 or more of each, suit a machine with many cores.
@@ -42,8 +48,10 @@ func (t dragonboatTuning) expert() config.ExpertConfig {
 	expert := config.GetDefaultExpertConfig()
 	expert.Engine = config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}
 	expert.LogDB.Shards = 1
-	if t.tan {
+	if t.tan || t.small {
 		expert.LogDB.KVWriteBufferSize = 4 << 20
+	}
+	if t.tan {
 		expert.LogDBFactory = tan.Factory
 	}
 	return expert

@@ -64,9 +64,13 @@ func (hs *hosts) ask(ctx context.Context, s step) ([]answer, error) {
 		}
 	}
 	answers := make([]answer, len(hs.processes))
-	for range answers {
+	for left := len(answers); left > 0; {
 		select {
 		case line := <-hs.output:
+			if line.node >= len(answers) {
+				continue // it was killed
+			}
+			left--
 			if line.what == lineEnded {
 				return nil, fmt.Errorf("host %d has ended in step %q", line.node, s)
 			}
@@ -90,13 +94,18 @@ func (hs *hosts) take(ctx context.Context, steps ...step) error {
 	return nil
 }
 
-// found creates the groups, and returns once each is led by the host that [homeOf] names.
+// found creates the groups, and spreads their leaders.
 func (hs *hosts) found(ctx context.Context, groups int) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	if err := hs.take(ctx, stepOpen, stepCreate); err != nil {
 		return err
 	}
+	return hs.spread(ctx, groups)
+}
+
+// spread returns once each group is led by the host that [homeOf] names.
+func (hs *hosts) spread(ctx context.Context, groups int) error {
 	for {
 		answers, err := hs.ask(ctx, stepSpread)
 		if err != nil {

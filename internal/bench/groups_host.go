@@ -29,11 +29,23 @@ const (
 	stepClose    step = "close"
 )
 
+// The further steps of the rows of sleeping groups.
+const (
+	stepFound   step = "found"   // create the groups, and write to each
+	stepRest    step = "rest"    // until all replicas sleep
+	stepWeigh   step = "weigh"   // memory and descriptors
+	stepIdle    step = "idle"    // measure the CPU
+	stepWake    step = "wake"    // some groups, by writes
+	stepSurvive step = "survive" // write to each group, after a host was killed
+)
+
 // answer is the result of a step. Most steps leave it empty.
 type answer struct {
 	LedAtHome int          // stepSpread: groups that this host should lead, and leads
 	Measured  *measurement // stepUnload
 	State     state        // stepState
+	WroteAt   time.Time    // stepFound, stepSurvive
+	Samples   samples      // stepIdle, stepWake
 }
 
 // measurement is one host's share of a load. Errors and terms include the warm-up.
@@ -60,6 +72,10 @@ type hostProcess struct {
 	load        *groupLoad
 	from, to    usage
 	stopProfile func() error
+
+	emptyDescriptors int      // before there were groups
+	commands         []uint64 // that each replica had applied when it fell asleep
+	weight           samples
 }
 
 // runHost is the body of a host's process.
@@ -104,6 +120,18 @@ func (h *hostProcess) take(ctx context.Context, s step) (a answer, err error) {
 		a.State = digest(h.replicas)
 	case stepClose:
 		err = h.host.Close()
+	case stepFound:
+		a.WroteAt, err = h.found(ctx)
+	case stepRest:
+		err = h.rest(ctx)
+	case stepWeigh:
+		err = h.weigh()
+	case stepIdle:
+		a.Samples, err = h.idle(ctx)
+	case stepWake:
+		a.Samples, err = h.wake(ctx)
+	case stepSurvive:
+		a.WroteAt, err = h.survive(ctx)
 	default:
 		err = errors.New("there is no such step")
 	}

@@ -31,6 +31,18 @@ var (
 		linesNamed(p99, 0, manyGroups, "%s: 99th percentile"),
 		linesNamed(cpuMicros, 1, manyGroups, "%s: CPU"),
 	)}
+	sleepCosts = table{"Sleeping groups", "three hosts", slices.Concat(
+		linesNamed(idleCPU, 2, sleeping, "%s: CPU of an idle host, % of a core"),
+		linesNamed(residentKiB, 1, sleeping, "%s: resident memory per replica, KiB"),
+		linesNamed(liveKiB, 1, sleeping, "%s: live heap and stacks per replica, KiB"),
+		linesNamed(peakKiB, 1, sleeping, "%s: peak resident memory per replica, KiB"),
+		linesNamed(descriptors, 0, sleeping, "%s: descriptors that they add to a host"),
+		linesNamed(created, 0, sleeping, "%s: create them and write to each, ms"),
+		linesNamed(allWrote, 0, sleeping, "%s: write to each after a host is killed, ms"),
+		linesNamed(asleepWrite, 0, sleeping, "%s: write to a sleeping group, µs"),
+		linesNamed(awakeWrite, 0, sleeping, "%s: the next write to it, µs"),
+		linesNamed(wakeFactor, 2, sleeping, "%s: the first write divided by the next"),
+	)}
 )
 
 // tables lists the report's tables: rates and times first, then the figures that explain them.
@@ -53,6 +65,7 @@ var tables = []table{
 	{"Reads: 99th percentile of the latency, µs", "reads", linesOf(p99, 1, leaderRead, followerRead, leaseRead)},
 	{"Reads: CPU time of the process per read, µs", "reads", linesOf(cpuMicros, 1, leaderRead, followerRead, leaseRead)},
 	groupCosts,
+	sleepCosts,
 	{"Many groups: details", "three hosts", slices.Concat(
 		linesNamed(allocations, 1, manyGroups, "%s: allocations per command"),
 		linesNamed(flushes, 4, manyGroups, "%s: disk flushes per command"),
@@ -161,7 +174,7 @@ func (r row) label() string {
 		return fmt.Sprintf("%s, %s%s", size(r.Bytes, " "), r.clients("caller"), where)
 	case clusterSize:
 		return fmt.Sprintf("%d members, %s, %s", r.members(), size(r.Bytes, " "), r.clients("caller"))
-	case manyGroups:
+	case manyGroups, sleeping:
 		return counted(r.Groups, "group")
 	case roundTrip:
 		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.clients("caller"))

@@ -241,6 +241,7 @@ func (r result) String() string {
 		{rate, "/s"}, {p50, " µs p50"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"},
 		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
 		{failures, " errors"}, {newTerms, " elections"},
+		{created, " ms to create"}, {gaveUp, " s were not enough"}, {residentKiB, " KiB a replica"}, {allWrote, " ms after a kill"},
 	} {
 		if v, ok := median(r.Samples[m.metric]); ok {
 			figures = append(figures, fmt.Sprintf("%.0f%s", v, m.unit))

@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/raft/raft"
 )
@@ -37,6 +39,22 @@ func (h *ourHost) Create(ctx context.Context, group int) (replica, error) {
 	}
 	return &ourNode{Node: n, machine: &h.machines[group]}, nil
 }
+
+func (h *ourHost) AwaitSleep(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for group, n := range h.Nodes() {
+		for !n.Status().Asleep {
+			if err := pause(ctx, groupHeartbeat); err != nil {
+				return fmt.Errorf("group %d does not sleep: %w", group, err)
+			}
+		}
+	}
+	return pause(ctx, groupElectionTimeout) // timers that were set before still fire
+}
+
+// Rouse does nothing, because the host wakes the followers of a lost leader.
+func (h *ourHost) Rouse(int) error { return nil }
 
 func (h *ourHost) Close() error { return cmp.Or(h.Stop(context.Background()), h.Err()) }
 

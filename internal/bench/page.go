@@ -17,19 +17,24 @@ type section struct {
 	hasPicture bool
 }
 
-// The rows of groups have their own section, because they need longer cells.
+// The rows of groups have their own sections, because they need longer cells.
 var (
 	nodeSection  = section{name: "bench", shows: row.isOnPage, hasPicture: true, write: func(w io.Writer, rs results) { writeTables(w, rs, pageTables) }}
-	groupSection = section{name: "groups", shows: func(r row) bool { return r.Kind == manyGroups }, write: writeGroupTables}
+	groupSection = sectionOf(manyGroups, groupRates, groupCosts)
+	sleepSection = sectionOf(sleeping, sleepCosts)
 )
 
 func (s section) beginMark() string { return "<!-- " + s.name + ": begin -->" }
 func (s section) endMark() string   { return "<!-- " + s.name + ": end -->" }
 
-func writeGroupTables(w io.Writer, rs results) {
-	fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(summary(rs)))
-	groupRates.write(w, rs)
-	groupCosts.write(w, rs)
+// sectionOf returns the section for the rows of one kind.
+func sectionOf(k kind, tables ...table) section {
+	return section{name: string(k), shows: func(r row) bool { return r.Kind == k }, write: func(w io.Writer, rs results) {
+		fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(summary(rs)))
+		for _, t := range tables {
+			t.write(w, rs)
+		}
+	}}
 }
 
 // pageTables are the comparisons in nodeSection. It also has all of ourTables.
@@ -64,13 +69,12 @@ func (r row) isOnPage() bool {
 
 // updatePage puts tables into the first section of a Markdown file that the results fill, and its picture beside the file.
 func updatePage(name string, rs results, picture []byte) error {
-	s := nodeSection
-	if !rs.fill(s) {
-		s = groupSection
-	}
-	if !rs.fill(s) {
+	sections := []section{nodeSection, groupSection, sleepSection}
+	filled := slices.IndexFunc(sections, rs.fill)
+	if filled < 0 {
 		return fmt.Errorf("%s keeps its tables: these are others, or not all", name)
 	}
+	s := sections[filled]
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return err

@@ -87,6 +87,7 @@ type options struct {
 	Node          int           // from 0
 	Members       int           // of the cluster
 	Groups        int           // on a host, which then has groupElectionTimeout and groupHeartbeat; 0 for a node
+	Sleeps        bool          // idle groups should sleep, and the host is a [sleeper]
 	Addresses     []string      // of all nodes
 	Dir           string        // the node's own
 	Bytes         int           // of a command: a hint for tuning

@@ -39,3 +39,15 @@ func (t task) writeProfile(name string) error {
 	}
 	return errors.Join(pprof.Lookup(name).WriteTo(file, 0), file.Close())
 }
+
+// profiled runs one phase of a cell, which gets its own profiles.
+func (t task) profiled(phase string, run func() error) error {
+	if t.Profiles != "" {
+		t.Profiles += "-" + phase
+	}
+	stop, err := t.profile()
+	if err != nil {
+		return err
+	}
+	return errors.Join(run(), stop())
+}

@@ -41,6 +41,7 @@ func writeReport(out, page string, progress io.Writer) error {
 	commandRates.write(progress, rs)
 	readRates.write(progress, rs)
 	groupRates.write(progress, rs)
+	sleepCosts.write(progress, rs)
 	fmt.Fprintf(progress, "\n%s has all figures.\n", filepath.Join(out, reportFile))
 	if page == "" {
 		return nil
@@ -90,6 +91,9 @@ func summary(rs results) string {
 		}
 		if n, _ := median(r.Samples[newTerms]); n > 0 {
 			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %.0f elections under load", r.Peer, r.Row, r.Round, n))
+		}
+		for _, seconds := range r.Samples[gaveUp] {
+			failed = append(failed, fmt.Sprintf("%s in %s, round %d: not every group had taken a write after %.0f s", r.Peer, r.Row, r.Round, seconds))
 		}
 		if r.Error != "" && !rs.has(r.Row, r.Peer, r.Round) {
 			line, _, _ := strings.Cut(r.Error, "\n")

@@ -36,6 +36,22 @@ const (
 	newTerms    metric = "newTerms"      // elections under load, in all groups together
 )
 
+// The metrics of sleeping groups. Memory is that of a host's whole process, divided by its replicas.
+const (
+	created      metric = "createdMillis"    // until each group has taken a write
+	gaveUp       metric = "gaveUpSeconds"    // after which the groups were still not created
+	idleCPU      metric = "idlePercent"      // of a core, for one host
+	collectorCPU metric = "collectorPercent" // the part of it that was added for the forced collection
+	residentKiB  metric = "residentKiB"
+	peakKiB      metric = "peakKiB"     // resident
+	liveKiB      metric = "liveKiB"     // live heap and stacks
+	descriptors  metric = "descriptors" // that a host has beyond those without groups
+	asleepWrite  metric = "asleepMicros"
+	awakeWrite   metric = "awakeMicros"
+	wakeFactor   metric = "wakeFactor"     // the first of these two, divided by the second
+	allWrote     metric = "allWroteMillis" // from the kill of a host until each group has taken a write
+)
+
 // samples are the measurements of a cell. Most metrics have one value, and some have several.
 type samples map[metric][]float64
 

@@ -25,6 +25,7 @@ const (
 	rolling      kind = "rolling"       // pauses in writes while leaders are stopped and started again
 	failover     kind = "failover"      // elections in one cluster whose leaders are killed and started again
 	manyGroups   kind = "groups"        // commands, by the number of groups on three hosts
+	sleeping     kind = "sleep"         // idle groups on three hosts
 )
 
 // oursOnly reports whether rows of the kind are measured for this library only.
@@ -43,6 +44,7 @@ type row struct {
 	Trials   int  `json:"trials,omitempty"`   // changes of the leader in a cell
 	Frozen   bool `json:"frozen,omitempty"`   // the leader is stopped, not killed
 	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
+	Wakes    bool `json:"wakes,omitempty"`    // sleeping groups are woken, by writes and by a kill
 
 	Members   int           `json:"members,omitempty"`   // 0: three
 	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
@@ -96,7 +98,9 @@ func allRows() []row {
 	for _, groups := range []int{1, 16, 256, 1000} {
 		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
 	}
-	return all
+	return append(all,
+		row{Kind: sleeping, Bytes: 128, Groups: 1000, Wakes: true},
+		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
 }
 
 // name returns the row's name in results and for -rows.
@@ -106,7 +110,7 @@ func (r row) name() string {
 		return fmt.Sprintf("%s/%s", r.Kind, r.end())
 	case clusterSize:
 		return fmt.Sprintf("%s/%d", r.Kind, r.members())
-	case manyGroups:
+	case manyGroups, sleeping:
 		return fmt.Sprintf("%s/%d", r.Kind, r.Groups)
 	case roundTrip:
 		return fmt.Sprintf("%s/%v/%s", r.Kind, r.RoundTrip, r.load())

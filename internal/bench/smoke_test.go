@@ -59,6 +59,7 @@ var requiredMetrics = map[kind][]metric{
 	roundTrip:    {rate, p50},
 	rolling:      {longestGap},
 	failover:     {wrote},
+	sleeping:     {created, idleCPU, residentKiB, liveKiB, peakKiB, asleepWrite, awakeWrite, wakeFactor, allWrote},
 	manyGroups:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
 }
 
@@ -131,6 +132,14 @@ func TestGroups(t *testing.T) {
 	profiles, err := filepath.Glob(filepath.Join(m.out, "groups-*-host[012].cpu.pprof"))
 	require.NoError(t, err)
 	require.Len(t, profiles, 3*len(m.cells()))
+}
+
+func TestSleepingGroups(t *testing.T) {
+	r := row{Kind: sleeping, Bytes: 128, Groups: 48, Wakes: true}
+	m, _ := smoke(t, ours, []row{r})
+	rs, err := readResults(resultsFile(m.out))
+	require.NoError(t, err)
+	require.Less(t, rs.values(r.name(), ours, descriptors)[0], float64(r.Groups)/2)
 }
 
 // A host that fails ends the cell at once, with its reason.

@@ -51,7 +51,7 @@ func taskOfThisProcess() (t task, ok bool, err error) {
 
 // prepare sets up the working directory of a cell's processes.
 func (t task) prepare() error {
-	return errors.Join(dragonboatTuningFor(t.Row.Groups).writeSoft(t.Dir), makeAddresses(t.Dir, t.Row.members()))
+	return errors.Join(dragonboatTuningFor(t.options()).writeSoft(t.Dir), makeAddresses(t.Dir, t.Row.members()))
 }
 
 // command returns the process for the task, not yet started. It does not inherit this process's garbage

@@ -18,6 +18,8 @@ type usage struct {
 	busy    time.Duration // of the machine, all CPUs
 	mallocs uint64        // of this process
 	flushes uint64        // of the device that dir is on
+
+	collections uint32 // of garbage, in this process
 }
 
 func usageNow(dir string) usage {
@@ -31,6 +33,8 @@ func usageNow(dir string) usage {
 		mallocs: m.Mallocs,
 		flushes: deviceFlushes(dir),
 		at:      time.Now(),
+
+		collections: m.NumGC,
 	}
 }
 

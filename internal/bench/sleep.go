@@ -1,0 +1,109 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// creationLimit is how long a library gets to create the groups of a row. One that takes longer has no other figures.
+const creationLimit = time.Minute
+
+// sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.
+func (t task) sleep(ctx context.Context, s samples) error {
+	hs, err := t.startHosts(ctx)
+	if err != nil {
+		return err
+	}
+	defer hs.kill()
+	if err := hs.take(ctx, stepOpen); err != nil {
+		return err
+	}
+	creating, cancel := context.WithTimeout(ctx, creationLimit)
+	defer cancel()
+	switch err := hs.timeWrites(creating, stepFound, time.Now(), s, created); {
+	case errors.Is(err, context.DeadlineExceeded) && t.Peer != ours:
+		s.add(gaveUp, creationLimit.Seconds())
+		return nil
+	case err != nil:
+		return err
+	}
+	if err := hs.spread(ctx, t.Row.Groups); err != nil {
+		return err
+	}
+	if err := t.measureIdle(ctx, hs, s); err != nil {
+		return err
+	}
+	if t.Row.Wakes {
+		if err := t.measureWaking(ctx, hs, s); err != nil {
+			return err
+		}
+	}
+	_, err = t.awaitEqual(ctx, hs)
+	return err
+}
+
+// timeWrites has the hosts take a step that writes to every group, and adds the time until the last write.
+func (hs *hosts) timeWrites(ctx context.Context, writing step, began time.Time, s samples, m metric) error {
+	answers, err := hs.ask(ctx, writing)
+	if err != nil {
+		return err
+	}
+	var took time.Duration
+	for _, a := range answers {
+		took = max(took, a.WroteAt.Sub(began))
+	}
+	s.add(m, millis(took))
+	return nil
+}
+
+// measureIdle adds the costs of sleeping groups. Each figure is that of the host where it is highest.
+func (t task) measureIdle(ctx context.Context, hs *hosts, s samples) error {
+	if err := hs.take(ctx, stepRest, stepWeigh); err != nil {
+		return err
+	}
+	answers, err := hs.ask(ctx, stepIdle)
+	if err != nil {
+		return err
+	}
+	for m := range answers[0].Samples {
+		var highest float64
+		for _, a := range answers {
+			highest = max(highest, medianOf(a.Samples[m]))
+		}
+		s.add(m, highest)
+	}
+	return nil
+}
+
+// measureWaking writes to some sleeping groups. Once they sleep again it kills a host, and writes to all.
+func (t task) measureWaking(ctx context.Context, hs *hosts, s samples) error {
+	answers, err := hs.ask(ctx, stepWake)
+	if err != nil {
+		return err
+	}
+	first, usual := medianOf(answers[0].Samples[asleepWrite]), medianOf(answers[0].Samples[awakeWrite])
+	s.add(asleepWrite, first)
+	s.add(awakeWrite, usual)
+	s.add(wakeFactor, first/usual)
+	if err := hs.spread(ctx, t.Row.Groups); err != nil {
+		return err
+	}
+	if _, err := t.awaitEqual(ctx, hs); err != nil {
+		return err
+	}
+	if err := hs.take(ctx, stepRest); err != nil {
+		return err
+	}
+	victim, killedAt := hs.processes[t.Row.victim()], time.Now()
+	if err := victim.Process.Kill(); err != nil {
+		return fmt.Errorf("cannot kill a host: %w", err)
+	}
+	defer func() { _ = victim.Wait() }() // it reports the kill
+	hs.processes = hs.processes[:t.Row.victim()]
+	return hs.timeWrites(ctx, stepSurvive, killedAt, s, allWrote)
+}
+
+// victim returns the host that is killed, which is the last.
+func (r row) victim() int { return r.members() - 1 }
