@@ -8,7 +8,7 @@ import (
 )
 
 // creationLimit is how long a library gets to create the groups of a row. One that takes longer has no other figures.
-const creationLimit = time.Minute
+const creationLimit = 100 * time.Second
 
 // sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.
 func (t task) sleep(ctx context.Context, s samples) error {
