@@ -39,7 +39,7 @@ func (h *hostedHome) start() {
 	}
 }
 
-// run starts the node, waits while the workers of the host turn it, and ends it.
+// run starts the node, and leaves it to the workers of the host.
 func (h *hostedHome) run() {
 	err := errors.New("raft: HostConfig.Open ended the goroutine that it was called from")
 	defer func() {
@@ -58,7 +58,8 @@ func (h *hostedHome) run() {
 		return
 	}
 	close(h.made)
-	n.finish(n.run(h.host.ctx))
+	h.host.active.Add(1)
+	n.run(h.host.ctx, func(error) { h.host.active.Done() })
 }
 
 // refuse ends a run that has no node.
@@ -90,7 +91,7 @@ func (h *hostedHome) open() (*Node, error) {
 	if sm == nil {
 		return nil, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, c.ID, t.Group)
 	}
-	n, err := newNode(h.host.given, config, sm, h.host.transport, h, h.configure)
+	n, err := newNode(&h.host.given, config, sm, h.host.transport, h, h.configure)
 	if err != nil {
 		return nil, err
 	}

@@ -88,14 +88,16 @@ func (l *loop) OpenDisk(ctx context.Context) error {
 func (l *loop) DataDir() replica.Directory { return l.home.directory() }
 func (l *loop) Listen() error              { return l.home.listen(nil) }
 
-// serve turns the replica until it has stopped, and returns why.
-func (l *loop) serve(ctx context.Context) error {
-	defer context.AfterFunc(ctx, l.Wake)()
+// serve turns the replica until it has stopped, and then calls ended. On a host it returns at once.
+func (l *loop) serve(ctx context.Context, ended func()) {
+	stopWatching := context.AfterFunc(ctx, l.Wake)
 	l.timer, l.timerAt = time.AfterFunc(time.Hour, l.Wake), replica.NoAlarm
-	defer l.timer.Stop()
 	l.running = ctx
-	l.runner.serve()
-	return l.replica.StopCause()
+	l.runner.serve(func() {
+		l.timer.Stop()
+		stopWatching()
+		ended()
+	})
 }
 
 // turn turns the replica once, or stops it.

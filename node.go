@@ -87,7 +87,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 		return nil, err
 	}
 	home := new(ownHome)
-	n, err := newNode(given, config, sm, transport, home, func(*replica.Settings) {})
+	n, err := newNode(&given, config, sm, transport, home, func(*replica.Settings) {})
 	home.node = n
 	return n, err
 }
@@ -115,18 +115,18 @@ func (c *Config) checkAddresses(transport Transport) error {
 
 // newNode returns a node with a valid config, which is given with its defaults. configure completes the settings
 // of its replica.
-func newNode(given, config Config, sm StateMachine, transport Transport, home home, configure func(*replica.Settings)) (*Node, error) {
+func newNode(given *Config, config Config, sm StateMachine, transport Transport, home home, configure func(*replica.Settings)) (*Node, error) {
 	if err := checkMachine(sm); err != nil {
 		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
 		config: config, home: home, transport: transport, features: featuresOf(transport),
-		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, current: config, fields: tunable},
+		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, fields: tunable},
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 	}
-	n.loop = newLoop(n)
+	n.tuning.current, n.loop = &n.config, newLoop(n)
 	machine := funcsOf(sm, config.ApplyErrors)
 	settings := config.replicaSettings(machine, n.features.streamer != nil)
 	settings.Epoch = n.loop.epoch
@@ -157,9 +157,9 @@ func (n *Node) Run(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	err := n.run(ctx)
-	n.finish(err)
-	return err
+	var result error
+	n.run(ctx, func(err error) { result = err }) // a node with a host was claimed by it
+	return result
 }
 
 // claimRun reserves the one run of the node, or reports why it cannot run.
@@ -190,10 +190,7 @@ func (n *Node) Start(ctx context.Context) error {
 		return err
 	}
 	running, giveUp := context.WithCancel(context.Background())
-	go func() {
-		defer giveUp()
-		n.finish(n.run(running))
-	}()
+	go n.run(running, func(error) { giveUp() })
 	err := n.awaitStart(ctx)
 	if err != nil {
 		giveUp()
@@ -326,8 +323,14 @@ func (n *Node) runProcedure(ctx context.Context, p procedure.Procedure) (Result,
 }
 
 // run serves until the node stops: with one disk, or after repairs with one after another.
-func (n *Node) run(ctx context.Context) error {
-	r, l := n.replica, n.loop
+// It then calls ended with the reason. On a host it returns once the node has started.
+func (n *Node) run(ctx context.Context, ended func(error)) {
+	r := n.replica
+	end := func(err error) {
+		err = n.release(ctx, err)
+		n.finish(err)
+		ended(err)
+	}
 	err := n.start(ctx)
 	switch {
 	case err == nil:
@@ -338,9 +341,16 @@ func (n *Node) run(ctx context.Context) error {
 	default:
 		r.Fail(err)
 	}
-	if !r.HasStopped() {
-		err = l.serve(ctx)
+	if r.HasStopped() {
+		end(err)
+		return
 	}
+	n.loop.serve(ctx, func() { end(r.StopCause()) })
+}
+
+// release frees what a node has used, after it has stopped with err. It returns the first error.
+func (n *Node) release(ctx context.Context, err error) error {
+	r, l := n.replica, n.loop
 	l.betweenDisks.Wait()
 	r.UnlockDirectory()
 	l.releaseDisk()

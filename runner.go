@@ -10,8 +10,9 @@ import (
 
 // runner provides the goroutines for the turns of a loop and for its applier.
 type runner interface {
-	// serve turns the loop after each call of wake, until the replica has stopped.
-	serve()
+	// serve turns the loop after each call of wake, until the replica has stopped. It then calls ended, which may
+	// block. It may return before that.
+	serve(ended func())
 	wake()
 
 	// These frame the work on one disk. Tasks come one at a time, and count among the workers of the loop.
@@ -27,13 +28,14 @@ type ownRunner struct {
 	applies chan replica.ApplyTask
 }
 
-func (r *ownRunner) serve() {
+func (r *ownRunner) serve(ended func()) {
 	for goesOn := true; goesOn; goesOn = r.loop.turn() {
 		<-r.woken
 		if r.loop.replica.IsCrowded() {
 			runtime.Gosched() // callers that were just answered may leave more for this batch
 		}
 	}
+	ended()
 }
 
 func (r *ownRunner) wake() {
@@ -55,31 +57,31 @@ func (r *ownRunner) beginApplying() {
 func (r *ownRunner) apply(task replica.ApplyTask) { r.applies <- task }
 func (r *ownRunner) endApplying()                 { close(r.applies) }
 
-// pooledRunner borrows the workers of a host.
+// pooledRunner borrows the workers of a host, so an idle replica has no goroutine.
 type pooledRunner struct {
 	loop      *loop
 	turns     workpool.Task
 	isCrowded atomic.Bool // at the last turn
 	applier   pooledApplier
-	stopped   chan struct{}
+	ended     func()
 }
 
 func newPooledRunner(l *loop, pool *workpool.Pool) *pooledRunner {
-	r := &pooledRunner{loop: l, stopped: make(chan struct{})}
+	r := &pooledRunner{loop: l}
 	r.turns.Pool, r.applier.runs.Pool, r.applier.loop = pool, pool, l
 	r.applier.runs.Start(&r.applier)
 	return r
 }
 
-func (r *pooledRunner) serve() {
+func (r *pooledRunner) serve(ended func()) {
+	r.ended = ended
 	r.turns.Start(r)
-	<-r.stopped
 }
 
 // Run makes one turn.
 func (r *pooledRunner) Run() (goesOn bool) {
 	if !r.loop.turn() {
-		close(r.stopped)
+		go r.ended()
 		return false
 	}
 	if isCrowded := r.loop.replica.IsCrowded(); isCrowded != r.isCrowded.Load() {

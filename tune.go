@@ -19,11 +19,11 @@ var tunableOnHost = tunable[:3]
 
 // tuning is the Config of a node as Tune has left it.
 type tuning struct {
-	given  Config   // to NewNode, without defaults
+	given  *Config  // to NewNode, without defaults
 	fields []string // that may change
 
 	mu      sync.Mutex // held during a call of Tune
-	current Config
+	current *Config    // never changed, only replaced
 }
 
 // Tune changes settings of this node while it runs, or before: SnapshotEntries, SnapshotBytes, TrailingEntries,
@@ -53,7 +53,7 @@ func (n *Node) Tune(change func(*Config)) error {
 	if err := n.replica.Inbox.ClosedBecause(); err != nil {
 		return err
 	}
-	t.current = next
+	t.current = &next
 	n.scrubber.SetRate(next.ScrubRate)
 	n.replica.Tune(replica.Tuning{
 		SnapshotEntries: next.SnapshotEntries, SnapshotBytes: next.SnapshotBytes,
@@ -65,8 +65,8 @@ func (n *Node) Tune(change func(*Config)) error {
 // adopt returns the Config in force with the tunable fields of wanted, and the names of the other fields that
 // differ. A field may also be as it was given to NewNode, because a program may assign its whole Config again.
 func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
-	next = t.current
-	from, to, given := reflect.ValueOf(wanted), reflect.ValueOf(&next).Elem(), reflect.ValueOf(t.given)
+	next = *t.current
+	from, to, given := reflect.ValueOf(wanted), reflect.ValueOf(&next).Elem(), reflect.ValueOf(*t.given)
 	for i := range from.NumField() {
 		switch name, value := from.Type().Field(i).Name, from.Field(i); {
 		case slices.Contains(t.fields, name):

@@ -38,12 +38,15 @@ func SeparateCopy(ctx context.Context, storage store.Storage, as StartSettings) 
 		unchanged = loadedStorage{storage, state}
 	}
 	hard, snapshots := state.HardState, store.SnapshotsOf(storage)
+	if hard.ID != as.ID || snapshots == nil {
+		return unchanged, KeptCluster, nil // it is empty, or the replica says why it cannot start
+	}
 	c, err := core.New(core.Settings{
 		ID: as.ID, Address: as.Address, Cluster: as.Cluster, Join: true,
 		Fingerprint: hard.Fingerprint, Incarnation: hard.Incarnation, ElectionTimeout: 1,
 	}, state, 0, 0)
-	if isUsable := err == nil && hard.ID == as.ID && snapshots != nil; !isUsable {
-		return unchanged, KeptCluster, nil // it is empty, or the replica says why it cannot start
+	if err != nil {
+		return unchanged, KeptCluster, nil // the replica says why it cannot start
 	}
 	fingerprint, next := c.Identify(as.Peers)
 	if fingerprint == hard.Fingerprint {
