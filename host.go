@@ -12,6 +12,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/logging"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
 // Host runs the members of many groups in one process. Each group is a cluster with its own leader and its own
@@ -45,7 +46,7 @@ type Host struct {
 	homes    map[GroupID]*hostedHome // the last run of each replica that has a Node
 	starts   map[*host.Tenant]*hostedHome
 	active   sync.WaitGroup // runs of replicas, and deletions; grows only until stopping is set
-	retired  Metrics        // of nodes that are not in homes any more
+	retired  replica.Meters // of nodes that are not in homes any more
 }
 
 // NewHost checks the configuration and returns a host that is ready to start. It writes nothing. The error

@@ -202,7 +202,7 @@ func (h *Host) forgetUnlessKept(group GroupID) {
 // forget drops the stopped node of a group, if there is one, and keeps what it has counted. mu is held.
 func (h *Host) forget(group GroupID) {
 	if home := h.homes[group]; home != nil {
-		h.retired.add(home.node.Metrics())
+		h.retired.Add(&home.node.replica.Meters)
 		delete(h.homes, group)
 	}
 }

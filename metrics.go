@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/meter"
+	"github.com/raft/raft/internal/replica"
 )
 
 // Metrics is what a node has counted since its start. It is a copy. Indexes, the leader and the lag
@@ -81,18 +82,28 @@ func shortHistogram(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1
 // Metrics returns a copy of the node's counters. It waits neither for the event loop nor for a disk,
 // and works before Run and after it.
 func (n *Node) Metrics() Metrics {
-	m := &n.replica.Meters
+	m := metricsOf(&n.replica.Meters)
+	m.addPresent(n.replica, n.loop.Now())
+	return m
+}
+
+// addPresent adds what a replica says about the present.
+func (m *Metrics) addPresent(r *replica.Replica, now time.Duration) {
+	m.ProposalsPending += r.Inbox.Queued() + int(r.Meters.Stages.Pending.Load())
+	m.OldestEntryAge = max(m.OldestEntryAge, r.Meters.OldestEntryAge(now))
+}
+
+func metricsOf(m *replica.Meters) Metrics {
 	short := shortHistogram
 	long := func(h *meter.Histogram) Histogram { return histogram(h, 10, 30, 1e6) } // 1 ms to 18 min
 	return Metrics{
 		ProposalsCommitted: m.Committed.Load(), ProposalsNotLeader: m.NotLeader.Load(),
 		ProposalsRefused: m.Refused.Load(), ProposalsUnknown: m.Unknown.Load(),
-		ProposalsPending: n.replica.Inbox.Queued() + int(m.Stages.Pending.Load()),
-		Proposal:         short(&m.Stages.Total), StageQueue: short(&m.Stages.Queue), StageDisk: short(&m.Stages.Disk),
+		Proposal: short(&m.Stages.Total), StageQueue: short(&m.Stages.Queue), StageDisk: short(&m.Stages.Disk),
 		StageNetwork: short(&m.Stages.Network), StageApply: short(&m.Stages.Apply),
 		Apply: short(&m.Apply), ApplyEntries: histogram(&m.ApplyEntries, 0, 16, 1),
 		Sync: short(&m.Sync), WrittenBytes: m.Written.Load(),
-		Segments: int(m.Segments.Load()), OldestEntryAge: time.Duration(m.Oldest.Load()),
+		Segments:      int(m.Segments.Load()),
 		LeaderChanges: m.Leaders.Load(), ElectionsWon: m.Won.Load(), ElectionsLost: m.Lost.Load(), Election: long(&m.Election),
 		ReadsLinearizable: m.Reads[ReadLinearizable].Load(), ReadsConfirmed: m.Reads[ReadConfirmed].Load(),
 		ReadsLocal: m.Reads[ReadLocal].Load(), ReadsByLease: m.Leased.Load(), Read: short(&m.Read),

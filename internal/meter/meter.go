@@ -1,5 +1,5 @@
-// Package meter counts and times without locks and without allocating. It reads no clock: the caller
-// passes times that it has anyway.
+// Package meter counts and times without locks. A meter allocates once, when it is used, because a host has
+// thousands of replicas that use few of theirs. The package reads no clock: the caller passes times that it has anyway.
 package meter
 
 import (
@@ -9,17 +9,43 @@ import (
 	"unsafe"
 )
 
+// allocated returns what p points to, and allocates it for the first that asks.
+func allocated[T any](p *atomic.Pointer[T]) *T {
+	if p.Load() == nil {
+		p.CompareAndSwap(nil, new(T))
+	}
+	return p.Load()
+}
+
 // Histogram counts whole numbers in buckets whose bounds are 1, 2, 4 and so on. Its methods may be
 // called from any goroutine.
-type Histogram struct {
+type Histogram struct{ buckets atomic.Pointer[buckets] }
+
+type buckets struct {
 	sum    atomic.Uint64
 	counts [33]atomic.Uint64 // the last has no bound
 }
 
 // Add counts a value n times.
 func (h *Histogram) Add(value uint64, n int) {
-	h.counts[min(bits.Len64(max(value, 1)-1), len(h.counts)-1)].Add(uint64(n))
-	h.sum.Add(value * uint64(n))
+	b := allocated(&h.buckets)
+	b.counts[min(bits.Len64(max(value, 1)-1), len(b.counts)-1)].Add(uint64(n))
+	b.sum.Add(value * uint64(n))
+}
+
+// Merge counts the values of another histogram.
+func (h *Histogram) Merge(other *Histogram) {
+	from := other.buckets.Load()
+	if from == nil {
+		return
+	}
+	b := allocated(&h.buckets)
+	for i := range from.counts {
+		if n := from.counts[i].Load(); n > 0 {
+			b.counts[i].Add(n)
+		}
+	}
+	b.sum.Add(from.sum.Load())
 }
 
 // Time counts a duration n times, in microseconds.
@@ -27,35 +53,56 @@ func (h *Histogram) Time(d time.Duration, n int) { h.Add(uint64(max(d, 0)/time.M
 
 // Read returns how many values are at most 1<<i, for each i, and their sum. The last count is that of all.
 func (h *Histogram) Read() (upTo [33]uint64, sum uint64) {
-	all := uint64(0)
-	for i := range h.counts {
-		all += h.counts[i].Load()
+	b, all := h.buckets.Load(), uint64(0)
+	if b == nil {
+		return upTo, 0
+	}
+	for i := range b.counts {
+		all += b.counts[i].Load()
 		upTo[i] = all
 	}
-	return upTo, h.sum.Load()
+	return upTo, b.sum.Load()
 }
 
 // Counter is a striped counter, for many goroutines that count millions of times a second. With a single
 // number their processors would spend half the time passing its cache line around.
 type Counter struct {
-	stripes [64]struct {
-		atomic.Uint64
-		_ [56]byte
-	}
+	plain   atomic.Uint64
+	stripes atomic.Pointer[stripes]
 }
+
+type stripes [64]struct {
+	atomic.Uint64
+	_ [56]byte
+}
+
+// stripedFrom is the count at which a Counter is worth the 4 KiB of its stripes.
+const stripedFrom = 1 << 12
+
+// Add adds to the count, without the stripes.
+func (c *Counter) Add(n uint64) { c.plain.Add(n) }
 
 // Increment adds one, to a stripe that the address of the goroutine's stack chooses.
 func (c *Counter) Increment() {
+	s := c.stripes.Load()
+	if s == nil {
+		if c.plain.Add(1) >= stripedFrom {
+			allocated(&c.stripes)
+		}
+		return
+	}
 	var local byte
-	c.stripes[uint64(uintptr(unsafe.Pointer(&local)))*0x9e3779b97f4a7c15>>58].Add(1)
+	s[uint64(uintptr(unsafe.Pointer(&local)))*0x9e3779b97f4a7c15>>58].Add(1)
 }
 
 // Load returns the count.
 func (c *Counter) Load() (sum uint64) {
-	for i := range c.stripes {
-		sum += c.stripes[i].Load()
+	if s := c.stripes.Load(); s != nil {
+		for i := range s {
+			sum += s[i].Load()
+		}
 	}
-	return sum
+	return sum + c.plain.Load()
 }
 
 // Span times a sequence of tasks, of which one runs at a time.
@@ -129,32 +176,41 @@ func (s *Stages) Reset() {
 	s.Pending.Store(0)
 }
 
-// Ages estimates how long a log has held its entries. It is not safe for concurrent use.
+// Ages estimates since when a log has held its entries. It is not safe for concurrent use.
 type Ages struct{ samples []sample }
 
+// sample says that the entries up to last have come at about that time, unless an earlier sample has them.
 type sample struct {
 	last uint64
 	at   time.Duration
 }
 
-const maxSamples = 1024
+const (
+	maxSamples = 1024
+	sampleSpan = time.Second // entries that come within it share a sample
+)
 
-// Oldest records that the log has the entries from first to last, and returns the age of the first.
-func (a *Ages) Oldest(now time.Duration, first, last uint64) time.Duration {
+// Oldest records that the log has the entries from first to last, and returns when the first has come. ok is false
+// if there is none.
+func (a *Ages) Oldest(now time.Duration, first, last uint64) (at time.Duration, ok bool) {
 	if len(a.samples) == maxSamples { // keep every second one
 		for i := range maxSamples / 2 {
 			a.samples[i] = a.samples[2*i]
 		}
 		a.samples = a.samples[:maxSamples/2]
 	}
-	if n := len(a.samples); n == 0 || a.samples[n-1].last < last {
+	switch n := len(a.samples); {
+	case n > 0 && last <= a.samples[n-1].last:
+	case n > 0 && now < a.samples[n-1].at+sampleSpan:
+		a.samples[n-1].last = last
+	default:
 		a.samples = append(a.samples, sample{last, now})
 	}
 	for len(a.samples) > 0 && a.samples[0].last < first {
 		a.samples = a.samples[1:]
 	}
 	if len(a.samples) == 0 {
-		return 0
+		return 0, false
 	}
-	return now - a.samples[0].at
+	return a.samples[0].at, true
 }

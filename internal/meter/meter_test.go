@@ -40,21 +40,40 @@ func TestCounter(t *testing.T) {
 	var c Counter
 	var group sync.WaitGroup
 	for range 500 {
-		group.Go(c.Increment)
+		group.Go(func() {
+			for range stripedFrom / 64 {
+				c.Increment()
+			}
+		})
 	}
 	group.Wait()
-	require.EqualValues(t, 500, c.Load())
+	require.EqualValues(t, 500*stripedFrom/64, c.Load())
+	require.NotNil(t, c.stripes.Load())
 	require.Zero(t, testing.AllocsPerRun(100, c.Increment))
 }
 
 func TestAges(t *testing.T) {
 	var a Ages
 	for i := range 5000 {
-		require.EqualValues(t, i, a.Oldest(time.Duration(i), 1, uint64(i+1)))
+		at, ok := a.Oldest(time.Duration(i)*time.Second, 1, uint64(i+1))
+		require.True(t, ok)
+		require.Zero(t, at)
 	}
 	require.LessOrEqual(t, len(a.samples), maxSamples)
-	require.InDelta(t, 1000, int(a.Oldest(5000, 4000, 5000)), 10)
-	require.Zero(t, a.Oldest(5001, 5001, 5000))
+	at, _ := a.Oldest(5000*time.Second, 4000, 5000)
+	require.InDelta(t, 4000, at.Seconds(), 10)
+	_, ok := a.Oldest(5001*time.Second, 5001, 5000)
+	require.False(t, ok)
+}
+
+func TestEntriesOfOneSecondShareASample(t *testing.T) {
+	var a Ages
+	for i := range 1000 {
+		a.Oldest(time.Minute+time.Duration(i)*time.Millisecond, 1, uint64(i+1))
+	}
+	require.Len(t, a.samples, 1)
+	at, _ := a.Oldest(time.Hour, 1000, 1000)
+	require.Equal(t, time.Minute, at)
 }
 
 func BenchmarkObservation(b *testing.B) {

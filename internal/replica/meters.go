@@ -15,7 +15,7 @@ import (
 
 // Meters are the counters behind raft.Metrics, which documents what they mean. Any goroutine may read them.
 //
-// To add a metric, add a field here, and count it in the method of [turnMeter] that sees its cause. If no turn
+// To add a metric, add a field here, list it for [Meters.Add], and count it in the method of [turnMeter] that sees its cause. If no turn
 // shows the cause, count it in the core and pass the count on in [core.View]. CONTRIBUTING.md has all steps.
 type Meters struct {
 	Stages meter.Stages // how long commands take on a leader, by stage
@@ -31,9 +31,11 @@ type Meters struct {
 	Leaders, Won, Lost                     atomic.Uint64                      // changes of the leader, and this node's elections
 	Written                                atomic.Uint64                      // bytes of entries
 	Sent, Received                         atomic.Uint64                      // bytes of snapshots
-	Segments, Oldest                       atomic.Int64                       // files of the log, and the age of its first entry; sampled each second
+	Segments                               atomic.Int64                       // files of the log; sampled each second
 	Reads                                  [proto.ReadLocal + 1]atomic.Uint64 // by level
 	Leased                                 meter.Counter                      // reads that ReadByLease has answered
+
+	oldestAt atomic.Int64 // when the first entry of the log has come, plus 1 ns; 0: there is none
 
 	mu         sync.Mutex // guards peerErrors
 	peerErrors map[proto.NodeID]uint64
@@ -67,11 +69,20 @@ func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *co
 	}
 	o.Stages.Advance(now, uint64(v.Durable), uint64(v.Commit), uint64(v.Applied))
 	o.observeWork(now, v, w)
-	if o.sampledAt == 0 || now >= o.sampledAt+time.Second {
+	if o.sampledAt == 0 || now >= o.sampledAt+time.Second || v.IsAsleep { // a sleeper may make no further turn
 		o.sampledAt = now
-		o.Oldest.Store(int64(o.ages.Oldest(now, uint64(v.First), uint64(v.Last))))
+		o.observeLog(now, v)
 		o.Segments.Store(int64(files.Segments()))
 	}
+}
+
+// observeLog records when the first entry of the log has come.
+func (o *turnMeter) observeLog(now time.Duration, v *core.View) {
+	var oldestAt int64
+	if at, ok := o.ages.Oldest(now, uint64(v.First), uint64(v.Last)); ok {
+		oldestAt = int64(at) + 1
+	}
+	o.oldestAt.Store(oldestAt)
 }
 
 // observeDeferred ends the times of a write and of a task whose results have waited for this turn.
@@ -110,10 +121,7 @@ func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
 func (o *turnMeter) countError(v *core.View, peer proto.NodeID) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.peerErrors == nil {
-		o.peerErrors = map[proto.NodeID]uint64{}
-	}
-	o.peerErrors[peer]++
+	o.addErrors(peer, 1)
 	maps.DeleteFunc(o.peerErrors, func(id proto.NodeID, _ uint64) bool {
 		_, member := v.Configuration.Member(id)
 		return !member
@@ -192,4 +200,56 @@ func (m *Meters) ErrorsByPeer() map[proto.NodeID]uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.peerErrors)
+}
+
+// OldestEntryAge returns roughly how long the log has held its first entry, or 0 if it is empty.
+func (m *Meters) OldestEntryAge(now time.Duration) time.Duration {
+	if at := m.oldestAt.Load(); at > 0 {
+		return max(0, now-time.Duration(at-1))
+	}
+	return 0
+}
+
+// Add adds the counters and histograms of other, and not what it says about the present.
+func (m *Meters) Add(other *Meters) {
+	counters, histograms := m.counters(), m.histograms()
+	for i, counter := range other.counters() {
+		if n := counter.Load(); n > 0 {
+			counters[i].Add(n)
+		}
+	}
+	for i, histogram := range other.histograms() {
+		histograms[i].Merge(histogram)
+	}
+	m.Leased.Add(other.Leased.Load())
+
+	other.mu.Lock() // first, because a sum is never added to one of its parts
+	defer other.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for peer, count := range other.peerErrors {
+		m.addErrors(peer, count)
+	}
+}
+
+// addErrors is called with mu held.
+func (m *Meters) addErrors(peer proto.NodeID, count uint64) {
+	if m.peerErrors == nil {
+		m.peerErrors = map[proto.NodeID]uint64{}
+	}
+	m.peerErrors[peer] += count
+}
+
+func (m *Meters) counters() []*atomic.Uint64 {
+	return []*atomic.Uint64{
+		&m.Committed, &m.NotLeader, &m.Refused, &m.Unknown, &m.Leaders, &m.Won, &m.Lost, &m.Written, &m.Sent, &m.Received,
+		&m.Reads[proto.ReadLinearizable], &m.Reads[proto.ReadConfirmed], &m.Reads[proto.ReadLocal],
+	}
+}
+
+func (m *Meters) histograms() []*meter.Histogram {
+	return []*meter.Histogram{
+		&m.Stages.Total, &m.Stages.Queue, &m.Stages.Disk, &m.Stages.Network, &m.Stages.Apply,
+		&m.Apply, &m.ApplyEntries, &m.Sync, &m.Election, &m.Read, &m.Snapshot, &m.Restore,
+	}
 }
