@@ -111,8 +111,9 @@ func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
 // checkOpened returns an error if Open has changed a setting of the host.
 func checkOpened(before, after Config) error {
 	var changed []string
+	was, is := reflect.ValueOf(before), reflect.ValueOf(after)
 	for _, name := range hostFields {
-		if !isSameSetting(reflect.ValueOf(before).FieldByName(name), reflect.ValueOf(after).FieldByName(name)) {
+		if !isSameSetting(was.FieldByName(name), is.FieldByName(name)) {
 			changed = append(changed, name)
 		}
 	}

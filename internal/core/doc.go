@@ -33,7 +33,7 @@
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - room.go, room_admission.go, room_budget.go: what a node takes, removes and refuses when its disk is nearly full.
 //   - allowance.go, shared_connections.go: what a replica may use of its host.
-//   - sleep.go, sleep_leader.go, roll_call.go: idle groups on hosts. election_place.go, rank.go: when and where such groups elect.
+//   - sleep.go, sleep_leader.go, shed.go, roll_call.go: idle groups on hosts. election_place.go, rank.go: when and where such groups elect.
 //   - deferrable.go, ready_ack.go: results that need no steps of their own.
 //   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.

@@ -35,6 +35,23 @@ func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
 		r.settings.SendNotices(w.Notices)
 	}
 	if isAsleep != r.isAsleep.Load() {
-		r.isAsleep.Store(isAsleep)
+		if r.isAsleep.Store(isAsleep); isAsleep {
+			r.shed(w)
+		}
+	}
+}
+
+// shed frees the buffers that only an active replica needs, also those that would return with w.
+func (r *Replica) shed(w *core.Work) {
+	r.driver.Shed()
+	if len(w.Requests)+len(w.Replies) == 0 {
+		w.Requests, w.Replies = nil, nil
+	}
+	r.spare = reusable{}
+	q := &r.Inbox
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.events) == 0 {
+		q.eventQueue = eventQueue{}
 	}
 }
