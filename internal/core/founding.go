@@ -3,6 +3,7 @@ package core
 import (
 	"crypto/sha256"
 	"maps"
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -72,7 +73,19 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.learned.Invited, c.joined = e.Invited, false
 	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
 	c.noteBeginning()
+	c.hastenFirstElection()
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+}
+
+// hastenFirstElection lets the founder with the first rank campaign as soon as the others may vote, if they have
+// begun within a heartbeat interval of it. They keep their election waits, so they do not split the vote. The wait
+// after its start still holds. A sole founder keeps its wait, because no voter could tell it of a living leader.
+func (c *Core) hastenFirstElection() {
+	s := &c.settings
+	isPreceded := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return c.precedes(m.ID, s.ID) })
+	if s.Group != 0 && !c.soleVoter() && !isPreceded && !c.host.IsDraining {
+		c.electionDeadline = min(c.electionDeadline, max(c.quietUntil+s.HeartbeatInterval, c.startedAt+s.ElectionTimeout))
+	}
 }
 
 // enterCluster gives a new node the fingerprint of its cluster.

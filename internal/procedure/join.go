@@ -39,6 +39,7 @@ type joinCluster struct {
 	request  proto.JoinCall
 	founding uint64 // of the cluster that it returns to
 	founders founders
+	pace     joinPace
 
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
@@ -47,24 +48,36 @@ type joinCluster struct {
 	warnAt    time.Duration
 }
 
+// foundingTimeouts is how many election timeouts a founder waits. A cluster that misses it elects a leader meanwhile, which calls.
+const foundingTimeouts = 3
+
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
 		request:  proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk},
 		founders: newFounders(s),
+		pace:     joinPace{isOn: s.Group != 0 && s.Peers[s.Self.ID] != ""},
 	}
 }
 
 func (p *joinCluster) Step(m *StepContext) Action {
 	if p.turns == 0 {
-		p.notBefore = m.Now + 3*m.ElectionTimeout // a cluster that misses this node elects a leader, which calls
-		p.warnAt = m.Now + 10*m.ElectionTimeout   // the others may start a little later
+		p.notBefore = m.Now + foundingTimeouts*m.ElectionTimeout
+		p.warnAt = m.Now + 10*m.ElectionTimeout // the others may start a little later
 	}
 	switch {
 	case m.Ended != nil:
 		return fail(m.Ended)
+	case p.asked != "" && m.Result.IsDue:
+		return KeepWaiting{}
 	case p.asked != "":
 		return p.handleResponse(m)
 	}
+	p.noteCall(m)
+	return p.decide(m)
+}
+
+// decide ends the procedure, founds the cluster, asks a node, or waits.
+func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
 	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
@@ -80,9 +93,13 @@ func (p *joinCluster) Step(m *StepContext) Action {
 			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
 		}
 		f.isInvited = false
+		if p.pace.isOn {
+			p.turns = 1 // as after a start: its election may have to wait for those of other groups
+		}
 	case len(f.others)+len(contacts) > 0 && (!isJoined || p.turns > 10): // after a start it learns from the leader what is committed
-		return p.ask(m, f.next(contacts))
+		return p.askNext(m, contacts)
 	}
+	p.pace.mayAsk = false
 	return m.pause(m.ElectionTimeout)
 }
 
@@ -140,13 +157,13 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 	}
 	if len(f.disks) > 0 {
-		return m.pause(m.HeartbeatInterval)
+		return p.goOnFounding(m, peer)
 	}
 	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) && m.Now >= p.warnAt {
 		p.warnAt = m.Now + core.LogInterval
 		m.warn("ask to join again", peer, proto.ErrorText(err))
 	}
-	return m.pause(m.ElectionTimeout)
+	return p.rest(m, m.ElectionTimeout)
 }
 
 // publishMetadata has the leader record this node's Priority and Metadata, once the node is a member.

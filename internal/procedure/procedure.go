@@ -75,6 +75,7 @@ type ActionResult struct {
 	Err      error
 
 	IsDue       bool // the alarm has come first
+	IsCalled    bool // see [Await]
 	IsAbandoned bool // the action had begun when StepContext.Ended was set, and may still take effect
 }
 
@@ -86,6 +87,11 @@ type (
 	KeepWaiting struct{}
 	// Pause waits for the alarm.
 	Pause struct{}
+	// Await waits for the alarm, or for the first of the things that it names. One procedure of a replica may use it.
+	Await struct {
+		Place bool // among the founders of the host. The procedure keeps it until an action other than AskPeer.
+		Call  bool // of a candidate or a leader
+	}
 	// Finish ends the procedure.
 	Finish struct {
 		Result proto.Result
@@ -111,6 +117,7 @@ type (
 
 func (KeepWaiting) isAction() {}
 func (Pause) isAction()       {}
+func (Await) isAction()       {}
 func (Finish) isAction()      {}
 func (AskDriver) isAction()   {}
 func (AskPeer) isAction()     {}

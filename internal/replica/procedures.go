@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raft/raft/internal/budget"
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
@@ -32,6 +33,7 @@ type Task struct {
 	alarm     time.Duration // 0: none
 	deadline  time.Duration // 0: none
 	isOver    bool
+	place     *budget.Claim // see [procedure.Await]
 }
 
 // taskEvent says that a task is to begin, its context has ended, or an action has an outcome.
@@ -47,6 +49,8 @@ type tasks struct {
 	over    int           // how many of them have ended
 	alarm   time.Duration // none of them is due before
 	events  []core.Event  // that they have for the driver
+
+	onCall atomic.Pointer[func(procedure.ActionResult)] // ends a wait for a call; nil: there is none
 
 	hasUpdates atomic.Bool
 	mu         sync.Mutex // guards what follows
@@ -199,6 +203,9 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 		if _, waits := next.(procedure.KeepWaiting); !waits {
 			r.abandonAction(t)
 		}
+		if _, asks := next.(procedure.AskPeer); !asks {
+			t.returnPlace()
+		}
 		if end, isOver := next.(procedure.Finish); isOver {
 			r.endTask(t, end)
 			return
@@ -271,6 +278,10 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 	}
 	serial := t.serial
 	report := func(o procedure.ActionResult) { _ = r.postToTask(taskEvent{t, serial, o}) }
+	if a, ok := next.(procedure.Await); ok {
+		r.beginAwait(t, a, report)
+		return
+	}
 	if a, ok := next.(procedure.AskDriver); ok {
 		isAnswered := false
 		r.postToDriver(a.Event(func(index proto.Index, err error) {

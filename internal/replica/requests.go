@@ -17,6 +17,7 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 		respond(nil, fmt.Errorf("%w: group %d has more entries that wait for the disk of host %s than its part of MemoryBytes", proto.ErrOverloaded, m.Group, r.ID()))
 		return
 	}
+	r.tasks.noteCall(request)
 	if !postCopy(&r.Inbox, &r.Inbox.requests, core.RequestReceived{Request: request, Respond: respond}) {
 		respond(nil, proto.StoppedError(r.ID(), nil))
 	}

@@ -22,7 +22,7 @@ type Budgets struct {
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
-	Elections               budget.Slots
+	Elections, Foundings    budget.Slots
 
 	Host atomic.Pointer[HostState] // never nil
 
@@ -47,7 +47,7 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b := &Budgets{snapshotRate: snapshotRate}
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
-	b.Elections.Size = MaxElections
+	b.Elections.Size, b.Foundings.Size = MaxElections, maxFoundings
 	b.Host.Store(new(HostState))
 	return b
 }

@@ -100,7 +100,9 @@ func TestW7RecreatedFounderDoesNotVoteAgain(t *testing.T) {
 		for _, id := range abc {
 			f.create(id, 1, abc...)
 		}
-		f.eventually("c has founded the group", func() bool { return f.node("c", 1).Status().LastIndex > 0 })
+		for _, id := range abc {
+			f.eventually("each has founded the group", func() bool { return f.node(id, 1).Status().LastIndex > 0 })
+		}
 		f.network.Isolate("c")
 		f.propose(1, "first")
 		f.awaitEqual(1, "a", "b")

@@ -1,0 +1,45 @@
+package replica
+
+import (
+	"github.com/raft/raft/internal/budget"
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// maxFoundings is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups
+// are founded no faster than they get their leaders.
+const maxFoundings = 16
+
+// beginAwait carries out [procedure.Await].
+func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.ActionResult)) {
+	t.isAChange, t.abandon = false, func() { r.tasks.onCall.Store(nil) }
+	if a.Call {
+		r.tasks.onCall.Store(&report)
+	}
+	switch {
+	case !a.Place:
+	case r.share == nil:
+		report(procedure.ActionResult{})
+	default:
+		t.place = &budget.Claim{Slots: &r.share.Foundings, Wake: func() { report(procedure.ActionResult{}) }}
+		t.place.Want(true)
+	}
+}
+
+// returnPlace gives up the task's place, or its wait for one.
+func (t *Task) returnPlace() {
+	if t.place != nil {
+		t.place.Want(false)
+		t.place = nil
+	}
+}
+
+// noteCall ends the wait for a call, if the request is that of a candidate or a leader. Any goroutine may call it.
+func (q *tasks) noteCall(request proto.PeerRequest) {
+	switch request.(type) {
+	case *proto.VoteRequest, *proto.Heartbeat:
+		if report := q.onCall.Load(); report != nil {
+			(*report)(procedure.ActionResult{IsCalled: true})
+		}
+	}
+}
