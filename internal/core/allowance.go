@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -193,6 +194,12 @@ func (d *Driver) evictNeedless() {
 
 func (c *Core) inflightBytes() int {
 	return min(c.settings.MaxInflightBytes, cmp.Or(c.allowance.InflightBytes, c.settings.MaxInflightBytes))
+}
+
+// readBytes bounds the entries that are read for a follower at once. Its host takes one batch of each group in any case,
+// and many groups may catch up at the same moment.
+func (c *Core) readBytes(p *progress) int {
+	return min(c.batchBytes(p), cmp.Or(c.allowance.InflightBytes, math.MaxInt))
 }
 
 func (c *Core) snapshotRate() int { return cmp.Or(c.allowance.SnapshotRate, c.settings.SnapshotRate) }

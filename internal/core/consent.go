@@ -93,8 +93,10 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 			proto.ErrOtherDisk, id)
 	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
-	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout, c.mayBeCalledSoon(first.IsVoter):
+	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
+	case c.learned.Consent.Attempt == 0 && c.mayBeCalledSoon(first.IsVoter):
+		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.host.Unasked)
 	}
 	isFirst = first.Members[0].ID == id
 	if first.Origins[id].Disk != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {

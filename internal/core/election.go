@@ -75,7 +75,7 @@ func (c *Core) campaign(now time.Duration) {
 		c.startElection(now)
 		return
 	}
-	if hadLeader && (c.penalty > noPenalty || c.host.IsDraining) {
+	if hadLeader && c.electionPenalty() > noPenalty {
 		// The waits of all other voters end within this time, even if they have received one more heartbeat.
 		c.electionDeadline = max(now+c.settings.ElectionTimeout, c.askedAgainBy) + c.settings.HeartbeatInterval
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")

@@ -43,14 +43,14 @@ func (c *Core) watchedTerm() proto.Term {
 }
 
 // handleLeaderEnded ends this node's quiet period. The survivors ask for pre-votes in turns, so that they do not
-// split the vote. A survivor with a higher penalty, or on a draining host, gets a later turn.
+// split the vote. A survivor with a higher penalty gets a later turn.
 func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	if e.Term != c.watchedTerm() {
 		return
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
-	f.turn += time.Duration((int(c.penalty)+int(proto.BoolToUint(c.host.IsDraining)))*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	f.turn += time.Duration(int(c.electionPenalty())*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
 	for _, m := range c.configuration.Members {
 		if m.ID != c.leader && c.configuration.IsVoter(m.ID) && c.precedes(m.ID, c.settings.ID) {
 			f.turn += c.settings.ElectionTimeout / turnsPerTimeout

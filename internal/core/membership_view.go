@@ -41,11 +41,11 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	for _, met := range c.learned.KnownMembers {
 		if met.ID == c.settings.ID {
 			s.WasKnown = proto.DisksDiffer(met.Incarnation, c.settings.Incarnation)
-		} else if d.settings.Peers[met.ID] == "" {
+		} else if !d.isInPeers(met.ID) {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	mayExist := c.settings.NeverFounds || now < d.missedUntil || c.mayBeCalledSoon(func(id proto.NodeID) bool { return d.settings.Peers[id] != "" })
+	mayExist := c.settings.NeverFounds || now < d.missedUntil || c.mayBeCalledSoon(d.isInPeers)
 	s.KnowsNone = c.isNew() && !mayExist && len(s.Survivors) == 0 ||
 		c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {
@@ -55,6 +55,8 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	}
 	return s
 }
+
+func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
 
 // expectsFounder reports whether a founder is still in its first generation, and has no other disk.
 func expectsFounder(c proto.Configuration, founder proto.Contact) bool {

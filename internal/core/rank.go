@@ -46,6 +46,11 @@ func (c *Core) isDraining(id proto.NodeID) bool {
 	return c.links().To(id).IsDraining
 }
 
+// electionPenalty makes a replica on a draining host campaign after those that are as fit.
+func (c *Core) electionPenalty() penalty {
+	return c.penalty + penalty(proto.BoolToUint(c.host.IsDraining))
+}
+
 // isOutranked reports whether another voter is preferred to this leader.
 func (c *Core) isOutranked() bool {
 	var highest uint8

@@ -147,8 +147,9 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 		c.room.isExhausted && d.isLongFull(now),
 		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
-	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now),
-		c.host.IsDraining && c.settings.Group == 0: // its leader may get no pulses
+	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now):
+		return penaltySlow
+	case c.host.IsDraining && c.settings.Group == 0: // its leader may get no pulses
 		return penaltySlow
 	default:
 		return noPenalty

@@ -43,7 +43,7 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 			return
 		case !p.probing:
 			p.reading = true
-			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.batchBytes(p)})
+			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.readBytes(p)})
 			return
 		}
 		announce := min(c.notice.index, p.match) > p.sentCommit && len(p.inflight) == 0

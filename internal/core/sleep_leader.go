@@ -137,7 +137,7 @@ func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajori
 	switch {
 	case r.state >= agreed:
 		p.restsUntil = Never
-	case mayRest && hasSearched && link.ID != 0 && p.lastError != "" && p.contact < r.since:
+	case mayRest && hasSearched && link.ID != 0 && p.lastError != "" && p.contact <= r.since:
 		p.restsUntil = p.calledAt + c.settings.ElectionTimeout
 	default:
 		p.restsUntil = 0
@@ -155,7 +155,7 @@ func (d *Driver) catchUpWithFollower(now time.Duration, r *followerRest) {
 	case r.state == agreed:
 		p.contact, p.mayHaveRestarted = max(p.contact, now-c.settings.ElectionTimeout), true
 		if d.callAgain(now, r); link.Peer != "" {
-			r.state = leftOut
+			r.state, p.restsUntil = leftOut, Never
 		}
 	case r.state == leftOut && !link.IsAbsent: // its silence proves nothing, because it was not asked
 		c.awakeSince = now

@@ -270,7 +270,7 @@ func TestNonMembersChangeNothing(t *testing.T) {
 		c.makeLeader("a")
 		requests := make(chan raft.ForwardRequest, 1)
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if r, ok := message.(*raft.ForwardRequest); ok {
+			if r, ok := forwardedCallIn(message); ok {
 				requests <- *r
 			}
 			return raft.Verdict{}

@@ -183,7 +183,7 @@ func TestRemovalOfEitherEndOfACallSucceeds(t *testing.T) {
 			c.makeLeader("a")
 			time.Sleep(time.Second)
 			c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-				_, answers := message.(*raft.ForwardResponse)
+				_, answers := forwardedAnswerIn(message)
 				return raft.Verdict{Drop: answers && from == "a"}
 			})
 			require.NoError(t, c.node("b").RemoveMember(t.Context(), id))

@@ -98,7 +98,7 @@ func TestSessionWaitsNoLongerAfterLeadersThatAreGone(t *testing.T) {
 		var calls atomic.Int32
 		lost := make(chan raft.NodeID, losses)
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			if _, is := message.(*raft.ForwardRequest); !is || calls.Add(1) > losses {
+			if _, is := forwardedCallIn(message); !is || calls.Add(1) > losses {
 				return raft.Verdict{}
 			}
 			lost <- to

@@ -62,7 +62,7 @@ func TestA1ForwardedOutcomes(t *testing.T) {
 
 		// The command arrives, and the answer does not.
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			_, answer := message.(*raft.ForwardResponse)
+			_, answer := forwardedAnswerIn(message)
 			return raft.Verdict{Drop: answer}
 		})
 		timeout := errors.New("the caller gave up")
@@ -130,7 +130,7 @@ func TestA11NothingToForwardTo(t *testing.T) {
 // loseAnswers drops the responses to forwarded calls until stop is called.
 func (c *cluster) loseAnswers() (stop func()) {
 	c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-		_, answer := message.(*raft.ForwardResponse)
+		_, answer := forwardedAnswerIn(message)
 		return raft.Verdict{Drop: answer}
 	})
 	return func() { c.network.Intercept(nil) }
@@ -403,7 +403,7 @@ func TestA11WhatALeaderDoesNotProposeForOthers(t *testing.T) {
 
 		var header raft.Header
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			if request, ok := message.(*raft.ForwardRequest); ok {
+			if request, ok := forwardedCallIn(message); ok {
 				header = request.Header
 			}
 			return raft.Verdict{}
@@ -453,7 +453,7 @@ func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		c.makeLeader("a")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			_, isAnswer := message.(*raft.ForwardResponse)
+			_, isAnswer := forwardedAnswerIn(message)
 			return raft.Verdict{Drop: isAnswer}
 		})
 		_, err := c.node("b").Propose(t.Context(), []byte("arrived"))

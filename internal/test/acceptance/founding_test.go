@@ -57,7 +57,7 @@ func TestNodesFoundAClusterTogether(t *testing.T) {
 func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) error) *cluster {
 	c := newCluster(t, 3, withSameConfig(3, admit))
 	c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-		_, asks := message.(*raft.ForwardRequest)
+		_, asks := forwardedCallIn(message)
 		return raft.Verdict{Drop: asks && from == "c"}
 	})
 	c.start(c.ids...)
@@ -234,7 +234,7 @@ func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
 		}
 		c.options.configure = withSameConfig(1, admitAll).configure
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			_, asks := message.(*raft.ForwardRequest)
+			_, asks := forwardedCallIn(message)
 			return raft.Verdict{Drop: asks && from == "a"} // a only receives the leader's calls
 		})
 		c.wipe("a")

@@ -177,7 +177,7 @@ func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
 		c.addVoters("b", "c")
 		time.Sleep(convergeTime + heartbeat/2)
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			_, isAnswer := message.(*raft.ForwardResponse)
+			_, isAnswer := forwardedAnswerIn(message)
 			return raft.Verdict{Drop: to == "c" && !isAnswer}
 		})
 		for _, from := range []raft.NodeID{"a", "b"} {

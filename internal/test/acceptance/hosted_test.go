@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -88,3 +90,15 @@ func isHosted(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestHoste
 var startedHosts sync.Map
 
 func noteHost(t testing.TB) { startedHosts.Store(strings.Split(t.Name(), "/")[1], true) }
+
+// forwardedCallIn returns the call of a node in an intercepted message. A pulse of its host is none.
+func forwardedCallIn(message any) (*raft.ForwardRequest, bool) {
+	r, ok := message.(*raft.ForwardRequest)
+	return r, ok && r.Kind != raft.ForwardPulse
+}
+
+// forwardedAnswerIn is forwardedCallIn for the answers.
+func forwardedAnswerIn(message any) (*raft.ForwardResponse, bool) {
+	r, ok := message.(*raft.ForwardResponse)
+	return r, ok && new(proto.PulseAnswer).Unmarshal(r.Payload) != nil
+}

@@ -126,7 +126,7 @@ func TestUnknownLagIsNotReady(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{transport: asEarlierRelease})
 		c.stop("c")
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			_, asks := message.(*raft.ForwardRequest)
+			_, asks := forwardedCallIn(message)
 			return raft.Verdict{Drop: asks && from == "c"}
 		})
 		c.start("c")

@@ -39,7 +39,7 @@ func (c *cluster) holdConsent(id raft.NodeID) {
 	c.t.Helper()
 	var isHeld atomic.Bool
 	c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-		r, ok := message.(*raft.ForwardResponse)
+		r, ok := forwardedAnswerIn(message)
 		return raft.Verdict{Hold: ok && to == id && r.Code == raft.CodeOK && !isHeld.Swap(true)}
 	})
 	c.corrupt(id, logFiles, "command 7")

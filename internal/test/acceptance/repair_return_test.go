@@ -172,7 +172,7 @@ func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
 		hasConsent := map[raft.NodeID]*atomic.Bool{"c": {}, "d": {}}
 		c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			if r, ok := message.(*raft.ForwardResponse); ok && r.Code == raft.CodeOK && hasConsent[to] != nil {
+			if r, ok := forwardedAnswerIn(message); ok && r.Code == raft.CodeOK && hasConsent[to] != nil {
 				hasConsent[to].Store(true)
 			}
 			r, ok := message.(*raft.ForwardRequest)

@@ -125,7 +125,7 @@ func TestValueOutlastsARetryOfItsSession(t *testing.T) {
 		c.makeLeader("a")
 		session, isLost := c.session("b"), false
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if response, ok := message.(*raft.ForwardResponse); ok && len(response.Payload) > 0 && !isLost {
+			if response, ok := forwardedAnswerIn(message); ok && len(response.Payload) > 0 && !isLost {
 				isLost = true
 				return raft.Verdict{Drop: true}
 			}
