@@ -197,8 +197,19 @@ func (d *Driver) endDiskQuery(q *diskQuery) {
 	r.diskQueries = slices.DeleteFunc(slices.Clone(r.diskQueries), func(other *diskQuery) bool { return other == q })
 }
 
-// advanceDiskQueries repeats unanswered questions. After 10 election timeouts it fails the change. A learner
-// that may await its disk is added after one.
+// diskQueryTimeouts is after how many election timeouts without an answer a change fails.
+const diskQueryTimeouts = 10
+
+// diskQueryDeadline returns when the oldest query fails, or 0.
+func (d *Driver) diskQueryDeadline() time.Duration {
+	if queries := d.reconfiguration.diskQueries; len(queries) > 0 {
+		return queries[0].began + diskQueryTimeouts*d.core.settings.ElectionTimeout
+	}
+	return 0
+}
+
+// advanceDiskQueries repeats unanswered questions, and fails the changes that have waited too long. A learner
+// that may await its disk is added after one election timeout.
 func (d *Driver) advanceDiskQueries(now time.Duration) {
 	timeout := d.core.settings.ElectionTimeout
 	for _, q := range d.reconfiguration.diskQueries {
@@ -206,9 +217,9 @@ func (d *Driver) advanceDiskQueries(now time.Duration) {
 		case q.MayAwaitDisk && !q.isRefused && now >= q.began+timeout:
 			d.endDiskQuery(q)
 			d.change(now, q.ChangeRequested, map[proto.NodeID]uint64{q.missing()[0]: proto.AwaitedDisk})
-		case now >= q.began+10*timeout:
+		case now >= q.began+diskQueryTimeouts*timeout:
 			d.endDiskQuery(q)
-			d.endWait(q.Done, 0, silentNewcomer(q.missing()[0], 10*timeout, q.lastError))
+			d.endWait(q.Done, 0, silentNewcomer(q.missing()[0], diskQueryTimeouts*timeout, q.lastError))
 		case now >= q.askAt:
 			d.sendDiskQuery(now, q)
 		}

@@ -303,7 +303,7 @@ func (d *Driver) Deadline() time.Duration {
 	if !d.sleep.isAsleep {
 		next = d.core.deadline()
 	}
-	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline()} {
+	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline(), d.diskQueryDeadline()} {
 		if at > 0 {
 			next = min(next, at)
 		}

@@ -355,6 +355,9 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 	if p == nil || e.Term != c.currentTerm {
 		return
 	}
+	if p.restsUntil == Never && len(p.inflight) == 0 { // an empty stream has broken, as have those of all other sleepers
+		return
+	}
 	if e.Err != nil {
 		p.lastError = proto.ErrorText(e.Err)
 	}

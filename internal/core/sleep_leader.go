@@ -57,7 +57,8 @@ const (
 func (d *Driver) isIdleLeader() bool {
 	c, r, k := d.core, &d.reconfiguration, &d.reconciler
 	return c.role == proto.Leader && d.isAtRest() && c.handover == nil && c.departure == 0 && r.postponed == nil && d.restore == nil && !d.admission.isBlocked &&
-		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0
+		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0 &&
+		!slices.ContainsFunc(c.peers, func(p *progress) bool { return p.reading })
 }
 
 // advanceLeaderSleep reports whether this node sleeps as a leader.

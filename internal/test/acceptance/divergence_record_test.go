@@ -44,7 +44,8 @@ func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 		c.network.Intercept(nil)
 		require.NoError(t, c.node(c.leaderOf("a", "c")).TransferLeadership(timeoutContext(t), "a"))
 		time.Sleep(2 * compareEvery)
-		last := c.status("a").LastIndex
+		last := c.status("a").LastIndex + 1
+		c.propose("a", "a sleeping group compares only after a command")
 		c.eventually(2*compareEvery, "a further mark", func() bool { return c.status("a").LastIndex > last })
 		time.Sleep(convergeTime + time.Second) // it waits for the checksum of b
 		c.proposeMany("a", 100, 5)

@@ -102,3 +102,11 @@ func forwardedAnswerIn(message any) (*raft.ForwardResponse, bool) {
 	r, ok := message.(*raft.ForwardResponse)
 	return r, ok && new(proto.PulseAnswer).Unmarshal(r.Payload) != nil
 }
+
+// wake ends the sleep of a hosted group, so that its leader sends heartbeats and its followers have timers.
+func (c *cluster) wake(leader raft.NodeID) {
+	if isHosted(c.t) {
+		c.propose(leader, "wake")
+		c.awaitEqual()
+	}
+}

@@ -222,6 +222,7 @@ func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 		})
 		leader := c.leader()
 		require.NotEqual(t, raft.NodeID("c"), leader)
+		c.wake(leader)
 		logs.TakeAll()
 
 		thaw := time.Now().Add(10 * electionTimeout)

@@ -204,6 +204,7 @@ func TestLS2LeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
 		leader := c.leader()
+		c.wake(leader)
 		time.Sleep(2 * heartbeat)
 		c.network.Isolate(leader)
 		require.NoError(t, receive(t, c.readLater(t.Context(), leader, raft.ReadOptions{}), "the answer").err)
@@ -226,6 +227,7 @@ func TestT3ReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
 		leader := c.leader()
+		c.wake(leader)
 		time.Sleep(2 * heartbeat)
 		var asked atomic.Bool
 		reads := make(chan (<-chan outcome), 1)

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/host"
@@ -10,7 +11,9 @@ import (
 // The timers of a simulated host, and the way of its pulses.
 
 // hosted returns the machine's node of a group without plain nodes. It is frozen whenever the process is.
-func (m *hostMachine) hosted() *node { return m.replicas[len(m.replicas)-1] }
+func (m *hostMachine) hosted() *node {
+	return m.replicas[slices.IndexFunc(m.replicas, func(n *node) bool { return n.group != 0 })]
+}
 
 // unlessFrozen calls do at once, or when the process continues.
 func (m *hostMachine) unlessFrozen(do func()) {

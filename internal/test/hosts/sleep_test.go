@@ -1,0 +1,338 @@
+package hosts_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// sleepOn makes a host lead groups, and waits until they sleep.
+func (f *fleet) sleepOn(leader raft.NodeID, groups []raft.GroupID) {
+	f.t.Helper()
+	for _, group := range groups {
+		f.makeLeader(group, leader)
+	}
+	f.awaitAsleep(groups, abc...)
+}
+
+func (f *fleet) awaitAsleep(groups []raft.GroupID, ids ...raft.NodeID) {
+	f.t.Helper()
+	for _, group := range groups {
+		for _, id := range ids {
+			f.eventually("all replicas sleep", func() bool { return f.has(id, group) && f.node(id, group).Status().Asleep })
+		}
+	}
+}
+
+// countRequests counts the pulses during a call, and the heartbeats, votes and entries.
+func (f *fleet) countRequests(during func()) (pulses, others int64) {
+	var p, o atomic.Int64
+	f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		switch m := message.(type) {
+		case *raft.ForwardRequest:
+			if m.Kind == raft.ForwardPulse {
+				p.Add(1)
+			}
+		case *raft.Heartbeat, *raft.VoteRequest, *raft.AppendEntries:
+			o.Add(1)
+		}
+		return raft.Verdict{}
+	})
+	defer f.network.Intercept(nil)
+	during()
+	return p.Load(), o.Load()
+}
+
+func (f *fleet) requireQuiet(d time.Duration) {
+	f.t.Helper()
+	_, others := f.countRequests(func() { time.Sleep(d) })
+	require.Zero(f.t, others)
+}
+
+func TestIdleGroupsSendOnlyPulses(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(20)
+		f.awaitAsleep(groups, abc...)
+		terms := f.terms(groups)
+		pulses, others := f.countRequests(func() {
+			for range 3 {
+				time.Sleep(50 * electionTimeout)
+				for _, n := range f.host("b").Nodes() {
+					_, err := n.Read(f.context(), raft.ReadOptions{Level: raft.ReadLocal})
+					require.NoError(t, err)
+					for _, m := range n.ClusterStatus(f.context()) {
+						require.True(t, m.Status.Asleep)
+						require.NoError(t, m.Status.Readiness(raft.ReadyOptions{}).Err())
+						require.Less(t, time.Since(m.Status.LeaderContact), electionTimeout/2)
+					}
+				}
+			}
+		})
+		require.Zero(t, others)
+		require.InDelta(t, 6*4*150, pulses, 12)
+		began := time.Now()
+		for _, group := range groups {
+			f.propose(group, "second")
+		}
+		require.Zero(t, time.Since(began), "a write waits for no pulse")
+		f.awaitAsleep(groups, abc...)
+		require.Equal(t, terms, f.terms(groups))
+	})
+}
+
+func TestSleepersReplaceALostLeaderWithoutCallers(t *testing.T) {
+	for name, lose := range map[string]func(*fleet){
+		"crash":       func(f *fleet) { f.network.Isolate("a"); f.crash("a") },
+		"silence":     func(f *fleet) { f.network.Hold("a", ""); f.network.Hold("", "a") },
+		"cut from it": func(f *fleet) { f.network.Cut("a", "") },
+		"cut to it":   func(f *fleet) { f.network.Cut("", "a") },
+		"stop of the node alone": func(f *fleet) {
+			ended, cancel := context.WithCancel(f.context())
+			cancel()
+			_ = f.node("a", 1).Stop(ended) // without a handover
+		},
+		"restart between two pulses": func(f *fleet) {
+			f.crash("a")
+			f.start("a")
+		},
+		"disk that stalls in another group's write": func(f *fleet) {
+			f.machines["a"].disk.Inject(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
+					<-f.t.Context().Done()
+				}
+				return nil
+			})
+			f.propose(2, "hangs")
+			time.Sleep(2 * electionTimeout)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := options{configure: func(c *raft.HostConfig) { c.DiskStallLimit = 2 * electionTimeout }}
+			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+				f.sleepOn("a", f.found(2))
+				old := f.node("a", 1)
+				term := old.Leader().Term
+				lose(f)
+				time.Sleep(5 * electionTimeout)
+				require.False(t, old.Leader().IsSelf)
+				require.NotEmpty(t, f.node("b", 1).Leader().Leader)
+				require.Greater(t, f.node("b", 1).Leader().Term, term)
+			})
+		})
+	}
+}
+
+func withLeases(c *raft.HostConfig) { c.LeaseReads = true }
+
+// Pulses still arrive, and nothing else does.
+func TestPulsesNeitherRenewALeaseNorConfirmARead(t *testing.T) {
+	inBubble(t, 3, options{configure: withLeases}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		time.Sleep(electionTimeout)
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isHeartbeat := message.(*raft.Heartbeat)
+			return raft.Verdict{Drop: isHeartbeat}
+		})
+		_, err := f.node("a", 1).ReadIndex(f.context())
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+	})
+}
+
+func TestIsolatedSleeperServesNoStaleRead(t *testing.T) {
+	inBubble(t, 3, options{configure: withLeases}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.network.Isolate("a")
+		f.eventually("another leads", func() bool { return f.leaderNow(1) > "a" })
+		f.propose(1, "elsewhere")
+		_, err := f.node("a", 1).ReadIndex(f.context())
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+	})
+}
+
+func TestLeadersSleepOnWithoutAHostAndCallItWhenItReturns(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(8)
+		f.sleepOn("a", groups)
+		terms := f.terms(groups)
+		_, others := f.countRequests(func() {
+			f.stop("c")
+			time.Sleep(10 * electionTimeout)
+		})
+		require.Zero(t, others)
+		f.propose(1, "missed")
+		f.awaitAsleep(groups, "a", "b")
+		f.requireQuiet(10 * electionTimeout)
+
+		f.start("c")
+		time.Sleep(electionTimeout - 1) // before any of its replicas asks
+		for _, group := range groups {
+			require.Equal(t, raft.NodeID("a"), f.node("c", group).Leader().Leader)
+		}
+		require.Equal(t, []string{"first", "missed"}, f.recorder("c", 1).seen())
+		f.awaitAsleep(groups, abc...)
+		require.Equal(t, terms, f.terms(groups))
+	})
+}
+
+func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.stop("c")
+		require.NoError(t, f.node("b", 1).Stop(f.context()))
+		time.Sleep(2 * electionTimeout)
+		require.False(t, f.node("a", 1).Leader().IsSelf)
+		require.True(t, f.node("a", 2).Leader().IsSelf)
+	})
+}
+
+func TestStoppedFollowerIsCalledRarely(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.sleepOn("a", groups)
+		require.NoError(t, f.node("c", 1).Stop(f.context()))
+		time.Sleep(6 * electionTimeout)
+		_, others := f.countRequests(func() { time.Sleep(10 * electionTimeout) })
+		require.InDelta(t, 10, others, 1)
+		f.create("c", 1)
+		f.awaitAsleep(groups, abc...)
+	})
+}
+
+func TestSleeperRemovesOnlyADeadLearner(t *testing.T) {
+	o := options{configure: func(c *raft.HostConfig) { c.RemoveDeadAfter = 20 * electionTimeout }}
+	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+		f.found(1)
+		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		time.Sleep(60 * electionTimeout)
+		f.stop("d")
+		time.Sleep(18 * electionTimeout)
+		require.Contains(t, f.roles(1), "d:learner")
+		time.Sleep(4 * electionTimeout)
+		require.Len(t, f.node("b", 1).Status().Members, 3)
+	})
+}
+
+// summed counts how often it was asked for its checksum.
+type summed struct {
+	*recorder
+	sums *atomic.Int64
+}
+
+func (s summed) Checksum() (uint64, error) {
+	s.sums.Add(1)
+	return uint64(len(s.seen())), nil
+}
+
+func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
+	var sums atomic.Int64
+	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
+		c.CompareInterval = 10 * time.Second
+		return summed{r, &sums}, nil
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(1)
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 3, sums.Load())
+		f.propose(1, "second")
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 6, sums.Load())
+	})
+}
+
+func TestSleeperCompactsItsLogWhenOthersNeedTheRoom(t *testing.T) {
+	inBubble(t, 3, options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}, func(t *testing.T, f *fleet) {
+		groups := f.found(4)
+		f.write(1, 30, make([]byte, 10<<10))
+		f.awaitAsleep(groups, abc...)
+		require.Zero(t, f.node("a", 1).Status().SnapshotIndex)
+		for _, group := range groups[1:] {
+			f.write(group, 8, make([]byte, 10<<10))
+		}
+		time.Sleep(10 * electionTimeout)
+		require.NotZero(t, f.node("a", 1).Status().SnapshotIndex)
+	})
+}
+
+// manyGroups is more than a host lets elect or call at a time.
+const manyGroups = 300
+
+// foundMany is found without commands.
+func (f *fleet) foundMany() (groups []raft.GroupID) {
+	for group := range raft.GroupID(manyGroups) {
+		groups = append(groups, group+1)
+		for _, id := range abc {
+			f.create(id, group+1, abc...)
+		}
+	}
+	f.awaitAsleep(groups, abc...)
+	return groups
+}
+
+func TestHostBoundsItsElections(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.foundMany()
+		f.sleepOn("b", groups)
+		var mu sync.Mutex
+		var began []time.Time
+		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			mu.Lock()
+			defer mu.Unlock()
+			if _, isVote := message.(*raft.VoteRequest); isVote && from == "a" && to == "b" {
+				began = append(began, time.Now())
+			}
+			return raft.Verdict{Drop: true}
+		})
+		time.Sleep(3 * electionTimeout)
+		f.network.Intercept(nil)
+		f.awaitAsleep(groups, abc...)
+		mu.Lock()
+		defer mu.Unlock()
+		require.Greater(t, len(began), 256)
+		for i, at := range began[256:] {
+			require.GreaterOrEqual(t, at.Sub(began[i]), electionTimeout)
+		}
+	})
+}
+
+// The last group began on a alone. That host would found it again, if it did not wait for the calls of the sleepers.
+func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T) {
+	var admits atomic.Bool
+	o := options{configure: func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error {
+			if !admits.Load() {
+				return errors.New("not yet")
+			}
+			return nil
+		}
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		const last = manyGroups + 1
+		f.create("a", last, "a")
+		groups := append(f.foundMany(), last)
+		f.propose(last, "kept")
+		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("b")))
+		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("c")))
+		f.sleepOn("b", groups)
+
+		f.wipe("a")
+		again := f.create("a", last, "a")
+		time.Sleep(8 * electionTimeout)
+		require.Equal(t, 256/2+1, f.host("a").Status().Groups, "each peer has half of the places")
+		require.Zero(t, again.Status().LastIndex)
+
+		admits.Store(true)
+		f.awaitAsleep(groups, abc...)
+		for _, group := range groups {
+			require.Equal(t, "a:voter b:voter c:voter ", f.roles(group))
+		}
+		require.Equal(t, []string{"kept"}, f.recorder("a", last).seen())
+	})
+}
