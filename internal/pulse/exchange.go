@@ -22,6 +22,7 @@ type Exchange struct {
 	out      []outbound // sorted by peer
 	in       []inbound  // sorted by ID
 	lastLink uint64
+	lastCall uint64
 
 	isStalled  bool
 	alarm      time.Duration // what the last tick has returned
@@ -50,6 +51,7 @@ type Effects struct {
 type Call struct {
 	To proto.NodeID
 	proto.Pulse
+	serial uint64
 }
 
 // New returns an exchange without links. random must differ between the runs of a host.

@@ -14,10 +14,10 @@ type outbound struct {
 	mail mail
 
 	last       proto.Pulse
-	isAnswered bool // the next pulse has a new number
-	hasMore    bool // the last one could not take all notices
-	isCalling  bool
-	isRefusing bool // the last call has reached a peer that takes no pulses
+	isAnswered bool   // the next pulse has a new number
+	hasMore    bool   // the last one could not take all notices
+	call       uint64 // the serial of the one under way; 0: none
+	isRefusing bool   // the last call has reached a peer that takes no pulses
 	dueAt      time.Duration
 }
 
@@ -50,7 +50,7 @@ func (x *Exchange) tickOutbound(now time.Duration, o *outbound) {
 		x.endOutbound(o)
 		o.IsAbsent = true
 	}
-	if o.isCalling || x.isStalled {
+	if o.call != 0 || x.isStalled {
 		return
 	}
 	if now >= o.dueAt {
@@ -66,11 +66,12 @@ func (x *Exchange) call(now time.Duration, o *outbound) {
 		o.last = proto.Pulse{Link: o.ID, Number: o.last.Number + 1}
 		o.last.Notices, o.hasMore = o.mail.take()
 	}
-	o.isAnswered, o.isCalling, o.dueAt = false, true, nextMultiple(now, x.settings.period())
+	x.lastCall++
+	o.isAnswered, o.call, o.dueAt = false, x.lastCall, nextMultiple(now, x.settings.period())
 	if len(o.last.Notices) > 0 {
 		o.dueAt = nextMultiple(now, x.settings.HeartbeatInterval)
 	}
-	x.effects.Calls = append(x.effects.Calls, Call{o.Peer, o.last})
+	x.effects.Calls = append(x.effects.Calls, Call{o.Peer, o.last, o.call})
 }
 
 func (x *Exchange) endOutbound(o *outbound) {
@@ -82,10 +83,10 @@ func (x *Exchange) endOutbound(o *outbound) {
 // endCall returns the link of a call, or nil if that has gone on without it.
 func (x *Exchange) endCall(c Call) *outbound {
 	o := x.outboundTo(c.To)
-	if o == nil {
+	if o == nil || o.call != c.serial {
 		return nil
 	}
-	if o.isCalling = false; x.isStalled || c.Link != o.ID {
+	if o.call = 0; x.isStalled || c.Link != o.ID {
 		return nil
 	}
 	return o
