@@ -3,7 +3,7 @@
 
 SIMULATION = ./internal/test/simulation
 # The packages that decide. The simulation must execute most of each of their files.
-DECIDING   = ./internal/core,./internal/procedure,./internal/replica,./internal/host
+DECIDING   = ./internal/core,./internal/procedure,./internal/replica,./internal/host,./internal/pulse
 
 GO           ?= go
 FUZZTIME     ?= 1m

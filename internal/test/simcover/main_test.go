@@ -15,12 +15,12 @@ func blocks(name string, executed, missed int) string {
 }
 
 var enough = "mode: count\n" + blocks("internal/core/log.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) +
-	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0)
+	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0) + blocks("internal/pulse/mail.go", 1, 0)
 
 func TestOnlySelectedFilesCount(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, check(&out, enough+blocks("replication.go", 0, 9)+blocks("admin/page.go", 0, 9)+blocks("internal/core/event.go", 0, 0)))
-	require.Equal(t, 5, strings.Count(out.String(), "\n"))
+	require.Equal(t, 6, strings.Count(out.String(), "\n"))
 	require.Regexp(t, `internal/core/log.go +85.0 %, 85 of 100 statements`, out.String())
 }
 
@@ -40,7 +40,7 @@ func TestBlockCountsOnceIfAnyTestExecutesIt(t *testing.T) {
 }
 
 func TestEveryPatternMustMatch(t *testing.T) {
-	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/"} {
+	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/", "internal/pulse/"} {
 		err := check(io.Discard, strings.ReplaceAll(enough, name, "internal/renamed/"))
 		require.ErrorContains(t, err, "matches no file")
 		require.ErrorContains(t, err, patterns[i])
@@ -49,5 +49,5 @@ func TestEveryPatternMustMatch(t *testing.T) {
 
 func TestWhatIsNoProfileIsRefused(t *testing.T) {
 	require.ErrorContains(t, check(io.Discard, ""), "want its mode")
-	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/log.go:5.1,6"), "line 12")
+	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/log.go:5.1,6"), "line 14")
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -28,13 +30,45 @@ func (r *hostRun) checkHostLiveness() error {
 		if err := r.checkSleep(pick(r.random, r.groups[1:]...)); err != nil { // group 0 may have no links
 			return err
 		}
+		if err := r.checkComplete(); err != nil {
+			return err
+		}
 	}
 	for _, m := range r.machines {
+		if err := m.checkMeters(); err != nil {
+			return err
+		}
 		if m.shared != nil {
 			m.stop(nil)
 		}
 	}
 	pick(r.random, r.machines...).checkInspection()
+	return nil
+}
+
+// checkComplete requires that each host finds out that it has all its replicas.
+func (r *hostRun) checkComplete() error {
+	for _, m := range r.machines {
+		if !r.within(40, func() bool { return m.shared == nil || m.shared.CheckComplete() == nil }) {
+			return fmt.Errorf("liveness: host %d is not complete: %w", m.number, m.shared.CheckComplete())
+		}
+	}
+	return nil
+}
+
+// checkMeters requires that the sum of a host's meters counts an election for each of its leaders.
+func (m *hostMachine) checkMeters() error {
+	var sum replica.Meters
+	var leaders uint64
+	for _, n := range m.replicas {
+		if n.driver != nil {
+			sum.Add(&n.replica.Meters)
+			leaders += proto.BoolToUint(n.driver.Role() == proto.Leader)
+		}
+	}
+	if won := sum.Won.Load(); won < leaders {
+		return fmt.Errorf("host %d has %d leaders, and its meters count %d elections won", m.number, leaders, won)
+	}
 	return nil
 }
 

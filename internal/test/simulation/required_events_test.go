@@ -73,6 +73,7 @@ var requiredHostEvents = []string{
 	"replicas opened by a question", "voters added", "members removed", "removed nodes that ended",
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
 	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed", "plain nodes beside hosts", "hosts inspected",
+	"drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
 }
 
 // requiredRareHostEvents must all occur within a thousand.
@@ -82,4 +83,6 @@ var requiredRareHostEvents = []string{
 	"crashes while cleaning", "commands refused for lack of room", "writes of a busy host", "leaders of another cluster refused",
 	"calls during a deletion", "sole founders refused over a tombstone", "logs corrupted", "disks set aside", "storage repaired",
 	"writes that waited for room", "nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
+	"leaders that fell asleep without a member", "replicas refused over a drain", "sleeping leaders that crashed", "sleeping leaders that froze",
+	"sleeping leaders that stopped", "sleeping leaders that heard nothing", "sleeping leaders that were not heard", "sleeping leaders that were drained",
 }
