@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,9 +11,9 @@ import (
 
 // The timers of a simulated host, and the way of its pulses.
 
-// hosted returns the machine's node of a group without plain nodes. It is frozen whenever the process is.
+// hosted returns the machine's node of the highest group, because group 0 may have plain nodes. It is frozen whenever the process is.
 func (m *hostMachine) hosted() *node {
-	return m.replicas[slices.IndexFunc(m.replicas, func(n *node) bool { return n.group != 0 })]
+	return slices.MaxFunc(m.replicas, func(a, b *node) int { return cmp.Compare(a.group, b.group) })
 }
 
 // unlessFrozen calls do at once, or when the process continues.
