@@ -117,6 +117,7 @@ func TestF4SlowDisksOfTheMinority(t *testing.T) {
 				}
 				c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
 				leader := c.leader()
+				time.Sleep(3 * electionTimeout) // on hosts the bystanders write their elections meanwhile
 				slowest := func() time.Duration {
 					var most time.Duration
 					for i := range testenv.Size(40, 200) {

@@ -247,6 +247,17 @@ func logFileBytes(t *testing.T, dir string) (sum int64) {
 	return sum
 }
 
+// stayAwake lets time pass, and keeps groups from falling asleep, which would empty their caches.
+func (f *fleet) stayAwake(groups []raft.GroupID, d time.Duration) {
+	for range d / heartbeat {
+		time.Sleep(heartbeat)
+		for _, group := range groups {
+			_, _ = f.leading(group).ReadIndex(f.t.Context()) // a leader whose log is too long may be handing over
+		}
+	}
+	synctest.Wait()
+}
+
 func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
 	logBytes := 4 << 20
@@ -279,7 +290,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 			}
 			load.Wait()
 			most.files = max(most.files, logFileBytes(t, root+"/a"))
-			time.Sleep(2 * electionTimeout) // a bubble keeps the stopped timer of each write to a pipe until it is due
+			f.stayAwake(all, 2*electionTimeout) // a bubble keeps the stopped timer of each write to a pipe until it is due
 			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
 		}
 		t.Logf("for each host: %d bytes of heap, %+v; MemoryBytes %d, LogBytes %d", heap, most, memoryBytes, logBytes)

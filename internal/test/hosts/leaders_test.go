@@ -124,6 +124,7 @@ func TestDrainNamesAGroupWithoutASuccessor(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		a := f.host("a")
 		f.create("a", 7, "a")
+		f.leader(7)
 		f.sleepOn("a", f.found(2))
 		short, cancel := context.WithTimeout(t.Context(), heartbeat)
 		defer cancel()

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,6 +31,7 @@ func (f *fleet) awaitAsleep(groups []raft.GroupID, ids ...raft.NodeID) {
 			f.eventually("all replicas sleep", func() bool { return f.has(id, group) && f.node(id, group).Status().Asleep })
 		}
 	}
+	synctest.Wait() // for their last heartbeats
 }
 
 // countRequests counts the pulses during a call, and the heartbeats, votes and entries.
