@@ -229,6 +229,10 @@ func (f *fleet) found(n int) (groups []raft.GroupID) {
 		}
 	}
 	for _, group := range groups {
+		f.leader(group)
+	}
+	time.Sleep(heartbeat / 10) // the entries that name the disks come first
+	for _, group := range groups {
 		f.propose(group, "first")
 		f.awaitEqual(group, abc...)
 	}
