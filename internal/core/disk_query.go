@@ -162,6 +162,8 @@ func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *Re
 	}
 	q := d.reconfiguration.diskQueries[i]
 	switch disk, err := d.diskInAnswer(e); {
+	case errors.Is(err, proto.ErrWrongCluster) && d.hasMoved(q, e.From) && !d.hasTriedAddress(now, q):
+		q.lastError, q.isRefused = proto.ErrorText(e.Err), true // another cluster may have its old address
 	case errors.Is(err, proto.ErrInvalidChange):
 		d.endDiskQuery(q)
 		d.endWait(q.Done, 0, err)
@@ -182,6 +184,12 @@ func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *Re
 			d.change(now, q.ChangeRequested, q.disks)
 		}
 	}
+}
+
+// hasMoved reports whether a query names another address for a node than the log has.
+func (d *Driver) hasMoved(q *diskQuery, id proto.NodeID) bool {
+	logged := d.addresses.logged[id]
+	return logged != "" && slices.ContainsFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == id && c.Member.Address != logged })
 }
 
 // hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address

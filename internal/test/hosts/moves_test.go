@@ -2,11 +2,13 @@ package hosts_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // Machine d runs a second host with the ID c. Group 2 keeps the connections at the first.
@@ -50,4 +52,20 @@ func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The other group keeps the host at the old address for a while, so the first questions arrive there.
+func TestEnsureMemberPassesOverAnotherClusterAtTheOldAddress(t *testing.T) {
+	o := options{connect: overPipes(testenv.NewPipeNetwork())}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.stop("c")
+		o.configure = func(c *raft.HostConfig) { c.Cluster = "another" }
+		newFleet(t, 3, o).start("c")
+		f.machines["c"].address, f.machines["c"].disk = "elsewhere", vfs.NewMemory()
+		f.start("c")
+		time.Sleep(2 * electionTimeout)
+		require.NoError(t, f.node("a", 1).EnsureMember(f.context(), raft.Member{ID: "c", Address: "elsewhere"}))
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+	})
 }
