@@ -145,7 +145,8 @@ func TestSettingsAreNamed(t *testing.T) {
 		rs = append(rs, measured(c.row.name(), c.peer.name, c.round, rate, 1))
 	}
 	require.True(t, rs.fill(nodeSection))
-	require.False(t, rs[:len(rs)-1].fill(groupSection))
+	require.True(t, rs.fill(groupSection))
+	require.False(t, rs[:len(rs)-1].fill(sleepSection))
 	require.NotContains(t, summary(rs), "With")
 	rs[0].Settings = m.settings()
 	require.False(t, rs.fill(nodeSection))
