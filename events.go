@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 )
 
@@ -34,6 +35,11 @@ const maxEvents = 256
 // The channel is closed once ctx has ended or the node has stopped.
 func (n *Node) Events(ctx context.Context) <-chan Event {
 	return n.events.add(ctx, make(chan Event, maxEvents))
+}
+
+// withEvents makes a logger send its lines to readers too.
+func withEvents(readers *watchers[Event]) zap.Option {
+	return zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: readers}) })
 }
 
 // eventCore turns the lines of a logger into events.

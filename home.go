@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap/zapcore"
+
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 )
@@ -13,6 +15,7 @@ import (
 // distinguishes the two kinds of nodes.
 type home interface {
 	newRunner(*loop) runner
+	wrapLog(queue zapcore.Core) zapcore.Core
 	epoch() time.Time // when the clock of a new replica was 0
 
 	// These are called by Run, and by the jobs between two disks. They may block.

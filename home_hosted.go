@@ -27,6 +27,10 @@ type hostedHome struct {
 	err   error       // why there is no node
 	saved func(error) // the replica's method, bound once
 
+	// Guarded by the host's viewing.
+	view     *groupView // of a sleeper; nil: none is kept
+	viewedAt uint64     // it holds while the replica's SleepingTurns are these
+
 	mu          sync.Mutex // guards what follows
 	hasDisk     bool       // workers may be added to the loop
 	isScrubbing bool       // the node's scrubber is one of them
@@ -49,7 +53,7 @@ func (h *hostedHome) run() {
 	}()
 	n, failure := h.open()
 	if err = failure; err != nil {
-		h.host.log.Warn("open no replica", zap.Uint64("group", uint64(h.tenant.Group)), zap.Error(err))
+		h.logRefusal(err)
 		return
 	}
 	_ = n.claimRun() // nobody else has the node

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"go.uber.org/zap/zapcore"
+
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
@@ -158,3 +160,5 @@ func (h *ownHome) noteResult(NodeID, error) {}
 func (h *ownHome) end(error)                {}
 
 func (*ownHome) epoch() time.Time { return time.Now() }
+
+func (h *ownHome) wrapLog(queue zapcore.Core) zapcore.Core { return queue }

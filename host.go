@@ -37,7 +37,10 @@ type Host struct {
 
 	shared *host.Host
 	hostWorkers
-	watches leaderWatches
+	watches  leaderWatches
+	events   watchers[Event]
+	logLimit logging.GroupLimit
+	viewing  sync.Mutex // held while Overview asks the replicas
 
 	mu       sync.RWMutex // guards what follows
 	ran      bool
@@ -67,11 +70,12 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	h := &Host{
-		config: config, given: given, transport: transport, epoch: time.Now(),
-		log: logger.Named("raft").With(zap.String("node", string(config.ID))), logQueue: lines,
+		config: config, given: given, transport: transport, epoch: time.Now(), logQueue: lines,
 		opened: make(chan struct{}), stopped: make(chan struct{}), done: make(chan struct{}),
 		hostWorkers: newHostWorkers(), homes: map[GroupID]*hostedHome{}, starts: map[*host.Tenant]*hostedHome{},
 	}
+	h.log = logger.WithOptions(withEvents(&h.events)).Named("raft").With(zap.String("node", string(config.ID)))
+	h.logLimit.Log = h.log
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	return h, nil
 }
@@ -182,11 +186,13 @@ func (h *Host) finish(err error) {
 	h.mu.Lock()
 	h.err, h.stopping = err, true
 	h.mu.Unlock()
+	h.logLimit.EndPeriod()
 	if err != nil {
 		h.log.Error("host stopped", zap.Error(err))
 	} else {
 		h.log.Info("host stopped")
 	}
+	h.events.close()
 	h.logQueue.Flush()
 	close(h.done)
 }

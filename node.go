@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
 
 	"github.com/raft/raft/internal/logging"
 	"github.com/raft/raft/internal/procedure"
@@ -136,8 +135,7 @@ func newNode(given *Config, config Config, sm StateMachine, transport Transport,
 	n.loop.replica = n.replica
 	n.pool.New = func() any { return n.replica.Inbox.NewWaiter() }
 	n.showStarting("the node is not running: Run has not been called")
-	withEvents := zap.WrapCore(func(zapCore zapcore.Core) zapcore.Core { return zapcore.NewTee(zapCore, eventCore{readers: &n.events}) })
-	n.log = logger.WithOptions(withEvents).Named("raft").With(zap.String("node", string(config.ID)))
+	n.log = logger.WithOptions(zap.WrapCore(home.wrapLog), withEvents(&n.events)).Named("raft").With(zap.String("node", string(config.ID)))
 	return n, nil
 }
 

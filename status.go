@@ -186,17 +186,21 @@ type SnapshotTransfer = proto.SnapshotTransfer
 
 // Status returns what the node knows at this moment. It waits for the event loop, which never
 // blocks.
-func (n *Node) Status() Status {
+func (n *Node) Status() Status { return n.awaitStatus(n.requestStatus()) }
+
+func (n *Node) requestStatus() <-chan proto.Status {
 	n.mu.Lock()
 	serving := n.serving
 	n.mu.Unlock()
-	var s proto.Status
-	if answer := make(chan proto.Status, 1); serving && n.replica.Inbox.RequestStatus(answer) {
-		s = <-answer
-	} else {
-		s = n.replica.LastStatus()
+	answer := make(chan proto.Status, 1)
+	if !serving || !n.replica.Inbox.RequestStatus(answer) {
+		answer <- n.replica.LastStatus()
 	}
-	s = s.Clone()
+	return answer
+}
+
+func (n *Node) awaitStatus(answer <-chan proto.Status) Status {
+	s := (<-answer).Clone()
 	n.replica.CompleteStatus(&s)
 	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
 		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}

@@ -32,6 +32,7 @@ const RoomTimeouts = 8
 // eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchRoom() {
 	room := h.measureRoom(false)
+	h.watchedRoom.Store(&room)
 	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
 	if hasChanged {
 		h.watchedFree = room.Free
@@ -45,6 +46,14 @@ func (h *Host) WatchRoom() {
 			t.replica.RoomChanged()
 		}
 	}
+}
+
+// Volume returns the free space and the size of the volume at the last call of [Host.WatchRoom], or zeros if they are not known.
+func (h *Host) Volume() (free, size uint64) {
+	if room := h.watchedRoom.Load(); room != nil && room.IsKnown() {
+		free, size = uint64(room.Free), uint64(room.Total)
+	}
+	return free, size
 }
 
 func (h *Host) measureRoom(release bool) wal.Room {

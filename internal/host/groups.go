@@ -63,6 +63,7 @@ func (h *Host) drainingError(group proto.GroupID) error {
 // add replaces the tenant of a group by one that is opening. mu is held.
 func (h *Host) add(group proto.GroupID, l label) *Tenant {
 	t := h.newTenant(group, l, true)
+	t.isAddition = h.isUnexpected(group)
 	h.tenants[group] = t
 	return t
 }

@@ -32,6 +32,7 @@ type Host struct {
 
 	isIntroduced atomic.Bool // all groups of the linked peers have called since the start
 	watchedFree  int64       // of the volume, when all sleepers last measured it
+	watchedRoom  atomic.Pointer[wal.Room]
 
 	mu           sync.RWMutex // guards what follows, and the states of the tenants
 	tenants      map[proto.GroupID]*Tenant

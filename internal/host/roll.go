@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -45,7 +46,7 @@ func (h *Host) advanceRolls(now time.Duration, returned []proto.NodeID, state *r
 			delete(rolls, peer)
 		}
 	}
-	if len(state.Unasked) == 0 && now >= h.openedAt+listenTimeouts*h.settings.ElectionTimeout {
+	if !h.isIntroduced.Load() && now >= h.openedAt+listenTimeouts*h.settings.ElectionTimeout && len(unheard(state)) == 0 {
 		h.isIntroduced.Store(true)
 	}
 }
@@ -95,12 +96,31 @@ func (h *Host) noteMissed(group proto.GroupID) {
 	}
 }
 
+// isUnexpected reports whether the host knows that a group does not count on it. mu is held.
+func (h *Host) isUnexpected(group proto.GroupID) bool {
+	state := h.Budgets.Host.Load()
+	hasHeardAll := h.isIntroduced.Load() && len(state.Links.In) > 0 && len(state.Unasked) == 0
+	return hasHeardAll && h.missed[group] == 0 && len(h.log.Label(uint64(group))) == 0
+}
+
+// unheard returns the running peers whose groups may not all have called this host. A peer that answers pulses may
+// still look for this host at an old address.
+func unheard(state *replica.HostState) []proto.NodeID {
+	peers := slices.Clip(state.Unasked)
+	for _, out := range state.Links.Out {
+		if out.ID != 0 && !slices.ContainsFunc(state.Links.In, func(in proto.Link) bool { return in.Peer == out.Peer }) {
+			peers = append(peers, out.Peer)
+		}
+	}
+	return peers
+}
+
 // CheckComplete returns an error while groups may count on replicas that the host lacks.
 func (h *Host) CheckComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
 		return fmt.Errorf("leaders count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
 	}
-	switch peers := h.Budgets.Host.Load().Unasked; {
+	switch peers := unheard(h.Budgets.Host.Load()); {
 	case h.isIntroduced.Load():
 		return nil
 	case len(peers) > 0:

@@ -23,11 +23,12 @@ import (
 //	End           once all its work has ended, or if it cannot begin
 type Tenant struct {
 	// Immutable.
-	Group     proto.GroupID
-	host      *Host
-	label     label
-	directory replica.Directory
-	isAsked   bool // a caller or a leader has asked for this run
+	Group      proto.GroupID
+	host       *Host
+	label      label
+	directory  replica.Directory
+	isAsked    bool // a caller or a leader has asked for this run
+	isAddition bool
 
 	// Guarded by the host's mu.
 	state   tenantState
@@ -74,6 +75,9 @@ func (t *Tenant) IsNew() bool {
 	l, _ := t.host.label(t.Group) // it was read before
 	return !l.hasReplica()
 }
+
+// IsAddition reports whether the replica has begun with this run, while its host knew that the group did not count on it.
+func (t *Tenant) IsAddition() bool { return t.isAddition }
 
 // Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved
 // since they were given.

@@ -1,5 +1,5 @@
 // Package logging connects a node to the logger of its user. A [Queue] protects the node from a logger
-// that blocks, and [NewSlogCore] adapts a handler of log/slog.
+// that blocks, a [GroupLimit] bounds the lines of a host, and [NewSlogCore] adapts a handler of log/slog.
 package logging
 
 import (

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +38,8 @@ type Meters struct {
 
 	oldestAt atomic.Int64 // when the first entry of the log has come, plus 1 ns; 0: there is none
 
-	mu         sync.Mutex // guards peerErrors
+	mu         sync.Mutex // guards what follows
+	applyRate  meter.Rate
 	peerErrors map[proto.NodeID]uint64
 }
 
@@ -49,6 +51,7 @@ type turnMeter struct {
 
 	ages      meter.Ages
 	sampledAt time.Duration
+	unsampled uint64 // entries given to the applier since
 
 	campaign    proto.Term    // in which this node is a candidate; 0: in none
 	ledTerm     proto.Term    // the last one whose leader was known
@@ -72,8 +75,16 @@ func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *co
 	if o.sampledAt == 0 || now >= o.sampledAt+time.Second || v.IsAsleep { // a sleeper may make no further turn
 		o.sampledAt = now
 		o.observeLog(now, v)
+		o.observeRate(now)
 		o.Segments.Store(int64(files.Segments()))
 	}
+}
+
+func (o *turnMeter) observeRate(now time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.applyRate.Add(now, o.unsampled)
+	o.unsampled = 0
 }
 
 // observeLog records when the first entry of the log has come.
@@ -177,6 +188,7 @@ func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
 	default:
 		o.applying.Begin(now, &o.Apply)
 		o.ApplyEntries.Add(uint64(task.Last-task.First+1), 1)
+		o.unsampled += uint64(task.Last - task.First + 1)
 		for _, run := range task.Waiting {
 			o.Committed.Add(uint64(len(run.Proposals)))
 		}
@@ -200,6 +212,13 @@ func (m *Meters) ErrorsByPeer() map[proto.NodeID]uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.peerErrors)
+}
+
+// EntriesPerSecond returns how many entries were applied lately, to two decimal places.
+func (m *Meters) EntriesPerSecond(now time.Duration) float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return math.Round(100*m.applyRate.PerSecond(now)) / 100
 }
 
 // OldestEntryAge returns roughly how long the log has held its first entry, or 0 if it is empty.

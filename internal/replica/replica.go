@@ -49,15 +49,16 @@ type Replica struct {
 	diskState
 
 	// What other goroutines may read.
-	lease      leaseView
-	values     valueLog
-	isAsleep   atomic.Bool
-	tuning     atomic.Pointer[Tuning]         // nil: the settings hold
-	identity   atomic.Pointer[proto.Header]   // of a request to the leader
-	commonKind atomic.Uint32                  // the last kind of entries that may be proposed
-	repairs    atomic.Uint64                  // how often data were set aside
-	repairedAt atomic.Int64                   // when that last happened
-	backup     atomic.Pointer[backupProgress] // the last one that was begun, until it ends
+	lease         leaseView
+	values        valueLog
+	isAsleep      atomic.Bool
+	sleepingTurns atomic.Uint64
+	tuning        atomic.Pointer[Tuning]         // nil: the settings hold
+	identity      atomic.Pointer[proto.Header]   // of a request to the leader
+	commonKind    atomic.Uint32                  // the last kind of entries that may be proposed
+	repairs       atomic.Uint64                  // how often data were set aside
+	repairedAt    atomic.Int64                   // when that last happened
+	backup        atomic.Pointer[backupProgress] // the last one that was begun, until it ends
 
 	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served
 

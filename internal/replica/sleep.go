@@ -18,6 +18,9 @@ func (r *Replica) Wake() { r.env.Wake() }
 // IsAsleep reports whether the replica slept after its last turn.
 func (r *Replica) IsAsleep() bool { return r.isAsleep.Load() }
 
+// SleepingTurns counts the turns before or after which the replica slept. A turn counts before it answers a request for the status.
+func (r *Replica) SleepingTurns() uint64 { return r.sleepingTurns.Load() }
+
 // ReceiveNotice passes the notice of a peer to the driver.
 func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(core.NoticeReceived(n)) }
 
@@ -33,6 +36,9 @@ func (r *Replica) RoomChanged() { r.Post(core.RoomChanged{}) }
 func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
 	if len(w.Notices) > 0 {
 		r.settings.SendNotices(w.Notices)
+	}
+	if isAsleep || r.isAsleep.Load() {
+		r.sleepingTurns.Add(1)
 	}
 	if isAsleep != r.isAsleep.Load() {
 		if r.isAsleep.Store(isAsleep); isAsleep {

@@ -130,10 +130,11 @@ func TestStatusAndMetricsCoverAllGroups(t *testing.T) {
 		require.Equal(t, before.ProposalsCommitted, f.host("a").Metrics().ProposalsCommitted, "counters never fall")
 		s := f.host("a").Status()
 		require.Positive(t, min(s.MemoryBytes, s.LogBytes, s.LogFileBytes))
-		s.MemoryBytes, s.LogBytes, s.LogFileBytes = 0, 0, 0
+		require.Equal(t, []raft.HostPeer{{ID: "b"}, {ID: "c"}}, s.Peers[:2])
+		s.MemoryBytes, s.LogBytes, s.LogFileBytes, s.Peers, s.Busiest = 0, 0, 0, nil, nil
 		text, err := json.Marshal(s)
 		require.NoError(t, err)
-		require.JSONEq(t, `{"id": "a", "groups": 4, "leading": 1, "leaderless": 1, "stopped": 1, "memory_bytes": 0, "log_bytes": 0,
+		require.JSONEq(t, `{"id": "a", "groups": 4, "leading": 1, "asleep": 0, "leaderless": 1, "stopped": 1, "memory_bytes": 0, "log_bytes": 0,
 			"log_file_bytes": 0, "troubled": [{"group": 5, "reason": "it knows no leader"}]}`, string(text))
 	})
 	require.NotEmpty(t, logs.FilterMessage("become leader").FilterField(zap.Uint64("group", 4)).All())

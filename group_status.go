@@ -1,0 +1,151 @@
+package raft
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
+type GroupStatus struct {
+	Group  GroupID    `json:"group"`
+	State  GroupState `json:"state"`
+	Reason string     `json:"reason,omitempty"` // why it is not healthy; the words may change between releases
+	Causes []Cause    `json:"causes,omitempty"`
+
+	Leader           NodeID  `json:"leader"`
+	Term             Term    `json:"term"`
+	AppliedIndex     Index   `json:"applied_index"`
+	Asleep           bool    `json:"asleep,omitempty"`
+	EntriesPerSecond float64 `json:"entries_per_second"` // see [GroupLoad]
+
+	Damaged    bool      `json:"damaged,omitempty"` // the last pass over its files has found something
+	LastRepair time.Time `json:"last_repair,omitzero"`
+}
+
+// GroupState is the health of a replica and its group in one word. Later releases may add states.
+type GroupState string
+
+// The states, the most urgent first.
+const (
+	GroupStopped    GroupState = "stopped"    // the replica does not run, and its group may count on it
+	GroupUnready    GroupState = "unready"    // it starts, or knows a leader and fails a check of Status.Readiness
+	GroupLeaderless GroupState = "leaderless" // it knows no leader
+	GroupDegraded   GroupState = "degraded"   // it is ready, but it or another member needs attention
+	GroupJoining    GroupState = "joining"    // it is being added or founded, and no group counts on it yet
+	GroupRemoved    GroupState = "removed"    // its group has removed it, so it can be deleted
+	GroupHealthy    GroupState = "healthy"
+)
+
+// urgency sorts the groups. What concerns one replica comes before what a lost host does to thousands.
+type urgency uint8
+
+const (
+	urgencyStopped urgency = iota
+	urgencyUnready
+	urgencyLeaderless
+	urgencyOwnTrouble
+	urgencyPeerTrouble
+	urgencyJoining
+	urgencyRemoved
+	urgencyNone
+)
+
+var stateByUrgency = [...]GroupState{GroupStopped, GroupUnready, GroupLeaderless, GroupDegraded, GroupDegraded, GroupJoining, GroupRemoved, GroupHealthy}
+
+// groupView is a GroupStatus with what the host needs to sum it up.
+type groupView struct {
+	GroupStatus
+	urgency urgency
+	failed  Readiness // nil if all checks pass
+	members []NodeID
+	node    *Node // nil unless it runs
+}
+
+// counts reports whether a group may count on the replica.
+func (v groupView) counts() bool { return v.urgency != urgencyJoining && v.urgency != urgencyRemoved }
+
+func (v *groupView) set(u urgency, reason string) {
+	v.urgency, v.State, v.Reason = u, stateByUrgency[u], reason
+}
+
+// worsen records a finding about a replica that counts, unless it has a more urgent one.
+func (v *groupView) worsen(u urgency, reason string) {
+	if v.counts() && u <= v.urgency {
+		v.set(u, reason)
+	}
+}
+
+// lastingCauses fail no check of readiness, and do not pass by themselves.
+var lastingCauses = []Cause{CauseDiskFull, CauseSnapshotFailed, CauseStatesDiffer, CauseOtherCluster, CauseNotAdmitted}
+
+// viewOf judges the status of a replica.
+func viewOf(t *host.Tenant, s Status, options ReadyOptions) groupView {
+	v := groupView{GroupStatus: GroupStatus{
+		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
+	}}
+	has := func(c Cause) bool { return slices.Contains(s.Causes, c) }
+	readiness := s.Readiness(options)
+	unready := readiness.Err()
+	if unready != nil {
+		v.failed = readiness
+	}
+	switch {
+	case has(CauseStopped):
+		v.set(urgencyStopped, s.Reason)
+	case t.IsAddition() && s.Repairs == 0 && (s.LeaderCommitIndex == 0 || has(CauseNotMember) || has(CauseNotVoting) || has(CauseCatchingUp)):
+		v.set(urgencyJoining, s.Reason)
+	case has(CauseNoLeader):
+		v.set(urgencyLeaderless, s.Reason)
+	case unready != nil:
+		v.set(urgencyUnready, unready.Error())
+	case slices.ContainsFunc(lastingCauses, has):
+		v.set(urgencyOwnTrouble, s.Reason)
+	default:
+		v.set(urgencyNone, "")
+	}
+	for _, m := range s.Members {
+		v.members = append(v.members, m.ID)
+	}
+	for _, p := range s.Peers {
+		if p.Trouble != "" && slices.Contains(v.members, p.ID) {
+			v.worsen(urgencyPeerTrouble, string(p.ID)+": "+p.Trouble)
+		}
+	}
+	return v
+}
+
+// viewOfEnded is viewOf for a replica that has stopped with err, or could not start.
+func viewOfEnded(t *host.Tenant, err error, options ReadyOptions) groupView {
+	reason := "it was stopped"
+	if err != nil {
+		reason = "it has stopped: " + proto.ErrorText(err)
+	}
+	v := viewOf(t, Status(proto.Status{}.Inactive(CauseStopped, reason)), options)
+	if errors.Is(err, ErrRemoved) {
+		v.Causes = nil
+		v.set(urgencyRemoved, "it is not a member any more, and can be deleted")
+	}
+	return v
+}
+
+// addHostFindings adds what may change while a replica sleeps.
+func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time.Duration) {
+	if v.node == nil {
+		return
+	}
+	v.EntriesPerSecond = v.node.replica.Meters.EntriesPerSecond(now)
+	if i := slices.IndexFunc(v.members, func(id NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
+		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
+	}
+	if t.HasUsedLogShare() {
+		v.worsen(urgencyOwnTrouble, longLogReason)
+	}
+	if pass, _ := v.node.scrubber.Last(); pass.Err != nil {
+		v.Damaged = true
+		v.worsen(urgencyOwnTrouble, proto.ErrorText(pass.Err))
+	}
+}

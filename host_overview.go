@@ -1,0 +1,141 @@
+package raft
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// HostOverview is the health of a host and of all its groups, as far as its replicas know. It is a copy.
+type HostOverview struct {
+	Status HostStatus `json:"status"`
+
+	// Readiness says whether a rolling update may go on to the next host. It has these checks, and then those of
+	// [Status.Readiness], each for all replicas that are neither joining nor removed.
+	//
+	//	host      it runs
+	//	replicas  it has some, and all that groups count on; left out with ReadyOptions.WithoutLeader
+	Readiness Readiness `json:"readiness"`
+
+	// Groups has all replicas, in the order of the constants of [GroupState].
+	Groups []GroupStatus `json:"groups"`
+}
+
+// Overview looks at all replicas, and wakes none. It waits for their event loops, which never block. Those that have slept
+// since the last call are not asked again.
+func (h *Host) Overview(options ReadyOptions) HostOverview {
+	var views []groupView
+	incomplete := "it is starting"
+	if h.isOpened() {
+		incomplete = ""
+		if err := h.shared.CheckComplete(); err != nil { // first, so that the views include every replica that it has waited for
+			incomplete = err.Error()
+		}
+		views = h.viewGroups(options)
+	}
+	o := HostOverview{Status: h.Status(), Readiness: Readiness{{"host", h.downReason()}}, Groups: make([]GroupStatus, len(views))}
+	if !slices.ContainsFunc(views, groupView.counts) {
+		incomplete = cmp.Or(incomplete, "it is not a member of any group")
+	}
+	if !options.WithoutLeader {
+		o.Readiness = append(o.Readiness, Check{"replicas", incomplete})
+	}
+	o.Readiness = append(o.Readiness, sumReadiness(views, options)...)
+	slices.SortStableFunc(views, func(a, b groupView) int { return cmp.Compare(a.urgency, b.urgency) })
+	for i := range views {
+		o.Groups[i] = views[i].GroupStatus
+	}
+	return o
+}
+
+// downReason says why the host does not run, if it does not.
+func (h *Host) downReason() string {
+	switch err := h.Err(); {
+	case err != nil:
+		return "it has stopped: " + proto.ErrorText(err)
+	case h.isStopping():
+		return "it is stopping, or has stopped"
+	case !h.isOpened():
+		return "it is starting"
+	default:
+		return ""
+	}
+}
+
+// sumReadiness returns the checks of a node. Each fails if it does for any replica that counts.
+func sumReadiness(views []groupView, options ReadyOptions) Readiness {
+	sum := Status{Role: Leader}.Readiness(options)
+	for i := range sum {
+		failing := 0
+		for k := range views {
+			if v := &views[k]; v.failed != nil && v.counts() && v.failed[i].Failure != "" {
+				if failing++; failing == 1 {
+					sum[i].Failure = fmt.Sprintf("group %d: %s", v.Group, v.failed[i].Failure)
+				}
+			}
+		}
+		if failing > 1 {
+			sum[i].Failure = fmt.Sprintf("%d groups, such as %s", failing, sum[i].Failure)
+		}
+	}
+	return sum
+}
+
+// maxViewed is how many replicas are asked for their status at once.
+const maxViewed = 64
+
+// viewGroups returns a view of each replica, in the order of their groups.
+func (h *Host) viewGroups(options ReadyOptions) []groupView {
+	h.viewing.Lock()
+	defer h.viewing.Unlock()
+	tenants, now := h.shared.Tenants(), time.Since(h.epoch)
+	views := make([]groupView, len(tenants))
+	links := proto.Links{Out: h.shared.Links()}
+	for first := 0; first < len(tenants); first += maxViewed {
+		var pending []func()
+		for i := first; i < min(first+maxViewed, len(tenants)); i++ {
+			if finish := h.beginView(tenants[i], options, &views[i]); finish != nil {
+				pending = append(pending, finish)
+			}
+		}
+		for _, finish := range pending {
+			finish()
+		}
+	}
+	for i, t := range tenants {
+		views[i].addHostFindings(t, &links, now)
+	}
+	return views
+}
+
+// beginView fills a view, or returns a function that waits for the replica and then does. viewing is held.
+func (h *Host) beginView(t *host.Tenant, options ReadyOptions, view *groupView) (finish func()) {
+	home := h.home(t.Group)
+	if hasEnded, err := t.Ended(); hasEnded {
+		*view = viewOfEnded(t, err, options)
+		return nil
+	}
+	if home == nil || home.tenant != t {
+		*view = viewOf(t, Status(proto.Status{}.Inactive(CauseStarting, "it is being opened")), options)
+		return nil
+	}
+	n := home.node
+	turns := n.replica.SleepingTurns()
+	if home.view != nil && home.viewedAt == turns {
+		*view = *home.view
+		return nil
+	}
+	answer := n.requestStatus()
+	return func() {
+		s := n.awaitStatus(answer)
+		*view, home.view = viewOf(t, s, options), nil
+		if view.node = n; s.Asleep && len(s.Causes) == 0 { // then neither the options nor the time matter
+			kept := *view
+			home.view, home.viewedAt = &kept, turns+1 // valid if the request has caused the only turn since
+		}
+	}
+}
