@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// programVariable makes the test binary run the program.
+const programVariable = "RAFT_TEST_SHARDED_KV"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(programVariable) != "" {
+		go func() {
+			_, _ = io.Copy(io.Discard, os.Stdin) // until the test has ended
+			os.Exit(1)
+		}()
+		main()
+		return
+	}
+	testenv.Begin()
+	m.Run()
+}
+
+func TestFourthHostTakesItsShareUnderLoad(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	var out strings.Builder
+	require.NoError(t, run(t.Context(), []string{"-exit", "-base-port", "0"}, &out, &out))
+	require.Regexp(t, `(?s)page is at http://127.0.0.1:\d+/raft/.*(has 64 replicas.*){3}joins.*(has [45]\d replicas.*){4}\n[1-9]\d+ writes`, out.String())
+	left, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
+
+func TestWrongFlagsAreExplained(t *testing.T) {
+	for args, want := range map[string]string{
+		"host1":                                  "unexpected argument",
+		"-dir d":                                 "need -id",
+		"-id a -founders a":                      "want ID=HOST:PORT",
+		"-id a -founders a=x:1,a=x:2":            "repeated",
+		"-id b -founders a=x:1 -http x:2 -dir d": "also -raft",
+		"-base-port 70000":                       "another -base-port",
+	} {
+		require.ErrorContains(t, run(t.Context(), strings.Fields(args), io.Discard, io.Discard), want)
+	}
+}
+
+func TestSnapshotReplacesAShard(t *testing.T) {
+	for _, values := range []map[string][]byte{{}, {"\xff": []byte("v")}} {
+		snapshot, err := (&shard{values: values}).Snapshot()
+		require.NoError(t, err)
+		other := &shard{values: map[string][]byte{"old": nil}}
+		require.NoError(t, other.Restore(snapshot))
+		require.Equal(t, values, other.values)
+	}
+}
+
+func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")
+	}
+	ids := []raft.NodeID{"a", "b", "c", "d"}
+	dir, at := t.TempDir(), testenv.FreeAddresses(t, append(ids, "a-http", "b-http", "c-http", "d-http")...)
+	web := []string{at["a-http"], at["b-http"], at["c-http"], at["d-http"]}
+	start := func(id raft.NodeID) (kill func()) {
+		return startProcess(t, "-id", string(id), "-dir", filepath.Join(dir, string(id)), "-raft", at[id], "-http", at[id+"-http"],
+			"-founders", fmt.Sprintf("a=%s, b=%s, c=%s", at["a"], at["b"], at["c"]))
+	}
+	killA, killB, _ := start("a"), start("b"), start("c")
+	awaitSettled(t, web[:3])
+	writers := startLoad(t.Context(), web)
+	defer writers.stop()
+	start("d")
+	require.Eventually(t, func() bool { return len(overviewAt(web[3]).Groups) > 5 }, settleTimeout, 5*time.Millisecond)
+	killB() // amid the moves
+	start("b")
+	awaitSettled(t, web)
+	killA()
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "a")))
+	start("a")
+	awaitSettled(t, web)
+	keys := writers.stop()
+	require.NotEmpty(t, keys)
+	require.NoError(t, verify(t.Context(), web[0], keys))
+	checkKeys(t, web)
+}
+
+func checkKeys(t *testing.T, web []string) {
+	call := func(host int, method, key, value string) (a answer) {
+		for a.status == 0 || a.status == http.StatusGatewayTimeout { // leaders still move
+			a = send(t.Context(), web[host], request{method, "/kv/" + url.PathEscape(key), []byte(value)})
+		}
+		return a
+	}
+	for key, value := range map[string]string{"a//b?c&d=%": "<b>", "\xff ü+": "", "large": strings.Repeat("x", maxValueBytes)} {
+		require.Equal(t, http.StatusNoContent, call(0, "PUT", key, value).status)
+		require.Equal(t, http.StatusOK, call(0, "HEAD", key, "").status)
+		for host := range web {
+			require.Equal(t, answer{http.StatusOK, []byte(value)}, call(host, "GET", key, ""))
+		}
+		require.Equal(t, http.StatusNoContent, call(1, "DELETE", key, "").status)
+		require.Equal(t, http.StatusNotFound, call(2, "GET", key, "").status)
+	}
+	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "", "").status)
+	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "k", strings.Repeat("x", maxValueBytes+1)).status)
+}
+
+func startProcess(t *testing.T, args ...string) (kill func()) {
+	self, err := os.Executable()
+	require.NoError(t, err)
+	var log strings.Builder
+	process := exec.Command(self, args...)
+	process.Env, process.Stderr = append(os.Environ(), programVariable+"=1"), &log
+	_, err = process.StdinPipe()
+	require.NoError(t, err)
+	require.NoError(t, process.Start())
+	kill = func() {
+		_ = process.Process.Kill() // it may have ended
+		_ = process.Wait()
+	}
+	t.Cleanup(func() {
+		if kill(); t.Failed() || strings.Contains(log.String(), "DATA RACE") {
+			t.Error(args, log.String())
+		}
+	})
+	return kill
+}
+
+const settleTimeout = 2 * time.Minute
+
+// overviewAt returns the zero value while a host does not answer.
+func overviewAt(address string) (o raft.HostOverview) {
+	_ = json.Unmarshal(send(context.Background(), address, request{method: "GET", path: "/raft/groups"}).body, &o)
+	return o
+}
+
+func awaitSettled(t *testing.T, web []string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		all := 0
+		for _, address := range web {
+			o := overviewAt(address)
+			require.Greater(t, len(o.Groups), groups/2)
+			require.Equal(t, raft.GroupHealthy, o.Groups[0].State, "%s: %+v", o.Status.ID, o.Groups[0])
+			require.NoError(t, o.Readiness.Err())
+			all += len(o.Groups)
+		}
+		require.Equal(t, (groups-1)*replicas+len(web), all)
+	}, settleTimeout, 100*time.Millisecond)
+}

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
+)
+
+type settings struct {
+	id                       raft.NodeID
+	founders                 map[raft.NodeID]string
+	raftAddress, httpAddress string
+	dir                      string
+	log                      *slog.Logger
+	actions                  []admin.Action
+}
+
+// server is one run of a host, with its HTTP server.
+type server struct {
+	settings
+	raftListener, httpListener net.Listener
+
+	host    *raft.Host
+	shards  [groups + 1]atomic.Pointer[shard] // by group
+	web     http.Server
+	cancel  context.CancelFunc
+	workers sync.WaitGroup
+}
+
+// listen returns a server that has its ports. Call stop on it, even if start fails.
+func listen(given settings) (s *server, err error) {
+	s = &server{settings: given}
+	if s.raftListener, err = listenAt(&s.raftAddress); err != nil {
+		return nil, err
+	}
+	if s.httpListener, err = listenAt(&s.httpAddress); err != nil {
+		return nil, errors.Join(err, s.raftListener.Close())
+	}
+	return s, nil
+}
+
+// listenAt replaces the port 0 in an address by the one that the system has chosen.
+func listenAt(address *string) (net.Listener, error) {
+	listener, err := net.Listen("tcp", *address)
+	if _, port, _ := net.SplitHostPort(*address); err == nil && port == "0" {
+		*address = listener.Addr().String()
+	}
+	return listener, err
+}
+
+func (s *server) start(ctx context.Context) (err error) {
+	s.host, err = raft.NewHost(raft.HostConfig{
+		Config: raft.Config{
+			ID: s.id, Address: s.raftAddress, Metadata: []byte(s.httpAddress), Cluster: "sharded_kv", DataDir: s.dir,
+			ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
+		},
+		Open: s.open, BalanceLeaders: true,
+	}, raft.NewTCPTransport(nil, time.Second, raft.WithListener(s.raftListener)))
+	if err != nil {
+		return err
+	}
+	running, cancel := context.WithCancel(context.Background())
+	s.cancel, s.web.Handler, s.web.ReadHeaderTimeout = cancel, s.routes(), requestTimeout
+	if err := s.host.Start(ctx); err != nil {
+		return err
+	}
+	s.workers.Go(func() { _ = s.web.Serve(s.httpListener) }) // until stop
+	s.workers.Go(func() { s.place(running) })
+	return s.createGroups(ctx)
+}
+
+// open needs no isNew, because a shard stores nothing itself.
+func (s *server) open(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
+	if group < 1 || group > groups {
+		return nil, errors.New("the store has no such group")
+	}
+	config.Admit = func(_ context.Context, r raft.JoinRequest) error {
+		if group != rosterGroup && r.Current == nil {
+			return errors.New("only its leader adds members to this group")
+		}
+		return nil // a new host, or one that has lost its disk
+	}
+	fresh := &shard{values: map[string][]byte{}}
+	s.shards[group].Store(fresh)
+	return fresh, nil
+}
+
+// createGroups founds the groups at the first start of a founder, or has another host ask to join the roster. The roster comes
+// last, so a host that has it is done.
+func (s *server) createGroups(ctx context.Context) error {
+	if _, isDone := s.host.Node(rosterGroup); isDone {
+		return nil
+	}
+	for group := raft.GroupID(groups); group >= rosterGroup; group-- {
+		if group == rosterGroup || s.founders[s.id] != "" {
+			if _, err := s.host.Create(ctx, group, s.founders); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *server) stop() error {
+	defer s.raftListener.Close() // in case the start has failed
+	defer s.httpListener.Close()
+	if s.host == nil {
+		return nil
+	}
+	s.cancel()
+	err := s.host.Stop(context.Background()) // first, because that ends the streams of events
+	grace, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if s.web.Shutdown(grace) != nil {
+		_ = s.web.Close()
+	}
+	s.workers.Wait()
+	return cmp.Or(err, s.host.Err())
+}
