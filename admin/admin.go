@@ -1,4 +1,4 @@
-// Package admin serves a node to its operators over HTTP: a live page, metrics for Prometheus, health
+// Package admin serves a node or a host to its operators over HTTP: a live page, metrics for Prometheus, health
 // checks, events and, if allowed, changes. The command raftctl is its client.
 //
 // The handler has no authentication. Serve it on loopback, or wrap it in a handler that authenticates.
@@ -14,9 +14,9 @@ import (
 	"github.com/raft/raft"
 )
 
-// Options are the settings of a [Handler]. The zero value is read-only.
+// Options are the settings of a [Handler] or a [HostHandler]. The zero value is read-only.
 type Options struct {
-	// AllowChanges lets every client change the members, transfer leadership, take snapshots, run
+	// AllowChanges lets every client change the members, transfer leadership, drain a host, take snapshots, run
 	// Actions and download the whole state. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
@@ -57,7 +57,6 @@ type Action struct {
 type handler struct {
 	node    *raft.Node
 	options Options
-	history *eventHistory
 }
 
 // Handler returns the handler for a node. To mount it below a path, use [http.StripPrefix].
@@ -66,42 +65,53 @@ type handler struct {
 // goroutine and all event streams end when the node stops. [http.Server.Shutdown] waits for these streams,
 // so stop the node first, or cancel the contexts of their requests.
 func Handler(node *raft.Node, options Options) http.Handler {
-	options.Hosts = slices.Clone(options.Hosts)
-	options.Actions = options.usableActions()
-	h := &handler{node, options, newEventHistory()}
-	go h.history.record(node.Events(context.Background()))
+	h, history := &handler{node, options.usable()}, newEventHistory()
+	go history.record(node.Events(context.Background()))
+	return h.options.guard(route(h.routes("", history)))
+}
 
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", servePage)
+// routes returns the endpoints of the node. group is empty unless the handler of a host serves them.
+func (h *handler) routes(group string, events http.Handler) *http.ServeMux {
+	mux, node := http.NewServeMux(), h.node
+	mux.Handle("GET /{$}", nodePage)
 	mux.HandleFunc("GET /metrics", h.serveMetrics)
 	mux.HandleFunc("GET /healthz", h.serveHealth)
 	mux.HandleFunc("GET /readyz", h.serveReadiness)
-	mux.Handle("GET /events", h.history)
+	mux.Handle("GET /events", events)
 	mux.Handle("GET /status", view(func(context.Context) any { return node.Status() }))
 	mux.Handle("GET /cluster", view(func(ctx context.Context) any { return node.ClusterStatus(ctx) }))
 	mux.Handle("GET /summary", view(func(ctx context.Context) any { return h.summarize(ctx) }))
 	mux.Handle("GET /metrics.json", view(func(context.Context) any { return node.Metrics() }))
-	mux.Handle("GET /options", view(func(context.Context) any {
-		return object{"allow_changes": options.AllowChanges, "actions": options.Actions}
-	}))
+	mux.Handle("GET /options", h.options.view(group))
 	mux.Handle("POST /members", change(h.ensureMember))
 	mux.Handle("DELETE /members/{id}", change(h.removeMember))
 	mux.Handle("POST /transfer", change(h.transfer))
 	mux.Handle("POST /snapshot", change(h.snapshot))
-	mux.Handle("POST /actions/{name}", change(h.runAction))
+	mux.Handle("POST /actions/{name}", change(h.options.runAction))
 	mux.HandleFunc("POST /backup", h.serveBackup)
 	mux.HandleFunc("POST "+restorePath, h.serveRestore)
-	return options.guard(route(mux))
+	return mux
 }
 
-func (o Options) usableActions() []Action {
+// usable returns a copy without the actions that cannot run.
+func (o Options) usable() Options {
 	usable, seen := []Action{}, map[string]bool{"": true}
 	for _, a := range o.Actions {
 		if o.AllowChanges && a.Do != nil && !seen[a.Name] {
 			usable, seen[a.Name] = append(usable, a), true
 		}
 	}
-	return usable
+	o.Hosts, o.Actions = slices.Clone(o.Hosts), usable
+	return o
+}
+
+// view serves what a page must know of the options.
+func (o Options) view(group string) view {
+	shown := object{"allow_changes": o.AllowChanges, "actions": o.Actions}
+	if group != "" {
+		shown["group"] = group
+	}
+	return func(context.Context) any { return shown }
 }
 
 type object = map[string]any

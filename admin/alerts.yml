@@ -1,4 +1,4 @@
-# Example alerts for Prometheus. They expect the nodes of one cluster in a job named "raft".
+# Example alerts for Prometheus. They expect the nodes or hosts of one cluster in a job named "raft".
 # If a target has a label "node" of its own, Prometheus renames the member's to "exported_node".
 groups:
   - name: raft
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: "Peers of {{ or $labels.exported_node $labels.node }} belong to another cluster. raftctl status names them."
       - alert: RaftLeaderFlapping
-        expr: increase(raft_leader_changes_total[15m]) > 4
+        expr: increase(raft_leader_changes_total[15m]) > 4 unless increase(raft_leader_changes_total[15m]) <= 4 * sum without(state) (raft_host_replicas)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -114,7 +114,25 @@ groups:
         annotations:
           summary: "{{ or $labels.exported_node $labels.node }} has found damaged data. Look at its hardware."
       - alert: RaftStatesDiffer
-        expr: raft_state_diverged == 1 or raft_state_split == 1
+        expr: raft_state_diverged == 1 or raft_state_split == 1 or (raft_cause{cause="states_differ"} and ignoring(cause) raft_host_leaders)
         labels: {severity: critical}
         annotations:
           summary: "The state of {{ or $labels.exported_node $labels.node }} differs from that of other members."
+      - alert: RaftGroupsWithoutLeader
+        expr: raft_host_replicas{state="leaderless"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} groups on {{ or $labels.exported_node $labels.node }} know no leader. raftctl groups says why."
+      - alert: RaftGroupsDegraded
+        expr: raft_host_replicas{state="degraded"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} groups on {{ or $labels.exported_node $labels.node }} need attention. raftctl groups says why."
+      - alert: RaftHostAbsent
+        expr: raft_host_peer_absent == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.exported_node $labels.node }} does not hear from the host {{ $labels.peer }}."

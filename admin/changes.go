@@ -73,13 +73,13 @@ func (h *handler) snapshot(r *http.Request) (object, error) {
 	return object{"id": s.ID, "index": index}, err
 }
 
-func (h *handler) runAction(r *http.Request) (object, error) {
+func (o Options) runAction(r *http.Request) (object, error) {
 	query, err := parseQuery(r, "POST /actions/NAME[?member=ID]", "member")
 	if err != nil {
 		return nil, err
 	}
 	name, member := r.PathValue("name"), raft.NodeID(query.Get("member"))
-	for _, action := range h.options.Actions {
+	for _, action := range o.Actions {
 		switch {
 		case action.Name != name:
 		case !action.ForMember:

@@ -35,17 +35,21 @@ func newEventHistory() *eventHistory {
 
 func (h *eventHistory) record(events <-chan raft.Event) {
 	for event := range events {
-		h.mu.Lock()
-		h.events = append(h.events[max(0, len(h.events)+1-keptEvents):], event)
-		h.last++
-		close(h.changed)
-		h.changed = make(chan struct{})
-		h.mu.Unlock()
+		h.add(event)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.changed)
 	h.changed = nil
+}
+
+func (h *eventHistory) add(event raft.Event) {
+	h.mu.Lock()
+	h.events = append(h.events[max(0, len(h.events)+1-keptEvents):], event)
+	h.last++
+	close(h.changed)
+	h.changed = make(chan struct{})
+	h.mu.Unlock()
 }
 
 // after returns the kept events after the number seen, and the number of the newest.

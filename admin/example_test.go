@@ -10,7 +10,16 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-var node *raft.Node // of the application
+// Of the application.
+var (
+	node *raft.Node
+	host *raft.Host
+)
+
+func ExampleHostHandler() {
+	http.Handle("/raft/", http.StripPrefix("/raft", admin.HostHandler(host, admin.Options{})))
+	log.Fatal(http.ListenAndServe("127.0.0.1:8001", nil))
+}
 
 func ExampleHandler() {
 	http.Handle("/raft/", http.StripPrefix("/raft", admin.Handler(node, admin.Options{})))

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -29,9 +30,11 @@ func (o Options) guard(next http.Handler) http.Handler {
 	})
 }
 
+var restorePaths = regexp.MustCompile(`^(/groups/\d+)?` + restorePath + `$`)
+
 func (o Options) check(r *http.Request) error {
 	isChange := r.Method != http.MethodGet && r.Method != http.MethodHead
-	if own, _ := pathsOf(r); isChange && !o.AllowChanges && own != restorePath { // serveRestore checks its own option
+	if own, _ := pathsOf(r); isChange && !o.AllowChanges && !restorePaths.MatchString(own) { // serveRestore checks its own option
 		return errors.New("this handler is read-only: the application must set admin.Options.AllowChanges")
 	}
 	isBrowserChange := isChange && r.Header.Get("Origin") != "" // browsers send it with every POST and DELETE

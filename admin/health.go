@@ -18,9 +18,13 @@ func (h *handler) serveHealth(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) serveReadiness(w http.ResponseWriter, r *http.Request) {
+	writeChecks(w, h.node.Status().Readiness(h.options.readyOptions(r)))
+}
+
+func (o Options) readyOptions(r *http.Request) raft.ReadyOptions {
 	isOn, err := boolParameter(r.URL.Query(), "noleader", false)
 	withoutLeader := isOn || err != nil // a 400 would fail the probe permanently
-	writeChecks(w, h.node.Status().Readiness(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag, WithoutLeader: withoutLeader}))
+	return raft.ReadyOptions{MaxLag: o.MaxReadyLag, WithoutLeader: withoutLeader}
 }
 
 func writeChecks(w http.ResponseWriter, checks raft.Readiness) {

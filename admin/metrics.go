@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/health"
@@ -12,15 +13,18 @@ import (
 
 // serveMetrics waits for a turn of the event loop, and never for a disk or a peer.
 func (h *handler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
+	writeMetrics(w, renderMetrics(h.node.Status(), h.node.Metrics(), raft.ReadyOptions{MaxLag: h.options.MaxReadyLag}))
+}
+
+func writeMetrics(w http.ResponseWriter, text []byte) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	text := renderMetrics(h.node.Status(), h.node.Metrics(), raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
 	_, _ = w.Write(text) // fails only if the client has left
 }
 
 func renderMetrics(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byte {
 	e := &exposition{node: s.ID}
 	e.identity(s)
-	e.gauge("raft_ready", "Whether the node can serve, as /readyz says.").add(s.Readiness(ready).Err() == nil)
+	e.ready(s.Readiness(ready))
 	e.leadership(s, m)
 	e.log(s, m)
 	e.requests(m)
@@ -31,25 +35,26 @@ func renderMetrics(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byt
 	return e.text.Bytes()
 }
 
+func (e *exposition) ready(r raft.Readiness) {
+	e.gauge("raft_ready", "Whether the node can serve, as /readyz says.").add(r.Err() == nil)
+}
+
 func (e *exposition) identity(s raft.Status) {
+	e.info(s)
+	e.gauge("raft_other_cluster_peers", "Nodes of Config.Peers that belong to another cluster.").add(len(s.OtherCluster))
+}
+
+func (e *exposition) info(s raft.Status) {
 	e.gauge("raft_info", "Always 1. The labels identify the member, its cluster and the version of the library.")
 	e.add(1, label("member", s.ID), label("fingerprint", s.Fingerprint), label("founding", s.Founding), label("version", libraryVersion()))
-	e.gauge("raft_other_cluster_peers", "Nodes of Config.Peers that belong to another cluster.").add(len(s.OtherCluster))
 }
 
 func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_has_leader", "Whether the node knows a leader.").add(s.Leader != "")
 	e.gauge("raft_is_leader", "Whether the node leads.").add(s.Role == raft.Leader)
 	e.gauge("raft_term", "The current term.").add(s.Term)
-	e.counter("raft_leader_changes_total", "New leaders that the node has seen, at most one per term.").add(m.LeaderChanges)
-	e.counter("raft_elections_total", "Elections in which the node was a candidate.")
-	e.add(m.ElectionsWon, label("result", "won"))
-	e.add(m.ElectionsLost, label("result", "lost"))
-	e.histogram("raft_election_seconds", "Duration of each period without a known leader.").add(m.Election)
-	e.gauge("raft_cause", "1 for each code in Status.Causes, absent otherwise.")
-	for _, cause := range s.Causes {
-		e.add(1, label("cause", cause))
-	}
+	e.elections(m)
+	e.causes(s.Causes)
 	members := map[raft.MemberRole]int{}
 	for _, member := range s.Members {
 		members[member.Role]++
@@ -60,6 +65,21 @@ func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
 	}
 }
 
+func (e *exposition) elections(m raft.Metrics) {
+	e.counter("raft_leader_changes_total", "New leaders that the node has seen, at most one per term.").add(m.LeaderChanges)
+	e.counter("raft_elections_total", "Elections in which the node was a candidate.")
+	e.add(m.ElectionsWon, label("result", "won"))
+	e.add(m.ElectionsLost, label("result", "lost"))
+	e.histogram("raft_election_seconds", "Duration of each period without a known leader.").add(m.Election)
+}
+
+func (e *exposition) causes(causes []raft.Cause) {
+	e.gauge("raft_cause", "1 for each code in Status.Causes, absent otherwise.")
+	for _, cause := range causes {
+		e.add(1, label("cause", cause))
+	}
+}
+
 func (e *exposition) log(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_first_index", "The first entry of the log, 0 if it has none.").add(s.FirstIndex)
 	e.gauge("raft_last_index", "The last entry of the log.").add(s.LastIndex)
@@ -67,17 +87,21 @@ func (e *exposition) log(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_commit_index", "The last entry of the node's log that is known to be committed.").add(s.CommitIndex)
 	e.gauge("raft_leader_commit_index", "The leader's commit index, as last reported to the node.").add(max(s.LeaderCommitIndex, s.CommitIndex))
 	e.gauge("raft_applied_index", "The last entry applied.").add(s.AppliedIndex)
+	e.disk(m, s.DiskFreeBytes, s.DiskBytes)
+}
+
+func (e *exposition) disk(m raft.Metrics, free, size uint64) {
 	e.gauge("raft_oldest_entry_age_seconds", "Approximate age of the first entry, at most the node's uptime.").add(m.OldestEntryAge.Seconds())
 	e.histogram("raft_wal_fsync_seconds", "Duration of each write to the log, including its sync.").add(m.Sync)
 	e.counter("raft_wal_written_bytes_total", "Bytes of entries written to the log.").add(m.WrittenBytes)
 	e.gauge("raft_wal_segments", "Files of the log.").add(m.Segments)
 	e.gauge("raft_disk_free_bytes", "Free space on the volume of the data directory, absent if unknown.")
-	if s.DiskBytes > 0 {
-		e.add(s.DiskFreeBytes)
+	if size > 0 {
+		e.add(free)
 	}
 	e.gauge("raft_disk_size_bytes", "Size of that volume, absent if unknown.")
-	if s.DiskBytes > 0 {
-		e.add(s.DiskBytes)
+	if size > 0 {
+		e.add(size)
 	}
 }
 
@@ -129,6 +153,10 @@ func (e *exposition) peers(s raft.Status, m raft.Metrics) {
 func (e *exposition) snapshots(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_snapshot_index", "The last entry that the newest snapshot covers.").add(s.SnapshotIndex)
 	e.gauge("raft_snapshot_size_bytes", "Size of the newest snapshot.").add(s.SnapshotBytes)
+	e.snapshotWork(m)
+}
+
+func (e *exposition) snapshotWork(m raft.Metrics) {
 	e.histogram("raft_snapshot_seconds", "Time to write or restore a snapshot.")
 	e.add(m.SnapshotWrite, label("op", "write"))
 	e.add(m.SnapshotRestore, label("op", "restore"))
@@ -173,16 +201,20 @@ func (e *exposition) integrity(s raft.Status) {
 	}
 	scrub := cmp.Or(s.Scrub, &raft.ScrubStatus{})
 	e.gauge("raft_scrub_bytes", "Bytes that the last pass read.").add(scrub.Bytes)
-	e.gauge("raft_scrub_failed", "Whether the last pass found damage or could not read a file.").add(scrub.Found != "")
+	e.damage(scrub.Found != "", s.LastRepair)
 	e.counter("raft_repairs_total", "Repairs in which the node set damaged data aside.").add(s.Repairs)
-	e.gauge("raft_last_repair_timestamp_seconds", "When the node last set damaged data aside, absent if it has not since its start.")
-	if !s.LastRepair.IsZero() {
-		e.add(s.LastRepair.Unix())
-	}
 	comparison := cmp.Or(s.Comparison, &raft.Comparison{})
 	e.gauge("raft_comparison_index", "The entry at which states were last compared.").add(comparison.Index)
 	e.gauge("raft_state_diverged", "Whether the node's state differs from the majority's.").add(health.HasDiverged(s))
 	e.gauge("raft_state_split", "Whether states differ and no majority agrees.").add(comparison.Split)
+}
+
+func (e *exposition) damage(isFound bool, lastRepair time.Time) {
+	e.gauge("raft_scrub_failed", "Whether the last pass found damage or could not read a file.").add(isFound)
+	e.gauge("raft_last_repair_timestamp_seconds", "When the node last set damaged data aside, absent if it has not since its start.")
+	if !lastRepair.IsZero() {
+		e.add(lastRepair.Unix())
+	}
 }
 
 // distance returns how far from is behind to, or 0 if it is not behind.

@@ -90,6 +90,7 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 		return names.FindAllString(string(text), -1)
 	}
 	text, manual := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
+	text, manual = text+string(renderHostMetrics(raft.HostOverview{}, raft.Metrics{})), append(manual, namesIn("../docs/operating-hosts.md")...)
 	assert.Subset(t, names.FindAllString(text, -1), append(namesIn("alerts.yml"), manual...))
 	for _, family := range regexp.MustCompile(`# TYPE (\w+)`).FindAllStringSubmatch(text, -1) {
 		assert.Contains(t, manual, family[1])

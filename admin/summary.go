@@ -15,18 +15,24 @@ type summary struct {
 }
 
 func (h *handler) summarize(ctx context.Context) summary {
-	s := summary{Members: h.node.ClusterStatus(ctx), Disabled: map[string][]raft.NodeID{}}
+	s := summary{Members: h.node.ClusterStatus(ctx)}
 	s.Report = health.Of(h.node.Status(), s.Members, raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
-	ids := []raft.NodeID{""}
+	var ids []raft.NodeID
 	for _, m := range s.Members {
 		ids = append(ids, m.Member.ID)
 	}
-	for _, a := range h.options.Actions {
-		for _, id := range ids {
+	s.Disabled = h.options.disabledActions(ids)
+	return s
+}
+
+func (o Options) disabledActions(members []raft.NodeID) map[string][]raft.NodeID {
+	disabled := map[string][]raft.NodeID{}
+	for _, a := range o.Actions {
+		for _, id := range append([]raft.NodeID{""}, members...) {
 			if a.ForMember == (id != "") && a.Enabled != nil && !a.Enabled(id) {
-				s.Disabled[a.Name] = append(s.Disabled[a.Name], id)
+				disabled[a.Name] = append(disabled[a.Name], id)
 			}
 		}
 	}
-	return s
+	return disabled
 }

@@ -14,6 +14,7 @@ type command struct {
 	args   string   // optional ones in brackets
 	flags  string   // beyond the common ones
 	online bool     // it talks to a running node
+	scope  scope
 	run    func(*tool, context.Context) error
 
 	summary, details, example string
@@ -24,9 +25,10 @@ var commands = slices.Concat(onlineCommands, offlineCommands)
 // onlineCommands talk to running nodes.
 var onlineCommands = []*command{
 	{
-		names: []string{"status"}, args: "[ID]", online: true, run: (*tool).status,
+		names: []string{"status"}, args: "[ID]", online: true, scope: eitherScope, run: (*tool).status,
 		summary: "show one node, and why it makes no progress",
-		details: `Without ID it shows the first running node of -addr. Exits with 4 if it is not ready.`,
+		details: `Without ID it shows the first running node of -addr. Exits with 4 if it is not ready.
+On hosts it shows a whole host, unless -group is given.`,
 		example: "status -addr 127.0.0.1:8001/raft",
 	},
 	{
@@ -90,10 +92,31 @@ whether the state is replaced. To start a new cluster instead, see "raftctl help
 		example: "replace-state monday.backup",
 	},
 	{
-		names: []string{"events"}, flags: "f", online: true, run: (*tool).events,
+		names: []string{"events"}, flags: "f", online: true, scope: eitherScope, run: (*tool).events,
 		summary: "print the recent events of a node",
 		details: `With -f it exits with 3 when the node stops. -o json prints an object per line.`,
 		example: "events -f",
+	},
+	{
+		names: []string{"groups"}, flags: "n", online: true, scope: wholeHosts, run: (*tool).groups,
+		summary: "show the groups of hosts, the troubled ones first",
+		details: `Each group has one row, from the host where it is worst off. A table has 40 rows unless -n
+is given. Exits with 4 if a group is troubled, or a host is not ready or does not answer.
+The other commands work on one group with -group.`,
+		example: "groups -n 10",
+	},
+	{
+		names: []string{"drain"}, args: "[ID]", online: true, scope: wholeHosts, run: (*tool).drain,
+		summary: "make a host hand over all leadership",
+		details: `Waits until the host leads no group. It still votes and serves, and refuses new replicas,
+until "undrain" or a restart. With several addresses, ID says which host is meant.`,
+		example: "drain host2 -timeout 5m",
+	},
+	{
+		names: []string{"undrain"}, args: "[ID]", online: true, scope: wholeHosts, run: (*tool).undrain,
+		summary: "let a drained host lead again",
+		details: `Leadership returns to it by Priority, or with BalanceLeaders.`,
+		example: "undrain host2",
 	},
 }
 
@@ -113,6 +136,9 @@ func (c *command) usage() string { return strings.TrimSpace(c.names[0] + " " + c
 
 func (c *command) flagNames() []string {
 	names := append(strings.Fields(c.flags), "o")
+	if c.online && c.scope != wholeHosts {
+		names = append(names, "group")
+	}
 	if c.online {
 		names = append(names, "addr", "timeout", "cacert", "cert", "key")
 	}

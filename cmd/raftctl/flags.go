@@ -13,14 +13,14 @@ import (
 
 // settings are the values of the flags.
 type settings struct {
-	addr, caCert, cert, key    string
-	output, address, metadata  string
-	timeout                    time.Duration
-	priority, from, limit      uint64
-	help, learner, follow, yes bool
-	force, stale, diverged     bool
-	version                    bool
-	given                      map[string]bool // the names of the flags on the command line
+	addr, caCert, cert, key      string
+	output, address, metadata    string
+	timeout                      time.Duration
+	priority, from, limit, group uint64
+	help, learner, follow, yes   bool
+	force, stale, diverged       bool
+	version                      bool
+	given                        map[string]bool // the names of the flags on the command line
 }
 
 // flagAliases are other names of flags, as other tools have them.
@@ -39,6 +39,7 @@ func (s *settings) flagSet() *flag.FlagSet {
 		return nil
 	})
 	f.StringVar(&s.addr, "addr", "", "`URL` of a node's admin handler, or several with commas (default $RAFTCTL_ADDR)")
+	f.Func("group", "work on the group with this `NUMBER`, if the addresses are those of hosts", decimal(&s.group))
 	f.Func("timeout", "longest `DURATION` to wait for a silent node (default 30s)", s.setTimeout)
 	f.StringVar(&s.caCert, "cacert", "", "PEM `FILE` with the certificate authorities to trust instead of the system's")
 	f.StringVar(&s.cert, "cert", "", "PEM `FILE` with a client certificate")
@@ -50,7 +51,7 @@ func (s *settings) flagSet() *flag.FlagSet {
 	f.BoolVar(&s.follow, "f", false, "keep printing new events")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	f.Func("from", "begin at this `INDEX`", decimal(&s.from))
-	f.Func("n", "print at most `N` entries", decimal(&s.limit))
+	f.Func("n", "print at most `N` entries or groups", decimal(&s.limit))
 	f.BoolVar(&s.force, "force", false, "do it despite the risk described above")
 	f.BoolVar(&s.stale, "stale", false, "accept a state that may lack acknowledged writes")
 	f.BoolVar(&s.diverged, "diverged", false, "accept a state that differs from the majority's, or on which no majority agrees")

@@ -16,6 +16,7 @@ Examples:
 
 -addr is where the application serves admin.Handler, not the Raft address. Given several,
 raftctl uses the first that can do the job. Changes and backups need AllowChanges there.
+On hosts, which serve admin.HostHandler, -group chooses the group of a command.
 Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
 
 Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader

@@ -64,7 +64,8 @@ type tool struct {
 	connect        func(ctx context.Context, address string) (net.Conn, error)
 	untilSignal    func(context.Context) (context.Context, context.CancelFunc)
 
-	args []string // of the command, without flags
+	command *command
+	args    []string // of the command, without flags
 	settings
 
 	client *http.Client // set by findNodes
@@ -123,7 +124,7 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	if err := errors.Join(c.check(flags, rest), t.settings.check()); err != nil {
 		return exitError{err, exitUsage}
 	}
-	t.args = rest
+	t.command, t.args = c, rest
 	ctx, cancel := context.WithCancel(ctx) // ends the probes of slow addresses
 	defer cancel()
 	return c.run(t, ctx)

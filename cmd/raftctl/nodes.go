@@ -28,6 +28,7 @@ var errSlow = errors.New("it is slower than the others, and has not answered yet
 type node struct {
 	base    string
 	status  raft.Status // zero if it could not be read
+	isHost  bool        // it serves a whole host, and status has only its ID
 	options raft.ReadyOptions
 	err     error // why it did not answer
 }
@@ -73,7 +74,7 @@ func (t *tool) findNodes(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case len(t.usable()) > 0:
-		return nil
+		return t.checkScope()
 	}
 	var failures []error
 	for _, n := range t.all {
@@ -171,12 +172,20 @@ func (t *tool) probe(ctx context.Context, base string) node {
 	if errors.Is(err, errNoHandler) && strings.Contains(n.url().Path, ";") {
 		err = failf(exitUsage, "its path has a semicolon: separate addresses with commas")
 	}
+	if errors.Is(err, errNoHandler) && t.given["group"] {
+		err = fmt.Errorf("%w, and -group needs an admin.HostHandler", err)
+	}
 	if err != nil {
 		return node{base: base, err: err}
 	}
 	defer response.Body.Close()
 	n.options.MaxLag, _ = strconv.ParseUint(response.Header.Get("Raft-Max-Ready-Lag"), 10, 64) // absent: the default
-	if json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&n.status) != nil {
+	answer := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes))
+	if n.isHost = response.Header.Get("Raft-Host") != ""; n.isHost {
+		var s raft.HostStatus
+		_ = answer.Decode(&s) // as below
+		n.status.ID = s.ID
+	} else if answer.Decode(&n.status) != nil {
 		n.status = raft.Status{} // the command's own request shows what is wrong
 	}
 	return n
@@ -214,7 +223,9 @@ func (t *tool) baseURLs() ([]string, error) {
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(base, "?#") || strings.ContainsAny(u.Host, "=;") {
 			return nil, fmt.Errorf("address %d is malformed: want [http[s]://]HOST:PORT[/PATH], several with commas", i+1) // it may hold a password
 		}
-		bases[i] = strings.TrimRight(base, "/")
+		if bases[i] = strings.TrimRight(base, "/"); t.given["group"] {
+			bases[i] += fmt.Sprint("/groups/", t.group)
+		}
 	}
 	return bases, nil
 }

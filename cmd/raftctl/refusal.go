@@ -47,6 +47,8 @@ func (r request) refusal(response *http.Response) error {
 	case status/100 == 3 && location != nil:
 		return fmt.Errorf("%s redirects to %s: put the final address into -addr",
 			response.Request.URL.Host, strings.TrimSuffix(location.Redacted(), r.path))
+	case status == http.StatusNotFound && isOurs && strings.Contains(words, "no replica of group"):
+		return err
 	case status == http.StatusNotFound && (!isOurs || r.path == "/status"):
 		return fmt.Errorf("%w: %w", err, errNoHandler)
 	case !isOurs && strings.Contains(words, "HTTPS"):

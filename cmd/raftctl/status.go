@@ -13,6 +13,9 @@ func (t *tool) status(ctx context.Context) error {
 		return err
 	}
 	defer t.warnOfSkipped()
+	if t.usable()[0].isHost {
+		return t.hostStatus(ctx)
+	}
 	s, err := t.chooseStatus(ctx)
 	if err != nil {
 		return err

@@ -27,10 +27,14 @@ func build(t *testing.T, command string) string {
 
 // startExample runs three_node_cluster and returns the address that it prints.
 func startExample(t *testing.T) string {
-	program, dir := build(t, "./examples/three_node_cluster"), t.TempDir()
+	return startProgram(t, "./examples/three_node_cluster", "-no-tour")
+}
+
+func startProgram(t *testing.T, command string, flags ...string) string {
+	program, dir := build(t, command), t.TempDir()
 	printed := regexp.MustCompile(`http://127\.0\.0\.1:\d+/`)
 	for range 20 { // a port may be taken
-		example := exec.Command(program, "-no-tour", "-base-port", fmt.Sprint(15000+rand.IntN(4990)))
+		example := exec.Command(program, append(flags, "-base-port", fmt.Sprint(15000+rand.IntN(4980)))...)
 		example.Env, example.Stderr = append(os.Environ(), "TMPDIR="+dir), os.Stderr
 		out, err := example.StdoutPipe()
 		require.NoError(t, err)

@@ -255,3 +255,25 @@ tests:
             exp_annotations: {summary: a cannot serve. Its /readyz says why.}
           - exp_labels: {severity: warning, node: b}
             exp_annotations: {summary: b cannot serve. Its /readyz says why.}
+  # Hosts with 100 groups. Only on b does each group see more than four leaders.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_host_replicas{node="a",state="healthy"}', values: 100x30}
+      - {series: 'raft_host_replicas{node="a",state="leaderless"}', values: 0x30}
+      - {series: 'raft_host_peer_absent{node="a",peer="c"}', values: 0x30}
+      - {series: 'raft_leader_changes_total{node="a"}', values: 0+10x30}
+      - {series: 'raft_host_replicas{node="b",state="leaderless"}', values: 1x30}
+      - {series: 'raft_host_replicas{node="b",state="degraded"}', values: 99x30}
+      - {series: 'raft_host_peer_absent{node="b",peer="c"}', values: 1x30}
+      - {series: 'raft_leader_changes_total{node="b"}', values: 0+100x30}
+      - {series: 'raft_host_leaders{node="b"}', values: 0x30}
+      - {series: 'raft_cause{node="b",cause="states_differ"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="RaftGroupsWithoutLeader",node="b"}', value: 1}
+          - {labels: '{alertname="RaftGroupsDegraded",node="b"}', value: 1}
+          - {labels: '{alertname="RaftHostAbsent",node="b"}', value: 1}
+          - {labels: '{alertname="RaftLeaderFlapping",node="b"}', value: 1}
+          - {labels: '{alertname="RaftStatesDiffer",node="b"}', value: 1}

@@ -1,13 +1,7 @@
 
 // ---- A card for each member. Cards change in place, so that focus and selected text survive ----
 
-const cards = new Map();
 const marks = { snapshot: "snapshot_index", applied: "applied_index", committed: "commit_index", durable: "durable_index", last: "last_index" };
-
-function setText(element, words) {
-  const shown = printable(words);
-  if (element.textContent !== shown) element.textContent = shown;
-}
 
 function newCard(id) {
   const card = {
@@ -27,17 +21,8 @@ function newCard(id) {
 }
 
 function showMembers({ members, leader }) {
-  for (const [id, card] of cards) {
-    if (members.some(m => m.member.id === id)) continue;
-    if (card.element.contains(byId("notice"))) byId("below").append(byId("notice"));
-    card.element.remove();
-    cards.delete(id);
-  }
-  members.forEach((m, n) => {
-    const { id } = m.member, list = byId("members");
-    if (!cards.has(id)) list.insertBefore(cards.set(id, newCard(id)).get(id).element, list.children[n] ?? null);
-    showCard(cards.get(id), m, leader);
-  });
+  arrangeCards(members.map(m => m.member.id));
+  for (const m of members) showCard(cards.get(m.member.id), m, leader);
   showLogs();
 }
 
@@ -61,8 +46,6 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   const snapshot = peer?.snapshot ?? status?.receiving;
   fill(card.transfers, ...[["receives a snapshot", snapshot], ["writes a backup", status?.backup]].filter(([, t]) => t).map(transferBar));
 }
-
-const listed = (...parts) => parts.filter(Boolean).join(" · ");
 
 function contactText(card, status, peer, leader) {
   if (peer) {

@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/raft/raft"
+)
+
+type hostHandler struct {
+	host      *raft.Host
+	options   Options
+	history   *eventHistory
+	histories groupHistories
+}
+
+// HostHandler is [Handler] for a host. Its page and its metrics sum up all groups, and wake none. Below /groups/17/ it serves
+// the replica of group 17 as Handler would, without Actions. Their members are hosts.
+//
+// Call HostHandler once, and before the host starts to miss no event.
+func HostHandler(host *raft.Host, options Options) http.Handler {
+	options = options.usable()
+	h := &hostHandler{host: host, options: options, history: newEventHistory()}
+	go h.history.record(host.Events(context.Background()))
+
+	mux := http.NewServeMux()
+	mux.Handle("GET /{$}", hostPage)
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
+		writeMetrics(w, renderHostMetrics(h.overview(), host.Metrics()))
+	})
+	mux.HandleFunc("GET /healthz", h.serveHealth)
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		writeChecks(w, host.Overview(options.readyOptions(r)).Readiness)
+	})
+	mux.Handle("GET /events", h.history)
+	mux.Handle("GET /status", view(func(context.Context) any { return host.Status() }))
+	mux.Handle("GET /groups", view(func(context.Context) any { return h.overview() }))
+	mux.HandleFunc("GET /summary", h.serveSummary)
+	mux.Handle("GET /metrics.json", view(func(context.Context) any { return host.Metrics() }))
+	mux.Handle("GET /options", options.view(""))
+	mux.Handle("POST /drain", change(h.drain))
+	mux.Handle("DELETE /drain", change(h.drain))
+	mux.Handle("POST /actions/{name}", change(options.runAction))
+	mux.HandleFunc("/groups/{group}", h.serveGroup)
+	mux.HandleFunc("/groups/{group}/", h.serveGroup)
+	guarded := options.guard(route(mux))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Raft-Host", "1") // so that raftctl asks for a group
+		guarded.ServeHTTP(w, r)
+	})
+}
+
+func (h *hostHandler) overview() raft.HostOverview {
+	return h.host.Overview(raft.ReadyOptions{MaxLag: h.options.MaxReadyLag})
+}
+
+// serveHealth does not fail for a stopped replica, because a restart would disturb all other groups.
+func (h *hostHandler) serveHealth(w http.ResponseWriter, _ *http.Request) {
+	check := raft.Check{Name: "host"}
+	select {
+	case <-h.host.Done():
+		check.Failure = "it has stopped"
+	default:
+	}
+	if err := h.host.Err(); err != nil {
+		check.Failure = err.Error()
+	}
+	writeChecks(w, raft.Readiness{check})
+}
+
+func (h *hostHandler) drain(r *http.Request) (object, error) {
+	if _, err := parseQueryOnly(r, "POST /drain or DELETE /drain, sent to the host itself"); err != nil {
+		return nil, err
+	}
+	isOn := r.Method == http.MethodPost
+	return object{"id": h.host.Status().ID, "draining": isOn}, h.host.Drain(r.Context(), isOn)
+}

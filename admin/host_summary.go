@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/health"
+)
+
+// maxRows bounds the groups that the page lists.
+const maxRows = 100
+
+// hostSummary is what the page shows of a host. Groups are strings, because the numbers of JavaScript have 53 bits.
+type hostSummary struct {
+	health.Report
+	Status   raft.HostStatus          `json:"status"`
+	Leaders  map[raft.NodeID]int      `json:"leaders"` // how many of the groups each host leads
+	Rows     []groupRow               `json:"rows"`    // the most troubled, and then the busiest
+	Cells    map[string][]groupNumber `json:"cells"`   // all groups by their state; the healthy ones are "awake" or "asleep"
+	Disabled map[string][]raft.NodeID `json:"disabled"`
+}
+
+type groupRow struct {
+	raft.GroupStatus
+	Group groupNumber `json:"group"`
+}
+
+type groupNumber raft.GroupID
+
+func (g groupNumber) MarshalText() ([]byte, error) {
+	return strconv.AppendUint(nil, uint64(g), 10), nil
+}
+
+// serveSummary lists only the rows of one kind of cells, if the parameter "only" names it.
+func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
+	o, only := h.overview(), r.URL.Query().Get("only")
+	s := hostSummary{Report: health.OfHost(o), Status: o.Status, Leaders: map[raft.NodeID]int{}, Rows: []groupRow{}, Cells: map[string][]groupNumber{}}
+	if err := o.Readiness.Err(); err != nil {
+		s.Unready = map[raft.NodeID]string{o.Status.ID: err.Error()}
+	}
+	hosts := []raft.NodeID{o.Status.ID}
+	for _, p := range o.Status.Peers {
+		hosts = append(hosts, p.ID)
+	}
+	s.Disabled = h.options.disabledActions(hosts)
+	healthy := o.Groups[len(o.Groups)-health.CountStates(o.Groups)[raft.GroupHealthy]:]
+	slices.SortStableFunc(healthy, func(a, b raft.GroupStatus) int { return cmp.Compare(b.EntriesPerSecond, a.EntriesPerSecond) })
+	for _, g := range o.Groups {
+		kind := cellOf(g)
+		s.Cells[kind] = append(s.Cells[kind], groupNumber(g.Group))
+		if g.Leader != "" {
+			s.Leaders[g.Leader]++
+		}
+		if len(s.Rows) < maxRows && (only == "" || only == kind) {
+			s.Rows = append(s.Rows, groupRow{g, groupNumber(g.Group)})
+		}
+	}
+	writeJSON(w, http.StatusOK, s)
+}
+
+func cellOf(g raft.GroupStatus) string {
+	switch {
+	case g.State != raft.GroupHealthy:
+		return string(g.State)
+	case g.Asleep:
+		return "asleep"
+	default:
+		return "awake"
+	}
+}

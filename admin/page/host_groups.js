@@ -1,0 +1,74 @@
+
+// ---- The map of all groups, and the table of the first ones. The numbers of groups are strings ----
+
+const tones = {
+  stopped: "term2", unready: "term7", leaderless: "bad", degraded: "candidate", joining: "term0", removed: "faint", awake: "good", asleep: "asleep",
+};
+const pageOf = group => `groups/${group}/`;
+let cells = [], grid = { columns: 1, size: 1 };
+
+function showGroups({ summary }) {
+  cells = Object.entries(summary.cells).flatMap(([kind, groups]) => groups.map(group => ({ kind, group })));
+  cells.sort((a, b) => a.group.length - b.group.length || (a.group < b.group ? -1 : 1));
+  const kinds = Object.keys(tones).filter(kind => summary.cells[kind]);
+  fill(byId("legend"), ...kinds.map(kind => tile(`background: var(--${tones[kind]})`, `${number(summary.cells[kind].length)} ${kind}`)));
+  setText(byId("listed"), `${summary.rows.length} of ${number(cells.length)} groups, troubled and busy ones first`);
+  showRows(summary.rows);
+}
+
+// drawMap chooses the largest cells with which the map stays low.
+function drawMap() {
+  const { canvas, c } = diagram, width = canvas.clientWidth;
+  const columns = Math.max(1, Math.floor(width / Math.max(4, Math.min(40, Math.floor(Math.sqrt(width * 280 / cells.length))))));
+  const size = Math.floor(width / columns), gap = size > 16 ? 3 : 1;
+  grid = { columns, size };
+  canvas.style.height = Math.ceil(cells.length / columns) * size + "px";
+  fit(diagram);
+  Object.assign(c, { font: "12px system-ui, sans-serif", textAlign: "center", textBaseline: "middle" });
+  cells.forEach(({ kind, group }, i) => {
+    const left = i % columns * size, top = Math.floor(i / columns) * size, side = size - gap;
+    c.fillStyle = color[tones[kind]];
+    c.fillRect(left, top, side, side);
+    if (side < 20 || 8 * group.length > side) return;
+    c.fillStyle = kind === "asleep" ? color.ink : kind === "degraded" ? "#1d2430" : color.onTerm;
+    c.fillText(group, left + side / 2, top + side / 2 + 1);
+  });
+}
+
+function cellAt({ offsetX, offsetY }) {
+  const column = Math.floor(offsetX / grid.size);
+  return column < grid.columns && cells[Math.floor(offsetY / grid.size) * grid.columns + column];
+}
+
+diagram.canvas.onmousemove = event => {
+  const cell = cellAt(event);
+  diagram.canvas.title = cell ? `group ${cell.group}: ${cell.kind}` : "";
+  diagram.canvas.style.cursor = cell ? "pointer" : "";
+};
+diagram.canvas.onclick = event => { if (cellAt(event)) location.assign(pageOf(cellAt(event).group)); };
+
+// showRows keeps the order while the user points at a link or has the focus on one, so that it leads where it did.
+function showRows(rows) {
+  const body = byId("rows"), isHeld = body.querySelector("a:hover, a:focus");
+  while (!isHeld && body.rows.length > rows.length) body.deleteRow(-1);
+  while (!isHeld && body.rows.length < rows.length) body.append(make("tr", [make("td", [make("a")]), ...Array.from({ length: 6 }, () => make("td"))]));
+  [...body.rows].forEach((element, i) => {
+    const link = element.querySelector("a"), g = isHeld ? rows.find(g => g.group === link.textContent) : rows[i];
+    element.classList.toggle("soft", !g);
+    if (!g) return;
+    const kind = g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake";
+    link.href = pageOf(g.group);
+    setText(link, g.group);
+    element.style.setProperty("--tone", `var(--${tones[kind]})`);
+    [kind, g.leader || "–", ...[g.term, g.applied_index, g.entries_per_second].map(n => g.term ? number(n) : "–"), g.reason ?? ""]
+      .forEach((words, n) => setText(element.cells[n + 1], words));
+  });
+}
+
+byId("only").append(...Object.keys(tones).map(kind => make("option", kind)));
+byId("open").onsubmit = event => {
+  event.preventDefault();
+  const group = event.target.elements.group.value.replace(/[\s,]/g, "").replace(/^0+(?=\d)/, "");
+  if (cells.some(cell => cell.group === group)) location.assign(pageOf(group));
+  else notify("", `This host has no replica of group ${group}.`, "failed");
+};

@@ -1,0 +1,71 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+// GroupStates lists the states of a replica, the most urgent first.
+var GroupStates = []raft.GroupState{
+	raft.GroupStopped, raft.GroupUnready, raft.GroupLeaderless, raft.GroupDegraded, raft.GroupJoining, raft.GroupRemoved, raft.GroupHealthy,
+}
+
+// Urgency returns the place of a state in GroupStates. A state of a later release comes first.
+func Urgency(state raft.GroupState) int { return slices.Index(GroupStates, state) }
+
+// IsTroubled reports whether a replica needs an operator, or will if its state lasts.
+func IsTroubled(g raft.GroupStatus) bool { return Urgency(g.State) <= Urgency(raft.GroupDegraded) }
+
+// CountStates counts the replicas in each state.
+func CountStates(groups []raft.GroupStatus) map[raft.GroupState]int {
+	counts := map[raft.GroupState]int{}
+	for _, g := range groups {
+		counts[g.State]++
+	}
+	return counts
+}
+
+// OfHost returns the report of a host. It is down if none of its groups has a leader.
+func OfHost(o raft.HostOverview) Report {
+	s, counts := o.Status, CountStates(o.Groups)
+	var absent []raft.NodeID
+	for _, p := range s.Peers {
+		if p.Absent {
+			absent = append(absent, p.ID)
+		}
+	}
+	share := func(state raft.GroupState, singular, plural string) string {
+		if counts[state] == 1 {
+			plural = singular
+		}
+		return fmt.Sprintf("%d of %d groups %s", counts[state], len(o.Groups), plural)
+	}
+	r := Report{State: Degraded, Advice: "If it lasts, read the reasons of the first groups."}
+	switch unready := o.Readiness.Err(); {
+	case o.Readiness[0].Failure != "":
+		return Report{State: Down, Headline: fmt.Sprintf("%s does not run", s.ID), Advice: "The groups may be fine: ask another host. Here " + o.Readiness[0].Failure + "."}
+	case len(o.Groups) == 0:
+		r.Headline, r.Advice = fmt.Sprintf("%s has no replicas", s.ID), "Create groups, or add it to some. If it has lost its disk, check that the other hosts reach it."
+	case counts[raft.GroupLeaderless] > 0:
+		r.Headline = share(raft.GroupLeaderless, "has", "have") + " no leader"
+	case counts[raft.GroupStopped] > 0:
+		r.Headline, r.Advice = share(raft.GroupStopped, "has", "have")+" stopped on "+string(s.ID), "Read the reasons. Start those replicas again, or remove and delete them."
+	case counts[raft.GroupUnready] > 0:
+		r.Headline = share(raft.GroupUnready, "is", "are") + " not ready on " + string(s.ID)
+	case counts[raft.GroupDegraded] > 0:
+		r.Headline = share(raft.GroupDegraded, "needs", "need") + " attention"
+	case unready != nil:
+		r.Headline, r.Advice = fmt.Sprintf("%s is not ready", s.ID), "Wait for the check "+unready.Error()+"."
+	default:
+		return Report{State: Healthy, Headline: share(raft.GroupHealthy, "is", "are") + " ready", AllServe: true}
+	}
+	if len(absent) > 0 {
+		r.Advice = "Start or reconnect " + list(absent) + "."
+	}
+	if r.Advice += " Stop no other host meanwhile."; len(o.Groups) > 0 && !slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return g.Leader != "" }) {
+		r.State = Down
+	}
+	return r
+}

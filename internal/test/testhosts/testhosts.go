@@ -1,0 +1,60 @@
+// Package testhosts runs three hosts in memory, for the tests of the tools that operate them.
+package testhosts
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// Hosts are the hosts a, b and c. They stop when the test ends.
+type Hosts struct {
+	ByID    map[raft.NodeID]*raft.Host
+	Network *raft.MemoryNetwork
+	t       *testing.T
+}
+
+var peers = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+
+// Start starts hosts without groups.
+func Start(t *testing.T, config raft.Config) *Hosts {
+	h := &Hosts{ByID: map[raft.NodeID]*raft.Host{}, Network: raft.NewMemoryNetwork(), t: t}
+	open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return stateless{}, nil }
+	for id, address := range peers {
+		config.ID, config.Address, config.Storage, config.SegmentBytes = id, address, disk{fs: vfs.NewMemory()}, 256<<10
+		host, err := raft.NewHost(raft.HostConfig{Config: config, Open: open}, h.Network.Transport(id))
+		require.NoError(t, err)
+		require.NoError(t, host.Start(t.Context()))
+		t.Cleanup(func() { require.NoError(t, host.Stop(context.Background())) })
+		h.ByID[id] = host
+	}
+	return h
+}
+
+// Found creates groups with consecutive numbers on all hosts. It does not wait for their leaders.
+func (h *Hosts) Found(first raft.GroupID, count int) {
+	for i := range raft.GroupID(count) {
+		for _, host := range h.ByID {
+			_, err := host.Create(h.t.Context(), first+i, peers)
+			require.NoError(h.t, err)
+		}
+	}
+}
+
+// disk lets a host use a file system in memory.
+type disk struct {
+	raft.Storage
+	fs vfs.FS
+}
+
+func (d disk) FileSystem() vfs.FS { return d.fs }
+
+type stateless struct{}
+
+func (stateless) Apply([]byte) ([]byte, error) { return nil, nil }
+func (stateless) Snapshot() ([]byte, error)    { return nil, nil }
+func (stateless) Restore([]byte) error         { return nil }
