@@ -46,9 +46,11 @@ func TestKilledHostsLoseNothing(t *testing.T) {
 	if *killing == 0 && !testenv.Full() {
 		t.Skip("kills real processes; set RAFT_TEST_FULL=1 or -killing to run it")
 	}
-	k := newKillRun(t)
+	k := newKillRun(t, killedGroups)
 	k.start(0, 1, 2)
-	stopLoad := k.startLoad()
+	stopLoad := k.startLoad(func(int) (host, group int) {
+		return rand.IntN(3), rand.IntN([]int{busyGroups, killedGroups}[rand.IntN(2)])
+	})
 	laps, rounds := 0, map[int]int{} // by the number of victims
 	before, lapBegan := k.progress(), time.Now()
 	for end := time.Now().Add(cmp.Or(*killing, 15*time.Second)); time.Now().Before(end) || laps == 0 || len(rounds) < 3; {
@@ -82,13 +84,14 @@ type killRun struct {
 	processes [3]atomic.Pointer[process] // nil while the host is down
 	traces    []string
 	histories []*history // by group
+	isUnaided bool       // see processSettings
 
 	calls, writes, reads atomic.Int64
 }
 
-func newKillRun(t *testing.T) *killRun {
+func newKillRun(t *testing.T, groups int) *killRun {
 	k := &killRun{t: t, dir: t.TempDir(), peers: testenv.FreeAddresses(t, abc...)}
-	for range killedGroups {
+	for range groups {
 		k.histories = append(k.histories, newHistory())
 	}
 	t.Cleanup(func() { k.kill(0, 1, 2) })
@@ -101,7 +104,7 @@ func (k *killRun) start(hosts ...int) {
 	for _, host := range hosts {
 		trace := filepath.Join(k.dir, fmt.Sprintf("%d-%s.trace", len(k.traces), abc[host]))
 		k.traces = append(k.traces, trace)
-		k.processes[host].Store(startProcess(k.t, processSettings{ID: abc[host], Peers: k.peers, Groups: killedGroups, Dir: k.dirOf(host), Trace: trace}))
+		k.processes[host].Store(startProcess(k.t, processSettings{ID: abc[host], Peers: k.peers, Groups: len(k.histories), IsUnaided: k.isUnaided, Dir: k.dirOf(host), Trace: trace}))
 	}
 }
 
@@ -139,15 +142,15 @@ func (k *killRun) awaitWrites(more int) {
 	}
 }
 
-// startLoad starts the clients. Each calls any host about any group, one call at a time.
-func (k *killRun) startLoad() (stop func()) {
+// startLoad starts the clients. Each makes one call at a time.
+func (k *killRun) startLoad(choose func(client int) (host, group int)) (stop func()) {
 	ctx, cancel := context.WithCancel(k.t.Context())
 	var clients sync.WaitGroup
 	for client := range killClients {
 		clients.Go(func() {
 			for ctx.Err() == nil {
-				group := rand.IntN([]int{busyGroups, killedGroups}[rand.IntN(2)])
-				k.call(client, rand.IntN(3), group, rand.IntN(3) == 0)
+				host, group := choose(client)
+				k.call(client, host, group, rand.IntN(3) == 0)
 				time.Sleep(rand.N(20 * time.Millisecond)) // this bounds the histories
 			}
 		})
@@ -179,7 +182,7 @@ func (k *killRun) call(client, host, group int, isRead bool) bool {
 func (k *killRun) useAllReplicas() {
 	var clients sync.WaitGroup
 	end := time.Now().Add(killTimeout)
-	for group := range killedGroups {
+	for group := range k.histories {
 		clients.Go(func() {
 			for step := 0; step < 2*len(abc) && !k.t.Failed(); {
 				switch {

@@ -10,10 +10,12 @@ import (
 	"net/rpc"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,6 +34,8 @@ type processSettings struct {
 	Groups int
 	Dir    string
 	Trace  string // the file for what the state machines apply
+
+	IsUnaided bool // it creates no groups
 }
 
 // process is one run of a host.
@@ -104,6 +108,7 @@ func TestHostProcess(t *testing.T) {
 		Config: raft.Config{
 			ID: settings.ID, Address: settings.Peers[settings.ID], Cluster: "killed", DataDir: settings.Dir,
 			SegmentBytes: 128 << 10, HeartbeatInterval: 2 * heartbeat, ElectionTimeout: 2 * electionTimeout, ForwardProposals: true,
+			Admit: func(context.Context, raft.JoinRequest) error { return nil },
 		},
 		LogBytes: 2 << 20,
 		Open: func(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
@@ -115,13 +120,17 @@ func TestHostProcess(t *testing.T) {
 	go func() {
 		check(s.host.Start(t.Context()))
 		for group := range raft.GroupID(settings.Groups) {
-			go func() {
-				n, err := s.host.Create(t.Context(), group, settings.Peers)
-				check(err)
-				<-n.Done()
-				check(fmt.Errorf("group %d has stopped: %w", group, n.Err()))
-			}()
+			if !settings.IsUnaided {
+				go func() {
+					_, err := s.host.Create(t.Context(), group, settings.Peers)
+					check(err)
+				}()
+			}
 		}
+		for s.host.Status().Stopped == 0 && s.host.Err() == nil {
+			time.Sleep(heartbeat)
+		}
+		check(fmt.Errorf("the host or a group has stopped: %v %+v", s.host.Err(), s.host.Overview(raft.ReadyOptions{}).Readiness.Err()))
 	}()
 	server := rpc.NewServer()
 	check(server.Register(s))
@@ -172,6 +181,29 @@ func (s *Service) Do(request Request, reply *Reply) error {
 			*reply = Reply{Outcome: sim.Done, Response: string(result.Response), Index: uint64(result.Index)}
 		} else if !errors.Is(err, raft.ErrNotAccepted) {
 			reply.Outcome = sim.Unknown
+		}
+	}
+	return nil
+}
+
+// Health is what a host says about itself.
+type Health struct {
+	Unready string
+	Asleep  int
+	Voting  int // replicas in whose committed configuration all three hosts vote
+}
+
+func (s *Service) Health(_ int, h *Health) error {
+	o := s.host.Overview(raft.ReadyOptions{})
+	if h.Asleep = o.Status.Asleep; o.Readiness.Err() != nil {
+		h.Unready = o.Readiness.Err().Error()
+		return nil
+	}
+	for _, n := range s.host.Nodes() {
+		status := n.Status()
+		voters := slices.DeleteFunc(status.Members, func(m raft.Member) bool { return m.Role != raft.Voter })
+		if len(voters) == len(abc) && status.CommitIndex >= status.ConfigurationIndex {
+			h.Voting++
 		}
 	}
 	return nil
