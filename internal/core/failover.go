@@ -81,10 +81,11 @@ func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond p
 
 // yieldToEarlyCandidate drops this node's early attempt in favour of a survivor whose log is at least as up-to-date. If their
 // requests have crossed and their logs are equal, the one with the earlier turn continues. It returns false if
-// that is this node.
+// that is this node. A survivor that has refused before its own evidence came is not asked again, so it continues instead.
 func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
-		if r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {
+		_, hasAnswered := c.ballots[r.From]
+		if !hasAnswered && r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {
 			return false
 		}
 		c.becomeFollower(now, c.currentTerm, "")

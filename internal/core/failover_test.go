@@ -53,6 +53,19 @@ func TestE16CrossingRequestsElectTheFirstInTurn(t *testing.T) {
 	require.Equal(t, proto.NodeID("b"), r.leader())
 }
 
+func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.crash("a")
+	r.reportLeaderEnded("b")
+	r.drain()
+	r.pass(3 * heartbeatInterval / 2)
+	require.Contains(t, r.core("b").ballots["c"].reason, "it hears from a leader")
+	r.reportLeaderEnded("c")
+	r.pass(heartbeatInterval / 2)
+	require.Equal(t, proto.NodeID("c"), r.leader())
+}
+
 func TestE17PromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){
 		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
