@@ -8,6 +8,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/rpc"
 )
 
 // sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes get a
@@ -107,7 +108,21 @@ func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done pr
 	if tcp := s.loop.node.features.bareTCP; tcp != nil && tcp.start(s.peer, message, timeout, done) {
 		return
 	}
+	if _, isHeartbeat := message.(*Heartbeat); isHeartbeat {
+		if err := s.backOffError(false); err != nil {
+			done(nil, err)
+			return
+		}
+	}
 	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
+}
+
+// backOffError spares each of a host's leaders a goroutine for every call to a host that is down.
+func (s *sender) backOffError(isBulk bool) error {
+	if tcp := s.loop.node.features.bareTCP; tcp != nil && s.loop.newBook == nil {
+		return tcp.connections.BackOffError(rpc.Call{Peer: string(s.peer), Bulk: isBulk})
+	}
+	return nil
 }
 
 // ask sends a request, and posts the answer.
@@ -139,6 +154,10 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 			return
 		}
 		s.reset()
+		if err := s.backOffError(true); err != nil {
+			s.replica().AppendLost(s.peer, m.Term, err)
+			return
+		}
 		s.stream = s.open(streamer, m.Term)
 	}
 	if !s.stream.Send(m) { // a broken stream reports that itself

@@ -17,6 +17,10 @@ type timeouts struct{ interval, election time.Duration }
 // checkTimeouts warns once about a peer whose timeouts do not fit this node's. Releases up to 0.2.0 state none.
 func (d *Driver) checkTimeouts(peer proto.NodeID, interval, election uint64) {
 	theirs := timeouts{time.Duration(min(interval, math.MaxInt64/3)), time.Duration(min(election, math.MaxInt64))}
+	if own := &d.core.settings; theirs == (timeouts{own.HeartbeatInterval, own.ElectionTimeout}) { // the usual case takes no memory
+		delete(d.peerTimeouts, peer)
+		return
+	}
 	if d.peerTimeouts[peer] == theirs || !d.isRelevantPeer(peer) {
 		return
 	}

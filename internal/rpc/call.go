@@ -60,6 +60,21 @@ func (t *Transport) Start(call Call, timeout time.Duration, done func(error)) bo
 	return err == nil
 }
 
+// BackOffError returns the error with which a call would fail at once, because the last attempt to connect has just failed.
+// Otherwise it returns nil.
+func (t *Transport) BackOffError(call Call) error {
+	link, err := t.link(call.Peer, call.purpose())
+	if err != nil {
+		return nil
+	}
+	link.mu.Lock()
+	defer link.mu.Unlock()
+	if link.conn != nil || link.dialing != nil || !time.Now().Before(link.retryAt) {
+		return nil
+	}
+	return t.errs.NotSent(call.Peer, link.address, link.failure)
+}
+
 // pendingCall is a request without a response so far.
 type pendingCall struct {
 	state    atomic.Int32 // callQueued, then one of the others
@@ -161,7 +176,10 @@ func (c *conn) receiveResponse(f *Frame) error {
 	}
 	c.mu.Lock()
 	call := c.calls[f.ID]
-	delete(c.calls, f.ID)
+	if delete(c.calls, f.ID); len(c.calls) == 0 && !c.expiresAt.IsZero() && c.transport.isCrowded.Load() { // the timer would wake an idle host
+		c.expiry.Stop()
+		c.expiresAt = time.Time{}
+	}
 	c.mu.Unlock()
 	if call == nil {
 		return nil

@@ -75,7 +75,7 @@ func (c *conn) wakeWriter() {
 
 // writeFrames is the writer. It encodes queued frames and writes many small ones at once.
 func (c *conn) writeFrames() {
-	alive := time.NewTicker(c.maxIdle / 2)
+	alive := time.NewTimer(c.untilKeepAlive())
 	defer alive.Stop()
 	w := &c.frames
 	for {
@@ -88,12 +88,20 @@ func (c *conn) writeFrames() {
 			}
 		case <-alive.C:
 			c.keepAlive()
+			alive.Reset(c.untilKeepAlive())
 		}
 		for w.claim(true) {
 			w.flush()
 			w.release()
 		}
 	}
+}
+
+// untilKeepAlive returns the time until the next call of keepAlive. All connections share these moments, so that an idle
+// process wakes once for them.
+func (c *conn) untilKeepAlive() time.Duration {
+	now, step := time.Now(), c.maxIdle/2
+	return step - now.Sub(now.Truncate(step))
 }
 
 // keepAlive queues an empty frame if nothing was written since its last call.
