@@ -22,6 +22,8 @@ type judge struct {
 	foundings map[uint64]bool // that have committed an entry
 	history   uint64          // the sum of the hashes of all this
 
+	highestCommit proto.Index
+
 	// hasForgotten says that a replica has begun as a founder after a wipe. Terms may repeat from then on, in
 	// another founding.
 	hasForgotten bool
@@ -83,7 +85,7 @@ func promisesOf(d core.Probe) promises {
 }
 
 // outcomes is a set of things that may happen. Each scope states which of them it reaches.
-type outcomes uint8
+type outcomes uint16
 
 const (
 	openedByQuestion outcomes = 1 << iota
@@ -92,6 +94,10 @@ const (
 	foundedAgainAllWiped      // a second founding, after all of its founders were wiped
 	foundedAgainMostWiped     // the same after a majority, while the others have seen no election
 	foundedAgainBesideReplica // while a host that is no founder keeps a replica of the first
+	readByLease
+	readConfirmed
+	sleepsWithoutOne
+	sleepsInLaterTerm
 )
 
 func newJudge(w *world) judge {
@@ -276,7 +282,7 @@ func (j *judge) checkCommitted(m *machine, d core.Probe) {
 			j.failf("%s commits entry %d of term %d, and that of term %d was committed", m.id, index, term, earlier)
 		}
 	}
-	m.record.checked = d.Commit()
+	m.record.checked, j.highestCommit = d.Commit(), max(j.highestCommit, d.Commit())
 }
 
 // checkSecondFounding requires that a majority of the founders was wiped. [judge.checkFounder] has seen to the others.
@@ -304,6 +310,9 @@ func (j *judge) checkSecondFounding(m *machine) {
 // has replaced the lost disk of each member that it reaches, unless the application has decided otherwise.
 func (j *judge) checkRest() {
 	w, waiting := j.world, 0
+	if w.scope.sleeps {
+		j.checkSleepAtRest()
+	}
 	for id := range w.scope.founders {
 		m := w.machine(id)
 		if d, runs := m.driver(); runs && !m.isIsolated && !m.record.isWitness && d.Settings().AsksToJoin {
@@ -321,7 +330,7 @@ func (j *judge) checkRest() {
 	for _, member := range members.Members {
 		m := w.machine(member.ID)
 		switch d, runs := m.driver(); {
-		case m.isIsolated:
+		case !m.reaches(leader) || !leader.reaches(m):
 		case !m.record.hasReplica && !m.record.hasTombstone:
 			j.failf("member %s has no replica, and %s leads", m.id, leader.id)
 		case runs && d.Settings().AsksToJoin && members.Disk(m.id) != d.Settings().Incarnation:

@@ -35,9 +35,11 @@ func flags(values ...bool) (word uint64) {
 }
 
 func (w *world) hash() uint64 {
-	h := hash(w.history, w.judge.history)
+	h := hash(w.history, w.judge.history, w.round)
 	for _, m := range w.machines {
-		h = hash(h, m.hash())
+		if h = hash(h, m.hash()); w.scope.sleeps {
+			h = hash(h, m.hashOfSleep())
+		}
 	}
 	for _, f := range w.flights {
 		if f.novelty != 0 {
@@ -98,6 +100,9 @@ func classOf(request proto.PeerRequest) uint64 {
 	case *proto.AppendEntries:
 		return hash(ends, 4, uint64(r.Term), uint64(r.PrevLogIndex), uint64(r.Entries.Size()))
 	case *proto.ForwardRequest:
+		if p := new(proto.Pulse); isPulse(r) && p.Unmarshal(r.Payload) == nil {
+			return hash(ends, 8, classOfNotices(p.Link, p.Notices))
+		}
 		if r.Kind != proto.ForwardJoin && r.Kind != proto.ForwardFound {
 			return 0
 		}
@@ -109,13 +114,16 @@ func classOf(request proto.PeerRequest) uint64 {
 	}
 }
 
-func classOfAnswer(response proto.PeerResponse, err error) uint64 {
+func classOfAnswer(request proto.PeerRequest, response proto.PeerResponse, err error) uint64 {
 	switch r := response.(type) {
 	case nil:
 		return hash(1, uint64(proto.CodeOf(err)))
 	case *proto.VoteResponse:
 		return hash(2, r.Incarnation, uint64(r.Term), flags(r.VoteGranted))
 	case *proto.ForwardResponse:
+		if a := new(proto.PulseAnswer); isPulse(request) && a.Unmarshal(r.Payload) == nil {
+			return hash(5, classOfNotices(a.Link, a.Notices))
+		}
 		return hash(3, uint64(r.Code), hashOfText(r.Payload))
 	default:
 		term, incarnation, _ := proto.ResponderOf(r)

@@ -27,6 +27,10 @@ type machine struct {
 	draws      uint64 // of random numbers since the last of them
 	record     record
 
+	isMute, isDeaf, isCut bool // its messages are lost, those to it, or those between it and the next machine
+	frozenUntil, pulseAt  time.Duration
+	boots                 uint64
+
 	host     *host.Host
 	opening  *host.Tenant // that waits for its start
 	run      *run         // nil unless the replica serves
@@ -51,8 +55,10 @@ func (m *machine) Fail(err error) {
 // boot starts a host on the disk.
 func (m *machine) boot() {
 	salt := uint64(m.lives)
+	m.boots, m.pulseAt, m.frozenUntil = m.boots+1, 0, 0
 	h, err := host.Open(host.Settings{
 		ID: m.id, Cluster: cluster, FS: m.disk, Dir: "host", ElectionTimeout: electionTimeout,
+		HeartbeatInterval: electionTimeout / 3, DiskStallLimit: electionTimeout, Random: hash(uint64(m.id[0]), m.boots),
 		Log:         wal.Options{SegmentBytes: 32 << 10, Inline: true, Random: func() uint64 { salt++; return hash(salt) }},
 		MemoryBytes: 1 << 20, LogBytes: 1 << 20, MaxGroups: 1, SnapshotRate: 1 << 30,
 	}, m)
@@ -107,7 +113,7 @@ func (m *machine) startReplica() {
 	}
 	config := raft.Config{
 		ID: m.id, Address: addressOf(m.id), Cluster: cluster, Join: true, Peers: t.Peers(),
-		HeartbeatInterval: electionTimeout / 3, ElectionTimeout: electionTimeout, TrailingEntries: 1,
+		HeartbeatInterval: electionTimeout / 3, ElectionTimeout: electionTimeout, TrailingEntries: 1, LeaseReads: m.world.scope.leases,
 	}
 	if m.world.scope.admits {
 		config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
@@ -118,7 +124,9 @@ func (m *machine) startReplica() {
 	r.replica = replica.New(settings.Replica, settings.Machine, r)
 	storage, returning, err := t.OpenStorage()
 	if err == nil {
-		_, err = r.replica.Start(context.Background(), storage, returning)
+		var peers map[proto.NodeID]string
+		peers, err = r.replica.Start(context.Background(), storage, returning)
+		t.UpdatePeers(peers)
 	}
 	switch {
 	case m.disk.Crashed():
@@ -139,6 +147,9 @@ func (m *machine) endRun(err error) {
 	r.doJobs()
 	r.replica.Release()
 	r.tenant.End(err)
+	if m.world.scope.sleeps { // other groups would keep the links alive
+		r.tenant.UpdatePeers(m.world.scope.founders)
+	}
 	m.run = nil
 }
 
@@ -151,6 +162,12 @@ func (m *machine) driver() (core.Probe, bool) {
 
 // work turns the replica, and does its writes and jobs, until it waits.
 func (m *machine) work() {
+	if m.isFrozen() {
+		return
+	}
+	if m.world.scope.sleeps && m.pulseAt <= m.Now() {
+		m.pulseAt = m.host.Pulse()
+	}
 	for r := m.run; r != nil && (r.isAwake || r.alarm <= m.Now()); {
 		var err error
 		r.isAwake = false
@@ -169,7 +186,7 @@ func (m *machine) work() {
 
 func (m *machine) receive(request proto.PeerRequest, respond proto.Responder) {
 	wasOpening := m.opening != nil
-	if forwarded, ok := request.(*proto.ForwardRequest); ok {
+	if forwarded, ok := request.(*proto.ForwardRequest); ok && !isPulse(request) {
 		m.serve(forwarded, respond)
 	} else {
 		m.host.Receive(request, respond)
@@ -279,12 +296,12 @@ func (r *run) Save(batch proto.SaveBatch) { r.tenant.BeginSave(batch, r.replica.
 func (r *run) Apply(task core.ApplyTask)  { r.jobs = append(r.jobs, func() { r.replica.Apply(task) }) }
 func (r *run) Run(j replica.Job)          { r.jobs = append(r.jobs, func() { r.replica.Post(j.Do()) }) }
 
-func (r *run) CloseStream(peer proto.NodeID)           { delete(r.appends, peer) }
-func (r *run) CloseStreams()                           { clear(r.appends) }
-func (r *run) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+func (r *run) CloseStream(peer proto.NodeID)             { delete(r.appends, peer) }
+func (r *run) UpdatePeers(peers map[proto.NodeID]string) { r.tenant.UpdatePeers(peers) }
+func (r *run) CloseStreams()                             { clear(r.appends) }
+func (r *run) CallBack(done replica.Caller, err error)   { done.Complete(proto.Result{}, err) }
 
 func (r *run) BeginDisk()                                   {}
-func (r *run) UpdatePeers(map[proto.NodeID]string)          {}
 func (r *run) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 func (r *run) Warn(string, error)                           {}
 func (r *run) PublishLeadership(replica.Leadership)         {}
@@ -297,9 +314,3 @@ func (stateless) Snapshot() ([]byte, error)    { return []byte("state"), nil }
 func (stateless) Restore([]byte) error         { return nil }
 
 func addressOf(id proto.NodeID) string { return "address of " + string(id) }
-
-// These hosts send no pulses, so their groups stay awake.
-
-func (*machine) WakePulser()                                                     {}
-func (*machine) SendPulse(*proto.ForwardRequest, time.Duration, proto.Responder) {}
-func (*machine) ReportPeer(proto.NodeID, bool)                                   {}

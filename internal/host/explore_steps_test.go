@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -37,8 +38,17 @@ const (
 	delayLong                            // the next message, until its sender has almost given up
 	replay                               // each request that was ever sent, also across an isolation
 
-	ofNetwork = lose | delay | delayLong | replay
-	allSteps  = replay<<1 - 1
+	// Only with sleep.
+	mute    // the host, or end that
+	deafen  // likewise
+	cut     // its link with the next host, or mend it
+	freeze  // for about one election timeout, and for three
+	drain   // or end that
+	propose // at the leader
+	read
+
+	ofNetwork     = lose | delay | delayLong | replay
+	identitySteps = replay<<1 - 1
 )
 
 var stepNames = map[stepKind]string{
@@ -47,6 +57,7 @@ var stepNames = map[stepKind]string{
 	crash: "crash", wipe: "wipe", wipeAndCreate: "wipe and create", isolate: "isolate or connect", found: "Found",
 	addVoter: "AddVoter", ensureMember: "EnsureMember", removeMember: "RemoveMember",
 	lose: "lose", delay: "delay", delayLong: "delay for long", replay: "replay",
+	mute: "mute or unmute", deafen: "deafen or let hear", cut: "cut or mend", freeze: "freeze", drain: "drain or undrain", propose: "propose", read: "read",
 }
 
 type step struct {
@@ -81,8 +92,10 @@ func (w *world) allows(kind stepKind, m *machine) bool {
 	switch kind {
 	case create, createWaiting:
 		return !runs && m.opening == nil
-	case stop:
+	case stop, read:
 		return runs
+	case propose:
+		return runs && d.Role() == proto.Leader
 	case remove, recreate, recreateWaiting, crashInDelete:
 		return m.record.hasReplica && m.opening == nil
 	case crashInStart:
@@ -119,7 +132,24 @@ func (w *world) take(s step) (next int) {
 	if w.trace != nil {
 		w.trace("at %v, %v", w.now, s)
 	}
+	if w.scope.sleeps && s.kind != replay {
+		w.round = hash(w.round, uint64(s.kind), uint64(s.machine), uint64(s.variant), uint64(w.now))
+	}
 	switch s.kind {
+	case mute:
+		m.isMute = !m.isMute
+	case deafen:
+		m.isDeaf = !m.isDeaf
+	case cut:
+		m.isCut = !m.isCut
+	case freeze:
+		m.frozenUntil, next = w.now+time.Duration(1+2*s.variant)*electionTimeout-time.Millisecond, 1-s.variant
+	case drain:
+		m.host.SetDraining(!m.host.IsDraining())
+	case propose:
+		_ = m.run.replica.Inbox.Enqueue(proto.EntryCommand, []byte("command"), replica.Callback(func(proto.Result, error) {})) // a refusal changes nothing
+	case read:
+		m.read()
 	case stop:
 		m.stop()
 	case remove, recreate, recreateWaiting:

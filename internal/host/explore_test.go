@@ -34,6 +34,8 @@ type scope struct {
 	hosts    int
 	founders map[proto.NodeID]string
 	admits   bool
+	sleeps   bool // the hosts send pulses
+	leases   bool
 	begin    func(*world)
 	kinds    stepKind
 	budget
@@ -119,21 +121,21 @@ func scopes() []scope {
 	a, ab, abc := founders("a"), founders("a", "b"), founders("a", "b", "c")
 	const ofIdentity = create | remove | recreate | recreateWaiting | crash | wipeAndCreate | lose | replay
 	return []scope{
-		{name: "one founder and a spare host", hosts: 2, founders: a, admits: true, begin: founded, kinds: allSteps,
+		{name: "one founder and a spare host", hosts: 2, founders: a, admits: true, begin: founded, kinds: identitySteps,
 			budget: size(budget{2, 0}, budget{3, 0}), reaches: openedByQuestion | openedByHeartbeat | foundedAgainAllWiped | size(0, foundedAgainBesideReplica)},
 		{name: "one founder moves", hosts: 2, founders: a, admits: true, begin: moving, kinds: ofIdentity | stop | removeMember,
 			budget: size(budget{1, 0}, budget{2, 1}), reaches: openedByQuestion},
-		{name: "two founders", hosts: 2, founders: ab, admits: true, begin: created, kinds: allSteps,
+		{name: "two founders", hosts: 2, founders: ab, admits: true, begin: created, kinds: identitySteps,
 			budget: size(budget{1, 0}, budget{1, 1}), reaches: openedByHeartbeat},
 		{name: "two founders twice", hosts: 2, founders: ab, begin: created, kinds: ofIdentity,
 			budget: size(budget{2, 0}, budget{2, 1}), reaches: foundedAgainAllWiped},
 		{name: "two call Found", hosts: 2, founders: ab, begin: calledFound, kinds: ofIdentity | createWaiting | found,
 			budget: size(budget{2, 0}, budget{2, 1})},
-		{name: "two have snapshots", hosts: 2, founders: ab, begin: compacted, kinds: allSteps,
+		{name: "two have snapshots", hosts: 2, founders: ab, begin: compacted, kinds: identitySteps,
 			budget: size(budget{1, 0}, budget{2, 0})},
-		{name: "three founders", hosts: 3, founders: abc, admits: true, begin: created, kinds: allSteps,
+		{name: "three founders", hosts: 3, founders: abc, admits: true, begin: created, kinds: identitySteps,
 			budget: size(budget{0, 0}, budget{1, 1})},
-		{name: "three at rest", hosts: 3, founders: abc, admits: true, begin: founded, kinds: allSteps,
+		{name: "three at rest", hosts: 3, founders: abc, admits: true, begin: founded, kinds: identitySteps,
 			budget: size(budget{1, 0}, budget{2, 0}), reaches: openedByHeartbeat | laterReplicaIsVoter},
 		{name: "one of three is left behind", hosts: 3, founders: abc, begin: leftBehind, kinds: recreate | wipeAndCreate | isolate,
 			budget: size(budget{1, 0}, budget{3, 0}), reaches: size(0, foundedAgainMostWiped)},
@@ -141,9 +143,11 @@ func scopes() []scope {
 }
 
 // W7: a replica that is deleted or wiped, and created again, neither votes twice nor founds its group again.
-func TestW7ExplorationOfIdentity(t *testing.T) {
+func TestW7ExplorationOfIdentity(t *testing.T) { exploreAll(t, scopes()) }
+
+func exploreAll(t *testing.T, scopes []scope) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
-	for _, s := range scopes() {
+	for _, s := range scopes {
 		t.Run(s.name, func(t *testing.T) {
 			s.steps, s.hasty = s.steps+*moreSteps, s.hasty+*moreHasty
 			x := explorer{t: t, scope: &s, seen: map[uint64]budget{}}

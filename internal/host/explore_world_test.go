@@ -26,7 +26,8 @@ type world struct {
 	machines []*machine
 	judge    judge
 	now      time.Duration
-	events   int // that have happened
+	events   int    // that have happened
+	round    uint64 // with sleep, a hash of the steps so far: each makes all messages new again
 
 	flights []*flight // in the order of their sending
 	calls   []*call   // whose senders wait
@@ -98,6 +99,7 @@ func (w *world) send(from *machine, request proto.PeerRequest, repetition int, t
 }
 
 func (w *world) launch(f *flight, class uint64) {
+	class += w.round
 	if f.at = w.now; f.class != 0 && !w.classes[class] {
 		w.classes[class], f.novelty = true, class
 		w.history += class
@@ -115,7 +117,7 @@ func (w *world) deliver(c *call) {
 			response, err = nil, &proto.RemoteError{Peer: c.to.id, Code: proto.CodeOf(err), Message: err.Error()}
 		}
 		if c.to.disk == disk && slices.Contains(w.calls, c) {
-			w.launch(&flight{call: c, isAnswer: true, response: response, err: err}, hash(c.class, classOfAnswer(response, err)))
+			w.launch(&flight{call: c, isAnswer: true, response: response, err: err}, hash(c.class, classOfAnswer(c.request, response, err)))
 		}
 	})
 }
@@ -154,16 +156,14 @@ func (w *world) advance() {
 		next = min(next, f.at)
 	}
 	for _, c := range w.calls {
-		next = min(next, c.deadline)
+		next = min(next, max(c.deadline, c.from.frozenUntil))
 	}
 	for _, m := range w.machines {
-		if m.run != nil {
-			next = min(next, m.run.alarm)
-		}
+		next = min(next, m.alarm())
 	}
 	w.now = max(w.now, next)
 	for _, c := range slices.Clone(w.calls) {
-		if c.deadline <= w.now {
+		if c.deadline <= w.now && !c.from.isFrozen() {
 			w.end(c, nil, context.DeadlineExceeded)
 		}
 	}
@@ -173,9 +173,17 @@ func (w *world) arrive(f *flight) {
 	if w.trace != nil && f.novelty != 0 {
 		w.trace("    %v", f)
 	}
+	sender, receiver := f.from, f.to
+	if f.isAnswer {
+		sender, receiver = receiver, sender
+	}
 	switch {
+	case receiver.isFrozen():
+		f.at = receiver.frozenUntil
+		w.flights = append(w.flights, f)
 	case f.from.isIsolated || f.to.isIsolated:
 		w.end(f.call, nil, proto.ErrUnreachable)
+	case !sender.reaches(receiver):
 	case f.isAnswer:
 		w.end(f.call, f.response, f.err)
 	default:
@@ -188,6 +196,7 @@ func (w *world) work() {
 	for _, m := range w.machines {
 		m.work()
 	}
+	w.judge.checkLeases()
 }
 
 // changes advances until the world is at rest, and yields each hash that it has not had on the way.

@@ -35,11 +35,12 @@ var mayImport = map[string]string{
 	"wire":       "buffer crc32c",
 
 	// These are built on the public package.
-	"admin":        "raft backup health pagestyle",
-	"cmd/raftctl":  "raft backup health",
-	"health":       "raft quorum",
-	"rafttest":     "raft stepped proto sim vfs test/testenv",
-	"test/mutants": "test/testenv",
+	"admin":          "raft backup health pagestyle",
+	"cmd/raftctl":    "raft backup health",
+	"health":         "raft quorum",
+	"rafttest":       "raft stepped proto sim vfs test/testenv",
+	"test/mutants":   "test/testenv",
+	"test/testhosts": "raft vfs",
 }
 
 func shortName(dir string) string {

@@ -117,7 +117,7 @@ func TestStatusNamesTheBusiestGroups(t *testing.T) {
 }
 
 // Each host loses its disk at the first moment at which the previous one is ready.
-func TestRollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
+func TestW9RollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		groups := f.foundMany()
 		for _, group := range groups {
@@ -156,6 +156,22 @@ func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
 		f.network.Intercept(nil)
 		f.awaitReady("c")
 		require.Equal(t, "1:healthy 2:healthy ", f.states("c"))
+	})
+}
+
+func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
+	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group > 1 {
+			c.Admit = nil
+		}
+		return r, nil
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(3))
+		f.wipe("c")
+		f.create("c", 3, abc...)
+		time.Sleep(2 * convergeTime)
+		require.ErrorContains(t, f.unready("c"), "member: 2 groups")
 	})
 }
 
