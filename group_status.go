@@ -35,7 +35,7 @@ const (
 	GroupUnready    GroupState = "unready"    // it starts, or knows a leader and fails a check of Status.Readiness
 	GroupLeaderless GroupState = "leaderless" // it knows no leader
 	GroupDegraded   GroupState = "degraded"   // it is ready, but it or another member needs attention
-	GroupJoining    GroupState = "joining"    // it is being added or founded, and no group counts on it yet
+	GroupJoining    GroupState = "joining"    // it is new to its group, replaces no other, and has not caught up yet
 	GroupRemoved    GroupState = "removed"    // its group has removed it, so it can be deleted
 	GroupHealthy    GroupState = "healthy"
 )
@@ -82,27 +82,39 @@ func (v *groupView) worsen(u urgency, reason string) {
 // lastingCauses fail no check of readiness, and do not pass by themselves.
 var lastingCauses = []Cause{CauseDiskFull, CauseSnapshotFailed, CauseStatesDiffer, CauseOtherCluster, CauseNotAdmitted}
 
-// viewOf judges the status of a replica.
-func viewOf(t *host.Tenant, s Status, options ReadyOptions) groupView {
-	v := groupView{GroupStatus: GroupStatus{
+// isJoining reports whether a replica is new to its group, replaces no other, and has not caught up yet.
+func isJoining(t *host.Tenant, n *Node, s *proto.Status) bool {
+	switch {
+	case n != nil && n.replica.HasLostDisk(), s.Has(CauseApplyStalled):
+		return false
+	case t.IsAddition():
+		return s.LeaderCommitIndex == 0 || s.Has(CauseNotMember) || s.Has(CauseNotVoting) || s.Has(CauseCatchingUp) && s.Leader != ""
+	default:
+		return t.MayResumeAddition() && s.Has(CauseNotMember) && s.LastIndex == 0
+	}
+}
+
+// viewOf judges the status of a replica. n is nil unless that runs.
+func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
+	v := groupView{node: n, GroupStatus: GroupStatus{
 		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
 	}}
-	has := func(c Cause) bool { return slices.Contains(s.Causes, c) }
+	status := (*proto.Status)(&s)
 	readiness := s.Readiness(options)
 	unready := readiness.Err()
 	if unready != nil {
 		v.failed = readiness
 	}
 	switch {
-	case has(CauseStopped):
+	case status.Has(CauseStopped):
 		v.set(urgencyStopped, s.Reason)
-	case t.IsAddition() && s.Repairs == 0 && (s.LeaderCommitIndex == 0 || has(CauseNotMember) || has(CauseNotVoting) || has(CauseCatchingUp)):
+	case isJoining(t, n, status):
 		v.set(urgencyJoining, s.Reason)
-	case has(CauseNoLeader):
+	case status.Has(CauseNoLeader):
 		v.set(urgencyLeaderless, s.Reason)
 	case unready != nil:
 		v.set(urgencyUnready, unready.Error())
-	case slices.ContainsFunc(lastingCauses, has):
+	case slices.ContainsFunc(lastingCauses, status.Has):
 		v.set(urgencyOwnTrouble, s.Reason)
 	default:
 		v.set(urgencyNone, "")
@@ -124,7 +136,7 @@ func viewOfEnded(t *host.Tenant, err error, options ReadyOptions) groupView {
 	if err != nil {
 		reason = "it has stopped: " + proto.ErrorText(err)
 	}
-	v := viewOf(t, Status(proto.Status{}.Inactive(CauseStopped, reason)), options)
+	v := viewOf(t, nil, Status(proto.Status{}.Inactive(CauseStopped, reason)), options)
 	if errors.Is(err, ErrRemoved) {
 		v.Causes = nil
 		v.set(urgencyRemoved, "it is not a member any more, and can be deleted")

@@ -120,7 +120,7 @@ func (h *Host) beginView(t *host.Tenant, options ReadyOptions, view *groupView) 
 		return nil
 	}
 	if home == nil || home.tenant != t {
-		*view = viewOf(t, Status(proto.Status{}.Inactive(CauseStarting, "it is being opened")), options)
+		*view = viewOf(t, nil, Status(proto.Status{}.Inactive(CauseStarting, "it is being opened")), options)
 		return nil
 	}
 	n := home.node
@@ -132,8 +132,8 @@ func (h *Host) beginView(t *host.Tenant, options ReadyOptions, view *groupView) 
 	answer := n.requestStatus()
 	return func() {
 		s := n.awaitStatus(answer)
-		*view, home.view = viewOf(t, s, options), nil
-		if view.node = n; s.Asleep && len(s.Causes) == 0 { // then neither the options nor the time matter
+		*view, home.view = viewOf(t, n, s, options), nil
+		if s.Asleep && len(s.Causes) == 0 { // then neither the options nor the time matter
 			kept := *view
 			home.view, home.viewedAt = &kept, turns+1 // valid if the request has caused the only turn since
 		}

@@ -75,6 +75,7 @@ func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
 			drop(&a.failures, id)
 			a.moved = true
 		}
+		a.moved = a.moved || a.turns[id] > 0 && a.current[id] != a.logged[id] // it may have turned there after an earlier answer
 		return
 	}
 	if a.inUse[id] != "" {
@@ -105,8 +106,19 @@ func (a *addresses) pick(id proto.NodeID, logged string) string {
 
 // isOnlyOneKnown reports whether there is no other address to try for a member.
 func (a *addresses) isOnlyOneKnown(id proto.NodeID) bool {
-	logged := a.logged[id]
-	return cmp.Or(a.advertised[id], logged) == logged && cmp.Or(a.configured[id], logged) == logged
+	return !a.mayHaveMoved(id) && cmp.Or(a.configured[id], a.logged[id]) == a.logged[id]
+}
+
+// mayHaveMoved reports whether a member has stated another address than the log has.
+func (a *addresses) mayHaveMoved(id proto.NodeID) bool {
+	return cmp.Or(a.advertised[id], a.logged[id]) != a.logged[id]
+}
+
+// endSearch returns to the address in the log for a member that is not called any more. The host awaits it there.
+func (a *addresses) endSearch(id proto.NodeID) {
+	if a.failures[id] > 0 && a.turns[id] > 0 && !a.mayHaveMoved(id) {
+		a.turns[id], a.changed = 0, true
+	}
 }
 
 // AddressInUse reports that the host reaches a node at another address than this replica has chosen. The

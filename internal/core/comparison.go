@@ -77,7 +77,7 @@ type ChecksumComputed struct {
 // isComparisonDue reports whether this node leads and is to begin a comparison.
 func (d *Driver) isComparisonDue(now time.Duration) bool {
 	c, p := d.core, &d.comparison
-	if d.sleep.isAsleep && !d.hasUncomparedEntries() {
+	if d.sleep.isAsleep && !d.owesComparison() {
 		return false
 	}
 	return c.role == proto.Leader && now >= d.nextComparison() && len(c.configuration.Members) > 1 &&
@@ -92,10 +92,12 @@ func (d *Driver) nextComparison() time.Duration {
 	return d.comparison.since + interval
 }
 
-// hasUncomparedEntries reports whether a sleeping leader has to wake for a comparison.
-func (d *Driver) hasUncomparedEntries() bool {
+// owesComparison reports whether a sleeping leader has to wake for a comparison.
+func (d *Driver) owesComparison() bool {
 	c := d.core
-	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.last() || c.recompare)
+	hasMissed := func(r followerRest) bool { return r.state == agreed && d.comparison.sums[r.id].Index < c.marked }
+	return d.comparison.source != NoChecksums && len(c.peers) > 0 &&
+		(c.marked != c.log.last() || c.recompare || c.hasNewState || slices.ContainsFunc(d.sleep.leading.peers, hasMissed))
 }
 
 // advanceComparison does what is due by time.
@@ -107,6 +109,7 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, runOverhead) == nil {
 		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
 		c.marked, p.since, c.recompare = c.log.last(), now, false
+		c.hasNewState = false
 	}
 	if p.waitUntil > 0 && now >= p.waitUntil {
 		p.waitUntil = 0

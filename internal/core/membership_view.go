@@ -56,6 +56,11 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	return s
 }
 
+// HasLostDisk reports whether the cluster is known to have counted on an earlier disk of this node.
+func (d *Driver) HasLostDisk(now time.Duration) bool {
+	return d.missedUntil > 0 || d.MembershipView(now).WasKnown
+}
+
 func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
 
 // expectsFounder reports whether a founder is still in its first generation, and has no other disk.

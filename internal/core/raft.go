@@ -117,6 +117,7 @@ type leadership struct {
 	resignAt     time.Duration // no handover because of this node's divergence before this time
 	awakeSince   time.Duration // when the last long pause of this process ended
 	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
+	hasNewState  bool          // a follower may have restarted since the last mark
 }
 
 // Settings are the parts of Config that the core needs, and the identity of the node.

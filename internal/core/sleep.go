@@ -149,9 +149,12 @@ func (d *Driver) setSleepAlarm(now time.Duration) {
 	if c.role != proto.Leader {
 		return
 	}
+	consider(d.addresses.moved, now+c.settings.HeartbeatInterval)
 	consider(c.isOutranked(), c.nextPreference())
-	consider(d.hasUncomparedEntries(), max(d.nextComparison(), now+c.settings.ElectionTimeout))
+	consider(d.owesComparison(), max(d.nextComparison(), now+c.settings.ElectionTimeout))
 	for _, r := range s.leading.peers {
+		isPreferred := r.state == agreed && c.configuration.IsVoter(r.id) && c.comparePreferences(r.id, c.settings.ID) < 0
+		consider(isPreferred && now >= c.nextPreference(), now+c.settings.ElectionTimeout) // a late pulse has made it seem silent
 		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(c.peer(r.id)))
 	}
 }

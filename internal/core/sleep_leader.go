@@ -123,7 +123,7 @@ func (d *Driver) advanceOffer(now time.Duration, r *followerRest) {
 }
 
 // advanceLeavingOut decides which followers are not called. One whose host answers for it with refusals has no timer
-// to keep quiet, and is called once in an election timeout.
+// to keep quiet, and is called once in an election timeout. So is an absent one that may be at either of two addresses.
 func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajority bool) {
 	c, p, link := d.core, d.core.peer(r.id), d.core.links().To(r.id)
 	hasSearched := now >= r.since+searchTimeouts*c.settings.ElectionTimeout
@@ -132,13 +132,16 @@ func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajori
 	switch {
 	case r.state == leftOut && !hasMajority:
 		d.callAgain(now, r)
-	case mayRest && link.IsAbsent && (hasSearched || d.addresses.isOnlyOneKnown(r.id)):
+	case mayRest && link.IsAbsent && (hasSearched && !d.addresses.mayHaveMoved(r.id) || d.addresses.isOnlyOneKnown(r.id)):
 		r.state = leftOut
+	}
+	if r.state == leftOut {
+		d.addresses.endSearch(r.id)
 	}
 	switch {
 	case r.state >= agreed:
 		p.restsUntil = Never
-	case mayRest && hasSearched && link.ID != 0 && p.lastError != "" && p.contact <= r.since:
+	case mayRest && hasSearched && (link.ID != 0 || link.IsAbsent) && p.lastError != "" && p.contact <= r.since:
 		p.restsUntil = p.calledAt + c.settings.ElectionTimeout
 	default:
 		p.restsUntil = 0
@@ -170,6 +173,7 @@ func (d *Driver) handleFollowerNotice(now time.Duration, n proto.RoutedNotice) {
 	case n.Sleeps:
 		r.state = agreed
 	default:
+		d.core.hasNewState = d.core.hasNewState || r.state == agreed
 		d.callAgain(now, r)
 	}
 }

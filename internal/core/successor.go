@@ -28,6 +28,7 @@ func (c *Core) recordPenalty(p *progress, reported penalty) {
 	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.answered == 0 { // the latter after an election
 		c.recompare = true
 	}
+	c.hasNewState = c.hasNewState || p.mayHaveRestarted
 	p.penalty, p.mayHaveRestarted = reported, false
 }
 

@@ -15,6 +15,7 @@ type coreView struct {
 
 	Header        proto.Header // of a request to the leader
 	Configuration proto.Configuration
+	Reconfigured  uint64 // counts its changes
 
 	First, Last     proto.Index // of the log; First is Last+1 if it is empty
 	Durable, Commit proto.Index
@@ -29,7 +30,7 @@ type coreView struct {
 func (c *Core) View() coreView {
 	return coreView{
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
-		Header: c.header(c.leader, c.leaderDisk), Configuration: c.configuration,
+		Header: c.header(c.leader, c.leaderDisk), Configuration: c.configuration, Reconfigured: c.reconfigured,
 		First: c.log.firstKept(), Last: c.log.last(), Durable: c.log.durable, Commit: c.commitIndex,
 		Terms: c.log.terms, Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
 		KeepsSessions: c.learned.KeepsSessions,

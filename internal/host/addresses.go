@@ -26,8 +26,9 @@ type addressBook struct {
 type peerAddresses struct {
 	choosers   map[*Tenant]struct{}
 	choices    map[string]int // how many tenants have chosen each address
-	candidates []string       // those, the current one, and the one in the settings; sorted
+	candidates []string       // those, the current one, the stated one, and the one in the settings; sorted
 	current    string
+	stated     string // by its pulses, while it did not answer
 
 	// isOwnChoice says that the host has turned to the current address after failures. It then stays until calls fail
 	// there too. Replicas try their addresses in turn as well, and may leave one just as the host begins to use it.
@@ -42,6 +43,7 @@ type peerAddresses struct {
 	turns        int  // to another address since the last call that has succeeded
 	isAnnounced  bool // the tenants that have chosen another address know the current one
 
+	announceAt   time.Duration // again, because a failed call makes a replica forget; 0: none has failed since
 	answersUntil time.Duration // an election timeout after the last call that has reached the peer at the current address
 	leadsUntil   time.Duration // an election timeout after its last heartbeat that has named the current address
 }
@@ -55,33 +57,24 @@ func (t *Tenant) UpdatePeers(addresses map[proto.NodeID]string) {
 	t.addresses = addresses
 	peers := slices.Concat(proto.SortedKeys(before), proto.SortedKeys(addresses))
 	slices.Sort(peers)
-	hasOtherHosts := false
 	for _, peer := range slices.Compact(peers) {
 		if peer != h.settings.ID && before[peer] != addresses[peer] {
-			wasHost := b.peers[peer].isHost()
 			isChanged = h.replaceChoice(t, peer, before[peer], addresses[peer]) || isChanged
-			hasOtherHosts = hasOtherHosts || wasHost != b.peers[peer].isHost()
 		}
 	}
 	if isChanged {
 		h.publishAddresses()
 	}
-	if hasOtherHosts {
-		h.publishPulsePeers()
-	}
 }
 
-// isHost reports whether a group other than 0 knows the peer.
-func (p *peerAddresses) isHost() bool {
-	if p == nil {
-		return false
+// addressOf returns the address that the host uses for a peer, if it has one.
+func (h *Host) addressOf(peer proto.NodeID) string {
+	h.book.mu.Lock()
+	defer h.book.mu.Unlock()
+	if p := h.book.peers[peer]; p != nil {
+		return p.current
 	}
-	for t := range p.choosers {
-		if t.Group != 0 {
-			return true
-		}
-	}
-	return false
+	return ""
 }
 
 func (t *Tenant) hasAddressOf(peer proto.NodeID) bool {
@@ -122,7 +115,7 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 	was, configured := p.current, h.settings.Peers[peer]
 	switch p.isAnnounced = false; {
 	case len(p.choices) == 0:
-		p.current, configured = "", ""
+		p.current, p.stated, configured = "", "", ""
 		delete(b.peers, peer)
 	case p.choices[p.current] == 0 && !p.isOwnChoice && (p.current == "" || p.current != configured || p.current == from):
 		p.use(cmp.Or(to, proto.SortedKeys(p.choices)[0]), false)
@@ -138,7 +131,7 @@ func (p *peerAddresses) use(address string, isOwnChoice bool) {
 
 // listCandidates updates the candidates of a peer.
 func (b *addressBook) listCandidates(p *peerAddresses, configured string) {
-	all := append(slices.Collect(maps.Keys(p.choices)), p.current, configured)
+	all := append(slices.Collect(maps.Keys(p.choices)), p.current, p.stated, configured)
 	slices.Sort(all)
 	p.candidates = slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" })
 	b.updateContested(p)
@@ -167,8 +160,17 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch p, now := b.peers[peer], h.env.Now(); {
-	case p == nil || !p.isContested:
+	p, now := b.peers[peer], h.env.Now()
+	if p == nil || !p.isContested {
+		return
+	}
+	if p.announceAt > 0 && now >= p.announceAt {
+		p.announceAt, p.isAnnounced = 0, false
+	}
+	if err != nil && p.announceAt == 0 {
+		p.announceAt = now + h.settings.ElectionTimeout
+	}
+	switch {
 	case err == nil:
 		p.isFailing, p.turns, p.answersUntil = false, 0, now+h.settings.ElectionTimeout
 		b.updateContested(p)
@@ -208,6 +210,17 @@ func (h *Host) noteLeaderAt(peer proto.NodeID, address string) {
 	defer b.mu.Unlock()
 	if p := b.peers[peer]; p != nil && p.current == address {
 		p.leadsUntil = h.env.Now() + h.settings.ElectionTimeout
+	}
+}
+
+// suggestAddress adds a candidate for a peer that may have moved. Sleepers make no calls, so they try no addresses themselves.
+func (h *Host) suggestAddress(peer proto.NodeID, address string) {
+	b := &h.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.peers[peer]; p != nil && p.current != address {
+		p.stated = address
+		b.listCandidates(p, h.settings.Peers[peer])
 	}
 }
 

@@ -148,7 +148,7 @@ func (m *machine) endRun(err error) {
 	r.replica.Release()
 	r.tenant.End(err)
 	if m.world.scope.sleeps { // other groups would keep the links alive
-		r.tenant.UpdatePeers(m.world.scope.founders)
+		r.tenant.SetMembers(proto.SortedKeys(m.world.scope.founders))
 	}
 	m.run = nil
 }

@@ -92,7 +92,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
-			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{},
+			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},
 		},
 	}
 	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})

@@ -3,9 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -15,24 +13,25 @@ import (
 
 // pulses connects the replicas to the links of their host.
 type pulses struct {
-	peers atomic.Pointer[[]proto.NodeID] // that are to get pulses; nil: unchanged
-
-	mu         sync.Mutex // guards what follows; taken before the host's other locks
-	exchange   *pulse.Exchange
-	rolls      map[proto.NodeID]*roll
-	lost       map[proto.NodeID]bool // for the log
-	stall      stallWatch
-	isDraining bool
-	isStopping bool
-	isEnded    bool
+	mu            sync.Mutex // guards what follows; taken before the host's other locks
+	exchange      *pulse.Exchange
+	shared        map[proto.NodeID]int // how many groups have each peer as a member
+	hasOtherPeers bool                 // than the exchange knows
+	rolls         map[proto.NodeID]*roll
+	lost          map[proto.NodeID]bool // for the log
+	stall         stallWatch
+	isDraining    bool
+	isStopping    bool
+	isEnded       bool
 }
 
 // Pulse does what is due by time, and returns when it must be called again.
 func (h *Host) Pulse() (alarm time.Duration) {
 	alarm = replica.NoAlarm
 	h.withLinks(func(p *pulses, now time.Duration) {
-		if peers := p.peers.Swap(nil); peers != nil {
-			p.exchange.SetPeers(*peers)
+		if p.hasOtherPeers {
+			p.hasOtherPeers = false
+			p.exchange.SetPeers(proto.SortedKeys(p.shared))
 		}
 		p.stall.sample(now, &h.writer, h.settings.ElectionTimeout)
 		alarm = p.exchange.Tick(now, h.stall() > 0)
@@ -69,7 +68,7 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 	h.reportPeers(&e, state.Links)
 	h.advanceRolls(now, e.Returned, state)
 	for i := range e.Calls {
-		e.Calls[i].Address, e.Calls[i].Unasked = h.settings.Address, h.unasked(e.Calls[i])
+		e.Calls[i].Address, e.Calls[i].Cluster, e.Calls[i].Unasked = h.settings.Address, h.settings.Cluster, h.unasked(e.Calls[i])
 	}
 	p.mu.Unlock()
 	for _, c := range e.Calls {
@@ -114,7 +113,7 @@ func (h *Host) sendPulse(c pulse.Call) {
 				}
 				return
 			}
-			if p.exchange.Answered(now, c, answer); p.exchange.HasSleepers(c.To) { // otherwise it may be any host with that ID
+			if p.exchange.Answered(now, c, answer); p.exchange.HasLeadersOn(c.To) { // otherwise it may be any host with that ID
 				h.NoteResult(c.To, nil)
 			}
 			if r := p.rolls[c.To]; r != nil {
@@ -139,10 +138,18 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 	if err := received.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
+	switch known := h.addressOf(from); {
+	case known == "" || known == received.Address:
+	case received.Cluster != h.settings.Cluster: // a copy of the peer, whose calls are not awaited
+		received.Unasked = 0
+	case h.Budgets.Host.Load().Links.To(from).ID == 0:
+		h.suggestAddress(from, received.Address)
+	}
 	var answer proto.PulseAnswer
 	h.withLinks(func(p *pulses, now time.Duration) {
 		answer = p.exchange.Receive(now, from, received)
-		if answer.IsDraining = p.isDraining || p.isStopping; p.exchange.HasSleepers(from) {
+		answer.IsOneWay = p.shared[from] == 0
+		if answer.IsDraining = p.isDraining || p.isStopping; p.exchange.HasFollowersOn(from, received.Link) {
 			h.noteLeaderAt(from, received.Address)
 		}
 	})
@@ -186,9 +193,27 @@ func (h *Host) SetDraining(isDraining bool) {
 // IsDraining reports what was last set.
 func (h *Host) IsDraining() bool { return h.Budgets.Host.Load().IsDraining }
 
-// publishPulsePeers lists the peers that are hosts. One that only group 0 knows may be a plain node. The book's mu is held.
-func (h *Host) publishPulsePeers() {
-	peers := slices.DeleteFunc(proto.SortedKeys(h.book.peers), func(id proto.NodeID) bool { return !h.book.peers[id].isHost() })
-	h.pulses.peers.Store(&peers)
-	h.env.WakePulser()
+// SetMembers records who belongs to the replica's group. The members of all groups get pulses, except those of group 0,
+// which may be plain nodes. The slice must not change afterwards.
+func (t *Tenant) SetMembers(members []proto.NodeID) {
+	if t.Group == 0 {
+		return
+	}
+	h, p := t.host, &t.host.pulses
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	count := func(ids []proto.NodeID, change int) {
+		for _, id := range ids {
+			before := len(p.shared)
+			if p.shared[id] += change; p.shared[id] == 0 || id == h.settings.ID {
+				delete(p.shared, id)
+			}
+			p.hasOtherPeers = p.hasOtherPeers || len(p.shared) != before
+		}
+	}
+	count(members, 1)
+	count(t.members, -1)
+	if t.members = members; p.hasOtherPeers {
+		h.env.WakePulser()
+	}
 }

@@ -96,11 +96,9 @@ func (h *Host) noteMissed(group proto.GroupID) {
 	}
 }
 
-// isUnexpected reports whether the host knows that a group does not count on it. mu is held.
+// isUnexpected reports whether the host has listened for a group, and nothing shows that it counts on the host. mu is held.
 func (h *Host) isUnexpected(group proto.GroupID) bool {
-	state := h.Budgets.Host.Load()
-	hasHeardAll := h.isIntroduced.Load() && len(state.Links.In) > 0 && len(state.Unasked) == 0
-	return hasHeardAll && h.missed[group] == 0 && len(h.log.Label(uint64(group))) == 0
+	return h.isIntroduced.Load() && h.missed[group] == 0 && len(h.log.Label(uint64(group))) == 0
 }
 
 // unheard returns the running peers whose groups may not all have called this host. A peer that answers pulses may
@@ -108,7 +106,7 @@ func (h *Host) isUnexpected(group proto.GroupID) bool {
 func unheard(state *replica.HostState) []proto.NodeID {
 	peers := slices.Clip(state.Unasked)
 	for _, out := range state.Links.Out {
-		if out.ID != 0 && !slices.ContainsFunc(state.Links.In, func(in proto.Link) bool { return in.Peer == out.Peer }) {
+		if out.ID != 0 && !out.IsOneWay && !slices.ContainsFunc(state.Links.In, func(in proto.Link) bool { return in.Peer == out.Peer }) {
 			peers = append(peers, out.Peer)
 		}
 	}

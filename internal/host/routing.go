@@ -21,7 +21,12 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 		t.replica.Receive(request, respond)
 		return
 	}
+	call, isInvited := invitationIn(request, h.settings.ID)
+	isRenamed := isInvited && call.cluster != h.settings.Cluster && h.addressOf(call.from) == call.address
 	h.mu.Lock()
+	if isRenamed && !call.isQuestion { // it opens nothing, and yet it is no copy
+		h.noteMissed(group)
+	}
 	t, err := h.openFor(group, request)
 	isNew := err == nil && t.state == opening
 	if isNew {

@@ -39,6 +39,7 @@ type Tenant struct {
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state
 	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
+	members      []proto.NodeID          // guarded by the lock of the pulses
 
 	mu        sync.Mutex // guards forwarded
 	forwarded budget.Loan
@@ -76,8 +77,13 @@ func (t *Tenant) IsNew() bool {
 	return !l.hasReplica()
 }
 
-// IsAddition reports whether the replica has begun with this run, while its host knew that the group did not count on it.
+// IsAddition reports whether the replica has begun with this run, and no group had called for it since the start.
 func (t *Tenant) IsAddition() bool { return t.isAddition }
+
+// MayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.
+func (t *Tenant) MayResumeAddition() bool {
+	return !t.isAsked && t.label.generation == 1 && !t.label.replacesLostDisk
+}
 
 // Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved
 // since they were given.
@@ -112,7 +118,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 // was removed would ask to be added again whenever its host starts.
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
-	s.SendNotices, s.Core.Balances = t.host.sendNotices, t.host.settings.BalanceLeaders
+	s.SendNotices, s.SetMembers, s.Core.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.isSettled() {
@@ -175,6 +181,7 @@ func (t *Tenant) Listen(r *replica.Replica) {
 func (t *Tenant) End(err error) {
 	h := t.host
 	t.UpdatePeers(nil)
+	t.SetMembers(nil)
 	h.mu.Lock()
 	held := t.held
 	t.state, t.held, t.err = stopped, heldRequest{}, err

@@ -20,6 +20,7 @@ type Pulse struct {
 	Address string // where the sender listens
 	Unasked uint64 // how many of its replicas may not have called the receiver since the link began
 	Notices []SleepNotice
+	Cluster string
 }
 
 // PulseAnswer speaks for the followers on the receiver of a pulse.
@@ -29,6 +30,7 @@ type PulseAnswer struct {
 	Window     uint64 // how many of the sender's sleepers may call at a time
 	HasMore    bool   // notices are left
 	Notices    []SleepNotice
+	IsOneWay   bool // the receiver sends no pulses back, because none of its groups has the sender
 }
 
 // SleepNotice is what a replica tells one peer about its sleep. It replaces the earlier ones of its group.
@@ -83,6 +85,8 @@ func (p *Pulse) fields(c *codec) {
 	c.address(&p.Address)
 	number(c, &p.Unasked)
 	c.notices(&p.Notices)
+	c.optionalFields()
+	c.address(&p.Cluster)
 }
 
 // Marshal returns the payload of the request.
@@ -91,7 +95,7 @@ func (p Pulse) Marshal() []byte {
 	p.fields(&c)
 	data, err := c.finishEncoding()
 	if err != nil {
-		panic(err) // the address was checked with the Config
+		panic(err) // the address and the name were checked with the Config
 	}
 	return data
 }
@@ -109,6 +113,8 @@ func (a *PulseAnswer) fields(c *codec) {
 	number(c, &a.Window)
 	c.flag(&a.HasMore)
 	c.notices(&a.Notices)
+	c.optionalFields()
+	c.flag(&a.IsOneWay)
 }
 
 // Marshal returns the payload of the response.
@@ -143,6 +149,7 @@ type Link struct {
 	// Only at the end that sends the pulses.
 	IsAbsent   bool // the peer does not answer
 	IsDraining bool
+	IsOneWay   bool
 }
 
 // Links is what a host knows about its links at one moment. Its slices never change.

@@ -127,13 +127,14 @@ func (x *Exchange) wakeSleepers(m *mail) {
 	x.effects.Woken = append(x.effects.Woken, proto.SortedKeys(m.sleepers)...)
 }
 
-// HasSleepers reports whether a replica relies on a link with a peer.
-func (x *Exchange) HasSleepers(peer proto.NodeID) bool {
-	for i := range x.in {
-		if x.in[i].Peer == peer && len(x.in[i].mail.sleepers) > 0 {
-			return true
-		}
-	}
+// HasLeadersOn reports whether a leader of this host relies on the link to a peer.
+func (x *Exchange) HasLeadersOn(peer proto.NodeID) bool {
 	o := x.outboundTo(peer)
 	return o != nil && len(o.mail.sleepers) > 0
+}
+
+// HasFollowersOn reports whether a follower of this host relies on a link from a peer.
+func (x *Exchange) HasFollowersOn(peer proto.NodeID, link uint64) bool {
+	i := x.inboundFrom(peer, link)
+	return i != nil && len(i.mail.sleepers) > 0
 }

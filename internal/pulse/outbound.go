@@ -109,7 +109,7 @@ func (x *Exchange) Answered(now time.Duration, c Call, a proto.PulseAnswer) {
 	case o.ID == 0 || o.IsDraining && !a.IsDraining:
 		x.effects.Returned = append(x.effects.Returned, o.Peer)
 	}
-	o.Link, o.isAnswered = proto.Link{Peer: o.Peer, ID: a.Link, HeardAt: now, IsDraining: a.IsDraining}, true
+	o.Link, o.isAnswered = proto.Link{Peer: o.Peer, ID: a.Link, HeardAt: now, IsDraining: a.IsDraining, IsOneWay: a.IsOneWay}, true
 	x.deliver(o.Link, false, a.Notices)
 	if o.hasMore || a.HasMore || now >= o.dueAt {
 		x.call(now, o)

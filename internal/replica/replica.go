@@ -52,6 +52,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
+	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
 	tuning        atomic.Pointer[Tuning]         // nil: the settings hold
 	identity      atomic.Pointer[proto.Header]   // of a request to the leader
@@ -87,6 +88,8 @@ type Settings struct {
 	LogCeiling func(all, ownUnwritten int64) int64
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
+	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced.
+	SetMembers func([]proto.NodeID)
 }
 
 type replicaState uint8
@@ -124,10 +127,11 @@ type diskState struct {
 	tuned     *Tuning // what the driver has
 
 	// The values that were last published.
-	header      proto.Header
-	leadership  Leadership
-	watched     proto.Term
-	fingerprint [16]byte // to the snapshot store
+	header       proto.Header
+	leadership   Leadership
+	watched      proto.Term
+	reconfigured uint64   // plus 1, so that the first turn publishes the members
+	fingerprint  [16]byte // to the snapshot store
 }
 
 // New returns a replica without a disk. Start gives it one.
@@ -180,8 +184,12 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 		s.LeaderContact = r.settings.Epoch.Add(at)
 	}
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
+	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
 	return s
 }
+
+// HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier disk. Any goroutine may call it.
+func (r *Replica) HasLostDisk() bool { return r.hasLostDisk.Load() || r.repairs.Load() > 0 }
 
 // LastStatus returns the status of a replica that does not serve. Any goroutine may call it.
 func (r *Replica) LastStatus() proto.Status {

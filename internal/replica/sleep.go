@@ -47,6 +47,24 @@ func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
 	}
 }
 
+// publishMembers tells the host who is to get pulses. Only a turn calls it.
+func (r *Replica) publishMembers(v *core.View) {
+	if r.settings.SetMembers == nil || r.reconfigured == v.Reconfigured+1 {
+		return
+	}
+	r.reconfigured = v.Reconfigured + 1
+	var ids []proto.NodeID
+	for _, m := range v.Configuration.Members {
+		ids = append(ids, m.ID)
+	}
+	for _, m := range v.Configuration.Vacancies {
+		if v.Configuration.Intents[m.ID].Generation > 0 {
+			ids = append(ids, m.ID)
+		}
+	}
+	r.settings.SetMembers(ids)
+}
+
 // shed frees the buffers that only an active replica needs, also those that would return with w.
 func (r *Replica) shed(w *core.Work) {
 	r.driver.Shed()

@@ -102,6 +102,7 @@ func (r *Replica) execute(w *core.Work, v *core.View) error {
 	if w.Peers != nil {
 		r.env.UpdatePeers(w.Peers)
 	}
+	r.publishMembers(v)
 	hasResigned := r.publishLeadership(v) // before any caller learns of it
 	for _, id := range w.Resets {
 		r.env.CloseStream(id)

@@ -34,7 +34,7 @@ func TestKilledFrozenAndWipedHostsHeal(t *testing.T) {
 		first := busyGroups * int(time.Since(began)/(2*heartbeat))
 		return client % 3, (first + rand.IntN(busyGroups)) % healedGroups // a frozen host holds up only its own clients
 	})
-	faults := []func(victims []int){k.round, k.freeze, k.wipe}
+	faults := []func(victims []int){k.restart, k.freeze, k.wipe}
 	var counts [3]int
 	asleep := 0
 	for round := 0; round < len(faults) || time.Since(began) < *healing; round++ {
@@ -55,7 +55,15 @@ func TestKilledFrozenAndWipedHostsHeal(t *testing.T) {
 		healedGroups, asleep/(counts[0]+counts[1]+counts[2]), counts[0], counts[1], counts[2], k.writes.Load(), k.reads.Load())
 }
 
-// freeze stops processes for up to four of their election timeouts.
+// restart kills processes for up to four of their election timeouts. It awaits no writes meanwhile, because another may be empty.
+func (k *killRun) restart(victims []int) {
+	k.awaitWrites(300 + rand.IntN(1500))
+	k.kill(victims...)
+	<-time.After(rand.N(8 * electionTimeout))
+	k.start(victims...)
+}
+
+// freeze stops processes for as long.
 func (k *killRun) freeze(victims []int) {
 	k.awaitWrites(300 + rand.IntN(1500))
 	signal := func(s syscall.Signal) {

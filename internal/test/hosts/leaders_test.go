@@ -137,3 +137,17 @@ func TestDrainNamesAGroupWithoutASuccessor(t *testing.T) {
 		require.ErrorIs(t, a.Drain(f.context(), true), raft.ErrStopped)
 	})
 }
+
+// Pulses are late for less than an election timeout, so no link ends.
+func TestDrainOutlastsLatePulses(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		time.Sleep(30 * electionTimeout)
+		f.network.Hold("a", "")
+		for time.Since(f.node("a", 1).Status().LeaderContact) < 340*time.Millisecond {
+			time.Sleep(5 * time.Millisecond)
+		}
+		time.AfterFunc(10*time.Millisecond, func() { f.network.Release("a", "") })
+		require.NoError(t, f.host("a").Drain(f.context(), true))
+	})
+}

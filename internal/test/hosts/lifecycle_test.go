@@ -130,7 +130,7 @@ func TestStatusAndMetricsCoverAllGroups(t *testing.T) {
 		require.Equal(t, before.ProposalsCommitted, f.host("a").Metrics().ProposalsCommitted, "counters never fall")
 		s := f.host("a").Status()
 		require.Positive(t, min(s.MemoryBytes, s.LogBytes, s.LogFileBytes))
-		require.Equal(t, []raft.HostPeer{{ID: "b"}, {ID: "c"}}, s.Peers[:2])
+		require.Equal(t, []raft.HostPeer{{ID: "b"}, {ID: "c"}}, s.Peers)
 		s.MemoryBytes, s.LogBytes, s.LogFileBytes, s.Peers, s.Busiest = 0, 0, 0, nil, nil
 		text, err := json.Marshal(s)
 		require.NoError(t, err)

@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -336,5 +337,30 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 			require.Equal(t, "a:voter b:voter c:voter ", f.roles(group))
 		}
 		require.Equal(t, []string{"kept"}, f.recorder("a", last).seen())
+	})
+}
+
+func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
+	inBubble(t, 4, options{configure: withLeases}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.sleepOn("a", groups)
+		var b bytes.Buffer
+		_, err := f.node("a", 1).Backup(f.context(), &b)
+		require.NoError(t, err)
+		time.Sleep(convergeTime)
+		_, err = f.node("a", 1).Restore(f.context(), &b)
+		require.NoError(t, err)
+		f.awaitAsleep(groups, abc...)
+		f.stop("c")
+		time.Sleep(convergeTime)
+		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		time.Sleep(convergeTime)
+		f.awaitAsleep(groups[:1], "a", "b", "d")
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "c"))
+		time.Sleep(convergeTime)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		time.Sleep(convergeTime)
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "a"))
+		f.awaitAsleep(groups[:1], "b", "d")
 	})
 }

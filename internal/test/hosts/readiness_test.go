@@ -1,0 +1,173 @@
+package hosts_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// Each host loses its disk at the first moment at which the previous one is ready.
+func TestW9RollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		groups := f.foundMany()
+		for _, group := range groups {
+			f.propose(group, "kept")
+		}
+		f.awaitAsleep(groups, abc...)
+		for _, id := range abc {
+			f.wipe(id)
+			for end := time.Now().Add(time.Minute); f.unready(id) != nil; time.Sleep(heartbeat) {
+				require.True(t, time.Now().Before(end), "%v", f.unready(id))
+			}
+			require.Equal(t, len(groups), f.host(id).Status().Groups)
+		}
+		for _, group := range groups {
+			require.Contains(t, f.awaitEqual(group, abc...), "kept")
+		}
+	})
+}
+
+func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.sleepOn("a", groups[:1])
+		f.sleepOn("b", groups[1:])
+		var aFindsIt atomic.Bool
+		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: to == "c" && !isAnswer && (from == "b" || !aFindsIt.Load())}
+		})
+		f.wipe("c")
+		time.Sleep(convergeTime)
+		require.EqualError(t, f.unready("c"), "replicas: it is not a member of any group")
+		aFindsIt.Store(true)
+		time.Sleep(convergeTime)
+		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not called it yet")
+		f.network.Intercept(nil)
+		f.awaitReady("c")
+		require.Equal(t, "1:healthy 2:healthy ", f.states("c"))
+	})
+}
+
+func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
+	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group > 1 {
+			c.Admit = nil
+		}
+		return r, nil
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(3))
+		f.wipe("c")
+		f.create("c", 3, abc...)
+		time.Sleep(2 * convergeTime)
+		require.ErrorContains(t, f.unready("c"), "member: 2 groups")
+	})
+}
+
+func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.remove("c", 2)
+		time.Sleep(2 * electionTimeout)
+		for range 100 {
+			require.ErrorContains(t, f.unready("c"), "the first of group 2")
+			time.Sleep(heartbeat)
+		}
+		require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+		f.awaitReady("c")
+	})
+}
+
+func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.create("a", 9, "a")
+		f.found(1)
+		f.awaitReady(abc...)
+		f.slowDisks(10 * time.Millisecond)
+		ctx, added, leader := f.context(), make(chan error, 1), f.leading(9)
+		go func() { added <- leader.AddVoter(ctx, member("c")) }()
+		for _, id := range abc {
+			f.create(id, 2, abc...)
+		}
+		f.eventually("c has all groups", func() bool {
+			require.NoError(t, f.unready("c"))
+			return f.states("c") == "1:healthy 2:healthy 9:healthy "
+		})
+		require.NoError(t, <-added)
+		f.network.Isolate("c")
+		time.Sleep(4 * electionTimeout)
+		require.ErrorContains(t, f.unready("c"), "leader: 3 groups")
+	})
+}
+
+func TestHostIsNotReadyBeforeItsStartOrAfterItsStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, options{})
+		h := f.build("a")
+		require.EqualError(t, f.unready("a"), "host: it is starting")
+		require.NoError(t, h.Start(f.context()))
+		f.create("a", 1, "a")
+		f.awaitReady("a")
+		require.NoError(t, h.Stop(f.context()))
+		require.ErrorContains(t, f.unready("a"), "host: it is stopping, or has stopped")
+	})
+}
+
+func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "b"))
+		f.remove("b", 1)
+		f.stop("c")
+		f.start("c")
+		f.awaitReady("c")
+		require.Equal(t, []raft.HostPeer{{ID: "c"}, {ID: "d"}}, f.host("a").Status().Peers)
+	})
+}
+
+func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.network.Isolate("c")
+		f.wipe("c")
+		time.Sleep(4 * electionTimeout)
+		f.create("c", 1, abc...)
+		require.Equal(t, "1:joining ", f.states("c"))
+		f.network.Heal()
+		time.Sleep(4 * electionTimeout)
+		require.Equal(t, "1:leaderless ", f.states("c"))
+	})
+}
+
+func TestUnfinishedFoundingHoldsUpNoRollingUpdate(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.create("c", 2, abc...)
+		f.stop("c")
+		f.start("c")
+		f.awaitReady("c")
+		require.Equal(t, "2:joining 1:healthy ", f.states("c"))
+	})
+}
+
+func TestRenamedHostIsNotReadyWithoutTheReplicasThatItRefuses(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.options.configure = func(c *raft.HostConfig) { admitAll(c); c.Cluster = "renamed" }
+		f.stop("a")
+		f.start("a")
+		f.awaitReady("a")
+		f.sleepOn("a", groups[:1])
+		f.sleepOn("b", groups[1:])
+		f.wipe("c")
+		time.Sleep(2 * convergeTime)
+		require.ErrorContains(t, f.unready("c"), "the first of group 2")
+	})
+}

@@ -1,0 +1,85 @@
+package hosts_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// c has moved long ago. It is down during a write, and returns empty at the address that the log has.
+func TestSleepersAwaitAHostAtItsLoggedAddress(t *testing.T) {
+	for writes := range 3 {
+		t.Run(fmt.Sprint(writes), func(t *testing.T) {
+			inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork()), configure: admitAll}, func(t *testing.T, f *fleet) {
+				groups := f.found(3)
+				f.sleepOn("a", groups)
+				f.stop("c")
+				f.machines["c"].address = "elsewhere"
+				f.start("c")
+				time.Sleep(30 * electionTimeout)
+				require.Equal(t, "elsewhere", f.node("a", 1).Status().Members[2].Address)
+				f.stop("c")
+				for range writes {
+					for _, g := range groups {
+						f.propose(g, "more")
+					}
+					time.Sleep(10 * electionTimeout)
+				}
+				f.machines["c"].disk = vfs.NewMemory()
+				f.start("c")
+				time.Sleep(convergeTime)
+				require.Equal(t, 3, f.host("c").Status().Groups, "readiness of c: %v", f.unready("c"))
+			})
+		})
+	}
+}
+
+// startCopies starts copies of hosts under another name, at their own addresses.
+func (f *fleet) startCopies(ids ...raft.NodeID) *fleet {
+	addresses, o := map[raft.NodeID]string{}, f.options
+	o.configure = func(c *raft.HostConfig) {
+		c.Cluster, c.Peers, c.HeartbeatInterval = "copy", addresses, electionTimeout/10
+	}
+	copies := newFleet(f.t, len(f.ids), o)
+	for _, id := range ids {
+		addresses[id] = "copy of " + string(id)
+		copies.machines[id].address, copies.machines[id].disk = addresses[id], f.machines[id].disk.CrashClone(vfs.CrashLose, 0)
+	}
+	copies.start(ids...)
+	return copies
+}
+
+// The originals answer pulses at the addresses in the logs of the copies.
+func TestCopiesFindEachOtherBesideTheirOriginals(t *testing.T) {
+	for count := range 4 {
+		inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
+			groups := f.found(1 + count)
+			f.awaitAsleep(groups, abc...)
+			copies := f.startCopies(abc...)
+			time.Sleep(2 * convergeTime)
+			for _, id := range abc {
+				for _, n := range copies.host(id).Nodes() {
+					copies.eventually("a copy reads", func() bool { _, err := n.ReadIndex(f.context()); return err == nil })
+				}
+			}
+			f.awaitAsleep(groups, abc...)
+		})
+	}
+}
+
+func TestCopyDoesNotDelayTheReadinessOfAnOriginal(t *testing.T) {
+	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.startCopies("c")
+		f.stop("b")
+		f.start("b")
+		time.Sleep(6 * electionTimeout)
+		require.NoError(t, f.unready("b"))
+	})
+}
