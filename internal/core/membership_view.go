@@ -34,7 +34,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s := MembershipView{Counts: c.Counts(c.configuration), IsSettled: c.isConfigurationFinal(), NewLeader: d.addresses.newLeader.ID}
 	s.HasCommittedInTerm, s.Committed = c.committedInTerm(), c.ConfigurationAt(c.commitIndex)
 	s.WithholdsState, s.MayBeCopy = c.withholdsState(), c.claimedName() != ""
-	s.Follows = c.hasLeaderContact && now < c.leaderContact+c.settings.ElectionTimeout
+	s.Follows = c.hasLeaderContact && now < max(c.leaderContact, d.lastPulse())+c.settings.ElectionTimeout
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
 	s.LedSince = d.reconfiguration.ledSince
 	s.IsLeaving = s.Follows && c.belonged && !s.Counts

@@ -54,6 +54,11 @@ func (d *Driver) catchUpWithPulses(now time.Duration) {
 	}
 }
 
+// lastPulse returns when a sleeping follower has last heard its leader's host, or 0. Procedures ask before the driver has caught up.
+func (d *Driver) lastPulse() time.Duration {
+	return d.core.links().From(d.sleep.following.Link).HeardAt
+}
+
 // hearPulse makes a follower's election wait and its quiet period count from a pulse.
 func (c *Core) hearPulse(at time.Duration) {
 	if at > c.leaderContact {

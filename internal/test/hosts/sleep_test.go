@@ -364,3 +364,18 @@ func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
 		f.awaitAsleep(groups[:1], "b", "d")
 	})
 }
+
+// The leader adds d while its own request is lost, so the group sleeps before d looks again. Its metadata follow that.
+func TestSleeperNoticesThatItHasJoined(t *testing.T) {
+	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.Metadata = []byte(c.ID) }}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			m, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && m.Kind == raft.ForwardJoin}
+		})
+		f.create("d", 1, abc...)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		time.Sleep(convergeTime) // without a call, which would cause a turn
+		require.Equal(t, "d", string(f.node("a", 1).Status().Members[3].Metadata))
+	})
+}
