@@ -139,7 +139,7 @@ func viewOfEnded(t *host.Tenant, err error, options ReadyOptions) groupView {
 	v := viewOf(t, nil, Status(proto.Status{}.Inactive(CauseStopped, reason)), options)
 	if errors.Is(err, ErrRemoved) {
 		v.Causes = nil
-		v.set(urgencyRemoved, "it is not a member any more, and can be deleted")
+		v.set(urgencyRemoved, "its group has removed it, so it can be deleted")
 	}
 	return v
 }

@@ -25,8 +25,8 @@ type HostOverview struct {
 	Groups []GroupStatus `json:"groups"`
 }
 
-// Overview looks at all replicas, and wakes none. It waits for their event loops, which never block. Those that have slept
-// since the last call are not asked again.
+// Overview looks at all replicas, and wakes none. It waits for their event loops, which never block. Those that have stayed
+// asleep since the last call are not asked again.
 func (h *Host) Overview(options ReadyOptions) HostOverview {
 	var views []groupView
 	incomplete := "it is starting"
@@ -68,7 +68,7 @@ func (h *Host) downReason() string {
 
 // sumReadiness returns the checks of a node. Each fails if it does for any replica that counts.
 func sumReadiness(views []groupView, options ReadyOptions) Readiness {
-	sum := Status{Role: Leader}.Readiness(options)
+	sum := Status{Role: Leader}.Readiness(options) // it passes all checks
 	for i := range sum {
 		failing := 0
 		for k := range views {

@@ -114,7 +114,7 @@ func (a *addresses) mayHaveMoved(id proto.NodeID) bool {
 	return cmp.Or(a.advertised[id], a.logged[id]) != a.logged[id]
 }
 
-// endSearch returns to the address in the log for a member that is not called any more. The host awaits it there.
+// endSearch returns to the address in the log for a member that an idle leader leaves out. The host awaits it there.
 func (a *addresses) endSearch(id proto.NodeID) {
 	if a.failures[id] > 0 && a.turns[id] > 0 && !a.mayHaveMoved(id) {
 		a.turns[id], a.changed = 0, true

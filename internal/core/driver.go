@@ -45,7 +45,7 @@ type Driver struct {
 
 	rejected     map[proto.NodeID]string        // peers that this node refuses, each with the reason
 	loggedAt     map[proto.NodeID]time.Duration // when the log last mentioned that
-	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them
+	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them, if they differ from this node's
 	refused      uint64                         // how many requests were refused
 	missedUntil  time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
 	work         Work

@@ -81,7 +81,7 @@ func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond p
 
 // yieldToEarlyCandidate drops this node's early attempt in favour of a survivor whose log is at least as up-to-date. If their
 // requests have crossed and their logs are equal, the one with the earlier turn continues. It returns false if
-// that is this node. A survivor that has refused before its own evidence came is not asked again, so it continues instead.
+// that is this node. This node asks only once, so it always yields to a survivor that has already answered.
 func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
 		_, hasAnswered := c.ballots[r.From]

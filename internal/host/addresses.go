@@ -230,7 +230,7 @@ func (p *peerAddresses) trialTime(electionTimeout time.Duration) time.Duration {
 	return electionTimeout / 2 << min(p.turns/2, 2)
 }
 
-// announce tells the replicas that have chosen another address where a peer has answered, once.
+// announce tells the replicas that have chosen another address where a peer has answered, unless they know.
 func (h *Host) announce(peer proto.NodeID, p *peerAddresses) {
 	if p.isAnnounced {
 		return

@@ -77,7 +77,7 @@ func (t *Tenant) IsNew() bool {
 	return !l.hasReplica()
 }
 
-// IsAddition reports whether the replica has begun with this run, and no group had called for it since the start.
+// IsAddition reports whether the replica has begun with this run, and [Host.isUnexpected] held for its group then.
 func (t *Tenant) IsAddition() bool { return t.isAddition }
 
 // MayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.

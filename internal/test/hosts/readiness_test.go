@@ -146,6 +146,24 @@ func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
 	})
 }
 
+func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
+	var release chan struct{} // made in the bubble
+	o := options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if id == "d" {
+			r.before = func([]byte) { <-release }
+		}
+		return r, nil
+	}}
+	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+		release = make(chan struct{})
+		defer close(release)
+		f.found(1)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		time.Sleep(42 * electionTimeout)
+		require.Equal(t, "1:unready ", f.states("d"))
+	})
+}
+
 func TestUnfinishedFoundingHoldsUpNoRollingUpdate(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
