@@ -20,7 +20,7 @@ import (
 // eventually polls until holds returns true.
 func (c *cluster) eventually(within time.Duration, what string, holds func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(within); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(within); ; time.Sleep(testenv.PollInterval) {
 		if holds() {
 			return
 		}

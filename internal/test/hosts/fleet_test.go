@@ -241,7 +241,7 @@ func (f *fleet) found(n int) (groups []raft.GroupID) {
 
 func (f *fleet) eventually(what string, holds func() bool) {
 	f.t.Helper()
-	for end := time.Now().Add(convergeTime); !holds(); time.Sleep(heartbeat / 10) {
+	for end := time.Now().Add(convergeTime); !holds(); time.Sleep(testenv.PollInterval) {
 		require.True(f.t, time.Now().Before(end), "timed out waiting until %s", what)
 	}
 }

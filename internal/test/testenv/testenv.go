@@ -49,6 +49,10 @@ func Size[T any](small, full T) T {
 	return small
 }
 
+// PollInterval is the pause between two checks of a condition in virtual time. It is uneven, because a check at the very
+// instant of a host's timer may see the work of that instant half done.
+const PollInterval = 10*time.Millisecond + time.Nanosecond
+
 // HeapBytes returns how much of the heap is in use. It collects twice, because a
 // sync.Pool releases its contents only then.
 func HeapBytes() int {
