@@ -35,8 +35,12 @@ type Settings struct {
 	HeartbeatInterval, ElectionTimeout time.Duration
 }
 
-// period is the time between the pulses of a link without notices. It allows for the loss of one.
-func (s Settings) period() time.Duration { return max(s.HeartbeatInterval, s.ElectionTimeout/4) }
+// period is the time between the pulses of a link without notices: a whole number of heartbeat intervals, and one with
+// the default timeouts. Heartbeats are left out only while three periods stay below the election timeout. A link then
+// outlasts the loss of a pulse, or a pause too short for [Exchange.Tick] to notice.
+func (s Settings) period() time.Duration {
+	return max(s.HeartbeatInterval, (s.ElectionTimeout / 10 * 3).Truncate(s.HeartbeatInterval))
+}
 
 // Effects are what the host must do. It first publishes [Exchange.Links], and then does the rest.
 type Effects struct {

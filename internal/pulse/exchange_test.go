@@ -123,3 +123,24 @@ func TestCallToAForgottenPeerEndsNoLaterCall(t *testing.T) {
 	a, _ := p.tick()
 	require.Empty(t, a.Calls)
 }
+
+func TestIdlePulsesKeepToTheHeartbeats(t *testing.T) {
+	const ms = time.Millisecond
+	for s, period := range map[Settings]time.Duration{
+		{100 * ms, 200 * ms}:  100 * ms,
+		{100 * ms, 500 * ms}:  100 * ms, // the defaults
+		{100 * ms, 900 * ms}:  200 * ms,
+		{100 * ms, 1000 * ms}: 300 * ms,
+	} {
+		p := &pair{t: t, a: New(s, 100), b: New(s, 200)}
+		p.a.SetPeers([]proto.NodeID{"b"})
+		for range 10 {
+			alarm := p.a.Tick(p.now, false)
+			calls := p.a.TakeEffects().Calls
+			require.Len(t, calls, 1)
+			p.complete(calls[0])
+			require.Equal(t, period, alarm-p.now, "%+v", s)
+			p.now = alarm
+		}
+	}
+}

@@ -151,3 +151,18 @@ func TestDrainOutlastsLatePulses(t *testing.T) {
 		require.NoError(t, f.host("a").Drain(f.context(), true))
 	})
 }
+
+// With these timeouts a sleeper hears its followers in every third heartbeat interval. They are not silent in between.
+func TestDrainWaitsForNoPulse(t *testing.T) {
+	sparse := options{configure: func(c *raft.HostConfig) { c.HeartbeatInterval = electionTimeout / 10 }}
+	inBubble(t, 3, sparse, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		time.Sleep(30 * electionTimeout)
+		f.eventually("two heartbeats are left out", func() bool {
+			return time.Since(f.node("a", 1).Status().LeaderContact) > electionTimeout/5
+		})
+		start := time.Now()
+		require.NoError(t, f.host("a").Drain(f.context(), true))
+		require.Less(t, time.Since(start), electionTimeout/2)
+	})
+}

@@ -90,6 +90,9 @@ func (m *hostMachine) hostSettings() host.Settings {
 		Random: m.salts.Uint64(), BalanceLeaders: m.sizes.balances, SnapshotRate: m.settings.snapshotRate,
 		MemoryBytes: m.sizes.memoryBytes, LogBytes: m.sizes.logBytes, MaxGroups: m.maxGroups,
 	}
+	if m.sizes.hasSparsePulses {
+		s.HeartbeatInterval /= 2 // three of these make the longest period
+	}
 	if m.sizes.hasPeers || slices.ContainsFunc(m.groups, func(g *simulation) bool { return g.hasNewAddresses }) {
 		s.Peers = maps.Clone(m.groups[0].directory)
 	}

@@ -33,6 +33,7 @@ type hostSizes struct {
 	hasPeers              bool // hosts start with the current addresses in Peers
 	isBusy                bool // hosts mostly count as busy, as if they had many more groups
 	balances              bool
+	hasSparsePulses       bool // they are further apart than the heartbeats of the groups
 }
 
 const (
@@ -51,6 +52,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	r := &hostRun{sizes: drawHostSizes(random)}
 	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
 	r.sizes.isBusy, r.sizes.balances = random.IntN(4) == 0, random.IntN(3) == 0
+	r.sizes.hasSparsePulses = w.Random("pulse period").IntN(2) == 0
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
