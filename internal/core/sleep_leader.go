@@ -156,8 +156,8 @@ func (d *Driver) catchUpWithFollower(now time.Duration, r *followerRest) {
 		d.callAgain(now, r)
 	case r.state == agreed && link.ID == r.link:
 		p.contact, p.slack = max(p.contact, link.HeardAt), c.links().Period
-	case r.state == agreed:
-		p.contact, p.mayHaveRestarted = max(p.contact, now-c.settings.ElectionTimeout), true
+	case r.state == agreed: // a restart ends a link sooner than silence does
+		p.contact, p.mayHaveRestarted = max(p.contact, link.EndedHeardAt, now-c.settings.ElectionTimeout), true
 		if d.callAgain(now, r); link.Peer != "" {
 			r.state, p.restsUntil = leftOut, Never
 		}

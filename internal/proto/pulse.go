@@ -147,9 +147,10 @@ type Link struct {
 	HeardAt time.Duration // when the last pulse or answer arrived
 
 	// Only at the end that sends the pulses.
-	IsAbsent   bool // the peer does not answer
-	IsDraining bool
-	IsOneWay   bool
+	EndedHeardAt time.Duration // the HeardAt of the last link that has ended
+	IsAbsent     bool          // the peer does not answer
+	IsDraining   bool
+	IsOneWay     bool
 }
 
 // Links is what a host knows about its links at one moment. Its slices never change.

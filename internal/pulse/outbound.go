@@ -77,6 +77,7 @@ func (x *Exchange) call(now time.Duration, o *outbound) {
 func (x *Exchange) endOutbound(o *outbound) {
 	x.wakeSleepers(&o.mail)
 	x.effects.Lost = append(x.effects.Lost, o.Peer)
+	o.EndedHeardAt = o.HeardAt
 	o.ID, o.mail, o.last, o.isAnswered, o.hasMore = 0, mail{}, proto.Pulse{}, false, false
 }
 
@@ -109,7 +110,8 @@ func (x *Exchange) Answered(now time.Duration, c Call, a proto.PulseAnswer) {
 	case o.ID == 0 || o.IsDraining && !a.IsDraining:
 		x.effects.Returned = append(x.effects.Returned, o.Peer)
 	}
-	o.Link, o.isAnswered = proto.Link{Peer: o.Peer, ID: a.Link, HeardAt: now, IsDraining: a.IsDraining, IsOneWay: a.IsOneWay}, true
+	o.ID, o.HeardAt, o.isAnswered = a.Link, now, true
+	o.IsAbsent, o.IsDraining, o.IsOneWay = false, a.IsDraining, a.IsOneWay
 	x.deliver(o.Link, false, a.Notices)
 	if o.hasMore || a.HasMore || now >= o.dueAt {
 		x.call(now, o)

@@ -379,3 +379,19 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 		require.Equal(t, "d", string(f.node("a", 1).Status().Members[3].Metadata))
 	})
 }
+
+// The restart ends the link long before silence would, and the leader has not turned since it fell asleep.
+func TestSleepingLeaderOutlastsAQuickRestartOfItsLastFollower(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		term := f.node("a", 1).Status().Term
+		f.crash("c")
+		time.Sleep(30 * electionTimeout)
+		f.network.Isolate("b") // so it cannot say that it stops
+		f.crash("b")
+		f.start("b")
+		f.network.Heal()
+		time.Sleep(convergeTime)
+		require.Equal(t, term, f.leading(1).Status().Term)
+	})
+}
