@@ -80,7 +80,7 @@ func TestIdleGroupsSendOnlyPulses(t *testing.T) {
 			}
 		})
 		require.Zero(t, others)
-		require.InDelta(t, 6*4*150, pulses, 12)
+		require.InDelta(t, int(6*150*electionTimeout/heartbeat), pulses, 12, "one on each link in each heartbeat interval")
 		began := time.Now()
 		for _, group := range groups {
 			f.propose(group, "second")
