@@ -409,7 +409,8 @@ func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 // During a slow restore a follower still responds and acknowledges entries, and a leader still leads.
 func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 	t.Parallel()
-	takes := testenv.Size(12*time.Second, 30*time.Second)
+	// The restores end between two heartbeats of a host. A leader hands over if it learns that a follower has finished first.
+	takes := testenv.Size(12*time.Second, 30*time.Second) + heartbeat/2
 	slow := func(ctx context.Context) error { return sleep(ctx, takes) }
 	t.Run("follower", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
