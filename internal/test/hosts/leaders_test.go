@@ -152,7 +152,7 @@ func TestDrainOutlastsLatePulses(t *testing.T) {
 	})
 }
 
-// With these timeouts a sleeper hears its followers in every third heartbeat interval. They are not silent in between.
+// With these timeouts a sleeper hears its followers in every third heartbeat interval. They do not count as silent in between.
 func TestDrainWaitsForNoPulse(t *testing.T) {
 	sparse := options{configure: func(c *raft.HostConfig) { c.HeartbeatInterval = electionTimeout / 10 }}
 	inBubble(t, 3, sparse, func(t *testing.T, f *fleet) {

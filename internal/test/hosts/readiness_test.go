@@ -159,7 +159,7 @@ func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
 		defer close(release)
 		f.found(1)
 		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
-		time.Sleep(42 * electionTimeout)
+		time.Sleep(42 * electionTimeout) // a state machine counts as stalled after 40
 		require.Equal(t, "1:unready ", f.states("d"))
 	})
 }

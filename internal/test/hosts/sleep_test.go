@@ -380,7 +380,7 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 	})
 }
 
-// The restart ends the link long before silence would, and the leader has not turned since it fell asleep.
+// The restart ends the link long before silence would, and the leader has done nothing since it noticed the loss of c.
 func TestSleepingLeaderOutlastsAQuickRestartOfItsLastFollower(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
