@@ -73,7 +73,12 @@ type flipRound struct {
 
 const (
 	flipClients = 4
-	flipTimeout = 50 * time.Millisecond // of elections
+
+	// flipTimeout is the election timeout. It is real time, so it must exceed the syncs of a handover and the pauses of
+	// a busy machine, or no leader lasts for a repair.
+	flipTimeout = 500 * time.Millisecond
+	// flipTick sets the pace of heartbeats, scrubbing, comparisons and polling.
+	flipTick = 10 * time.Millisecond
 )
 
 // flipping is a cluster with clients.
@@ -90,9 +95,9 @@ func startFlipping(t *testing.T) *flipping {
 	c := &flipping{counts: map[string]int{}}
 	c.loopback = startLoopback(t, time.Second, func(config *raft.Config) *sequences {
 		config.SegmentBytes, config.TrailingEntries = 64<<10, 200
-		config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTimeout/5, flipTimeout, time.Minute
-		config.Repair, config.ScrubInterval, config.ScrubRate, config.Admit = true, flipTimeout/2, 64<<20, admitAll
-		config.CompareInterval, config.StopOnDivergence = 2*flipTimeout, true
+		config.HeartbeatInterval, config.ElectionTimeout, config.DiskStallLimit = flipTick, flipTimeout, time.Minute
+		config.Repair, config.ScrubInterval, config.ScrubRate, config.Admit = true, 5*flipTick/2, 64<<20, admitAll
+		config.CompareInterval, config.StopOnDivergence = 10*flipTick, true
 		config.ForwardProposals, config.LeaseReads = true, true
 		return new(sequences)
 	})
@@ -134,7 +139,7 @@ func (c *flipping) stop(id raft.NodeID) {
 // may not agree in time.
 func (c *flipping) await(what string, ok func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(flipTimeout / 10) {
+	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(flipTick / 2) {
 		isLate := time.Now().After(end)
 		for _, id := range c.ids {
 			if isLate {
@@ -165,7 +170,7 @@ func (c *flipping) awaitHealth() {
 // runClient is a client. It repeats each command until that is acknowledged, and reads it on any node.
 func (c *flipping) runClient(ctx context.Context, client int) {
 	for last := &c.acknowledged[client]; sleep(ctx, 5*time.Millisecond) == nil; {
-		attempt, cancel := context.WithTimeout(ctx, 10*flipTimeout)
+		attempt, cancel := context.WithTimeout(ctx, 2*flipTimeout)
 		command := binary.BigEndian.AppendUint64([]byte{byte(client)}, last.Load()+1)
 		_, err := c.member(c.ids[rand.IntN(3)]).Propose(attempt, append(command, strings.Repeat("x", rand.IntN(200))...))
 		if assert.NotErrorAs(c.t, err, new(*raft.ApplyError)); err == nil {
@@ -203,7 +208,7 @@ func (c *flipping) round(r flipRound) {
 		_, _ = c.member("c").TakeSnapshot(c.t.Context()) // the repair may be first
 	}
 	if r.restarts && !r.two { // two nodes that cannot start are a lost majority
-		time.Sleep(rand.N(8 * flipTimeout))
+		time.Sleep(rand.N(4 * flipTimeout))
 		c.stop("c")
 		c.start("c")
 		c.counts["restarts soon after a flip"]++
