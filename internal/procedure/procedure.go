@@ -53,7 +53,8 @@ type StepContext struct {
 	core.View
 	core.MembershipView
 
-	LeaderContacts []LeaderContact // between two disks: the last call from each cluster since the step before
+	LeaderContacts  []LeaderContact // between two disks: the last call from each cluster since the step before
+	MayBeCalledSoon bool            // between two disks: sleeping groups of other hosts have yet to call this host
 
 	stepOutput
 }

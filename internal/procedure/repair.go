@@ -224,9 +224,12 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 }
 
 // listen asks the leader that calls, if that is for this node's disk. It gives up after 20 election timeouts,
-// without counting the time in which a leader checks its files.
+// without counting the time in which a leader checks its files, or may be asleep until its turn to call.
 func (p *ReplaceDisk) listen(m *StepContext) Action {
 	p.state = replaceAwaitingLeader
+	if p.leader == "" && m.MayBeCalledSoon {
+		p.giveUpAt = m.Now + 20*m.ElectionTimeout
+	}
 	if m.Now >= p.giveUpAt {
 		return p.giveUp(p.refusal)
 	}

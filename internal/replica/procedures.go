@@ -226,6 +226,7 @@ func (r *Replica) stepContext(now time.Duration, t *Task, last procedure.ActionR
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
 	case t == r.replacement && last.IsDue:
 		m.LeaderContacts, r.leaderContacts = r.leaderContacts, nil
+		m.MayBeCalledSoon = r.share != nil && len(r.share.Host.Load().Unasked) > 0
 	}
 	return m
 }
