@@ -156,6 +156,9 @@ func (d *Driver) catchUpWithFollower(now time.Duration, r *followerRest) {
 		d.callAgain(now, r)
 	case r.state == agreed && link.ID == r.link:
 		p.contact, p.slack = max(p.contact, link.HeardAt), c.links().Period
+		if now >= link.HeardAt+c.settings.ElectionTimeout { // a link outlasts such silence only if this process was paused
+			c.awakeSince = now
+		}
 	case r.state == agreed: // a restart ends a link sooner than silence does
 		p.contact, p.mayHaveRestarted = max(p.contact, link.EndedHeardAt, now-c.settings.ElectionTimeout), true
 		if d.callAgain(now, r); link.Peer != "" {

@@ -1,0 +1,32 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A sleeper has no alarm that could be late, so it gets no ProcessPaused.
+func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	r.pass(electionTimeout)
+	members, d := r.membersOf("a"), r.node("a").driver
+	d.settings.RemoveDeadAfter = 20 * electionTimeout
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
+	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return d.sleep.leading.stateOf("b") == offered })
+	r.do("a", NoticeReceived{Peer: "b", Link: 1, SleepNotice: proto.SleepNotice{Term: d.core.currentTerm, Offer: 1, Sleeps: true}})
+	require.Equal(t, Never, d.Deadline())
+
+	r.now += 30 * electionTimeout
+	r.do("a")
+	require.Equal(t, members, r.membersOf("a"))
+
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true}}}})
+	r.do("a")
+	r.now += 20 * electionTimeout
+	r.do("a")
+	require.Equal(t, "a", r.membersOf("a"), "silence after the pause counts")
+}
