@@ -186,3 +186,28 @@ func TestPeerThatConnectsEndsTheBackOff(t *testing.T) {
 	require.NoError(t, b.heartbeat(t, a))
 	require.NoError(t, a.heartbeat(t, b))
 }
+
+func TestBackOffErrorIsThatOfACallDuringTheBackOff(t *testing.T) {
+	a, b := startPair(t, time.Minute)
+	call := Call{Peer: "b"}
+	require.NoError(t, a.BackOffError(call), "no attempt has failed")
+	l, err := a.link("b", wire.PurposeControl)
+	require.NoError(t, err)
+	backOff := func(d time.Duration) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.failure, l.retryAt = syscall.ECONNREFUSED, time.Now().Add(d)
+	}
+	backOff(time.Hour)
+	err = a.BackOffError(call)
+	require.ErrorIs(t, err, errNotSent)
+	require.EqualError(t, a.heartbeat(t, b), err.Error())
+	require.NoError(t, a.BackOffError(Call{Peer: "b", Bulk: true}), "each connection has its own back-off")
+	require.NoError(t, a.BackOffError(Call{Peer: "stranger"}), "the call reports that")
+
+	backOff(0)
+	require.NoError(t, a.BackOffError(call), "the next attempt is due")
+	require.NoError(t, a.heartbeat(t, b))
+	backOff(time.Hour)
+	require.NoError(t, a.BackOffError(call), "a connection exists")
+}

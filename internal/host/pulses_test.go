@@ -1,0 +1,77 @@
+package host
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// pulseFromB passes a pulse of b to host a, and returns the answer.
+func pulseFromB(t *testing.T, h *Host, p proto.Pulse) (answer proto.PulseAnswer) {
+	t.Helper()
+	response, err := h.answerPulse(&proto.ForwardRequest{Header: proto.Header{From: "b", To: "a"}, Kind: proto.ForwardPulse, Payload: p.Marshal()})
+	require.NoError(t, err)
+	require.NoError(t, answer.Unmarshal(response.(*proto.ForwardResponse).Payload))
+	return answer
+}
+
+func TestHostTriesTheAddressInAPulseUnlessItIsOfACopy(t *testing.T) {
+	for cluster, want := range map[string]string{"": "new", "copy": "old"} {
+		h, tenant, env := openWithOldAddress(t)
+		tenant.UpdatePeers(map[proto.NodeID]string{"b": "old"})
+		pulseFromB(t, h, proto.Pulse{Address: "new", Cluster: cluster})
+		require.Equal(t, "old", env.peers["b"], "no call has failed there")
+		for range 2 {
+			h.NoteResult("b", errors.New("no answer"))
+			env.now += time.Second
+		}
+		require.Equal(t, want, env.peers["b"], "cluster %q", cluster)
+	}
+}
+
+func TestHostKeepsOneSuggestedAddressForEachKnownPeer(t *testing.T) {
+	h, tenant, _ := openWithOldAddress(t)
+	tenant.UpdatePeers(map[proto.NodeID]string{"b": "old"})
+	h.suggestAddress("b", "first")
+	h.suggestAddress("b", "second")
+	h.suggestAddress("stranger", "third")
+	require.Equal(t, []string{"old", "second"}, h.book.peers["b"].candidates)
+	tenant.UpdatePeers(nil)
+	require.Empty(t, h.book.peers)
+	require.Zero(t, h.book.contested.Load())
+}
+
+func TestAnswerIsOneWayWhileNoGroupHasTheSender(t *testing.T) {
+	h, tenant, _ := openWithOldAddress(t)
+	require.True(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
+	tenant.SetMembers([]proto.NodeID{"a", "b"})
+	require.False(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
+	tenant.SetMembers([]proto.NodeID{"a"})
+	require.True(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
+}
+
+// answeringEnv is a [bookEnv] that keeps the responder of the last pulse.
+type answeringEnv struct {
+	*bookEnv
+	respond proto.Responder
+}
+
+func (e *answeringEnv) SendPulse(_ *proto.ForwardRequest, _ time.Duration, done proto.Responder) {
+	e.respond = done
+}
+
+func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
+	for isOneWay, want := range map[bool][]proto.NodeID{false: {"b"}, true: nil} {
+		h, tenant, book := openWithOldAddress(t)
+		env := &answeringEnv{bookEnv: book}
+		h.env = env
+		tenant.SetMembers([]proto.NodeID{"a", "b"})
+		h.Pulse()
+		env.respond(&proto.ForwardResponse{Payload: proto.PulseAnswer{Link: 1, IsOneWay: isOneWay}.Marshal()}, nil)
+		require.Equal(t, want, unheard(h.Budgets.Host.Load()))
+	}
+}
