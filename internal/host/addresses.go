@@ -180,6 +180,7 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 		p.isFailing, p.answersUntil = false, now+h.settings.ElectionTimeout
 	case !p.isFailing:
 		p.isFailing, p.failingSince = true, now
+	case now < p.failingSince+restTimeouts*h.settings.ElectionTimeout && p.isBestKnown(h.Budgets.Host.Load().Links.To(peer), err):
 	case now >= p.failingSince+p.trialTime(h.settings.ElectionTimeout):
 		p.turns++
 		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
@@ -192,6 +193,17 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 // make no call for long. So it is enough that the peer leads a group from there, or has a stopped replica where a group expects it.
 func (p *peerAddresses) isNeededDespite(now time.Duration, err error) bool {
 	return isRefusalOfOneGroup(err) && (now < p.leadsUntil || errors.Is(err, proto.ErrStopped) && p.choices[p.current] > 0)
+}
+
+// restTimeouts is for how many election timeouts the host stays at the best known address although calls fail there.
+// Each trial of another one ends the link, and restarts the peer's roll.
+const restTimeouts = 10 * patientTimeouts
+
+// isBestKnown reports whether all candidates have failed, and a host that shares groups with this one answers pulses
+// at the current one. The calls may be those of a removed replica, which fail everywhere.
+func (p *peerAddresses) isBestKnown(link proto.Link, err error) bool {
+	answers := link.ID != 0 && !link.IsOneWay && link.HeardAt > p.failingSince
+	return answers && p.turns >= len(p.candidates) && !errors.Is(err, proto.ErrWrongCluster)
 }
 
 // isRefusalOfOneGroup reports whether a call has failed although it has reached a host with the wanted ID.

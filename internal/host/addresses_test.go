@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -64,4 +65,28 @@ func TestHostStaysAtAnAddressLongEnoughForANewCall(t *testing.T) {
 			since = env.now
 		}
 	}
+}
+
+// A removed replica calls one that was deleted. The other replicas follow a third host, and make no calls.
+func TestHostRestsAtTheOnlyAddressThatAnswersPulses(t *testing.T) {
+	h, tenant, env := openWithOldAddress(t)
+	tenant.UpdatePeers(map[proto.NodeID]string{"b": "new"})
+	callsToOld := func(calls int, peerRuns bool) (count int) {
+		for range calls {
+			env.now += time.Second
+			link, err := proto.Link{Peer: "b"}, errors.New("no answer")
+			if env.peers["b"] == "old" {
+				count++
+			} else if peerRuns {
+				link.ID, link.HeardAt, err = 1, env.now, &proto.RemoteError{Peer: "b", Code: proto.CodeOtherDisk}
+			}
+			h.Budgets.Host.Store(&replica.HostState{Links: &proto.Links{Out: []proto.Link{link}}})
+			h.NoteResult("b", err)
+		}
+		return count
+	}
+	require.Positive(t, callsToOld(10, true))
+	require.Zero(t, callsToOld(80, true))
+	require.Positive(t, callsToOld(40, true), "a second host with that ID may have started there")
+	require.Positive(t, callsToOld(2, false), "the rest ends with the link")
 }
