@@ -119,8 +119,7 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 			need = 2 * d.growth()
 		}
 	}
-	// Free space counts by half, because other programs may take it before the log does.
-	r.physical = max(disk.Secured-disk.Reserve, (disk.Free-disk.Margin)/2) - r.spent
+	r.physical = writableBytes(disk) - r.spent
 	commands := min((unused-need)/copies-r.spent, r.physical)
 	if b.changes > 0 { // the measurement may lack a snapshot whose entries growth does not count
 		commands = min(commands, r.commands)
@@ -136,6 +135,17 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	}
 	d.noteFullness(now)
 	d.makeRoom(now)
+}
+
+// writableBytes returns how many bytes of commands the log can write. A node that accepts more cannot even vote
+// until there is room, because its writes stay in order.
+func writableBytes(disk proto.DiskRoom) int64 {
+	// Free space counts by half, because other programs may take it before the log does.
+	unsecured := (disk.Free - disk.Margin) / 2
+	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps room for cleaning, and more with each file
+		unsecured = min(unsecured, disk.Entries-disk.Segment)
+	}
+	return max(disk.Secured-disk.Reserve, unsecured)
 }
 
 // noteFullness decides whether the disk counts as full, and logs it unless that passes at once.

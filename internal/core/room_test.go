@@ -51,6 +51,19 @@ func TestD10FollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
 	require.EqualValues(t, 4, response.Match)
 }
 
+// The log needs the free space for cleaning. A write that it refuses would hold up the follower's votes.
+func TestFollowerAcceptsOnlyWhatASharedLogTakes(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	disk := volumeWith(512 << 10)
+	disk.Share.Step, disk.Entries, disk.Secured = 1<<10, 4000, rigReserve+4000
+	r.do("b", RoomMeasured(disk))
+	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000))
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
+	require.True(t, response.DiskFull)
+	require.EqualValues(t, 2, response.Match)
+}
+
 // The entries that the follower has from an earlier leader are not the committed ones.
 func TestD10FullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
 	r := newRig(t, "a b c")

@@ -10,6 +10,7 @@ type DiskRoom struct {
 	Reserve  int64 // the part of Secured that commands must not use
 	Segment  int64 // the size of the log's next file, at most
 	Margin   int64 // the part of Free that only the log may take
+	Entries  int64 // the largest write of commands that a shared log takes, unless Secured covers it
 
 	Newest, Older, Unfinished int64 // files of snapshots
 

@@ -26,7 +26,7 @@ func MeasureRoom(storage Storage, release bool) proto.DiskRoom {
 	}
 	return proto.DiskRoom{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
-		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total),
+		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total), Entries: log.Entries,
 		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
 	}
 }
