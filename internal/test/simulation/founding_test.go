@@ -58,14 +58,23 @@ func (s *simulation) loseFounders(stop func() bool) {
 
 // checkFounding is called when a node founds a cluster.
 func (n *node) checkFounding() {
-	if n.lost && len(n.members.named[n.id]) == 0 { // its lost disk never counted
-		n.lost = false
-		n.judge.Exclude(n.number, false)
-	}
+	n.foundsWith = n.durable.Incarnation
 	if n.members.heardFromCluster[n] {
 		n.judge.Failf("a node that has heard from its cluster founds no other", "%s does", n.id)
 	}
 	if n.members.heardFromCluster != nil || n.committed() > core.FoundingIndex && len(n.members.recovered) > 0 { // it could not know
 		n.members.foundedTwice = true
+	}
+}
+
+// recordFounding lets a founder count again once its first entry is durable. If that write is lost, it must be added.
+func (n *node) recordFounding() {
+	if n.last == 0 || n.foundsWith != n.durable.Incarnation || n.durable.Joined {
+		return
+	}
+	n.foundsWith = 0
+	if n.lost && len(n.members.named[n.id]) == 0 { // its lost disk never counted
+		n.lost = false
+		n.judge.Exclude(n.number, false)
 	}
 }

@@ -73,3 +73,18 @@ func TestFreshCommandWaitsBehindAFloodOnlyWhileThatAdvances(t *testing.T) {
 	g.flood(r.hasFailed)
 	require.ErrorContains(t, g.awaitHealth(r.hasFailed), "no fresh command")
 }
+
+func TestWipedFounderStaysLostUntilItsFoundingIsDurable(t *testing.T) {
+	r := newHostRun(1, sim.Plan{}).hosts
+	r.sizes = hostSizes{hosts: 3, groups: 1, memoryBytes: amplyBytes, logBytes: amplyBytes}
+	r.settings = runSettings{segmentBytes: 1 << 10, snapshotRate: 1 << 20}
+	r.addMachines()
+	g, n := r.groups[0], r.groups[0].nodes[0]
+	g.settings.nodes, g.peers = len(g.nodes), g.directory
+	n.markLost()
+	r.endFaults()
+	r.tend()
+	r.world.RunUntil(20*electionTimeout, func() bool { return !n.lost })
+	require.False(t, n.lost)
+	require.Positive(t, n.last)
+}

@@ -53,6 +53,8 @@ type memberState struct {
 	change uint64
 	noted  proto.Index // the commit index at the last check
 	known  []sim.Configuration
+
+	foundsWith uint64 // the incarnation whose founding is not durable yet; 0: none
 }
 
 // recordMembers records the configurations that the node knows.

@@ -20,6 +20,7 @@ func (n *node) recordDisk() {
 		last = n.storage.(*store.DiskStorage).LastEntry()
 	}
 	n.last = last.Index
+	n.recordFounding()
 	n.judge.Written(n.number, n.ballot(), sim.LogEnd{Index: uint64(last.Index), Term: uint64(last.Term)})
 }
 
