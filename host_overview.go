@@ -31,11 +31,11 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 	var views []groupView
 	incomplete := "it is starting"
 	if h.isOpened() {
-		incomplete = ""
-		if err := h.shared.CheckComplete(); err != nil { // first, so that the views include every replica that it has waited for
+		before := h.shared.CheckComplete() // first, so that the views include every replica that it has waited for
+		views, incomplete = h.viewGroups(options), ""
+		if err := cmp.Or(before, h.shared.CheckComplete()); err != nil { // a replica may have been deleted meanwhile
 			incomplete = err.Error()
 		}
-		views = h.viewGroups(options)
 	}
 	o := HostOverview{Status: h.Status(), Readiness: Readiness{{"host", h.downReason()}}, Groups: make([]GroupStatus, len(views))}
 	if !slices.ContainsFunc(views, groupView.counts) {

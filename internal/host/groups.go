@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 
@@ -85,6 +86,9 @@ func (h *Host) Delete(group proto.GroupID) error {
 	defer h.mu.Unlock()
 	if t.state = stopped; isDeleted {
 		delete(h.tenants, group)
+		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to call
+			h.noteMissed(group)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("raft: host %s cannot delete group %d: %w", h.settings.ID, group, store.DiskError(err))

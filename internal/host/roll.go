@@ -88,7 +88,7 @@ func (h *Host) unasked(c pulse.Call) uint64 {
 	return 0
 }
 
-// noteMissed records that a leader counts on a replica which the host lacks. mu is held.
+// noteMissed records that a leader may count on a replica which the host lacks. mu is held.
 func (h *Host) noteMissed(group proto.GroupID) {
 	h.isIntroduced.Store(false)
 	if len(h.missed) < h.settings.MaxGroups || h.missed[group] > 0 {
@@ -116,7 +116,7 @@ func unheard(state *replica.HostState) []proto.NodeID {
 // CheckComplete returns an error while groups may count on replicas that the host lacks.
 func (h *Host) CheckComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
-		return fmt.Errorf("leaders count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
+		return fmt.Errorf("leaders may count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
 	}
 	switch peers := unheard(h.Budgets.Host.Load()); {
 	case h.isIntroduced.Load():
@@ -128,7 +128,7 @@ func (h *Host) CheckComplete() error {
 	}
 }
 
-// missedGroups returns the groups without a replica whose leaders have called lately.
+// missedGroups returns the groups without a replica whose leaders have called lately, or have had no time to.
 func (h *Host) missedGroups() []proto.GroupID {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -73,13 +73,38 @@ func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
 func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
+		f.awaitReady("c")
 		f.remove("c", 2)
-		time.Sleep(2 * electionTimeout)
 		for range 100 {
 			require.ErrorContains(t, f.unready("c"), "the first of group 2")
 			time.Sleep(heartbeat)
 		}
 		require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+		f.awaitReady("c")
+	})
+}
+
+func TestHostStaysReadyWhenItDeletesARemovedReplica(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.awaitReady("c")
+		require.NoError(t, f.leading(2).RemoveMember(f.context(), "c"))
+		f.eventually("c learns of it", func() bool { return f.states("c") == "2:removed 1:healthy " })
+		f.remove("c", 2)
+		require.NoError(t, f.unready("c"))
+	})
+}
+
+func TestHostIsReadyAfterItDeletesAReplicaThatMissedItsRemoval(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		f.stop("c")
+		require.NoError(t, f.leading(2).RemoveMember(f.context(), "c"))
+		time.Sleep(convergeTime)
+		f.start("c")
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("c"), "group 2")
+		f.remove("c", 2)
 		f.awaitReady("c")
 	})
 }
