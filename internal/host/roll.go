@@ -46,7 +46,7 @@ func (h *Host) advanceRolls(now time.Duration, returned []proto.NodeID, state *r
 			delete(rolls, peer)
 		}
 	}
-	if !h.isIntroduced.Load() && now >= h.openedAt+listenTimeouts*h.settings.ElectionTimeout && len(unheard(state)) == 0 {
+	if !h.isIntroduced.Load() && now >= h.openedAt+listenTimeouts*h.settings.ElectionTimeout && len(state.Unasked) == 0 && len(h.unheard(state)) == 0 {
 		h.isIntroduced.Store(true)
 	}
 }
@@ -101,16 +101,31 @@ func (h *Host) isUnexpected(group proto.GroupID) bool {
 	return h.isIntroduced.Load() && h.missed[group] == 0 && len(h.log.Label(uint64(group))) == 0
 }
 
-// unheard returns the running peers whose groups may not all have called this host. A peer that answers pulses may
-// still look for this host at an old address.
-func unheard(state *replica.HostState) []proto.NodeID {
+// unheard returns the peers whose groups may not all have called this host. A peer that answers pulses may
+// still look for this host at an old address. One that has never answered may lead groups that were on a lost disk.
+// The lock of the pulses is held.
+func (h *Host) unheard(state *replica.HostState) []proto.NodeID {
 	peers := slices.Clip(state.Unasked)
 	for _, out := range state.Links.Out {
-		if out.ID != 0 && !out.IsOneWay && !slices.ContainsFunc(state.Links.In, func(in proto.Link) bool { return in.Peer == out.Peer }) {
+		calls := slices.ContainsFunc(state.Links.In, func(in proto.Link) bool { return in.Peer == out.Peer })
+		if !calls && (out.ID != 0 && !out.IsOneWay || out.HeardAt == 0 && h.hasRegainedGroupWith(out.Peer)) {
 			peers = append(peers, out.Peer)
 		}
 	}
 	return peers
+}
+
+// hasRegainedGroupWith reports whether a replica has replaced a lost one in this run, and has the peer as a member. One
+// without a leader does not count, because its members may be outdated. The lock of the pulses is held.
+func (h *Host) hasRegainedGroupWith(peer proto.NodeID) bool {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for _, t := range h.tenants {
+		if t.isAsked && t.label.replacesLostDisk && t.state == serving && t.replica.KnowsLeader() && slices.Contains(t.members, peer) {
+			return true
+		}
+	}
+	return false
 }
 
 // CheckComplete returns an error while groups may count on replicas that the host lacks.
@@ -118,14 +133,15 @@ func (h *Host) CheckComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
 		return fmt.Errorf("leaders may count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
 	}
-	switch peers := unheard(h.Budgets.Host.Load()); {
-	case h.isIntroduced.Load():
+	if h.isIntroduced.Load() {
 		return nil
-	case len(peers) > 0:
-		return fmt.Errorf("groups on %v have not called it yet", peers)
-	default:
-		return fmt.Errorf("it listens for groups that count on it, for %v after its start", listenTimeouts*h.settings.ElectionTimeout)
 	}
+	h.pulses.mu.Lock()
+	defer h.pulses.mu.Unlock()
+	if peers := h.unheard(h.Budgets.Host.Load()); len(peers) > 0 {
+		return fmt.Errorf("groups on %v have not called it yet", peers)
+	}
+	return fmt.Errorf("it listens for groups that count on it, for %v after its start", listenTimeouts*h.settings.ElectionTimeout)
 }
 
 // missedGroups returns the groups without a replica whose leaders have called lately, or have had no time to.

@@ -52,6 +52,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
+	knowsLeader   atomic.Bool
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
 	tuning        atomic.Pointer[Tuning]         // nil: the settings hold
@@ -190,6 +191,9 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 
 // HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier disk. Any goroutine may call it.
 func (r *Replica) HasLostDisk() bool { return r.hasLostDisk.Load() || r.repairs.Load() > 0 }
+
+// KnowsLeader reports whether the replica knew a leader after its last turn. Any goroutine may call it.
+func (r *Replica) KnowsLeader() bool { return r.knowsLeader.Load() }
 
 // LastStatus returns the status of a replica that does not serve. Any goroutine may call it.
 func (r *Replica) LastStatus() proto.Status {

@@ -272,6 +272,7 @@ func (r *Replica) publishLeadership(v *core.View) (hasResigned bool) {
 		return false
 	}
 	r.leadership = is
+	r.knowsLeader.Store(is.Leader != "")
 	r.env.PublishLeadership(is)
 	return was.IsSelf && (!is.IsSelf || is.Term != was.Term)
 }

@@ -54,6 +54,29 @@ func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
 	})
 }
 
+func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.sleepOn("a", groups[:1])
+		f.sleepOn("b", groups[1:])
+		f.network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict {
+			return raft.Verdict{Drop: from != "a" && to != "a"}
+		})
+		f.wipe("c")
+		for range 2 * convergeTime / heartbeat {
+			require.Error(t, f.unready("c"))
+			time.Sleep(heartbeat)
+		}
+		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not called it yet")
+		f.network.Intercept(nil)
+		f.awaitReady("c")
+		require.Equal(t, 2, f.host("c").Status().Groups)
+		f.stop("b")
+		time.Sleep(convergeTime)
+		require.NoError(t, f.unready("c"), "b has called it before")
+	})
+}
+
 func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
 	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if group > 1 {
