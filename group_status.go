@@ -82,18 +82,6 @@ func (v *groupView) worsen(u urgency, reason string) {
 // lastingCauses fail no check of readiness, and do not pass by themselves.
 var lastingCauses = []Cause{CauseDiskFull, CauseSnapshotFailed, CauseStatesDiffer, CauseOtherCluster, CauseNotAdmitted}
 
-// isJoining reports whether a replica is new to its group, replaces no other, and has not caught up yet.
-func isJoining(t *host.Tenant, n *Node, s *proto.Status) bool {
-	switch {
-	case n != nil && n.replica.HasLostDisk(), s.Has(CauseApplyStalled):
-		return false
-	case t.IsAddition():
-		return s.LeaderCommitIndex == 0 || s.Has(CauseNotMember) || s.Has(CauseNotVoting) || s.Has(CauseCatchingUp) && s.Leader != ""
-	default:
-		return t.MayResumeAddition() && s.Has(CauseNotMember) && s.LastIndex == 0
-	}
-}
-
 // viewOf judges the status of a replica. n is nil unless that runs.
 func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
 	v := groupView{node: n, GroupStatus: GroupStatus{
@@ -108,7 +96,7 @@ func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
 	switch {
 	case status.Has(CauseStopped):
 		v.set(urgencyStopped, s.Reason)
-	case isJoining(t, n, status):
+	case t.IsJoining(status):
 		v.set(urgencyJoining, s.Reason)
 	case status.Has(CauseNoLeader):
 		v.set(urgencyLeaderless, s.Reason)

@@ -156,3 +156,20 @@ func (h *Host) missedGroups() []proto.GroupID {
 	}
 	return proto.SortedKeys(h.missed)
 }
+
+// IsJoining reports whether a replica with this status is new to its group, replaces no other, and has not caught up yet.
+func (t *Tenant) IsJoining(s *proto.Status) bool {
+	if t.hasLostDisk() || s.Has(proto.CauseApplyStalled) {
+		return false
+	}
+	if t.IsAddition() {
+		return s.LeaderCommitIndex == 0 || s.Has(proto.CauseNotMember) || s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp) && s.Leader != ""
+	}
+	return t.MayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
+}
+
+func (t *Tenant) hasLostDisk() bool {
+	t.host.mu.RLock()
+	defer t.host.mu.RUnlock()
+	return t.replica != nil && t.replica.HasLostDisk()
+}

@@ -46,14 +46,25 @@ func (r *hostRun) checkHostLiveness() error {
 	return nil
 }
 
-// checkComplete requires that each host finds out that it has all its replicas.
+// checkComplete requires that each host finds out that it has all its replicas, and that its sleeping voters count.
 func (r *hostRun) checkComplete() error {
 	for _, m := range r.machines {
 		if !r.within(40, func() bool { return m.shared == nil || m.shared.CheckComplete() == nil }) {
 			return fmt.Errorf("liveness: host %d is not complete: %w", m.number, m.shared.CheckComplete())
 		}
+		if i := slices.IndexFunc(m.replicas, (*node).isJoiningInItsSleep); i >= 0 {
+			return fmt.Errorf("the voter on host %d sleeps, and counts as joining: %s", m.number, m.replicas[i].simulation)
+		}
 	}
 	return nil
+}
+
+func (n *node) isJoiningInItsSleep() bool {
+	if !n.isAsleep() || !n.driver.Configuration().IsVoter(n.id) {
+		return false
+	}
+	status := n.replica.Status(n.clock.Now())
+	return n.tenant.IsJoining(&status)
 }
 
 // checkMeters requires that the sum of a host's meters counts an election for each of its leaders.
