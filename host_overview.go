@@ -29,15 +29,16 @@ type HostOverview struct {
 // asleep since the last call are not asked again.
 func (h *Host) Overview(options ReadyOptions) HostOverview {
 	var views []groupView
-	incomplete := "it is starting"
+	status, incomplete := HostStatus{ID: h.config.ID}, "it is starting"
 	if h.isOpened() {
 		before := h.shared.CheckComplete() // first, so that the views include every replica that it has waited for
-		views, incomplete = h.viewGroups(options), ""
+		tenants := h.shared.Tenants()
+		views, status, incomplete = h.viewGroups(tenants, options), h.statusOf(tenants), ""
 		if err := cmp.Or(before, h.shared.CheckComplete()); err != nil { // a replica may have been deleted meanwhile
 			incomplete = err.Error()
 		}
 	}
-	o := HostOverview{Status: h.Status(), Readiness: Readiness{{"host", h.downReason()}}, Groups: make([]GroupStatus, len(views))}
+	o := HostOverview{Status: status, Readiness: Readiness{{"host", h.downReason()}}, Groups: make([]GroupStatus, len(views))}
 	if !slices.ContainsFunc(views, groupView.counts) {
 		incomplete = cmp.Or(incomplete, "it is not a member of any group")
 	}
@@ -89,10 +90,10 @@ func sumReadiness(views []groupView, options ReadyOptions) Readiness {
 const maxViewed = 64
 
 // viewGroups returns a view of each replica, in the order of their groups.
-func (h *Host) viewGroups(options ReadyOptions) []groupView {
+func (h *Host) viewGroups(tenants []*host.Tenant, options ReadyOptions) []groupView {
 	h.viewing.Lock()
 	defer h.viewing.Unlock()
-	tenants, now := h.shared.Tenants(), time.Since(h.epoch)
+	now := time.Since(h.epoch)
 	views := make([]groupView, len(tenants))
 	links := proto.Links{Out: h.shared.Links()}
 	for first := 0; first < len(tenants); first += maxViewed {

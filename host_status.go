@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -63,10 +64,14 @@ const (
 // Status returns what the host knows at this moment. It waits for no replica. It has only the ID until
 // the host has opened its directory.
 func (h *Host) Status() HostStatus {
-	s := HostStatus{ID: h.config.ID}
 	if !h.isOpened() {
-		return s
+		return HostStatus{ID: h.config.ID}
 	}
+	return h.statusOf(h.shared.Tenants())
+}
+
+func (h *Host) statusOf(tenants []*host.Tenant) HostStatus {
+	s := HostStatus{ID: h.config.ID}
 	log := h.shared.Log()
 	_, s.LogBytes = log.LiveBytes(0)
 	s.LogFileBytes, s.MemoryBytes = log.FileBytes(), h.shared.Budgets.MemoryBytes()
@@ -75,14 +80,14 @@ func (h *Host) Status() HostStatus {
 	for _, l := range h.shared.Links() {
 		s.Peers = append(s.Peers, HostPeer{l.Peer, l.IsAbsent, l.IsDraining && !l.IsAbsent})
 	}
-	h.countGroups(&s)
+	h.countGroups(&s, tenants)
 	return s
 }
 
-func (h *Host) countGroups(s *HostStatus) {
+func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 	var failed, long, leaderless []GroupTrouble
 	now := time.Since(h.epoch)
-	for _, t := range h.shared.Tenants() {
+	for _, t := range tenants {
 		var leadership Leadership
 		if n, ok := h.Node(t.Group); ok {
 			leadership = n.Leader()
