@@ -10,6 +10,9 @@ import (
 // creationLimit is how long a library gets to create the groups of a row. One that takes longer has no other figures.
 const creationLimit = 100 * time.Second
 
+// uptime is how long the hosts have run when they create the groups.
+const uptime = 5 * groupElectionTimeout
+
 // sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.
 func (t task) sleep(ctx context.Context, s samples) error {
 	hs, err := t.startHosts(ctx)
@@ -18,6 +21,9 @@ func (t task) sleep(ctx context.Context, s samples) error {
 	}
 	defer hs.kill()
 	if err := hs.take(ctx, stepOpen); err != nil {
+		return err
+	}
+	if err := pause(ctx, uptime); err != nil {
 		return err
 	}
 	creating, cancel := context.WithTimeout(ctx, creationLimit)

@@ -62,7 +62,7 @@ func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 // precedes reports whether one member's turn comes before another's: by priority, then by rank.
 func (c *Core) precedes(one, other proto.NodeID) bool {
 	a, b := c.priorityOf(one), c.priorityOf(other)
-	return a > b || a == b && c.compareRanks(one, other) < 0
+	return a > b || a == b && CompareRanks(c.settings.Group, one, other) < 0
 }
 
 // delayEarlyVote delays the answer to an early request for up to a heartbeat interval, and reports whether

@@ -21,15 +21,21 @@ const (
 // of the cluster is a hash of the cluster's name, its group and these bytes, so nodes that were founded with
 // other peers belong to another cluster.
 func Bootstrap(self proto.NodeID, cluster string, group proto.GroupID, founders map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
-	var first proto.Configuration
-	for _, id := range proto.SortedKeys(founders) {
-		first.Members = append(first.Members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
-	}
+	first := proto.Configuration{Members: FirstMembers(founders)}
 	state := &proto.HardState{
 		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: Fingerprint(cluster, group, first.Members),
 		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: first.Encode()}},
 	}
 	return proto.SaveBatch{HardState: state, Commit: 1, Entries: foundingEntries(first)}
+}
+
+// FirstMembers returns the members in entry 1.
+func FirstMembers(founders map[proto.NodeID]string) []proto.Member {
+	members := make([]proto.Member, 0, len(founders))
+	for _, id := range proto.SortedKeys(founders) {
+		members = append(members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
+	}
+	return members
 }
 
 // Fingerprint returns that of a cluster with this name, this group and these first members, which are sorted.
@@ -50,6 +56,8 @@ func foundingEntries(first proto.Configuration) proto.Entries {
 type FoundingRequested struct {
 	First   proto.SaveBatch // the result of Bootstrap
 	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
+
+	HasListened bool // its host has waited for a live leader already
 }
 
 // isNew reports whether this node waits to be added and has never been called by a cluster.
@@ -73,18 +81,23 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.learned.Invited, c.joined = e.Invited, false
 	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
 	c.noteBeginning()
-	c.hastenFirstElection()
+	c.hastenFirstElection(now, e.HasListened)
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
 // hastenFirstElection lets the founder with the first rank campaign as soon as the others may vote, if they have
 // begun within a heartbeat interval of it. They keep their election waits, so they do not split the vote. The wait
-// after its start still holds. A sole founder keeps its wait, because no voter could tell it of a living leader.
-func (c *Core) hastenFirstElection() {
+// after its start still holds, unless the host has listened in its place. A sole founder keeps its wait, because no
+// voter could tell it of a living leader.
+func (c *Core) hastenFirstElection(now time.Duration, hasListened bool) {
 	s := &c.settings
+	earliest := max(c.quietUntil+s.HeartbeatInterval, c.startedAt+s.ElectionTimeout)
+	if hasListened { // a new disk has promised no leader to be quiet
+		c.quietUntil, earliest = now, now
+	}
 	isPreceded := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return c.precedes(m.ID, s.ID) })
 	if s.Group != 0 && !c.soleVoter() && !isPreceded && !c.host.IsDraining {
-		c.electionDeadline = min(c.electionDeadline, max(c.quietUntil+s.HeartbeatInterval, c.startedAt+s.ElectionTimeout))
+		c.electionDeadline = min(c.electionDeadline, earliest)
 	}
 }
 

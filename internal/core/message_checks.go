@@ -76,7 +76,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
 	if err != nil {
-		if errors.Is(err, proto.ErrOtherDisk) && (h.Founding > 0 || h.Disk != proto.AnyFounder) {
+		if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
 			d.missedUntil = now + 10*c.settings.ElectionTimeout
 			c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 		}

@@ -18,9 +18,9 @@ func rank(group proto.GroupID, id proto.NodeID) uint64 {
 	return (h ^ h>>32) * odd
 }
 
-// compareRanks is negative if one comes before other. Group 0 may have plain nodes, which go by their IDs.
-func (c *Core) compareRanks(one, other proto.NodeID) int {
-	if group := c.settings.Group; group != 0 {
+// CompareRanks is negative if one comes before other. Group 0 may have plain nodes, which go by their IDs.
+func CompareRanks(group proto.GroupID, one, other proto.NodeID) int {
+	if group != 0 {
 		return cmp.Or(cmp.Compare(rank(group, one), rank(group, other)), cmp.Compare(one, other))
 	}
 	return cmp.Compare(one, other)
@@ -34,7 +34,7 @@ func (c *Core) comparePreferences(one, other proto.NodeID) int {
 		cmp.Compare(c.priorityOf(other), c.priorityOf(one)),
 	)
 	if order == 0 && c.settings.Balances {
-		return c.compareRanks(one, other)
+		return CompareRanks(c.settings.Group, one, other)
 	}
 	return order
 }

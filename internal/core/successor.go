@@ -106,7 +106,7 @@ func (c *Core) compareSuccessors(now time.Duration, p, q *progress) int {
 		cmp.Compare(proto.BoolToUint(c.keepsVote(q.id)), proto.BoolToUint(c.keepsVote(p.id))),
 		c.comparePreferences(p.id, q.id),
 		cmp.Compare(q.match, p.match),
-		c.compareRanks(p.id, q.id),
+		CompareRanks(c.settings.Group, p.id, q.id),
 	)
 }
 

@@ -4,6 +4,7 @@
 //
 //   - host.go: opening and closing the directory. tenant.go: the life of one replica on it.
 //   - groups.go: creating and deleting replicas. routing.go: where a request goes, and which requests open a replica.
+//   - listening.go: how the host waits for existing groups in place of their founders.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.

@@ -162,10 +162,10 @@ func (t *Tenant) IsJoining(s *proto.Status) bool {
 	if t.hasLostDisk() || s.Has(proto.CauseApplyStalled) {
 		return false
 	}
-	if t.IsAddition() {
+	if t.isAddition {
 		return s.LeaderCommitIndex == 0 || s.Has(proto.CauseNotMember) || s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp) && s.Leader != ""
 	}
-	return t.MayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
+	return t.mayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
 }
 
 func (t *Tenant) hasLostDisk() bool {

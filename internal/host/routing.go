@@ -27,7 +27,10 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	if isRenamed && !call.isQuestion { // it opens nothing, and yet it is no copy
 		h.noteMissed(group)
 	}
-	t, err := h.openFor(group, request)
+	t, err := h.openFor(group, call, isInvited)
+	if err != nil {
+		h.noteRefused(request)
+	}
 	isNew := err == nil && t.state == opening
 	if isNew {
 		t.held = heldRequest{request, respond}
@@ -54,9 +57,8 @@ func (h *Host) serving(group proto.GroupID) *Tenant {
 }
 
 // openFor returns the tenant for a request: one that serves, or one that it has just added. mu is held.
-func (h *Host) openFor(group proto.GroupID, request proto.PeerRequest) (*Tenant, error) {
+func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*Tenant, error) {
 	t, id := h.tenants[group], h.settings.ID
-	call, isInvited := invitationIn(request, id)
 	switch {
 	case t != nil && t.state == serving:
 		return t, nil

@@ -28,7 +28,7 @@ type Tenant struct {
 	label      label
 	directory  replica.Directory
 	isAsked    bool // a caller or a leader has asked for this run
-	isAddition bool
+	isAddition bool // the replica has begun with this run, and [Host.isUnexpected] held for its group then
 
 	// Guarded by the host's mu.
 	state   tenantState
@@ -77,11 +77,8 @@ func (t *Tenant) IsNew() bool {
 	return !l.hasReplica()
 }
 
-// IsAddition reports whether the replica has begun with this run, and [Host.isUnexpected] held for its group then.
-func (t *Tenant) IsAddition() bool { return t.isAddition }
-
-// MayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.
-func (t *Tenant) MayResumeAddition() bool {
+// mayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.
+func (t *Tenant) mayResumeAddition() bool {
 	return !t.isAsked && t.label.generation == 1 && !t.label.replacesLostDisk
 }
 
@@ -121,6 +118,9 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	s.SendNotices, s.SetMembers, s.Core.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
+	if t.Group != 0 && t.IsNew() { // the host ignores the calls for a stopped replica, and group 0 may have plain nodes
+		s.Procedures.HostHasListened = t.host.hasListened
+	}
 	if t.isSettled() {
 		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false
 		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
@@ -221,7 +221,7 @@ func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 	if t == nil {
 		h.mu.Lock()
 		var err error
-		t, err = h.openFor(group, request) // a forwarded call opens nothing
+		t, err = h.openFor(group, invitation{}, false) // a forwarded call opens nothing
 		if h.mu.Unlock(); err != nil {
 			return nil, err
 		}

@@ -76,6 +76,9 @@ func (p *admitMember) begin(m *StepContext) Action {
 	}
 	id := p.joiner.Member.ID
 	switch isNew := p.request.Fingerprint == [16]byte{}; {
+	case len(p.joiner.Invitation) > 0:
+		acceptInvitation(m, p.request.From, proto.DecodeJoinResponse(p.joiner.Invitation))
+		return Finish{}
 	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Disk}), m.KnowsNone:
 		return Finish{proto.Result{Response: p.foundingAnswer(m).Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
@@ -96,9 +99,9 @@ func (p *admitMember) begin(m *StepContext) Action {
 }
 
 func (p *admitMember) foundingAnswer(m *StepContext) proto.JoinResponse {
-	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Disk: m.Header.Incarnation, Invited: m.Invited}
-	if first := newFounders(m.Settings).first.HardState; a.Fingerprint == [16]byte{} && first != nil {
-		a.Fingerprint = first.Fingerprint
+	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Disk: m.Header.Incarnation, Invited: m.Invited, HasListened: m.hasListened()}
+	if _, isFounder := m.Peers[m.Self.ID]; isFounder && a.Fingerprint == [16]byte{} {
+		a.Fingerprint = core.Fingerprint(m.Cluster, m.Group, core.FirstMembers(m.Peers))
 	}
 	return a
 }

@@ -22,6 +22,7 @@ type founders struct {
 	first     proto.SaveBatch // the state to begin with; no HardState: the node cannot be a founder
 	disks     []proto.Contact // of the founders that know no cluster
 	agreed    int             // consecutive answers that repeat an earlier one
+	listening []proto.NodeID  // whose last answer lacks HasListened
 	isInvited bool
 	round     []proto.NodeID // the nodes that are still to be asked in this round
 }
@@ -49,6 +50,9 @@ func (f *founders) next(contacts []proto.NodeID) proto.NodeID {
 // record returns an error if the two cannot found a cluster together.
 func (f *founders) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
 	contact := proto.Contact{ID: id, Incarnation: response.Disk}
+	if f.listening = core.Without(f.listening, id); !response.HasListened {
+		f.listening = append(f.listening, id)
+	}
 	switch h := f.first.HardState; {
 	case h == nil && response.Disk > 0:
 		return fmt.Errorf("%s knows no cluster either: wait for one, or have Peers include this node, too", id)

@@ -41,6 +41,7 @@ type joinCluster struct {
 	founders founders
 	pace     joinPace
 
+	uninvited []proto.NodeID // by rank; nil unless it sends invitations
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
 	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
@@ -69,6 +70,9 @@ func (p *joinCluster) Step(m *StepContext) Action {
 		return fail(m.Ended)
 	case p.asked != "" && m.Result.IsDue:
 		return KeepWaiting{}
+	case p.uninvited != nil:
+		p.asked = ""
+		return p.inviteNext(m)
 	case p.asked != "":
 		return p.handleResponse(m)
 	}
@@ -79,6 +83,7 @@ func (p *joinCluster) Step(m *StepContext) Action {
 // decide ends the procedure, founds the cluster, asks a node, or waits.
 func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
+	p.noteBeginning(m)
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
 	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
@@ -88,13 +93,13 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
-	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && m.Now >= p.notBefore):
-		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has founded a second cluster
-			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
+	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
+		if f.isInvited = false; p.isPrompt(m) {
+			p.uninvited = foundersByRank(m.Settings)
+			return p.inviteNext(m)
 		}
-		f.isInvited = false
-		if p.pace.isOn {
-			p.turns = 1 // as after a start: its election may have to wait for those of other groups
+		if m.mayAcceptInvitation() {
+			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
 		}
 	case len(f.others)+len(contacts) > 0 && (!isJoined || p.turns > 10): // after a start it learns from the leader what is committed
 		return p.askNext(m, contacts)
@@ -102,6 +107,9 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	p.pace.mayAsk = false
 	return m.pause(m.ElectionTimeout)
 }
+
+// hasWaited reports whether a cluster that misses the founders has had its time to call.
+func (p *joinCluster) hasWaited(m *StepContext) bool { return m.Now >= p.notBefore || p.isPrompt(m) }
 
 // contacts returns the other members, and a leader that the log does not name.
 func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {

@@ -16,12 +16,29 @@ type joinPace struct {
 	isOn      bool
 	mayAsk    bool // until its next pause
 	wasCalled bool
+	hasBegun  bool
 	hurried   int // answers that it still wants because of that call
 }
 
 func (p *joinCluster) noteCall(m *StepContext) {
 	if m.Result.IsCalled {
 		p.pace.mayAsk, p.pace.wasCalled, p.pace.hurried = true, true, len(p.founders.others)
+	}
+}
+
+// noteBeginning lets a founder that has got entry 1 wait as after a start, because its election may have to wait for
+// those of other groups.
+func (p *joinCluster) noteBeginning(m *StepContext) {
+	if p.pace.isOn && !p.pace.hasBegun && m.Counts {
+		p.pace.hasBegun, p.turns = true, 1
+		m.setBlockedReason("")
+	}
+}
+
+// limitPlace has the founder give its place up if an answer is late, so that a silent host cannot keep it.
+func (p *joinPace) limitPlace(m *StepContext) {
+	if p.isOn {
+		m.Alarm = m.Now + 2*m.HeartbeatInterval
 	}
 }
 
@@ -34,11 +51,10 @@ func (p *joinCluster) awaitsCall(m *StepContext) bool {
 func (p *joinCluster) askNext(m *StepContext, contacts []proto.NodeID) Action {
 	if p.pace.isOn && !p.pace.mayAsk {
 		p.pace.mayAsk = true
-		return Await{Place: true, Call: p.awaitsCall(m)}
+		isFirst := m.hasListened() && foundersByRank(m.Settings)[0] == m.Self.ID // so the hosts begin with different groups
+		return Await{Place: true, First: isFirst, Call: p.awaitsCall(m)}
 	}
-	if p.pace.isOn {
-		m.Alarm = m.Now + 2*m.HeartbeatInterval // it gives the place up then, so that a silent host cannot keep it
-	}
+	p.pace.limitPlace(m)
 	return p.ask(m, p.founders.next(contacts))
 }
 
@@ -61,7 +77,7 @@ func (p *joinCluster) goOnFounding(m *StepContext, peer proto.NodeID) Action {
 		return p.rest(m, m.HeartbeatInterval)
 	case m.Header.Fingerprint != [16]byte{}: // it has begun, and waits for an election
 		return p.rest(m, m.ElectionTimeout)
-	case f.isInvited || p.pace.hurried > 0 || len(f.disks) < len(f.others) || m.KnowsNone && m.Now >= p.notBefore:
+	case f.isInvited || p.pace.hurried > 0 || len(f.disks) < len(f.others) || m.KnowsNone && p.hasWaited(m):
 		return p.decide(m)
 	}
 	f.agreed = 0 // the second answers must be fresh, because a member may still call one of the others

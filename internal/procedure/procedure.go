@@ -37,6 +37,10 @@ type Settings struct {
 	// SharedAddress returns where the host sends all calls to a peer, and whether one has succeeded there lately. The
 	// address is empty if this replica decides it. The function is nil without a host.
 	SharedAddress func(peer proto.NodeID) (address string, hasAnswered bool)
+
+	// HostHasListened reports whether the host has done a founder's waits for a cluster that may exist. It is nil if
+	// no host has listened for this node.
+	HostHasListened func() bool
 }
 
 // StepContext holds the input of one step, and collects the step's output other than its next action.
@@ -91,6 +95,7 @@ type (
 	// Await waits for the alarm, or for the first of the things that it names. One procedure of a replica may use it.
 	Await struct {
 		Place bool // among the founders of the host. The procedure keeps it until an action other than AskPeer.
+		First bool // it passes those that wait for a place without this
 		Call  bool // of a candidate or a leader
 	}
 	// Finish ends the procedure.

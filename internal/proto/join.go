@@ -20,17 +20,25 @@ type JoinCall struct {
 	MayBeCopy bool // so its cluster must have exactly that name
 	Declines  bool // an invitation to found, because its Config no longer leads to that cluster
 	KeepsRole bool // it asks for the role that its id has, and for none if that is no member
+
+	Invitation []byte // if not empty, it asks for nothing: this is the JoinResponse that invites the receiver as a founder
 }
 
-// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines, KeepsRole].
+// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines, KeepsRole,
+// Invitation]. An empty Invitation is left out.
 func (r JoinCall) Marshal() []byte {
 	change := MemberChange{Member: r.Member}
 	if r.Member.Role == Learner {
 		change.Kind = ChangeUpdate
 	}
-	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 9))
+	invites := len(r.Invitation) > 0
+	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 9+int(BoolToUint(invites))))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
-	return wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
+	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
+	if invites {
+		b = wire.AppendBytes(b, r.Invitation)
+	}
+	return b
 }
 
 // DecodeJoinCall reads what Marshal wrote, and ignores further fields.
@@ -48,6 +56,9 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 		if left > 0 {
 			*flag, left = r.Bool(), left-1
 		}
+	}
+	if left > 0 {
+		request.Invitation, left = r.Bytes(), left-1
 	}
 	if r.Skip(left); len(c.Changes) == 0 {
 		r.Fail("it names no member")
@@ -69,6 +80,7 @@ type JoinResponse struct {
 	Disk        uint64
 	Invited     []Contact
 	Members     []Contact
+	HasListened bool // its host has waited for a cluster to call, and none has
 }
 
 func (a *JoinResponse) fields(c *codec) {
@@ -77,6 +89,7 @@ func (a *JoinResponse) fields(c *codec) {
 	c.contacts(&a.Invited)
 	c.optionalFields()
 	c.contacts(&a.Members)
+	c.lastFlag(&a.HasListened)
 }
 
 // Marshal returns the payload of the response.
@@ -96,6 +109,10 @@ func DecodeJoinResponse(data []byte) (a JoinResponse) {
 	}
 	return a
 }
+
+// ShowsElection reports whether a request that a new node refuses comes from a cluster that has had a leader, and not from
+// another founder.
+func ShowsElection(h Header) bool { return h.Founding > 0 || h.Disk != AnyFounder }
 
 // JoinRequest mirrors the type of that name in package raft, which documents it.
 type JoinRequest struct {

@@ -22,7 +22,9 @@ func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.A
 		report(procedure.ActionResult{})
 	default:
 		t.place = &budget.Claim{Slots: &r.share.Foundings, Wake: func() { report(procedure.ActionResult{}) }}
-		t.place.Want(true)
+		if t.place.Want(true); a.First {
+			t.place.Hurry()
+		}
 	}
 }
 

@@ -1,0 +1,57 @@
+package procedure
+
+import (
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// If the hosts of all founders have listened for their group already, nothing is left to wait for. The first founder that
+// has all answers then sends the invitations that the others would have to fetch. The first by rank begins last, so it can
+// campaign at once. A founder that misses its invitation asks as usual.
+
+func (m *StepContext) hasListened() bool { return m.HostHasListened != nil && m.HostHasListened() }
+
+// mayAcceptInvitation reports false if the inviter has founded a second cluster.
+func (m *StepContext) mayAcceptInvitation() bool { return !m.WasKnown || len(m.Survivors) == 0 }
+
+// isPrompt reports whether the hosts of this node and of all founders that have answered have listened.
+func (p *joinCluster) isPrompt(m *StepContext) bool {
+	return len(p.founders.listening) == 0 && m.hasListened()
+}
+
+// inviteNext lets the next founder begin, which may be this node.
+func (p *joinCluster) inviteNext(m *StepContext) Action {
+	f, last := &p.founders, len(p.uninvited)-1
+	if last < 0 || !m.mayAcceptInvitation() || m.Term > core.FoundingTerm {
+		p.uninvited = nil
+		return p.rest(m, m.ElectionTimeout)
+	}
+	id := p.uninvited[last]
+	if p.uninvited = p.uninvited[:last]; id == m.Self.ID {
+		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: true})
+		return p.inviteNext(m)
+	}
+	call, header := p.request, m.headerTo(id)
+	call.Disk, header.Disk, header.Fingerprint = header.Incarnation, 0, [16]byte{} // the receiver has no cluster yet
+	call.Invitation = proto.JoinResponse{Fingerprint: f.first.HardState.Fingerprint, Disk: call.Disk, Invited: f.disks}.Marshal()
+	p.asked = id
+	p.pace.limitPlace(m)
+	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: call.Marshal()}, Timeout: m.ElectionTimeout}
+}
+
+// acceptInvitation treats an invitation like the answer to a question of this node, if it still knows no cluster.
+func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinResponse) {
+	f, self := newFounders(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
+	if m.Join && m.KnowsNone && f.record(self, from, invitation) == nil && f.isInvited {
+		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: m.hasListened()})
+	}
+}
+
+// foundersByRank returns the Peers, with the one first that should lead.
+func foundersByRank(s *Settings) []proto.NodeID {
+	ids := proto.SortedKeys(s.Peers)
+	slices.SortFunc(ids, func(a, b proto.NodeID) int { return core.CompareRanks(s.Group, a, b) })
+	return ids
+}
