@@ -11,8 +11,8 @@ import (
 	"github.com/raft/raft/internal/rpc"
 )
 
-// sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes get a
-// goroutine each, so that nothing delays them. Entries go through a separate stream. Only the loop
+// sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes are
+// separate calls, so that nothing delays them. Entries go through a separate stream. Only the loop
 // uses a sender.
 type sender struct {
 	loop       *loop
@@ -105,10 +105,12 @@ func (s *sender) replica() *replica.Replica { return s.loop.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
 func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
-	if tcp := s.loop.node.features.bareTCP; tcp != nil && tcp.start(s.peer, message, timeout, done) {
+	_, isVote := message.(*VoteRequest)
+	awaitsAddress := isVote && s.loop.newBook != nil // the question for an incarnation must not reach the old one
+	if tcp := s.loop.node.features.bareTCP; tcp != nil && !awaitsAddress && tcp.start(s.peer, message, timeout, done) {
 		return
 	}
-	if _, isHeartbeat := message.(*Heartbeat); isHeartbeat {
+	if _, isHeartbeat := message.(*Heartbeat); isHeartbeat || isVote {
 		if err := s.backOffError(false); err != nil {
 			done(nil, err)
 			return
@@ -117,7 +119,7 @@ func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done pr
 	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
 }
 
-// backOffError spares each of a host's leaders a goroutine for every call to a host that is down.
+// backOffError spares each of a host's replicas a goroutine for every call to a host that is down.
 func (s *sender) backOffError(isBulk bool) error {
 	if tcp := s.loop.node.features.bareTCP; tcp != nil && s.loop.newBook == nil {
 		return tcp.connections.BackOffError(rpc.Call{Peer: string(s.peer), Bulk: isBulk})

@@ -304,7 +304,7 @@ func callTCP[Response rpc.Message](ctx context.Context, t *TCPTransport, call rp
 	return response, nil
 }
 
-// start sends a heartbeat or a small forwarded call without blocking a goroutine. A linearizable
+// start sends a heartbeat, a vote request or a small forwarded call without blocking a goroutine. A linearizable
 // read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
 // start returns false and sends nothing for other requests, or if no connection has room.
 // Otherwise it calls done exactly once.
@@ -313,6 +313,9 @@ func (t *TCPTransport) start(peer NodeID, request proto.PeerRequest, timeout tim
 	switch r := request.(type) {
 	case *Heartbeat:
 		call = rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: r, Response: new(HeartbeatResponse)}
+		timeout = min(timeout, t.timeout)
+	case *VoteRequest:
+		call = rpc.Call{Peer: string(peer), Kind: kindVote, Request: r, Response: new(VoteResponse)}
 		timeout = min(timeout, t.timeout)
 	case *ForwardRequest:
 		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(ForwardResponse)}
