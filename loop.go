@@ -169,6 +169,14 @@ func (l *loop) UpdatePeers(peers map[NodeID]string) {
 }
 
 func (l *loop) Log(n replica.LogLine, shortage error) {
+	level := zap.InfoLevel
+	if n.IsWarning {
+		level = zap.WarnLevel
+	}
+	line := l.node.log.Check(level, n.Action)
+	if line == nil {
+		return
+	}
 	fields := []zap.Field{zap.String("because", n.Fact), zap.Uint64("term", uint64(n.Term))}
 	if n.Peer != "" {
 		fields = append([]zap.Field{zap.String("peer", string(n.Peer))}, fields...)
@@ -176,11 +184,7 @@ func (l *loop) Log(n replica.LogLine, shortage error) {
 	if shortage != nil {
 		fields = append(fields, zap.NamedError("disk", shortage))
 	}
-	level := zap.InfoLevel
-	if n.IsWarning {
-		level = zap.WarnLevel
-	}
-	l.node.log.Log(level, n.Action, fields...)
+	line.Write(fields...)
 }
 
 func (l *loop) Warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }

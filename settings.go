@@ -90,7 +90,9 @@ func (p *problems) check(ok bool, format string, args ...any) {
 }
 
 func (p *problems) checkRange(name string, value, least, most int) {
-	p.check(value >= least && value <= most, "%s is %d: want %d to %d", name, value, least, most)
+	if value < least || value > most {
+		*p = append(*p, fmt.Errorf("%s is %d: want %d to %d", name, value, least, most))
+	}
 }
 
 func (c Config) problems() problems {

@@ -243,7 +243,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 		}
 		a.logged[m.ID] = m.Address
 	}
-	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
+	for one := range c.knownConfigurations {
 		for _, m := range one.Members {
 			book[m.ID] = a.pick(m.ID, m.Address)
 		}

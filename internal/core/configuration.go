@@ -143,10 +143,20 @@ func (c *Core) forgetConfigurations(decided proto.Index) {
 	c.earlier = slices.Clone(c.earlier[max(0, n-2):])
 }
 
+// knownConfigurations yields the earlier configurations, and then the one in force.
+func (c *Core) knownConfigurations(yield func(*proto.Configuration) bool) {
+	for i := range c.earlier {
+		if !yield(&c.earlier[i]) {
+			return
+		}
+	}
+	yield(&c.configuration)
+}
+
 // configurationEntries returns the configurations that are still known.
 func (c *Core) configurationEntries() []proto.ConfigurationEntry {
 	var entries []proto.ConfigurationEntry
-	for _, configuration := range append(slices.Clip(c.earlier), c.configuration) {
+	for configuration := range c.knownConfigurations {
 		if configuration.Index > 0 {
 			entries = append(entries, proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data})
 		}

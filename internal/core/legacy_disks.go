@@ -15,9 +15,12 @@ import (
 // legacyOrigins returns the latest addition of each id in the configurations that are or may again be in force.
 // The result is empty if the cluster has a founding number.
 func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
+	if c.configuration.Founding != 0 {
+		return nil
+	}
 	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
-	for _, one := range append(slices.Clip(c.earlier), c.configuration) {
-		if one.Index >= committed && c.configuration.Founding == 0 {
+	for one := range c.knownConfigurations {
+		if one.Index >= committed {
 			maps.Copy(names, one.Origins)
 		}
 	}
@@ -42,9 +45,12 @@ func (c *Core) fillLegacyDisks(contacts []proto.Contact) bool {
 // withLegacyDisks returns c with the known disks of the members whose disks it does not name. A disk
 // belongs to one addition of its id.
 func withLegacyDisks(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
+	if c.Founding != 0 {
+		return c
+	}
 	c.Origins = maps.Clone(c.Origins)
 	for id, from := range c.Origins {
-		if name := known[id]; c.Founding == 0 && from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
+		if name := known[id]; from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
 			c.Origins[id] = name
 		}
 	}
@@ -54,13 +60,12 @@ func withLegacyDisks(c proto.Configuration, known map[proto.NodeID]proto.Origin)
 // savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an entry
 // that does not name its disk.
 func (c *Core) savedContacts() []proto.Contact {
-	all := proto.Configuration{Origins: c.legacyOrigins()}
-	if !slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
-		clear(all.Origins)
-	}
-	maps.Copy(all.Origins, c.configuration.Origins)
-	for _, id := range proto.SortedKeys(all.Origins) {
-		all.Members = append(all.Members, proto.Member{ID: id})
+	all := c.configuration
+	if all.Founding == 0 && slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
+		all = proto.Configuration{Origins: c.legacyOrigins()} // those of the present configuration come last
+		for _, id := range proto.SortedKeys(all.Origins) {
+			all.Members = append(all.Members, proto.Member{ID: id})
+		}
 	}
 	contacts := all.Contacts(c.settings.ID)
 	return contacts[:min(len(contacts), proto.MaxContacts)]

@@ -87,7 +87,6 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
 	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
-	contacts := p.contacts(m)
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent:
 		m.setBlockedReason("")
@@ -101,8 +100,10 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		if m.mayAcceptInvitation() {
 			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
 		}
-	case len(f.others)+len(contacts) > 0 && (!isJoined || p.turns > 10): // after a start it learns from the leader what is committed
-		return p.askNext(m, contacts)
+	case !isJoined || p.turns > 10: // after a start it learns from the leader what is committed
+		if contacts := p.contacts(m); len(f.others)+len(contacts) > 0 {
+			return p.askNext(m, contacts)
+		}
 	}
 	p.pace.mayAsk = false
 	return m.pause(m.ElectionTimeout)

@@ -43,7 +43,8 @@ type Settings struct {
 	HostHasListened func() bool
 }
 
-// StepContext holds the input of one step, and collects the step's output other than its next action.
+// StepContext holds the input of one step, and collects the step's output other than its next action. It is
+// valid only during the step.
 type StepContext struct {
 	*Settings
 	Now    time.Duration

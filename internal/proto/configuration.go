@@ -158,7 +158,7 @@ func (c Configuration) Encode() []byte {
 	case c.IsJoint():
 		fields = 2
 	}
-	dst := wire.AppendArrayLen(nil, fields)
+	dst := wire.AppendArrayLen(make([]byte, 0, 128), fields) // enough for three usual members
 	dst = wire.AppendArrayLen(dst, len(c.Members))
 	for _, m := range c.Members {
 		dst = m.encode(dst, c.Origins[m.ID], c.Intents[m.ID])
@@ -259,7 +259,9 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	c := Configuration{Index: index, Data: data, Origins: map[NodeID]Origin{}, Intents: map[NodeID]Intent{}}
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
-	for range r.ArrayLen() {
+	members := r.ArrayLen()
+	c.Members, c.Incoming = slices.Grow(c.Members, min(members, MaxContacts)), slices.Grow(c.Incoming, min(members, MaxContacts))
+	for range members {
 		m, from := c.decodeMember(&r)
 		c.Members = append(c.Members, m)
 		c.Origins[m.ID] = from

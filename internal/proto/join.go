@@ -32,7 +32,7 @@ func (r JoinCall) Marshal() []byte {
 		change.Kind = ChangeUpdate
 	}
 	invites := len(r.Invitation) > 0
-	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(nil, 9+int(BoolToUint(invites))))
+	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(make([]byte, 0, 64+len(r.Invitation)), 9+int(BoolToUint(invites))))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
 	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
 	if invites {
@@ -94,7 +94,7 @@ func (a *JoinResponse) fields(c *codec) {
 
 // Marshal returns the payload of the response.
 func (a JoinResponse) Marshal() []byte {
-	c := newEncoder(nil, "joinAnswer")
+	c := newEncoder(make([]byte, 0, 80), "joinAnswer")
 	a.fields(&c)
 	data, _ := c.finishEncoding() // its ids are those of a configuration
 	return data

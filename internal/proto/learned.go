@@ -69,16 +69,18 @@ func (l *Learned) WasAskedByOthersOnly(cluster [16]byte) bool {
 	return l.AskedBy != [16]byte{} && l.AskedBy != cluster && !slices.Contains(l.askedBefore, cluster)
 }
 
+var nothingLearned = string(Learned{}.encode())
+
 // Marshal returns nil if nothing was learned.
 func (l Learned) Marshal() []byte {
-	if data := l.encode(); string(data) != string(Learned{}.encode()) {
+	if data := l.encode(); string(data) != nothingLearned {
 		return data
 	}
 	return nil
 }
 
 func (l Learned) encode() []byte {
-	c := newEncoder(nil, "learned")
+	c := newEncoder(make([]byte, 0, 96), "learned")
 	l.fields(&c)
 	data, err := c.finishEncoding()
 	if err != nil {

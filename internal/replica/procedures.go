@@ -194,10 +194,18 @@ func (r *Replica) failAction(t *Task, m *procedure.StepContext) procedure.Action
 	return procedure.ActionResult{Err: m.Refusal()}
 }
 
+// stepContexts are too large to allocate for each step, or to keep in each replica.
+var stepContexts = sync.Pool{New: func() any { return new(procedure.StepContext) }}
+
 // stepTask steps a procedure until it has ended, or waits for something.
 func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResult) {
+	m := stepContexts.Get().(*procedure.StepContext)
+	defer func() {
+		*m = procedure.StepContext{}
+		stepContexts.Put(m)
+	}()
 	for {
-		m := r.stepContext(now, t, last)
+		r.fillStepContext(m, now, t, last)
 		next := t.procedure.Step(m)
 		r.applyStepOutput(t, m)
 		if _, waits := next.(procedure.KeepWaiting); !waits {
@@ -219,8 +227,8 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 	}
 }
 
-func (r *Replica) stepContext(now time.Duration, t *Task, last procedure.ActionResult) *procedure.StepContext {
-	m := &procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t)}
+func (r *Replica) fillStepContext(m *procedure.StepContext, now time.Duration, t *Task, last procedure.ActionResult) {
+	*m = procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t)}
 	switch {
 	case r.state == stateServing:
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
@@ -228,7 +236,6 @@ func (r *Replica) stepContext(now time.Duration, t *Task, last procedure.ActionR
 		m.LeaderContacts, r.leaderContacts = r.leaderContacts, nil
 		m.MayBeCalledSoon = r.share != nil && len(r.share.Host.Load().Unasked) > 0
 	}
-	return m
 }
 
 func (r *Replica) applyStepOutput(t *Task, m *procedure.StepContext) {

@@ -53,7 +53,7 @@ func (r *Replica) publishMembers(v *core.View) {
 		return
 	}
 	r.reconfigured = v.Reconfigured + 1
-	var ids []proto.NodeID
+	ids := make([]proto.NodeID, 0, len(v.Configuration.Members))
 	for _, m := range v.Configuration.Members {
 		ids = append(ids, m.ID)
 	}
