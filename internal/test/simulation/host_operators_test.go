@@ -21,7 +21,8 @@ func (s *simulation) hasBegun() bool { return s.committed() > core.FoundingIndex
 func (r *hostRun) tend() {
 	for _, m := range r.machines {
 		for _, n := range m.replicas {
-			if m.isUsable() && (r.faultsOver || r.random.IntN(8) > 0) {
+			isEarly := n.simulation == r.groups[len(r.groups)-1] && r.world.Now() < r.sizes.lateGroupAt
+			if m.isUsable() && (r.faultsOver || !isEarly && r.random.IntN(8) > 0) {
 				n.tend()
 			}
 		}

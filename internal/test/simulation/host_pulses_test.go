@@ -68,7 +68,7 @@ func (e hostEnv) SendPulse(request *proto.ForwardRequest, timeout time.Duration,
 	respond := func(response proto.PeerResponse, err error) {
 		m.network.Send(to.number, m.number, "answer to a pulse", func() {
 			timer.Cancel()
-			end(response, err)
+			end(response, asReceived(request, err))
 		})
 	}
 	m.network.Send(m.number, to.number, "pulse", func() {

@@ -33,7 +33,8 @@ type hostSizes struct {
 	hasPeers              bool // hosts start with the current addresses in Peers
 	isBusy                bool // hosts mostly count as busy, as if they had many more groups
 	balances              bool
-	hasSparsePulses       bool // they are further apart than the heartbeats of the groups
+	lateGroupAt           time.Duration // operators do not create the last group before
+	hasSparsePulses       bool          // they are further apart than the heartbeats of the groups
 }
 
 const (
@@ -53,6 +54,9 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
 	r.sizes.isBusy, r.sizes.balances = random.IntN(4) == 0, random.IntN(3) == 0
 	r.sizes.hasSparsePulses = w.Random("pulse period").IntN(2) == 0
+	if late := w.Random("late group"); late.IntN(3) == 0 { // on hosts that have listened, and often amid the faults
+		r.sizes.lateGroupAt = foundingTime + time.Duration(late.IntN(4)-2)*electionTimeout
+	}
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))

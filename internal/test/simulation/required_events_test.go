@@ -73,7 +73,7 @@ var requiredHostEvents = []string{
 	"replicas opened by a question", "voters added", "members removed", "removed nodes that ended",
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
 	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed", "plain nodes beside hosts", "hosts inspected",
-	"drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
+	"invitations sent to founders", "drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
 }
 
 // requiredRareHostEvents must all occur within a thousand.

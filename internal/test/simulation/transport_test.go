@@ -94,6 +94,7 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 			return
 		}
 		arrived = true
+		n.countInvitation(message)
 		theirs := to.listener()
 		arrive(request, func(response proto.PeerResponse, err error) {
 			if to.listener() != theirs {
@@ -107,10 +108,26 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 			}
 			n.network.Send(to.number, n.number, shown, func() {
 				timer.Cancel()
-				end(answer, err)
+				end(answer, asReceived(message, err))
 			})
 		})
 	})
+}
+
+func (n *node) countInvitation(request proto.PeerRequest) {
+	if r, ok := request.(*proto.ForwardRequest); ok && r.Kind == proto.ForwardJoin {
+		if call, _ := proto.DecodeJoinCall(r.Payload); len(call.Invitation) > 0 {
+			n.world.Count("invitations sent to founders")
+		}
+	}
+}
+
+// asReceived returns what a transport makes of the error with which a peer has refused a request.
+func asReceived(request proto.PeerRequest, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &proto.RemoteError{Peer: proto.HeaderOf(request).To, Code: proto.CodeOf(err), Message: err.Error()}
 }
 
 // listener numbers the process that takes the node's requests. It is 0 while none does.
