@@ -84,6 +84,10 @@ func (c *Core) campaign(now time.Duration) {
 	if !c.takePlace(now) {
 		return
 	}
+	if now < c.preVotedUntil && c.currentTerm == FoundingTerm {
+		c.startElection(now)
+		return
+	}
 	switch c.role {
 	case proto.Follower:
 		c.info("ask for pre-votes", "", "no leader was heard from for a whole election wait")

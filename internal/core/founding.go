@@ -58,6 +58,7 @@ type FoundingRequested struct {
 	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
 
 	HasListened bool // its host has waited for a live leader already
+	HasPreVotes bool // all other founders have just accepted its invitation, so none of them knows a leader
 }
 
 // isNew reports whether this node waits to be added and has never been called by a cluster.
@@ -73,7 +74,8 @@ func (d *Driver) isAboutToFound(now time.Duration) bool {
 		!c.diskHangs(now, c.settings.ElectionTimeout) && c.isNew() && d.MembershipView(now).KnowsNone
 }
 
-// handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader.
+// handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader,
+// unless its host has done that.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	if !c.isNew() || c.settings.NeverFounds {
 		return
@@ -82,6 +84,9 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
 	c.noteBeginning()
 	c.hastenFirstElection(now, e.HasListened)
+	if e.HasPreVotes {
+		c.preVotedUntil = now + c.settings.HeartbeatInterval
+	}
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 

@@ -66,6 +66,7 @@ type Core struct {
 	ledUntil         time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt        time.Duration
+	preVotedUntil    time.Duration // a founder needs no pre-election before, see [FoundingRequested]
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit

@@ -60,6 +60,12 @@ func created(w *world) {
 	}
 }
 
+// createdLater is created on hosts that have listened for the group already.
+func createdLater(w *world) {
+	w.now += 4 * electionTimeout
+	created(w)
+}
+
 // founded begins once all founders have committed an entry.
 func founded(w *world) {
 	created(w)
@@ -129,6 +135,10 @@ func scopes() []scope {
 			budget: size(budget{1, 0}, budget{1, 1}), reaches: openedByHeartbeat},
 		{name: "two founders twice", hosts: 2, founders: ab, begin: created, kinds: ofIdentity,
 			budget: size(budget{2, 0}, budget{2, 1}), reaches: foundedAgainAllWiped},
+		{name: "two founders invite", hosts: 2, founders: ab, begin: createdLater, kinds: ofIdentity,
+			budget: size(budget{1, 0}, budget{2, 1})},
+		{name: "three founders invite", hosts: 3, founders: abc, admits: true, begin: createdLater, kinds: ofIdentity,
+			budget: size(budget{0, 0}, budget{1, 1})},
 		{name: "two call Found", hosts: 2, founders: ab, begin: calledFound, kinds: ofIdentity | createWaiting | found,
 			budget: size(budget{2, 0}, budget{2, 1})},
 		{name: "two have snapshots", hosts: 2, founders: ab, begin: compacted, kinds: identitySteps,

@@ -72,6 +72,6 @@ func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
 		tenant.SetMembers([]proto.NodeID{"a", "b"})
 		h.Pulse()
 		env.respond(&proto.ForwardResponse{Payload: proto.PulseAnswer{Link: 1, IsOneWay: isOneWay}.Marshal()}, nil)
-		require.Equal(t, want, unheard(h.Budgets.Host.Load()))
+		require.Equal(t, want, h.unheard(h.Budgets.Host.Load()))
 	}
 }

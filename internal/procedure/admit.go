@@ -77,8 +77,7 @@ func (p *admitMember) begin(m *StepContext) Action {
 	id := p.joiner.Member.ID
 	switch isNew := p.request.Fingerprint == [16]byte{}; {
 	case len(p.joiner.Invitation) > 0:
-		acceptInvitation(m, p.request.From, proto.DecodeJoinResponse(p.joiner.Invitation))
-		return Finish{}
+		return fail(acceptInvitation(m, p.request.From, proto.DecodeJoinResponse(p.joiner.Invitation)))
 	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Disk}), m.KnowsNone:
 		return Finish{proto.Result{Response: p.foundingAnswer(m).Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:

@@ -1,6 +1,7 @@
 package procedure
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/raft/raft/internal/core"
@@ -16,9 +17,10 @@ func (m *StepContext) hasListened() bool { return m.HostHasListened != nil && m.
 // mayAcceptInvitation reports false if the inviter has founded a second cluster.
 func (m *StepContext) mayAcceptInvitation() bool { return !m.WasKnown || len(m.Survivors) == 0 }
 
-// isPrompt reports whether the hosts of this node and of all founders that have answered have listened.
+// isPrompt reports whether the hosts of this node and of all founders that have answered have listened. A sole
+// founder always waits, because no answer shows it that the network works.
 func (p *joinCluster) isPrompt(m *StepContext) bool {
-	return len(p.founders.listening) == 0 && m.hasListened()
+	return len(p.founders.others) > 0 && len(p.founders.listening) == 0 && m.hasListened()
 }
 
 // inviteNext lets the next founder begin, which may be this node.
@@ -30,7 +32,7 @@ func (p *joinCluster) inviteNext(m *StepContext) Action {
 	}
 	id := p.uninvited[last]
 	if p.uninvited = p.uninvited[:last]; id == m.Self.ID {
-		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: true})
+		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: true, HasPreVotes: p.accepted == len(f.others)})
 		return p.inviteNext(m)
 	}
 	call, header := p.request, m.headerTo(id)
@@ -41,12 +43,23 @@ func (p *joinCluster) inviteNext(m *StepContext) Action {
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: call.Marshal()}, Timeout: m.ElectionTimeout}
 }
 
-// acceptInvitation treats an invitation like the answer to a question of this node, if it still knows no cluster.
-func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinResponse) {
-	f, self := newFounders(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
-	if m.Join && m.KnowsNone && f.record(self, from, invitation) == nil && f.isInvited {
-		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: m.hasListened()})
+func (p *joinCluster) handleInvitationAnswer(m *StepContext) Action {
+	if _, err := m.answer(p.asked); err == nil {
+		p.accepted++
 	}
+	p.asked = ""
+	return p.inviteNext(m)
+}
+
+// acceptInvitation treats an invitation like the answer to a question of this node, if it still knows no cluster.
+func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinResponse) error {
+	f, self := newFounders(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
+	if !m.Join || !m.KnowsNone || f.record(self, from, invitation) != nil || !f.isInvited {
+		return fmt.Errorf("%w: %s knows a cluster, or the invitation of %s is for another disk or other Peers", proto.ErrNotAccepted, self.ID, from)
+	}
+	m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: m.hasListened()})
+	m.setBlockedReason("")
+	return nil
 }
 
 // foundersByRank returns the Peers, with the one first that should lead.

@@ -42,6 +42,8 @@ type joinCluster struct {
 	pace     joinPace
 
 	uninvited []proto.NodeID // by rank; nil unless it sends invitations
+	accepted  int            // how many of those
+
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
 	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
@@ -71,8 +73,7 @@ func (p *joinCluster) Step(m *StepContext) Action {
 	case p.asked != "" && m.Result.IsDue:
 		return KeepWaiting{}
 	case p.uninvited != nil:
-		p.asked = ""
-		return p.inviteNext(m)
+		return p.handleInvitationAnswer(m)
 	case p.asked != "":
 		return p.handleResponse(m)
 	}
@@ -94,7 +95,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
 	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
 		if f.isInvited = false; p.isPrompt(m) {
-			p.uninvited = foundersByRank(m.Settings)
+			p.uninvited, p.accepted = foundersByRank(m.Settings), 0
 			return p.inviteNext(m)
 		}
 		if m.mayAcceptInvitation() {

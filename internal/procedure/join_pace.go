@@ -31,7 +31,6 @@ func (p *joinCluster) noteCall(m *StepContext) {
 func (p *joinCluster) noteBeginning(m *StepContext) {
 	if p.pace.isOn && !p.pace.hasBegun && m.Counts {
 		p.pace.hasBegun, p.turns = true, 1
-		m.setBlockedReason("")
 	}
 }
 

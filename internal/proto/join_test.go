@@ -7,11 +7,18 @@ import (
 )
 
 func TestJoinResponsesAreChecked(t *testing.T) {
-	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}}
+	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}, true}
 	require.Equal(t, response, DecodeJoinResponse(response.Marshal()))
 	for n := range len(response.Marshal()) {
 		require.Equal(t, JoinResponse{}, DecodeJoinResponse(response.Marshal()[:n]), "%d bytes", n)
 	}
+}
+
+func TestJoinCallCarriesAnInvitation(t *testing.T) {
+	call := JoinCall{Member: Member{ID: "a", Role: Voter}, Disk: 9, Invitation: JoinResponse{Disk: 9}.Marshal()}
+	got, err := DecodeJoinCall(call.Marshal())
+	require.NoError(t, err)
+	require.Equal(t, call, got)
 }
 
 func TestJoinCallsAreChecked(t *testing.T) {

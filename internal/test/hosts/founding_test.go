@@ -1,0 +1,136 @@
+package hosts_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// listeningTime is how long a host runs before its founders need not wait.
+const listeningTime = 4 * electionTimeout
+
+func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range founders {
+		f.create(id, group, founders...)
+	}
+}
+
+// requireFoundersWait requires that a new group begins only after the whole wait of its founders.
+func (f *fleet) requireFoundersWait(group raft.GroupID, founders ...raft.NodeID) {
+	f.t.Helper()
+	f.createOnAll(group, founders...)
+	time.Sleep(3*electionTimeout - time.Millisecond)
+	for _, id := range founders {
+		require.Zero(f.t, f.node(id, group).Status().LastIndex, id)
+	}
+	f.leader(group)
+}
+
+func isInvitation(message any) bool {
+	r, ok := message.(*raft.ForwardRequest)
+	if !ok || r.Kind != raft.ForwardJoin {
+		return false
+	}
+	call, _ := proto.DecodeJoinCall(r.Payload)
+	return len(call.Invitation) > 0
+}
+
+func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
+	const groups = 48
+	for _, hosts := range []int{2, 3, 5} {
+		inBubble(t, hosts, options{}, func(t *testing.T, f *fleet) {
+			time.Sleep(listeningTime)
+			for group := range raft.GroupID(groups) {
+				f.createOnAll(group+1, f.ids...)
+			}
+			time.Sleep(heartbeat / 10)
+			for _, id := range f.ids {
+				s := f.host(id).Status()
+				require.Zero(t, s.Leaderless, "%s of %d", id, hosts)
+				require.Positive(t, s.Leading, "the leaders are spread")
+			}
+			f.propose(groups, "at once")
+		})
+	}
+}
+
+func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		for group := range raft.GroupID(6) {
+			for _, id := range abc {
+				time.Sleep(convergeTime + heartbeat/2)
+				f.create(id, group+1, abc...)
+			}
+			time.Sleep(heartbeat / 10)
+			for _, id := range abc {
+				s := f.node(id, group+1).Status()
+				require.NotEmpty(t, s.Leader)
+				require.Empty(t, s.Causes)
+			}
+		}
+	})
+}
+
+func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		time.Sleep(listeningTime)
+		f.requireFoundersWait(1, "a")
+		f.requireFoundersWait(0, "a", "b")
+		f.wipe("c")
+		f.requireFoundersWait(2, abc...)
+	})
+}
+
+// The survivor has no majority, so it opens no replica. Only its requests for votes show that the group exists.
+func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.createOnAll(1, "a", "b")
+		f.propose(1, "kept")
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
+		f.crash("c")
+		f.network.Intercept(func(raft.NodeID, raft.NodeID, any) raft.Verdict { return raft.Verdict{Drop: true} })
+		f.wipe("a")
+		f.wipe("b")
+		f.network.Intercept(nil)
+		f.start("c")
+		time.Sleep(4 * convergeTime)
+		require.False(t, f.has("a", 1) || f.has("b", 1))
+		f.createOnAll(1, "a", "b")
+		f.requireNoGroup(1, "a", "b")
+	})
+}
+
+func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		time.Sleep(listeningTime)
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isInvitation(message)} })
+		f.found(6)
+	})
+}
+
+func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.create("a", 1, abc...)
+		time.Sleep(listeningTime + heartbeat)
+		sent := f.archiveRequestsTo("a")
+		f.found(1)
+		f.crash("b", "c")
+		f.wipe("a")
+		time.Sleep(listeningTime)
+		f.create("a", 1, abc...)
+		invitations := 0
+		for _, request := range sent.all() {
+			if isInvitation(request) {
+				invitations++
+				require.NoError(t, f.deliver("a", request))
+			}
+		}
+		require.Positive(t, invitations)
+		f.requireNoGroup(1, "a")
+	})
+}
