@@ -31,6 +31,7 @@ const (
 
 // The further steps of the rows of sleeping groups.
 const (
+	stepBegin   step = "begin"   // with one further group
 	stepFound   step = "found"   // create the groups, and write to each
 	stepRest    step = "rest"    // until all replicas sleep
 	stepWeigh   step = "weigh"   // memory and descriptors
@@ -120,6 +121,8 @@ func (h *hostProcess) take(ctx context.Context, s step) (a answer, err error) {
 		a.State = digest(h.replicas)
 	case stepClose:
 		err = h.host.Close()
+	case stepBegin:
+		err = h.begin(ctx)
 	case stepFound:
 		a.WroteAt, err = h.found(ctx)
 	case stepRest:

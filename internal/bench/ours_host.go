@@ -13,7 +13,7 @@ import (
 type ourHost struct {
 	*raft.Host
 	peers    map[raft.NodeID]string
-	machines []machine // by group, which counts from 1
+	machines []machine // by group, which counts from 1; the last is for stepBegin
 }
 
 func openOurHost(o options) (host, error) {
@@ -21,7 +21,7 @@ func openOurHost(o options) (host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &ourHost{peers: config.Peers, machines: make([]machine, 1+o.Groups)}
+	h := &ourHost{peers: config.Peers, machines: make([]machine, 2+o.Groups)}
 	config.Peers = nil // each group names its own
 	open := func(group raft.GroupID, _ bool, _ *raft.Config) (raft.StateMachine, error) {
 		return ourMachine{&h.machines[group]}, nil

@@ -10,7 +10,7 @@ import (
 // creationLimit is how long a library gets to create the groups of a row. One that takes longer has no other figures.
 const creationLimit = 100 * time.Second
 
-// uptime is how long the hosts have run when they create the groups.
+// uptime is how long the hosts have run one group when they create the others.
 const uptime = 5 * groupElectionTimeout
 
 // sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.
@@ -20,7 +20,7 @@ func (t task) sleep(ctx context.Context, s samples) error {
 		return err
 	}
 	defer hs.kill()
-	if err := hs.take(ctx, stepOpen); err != nil {
+	if err := hs.take(ctx, stepOpen, stepBegin); err != nil {
 		return err
 	}
 	if err := pause(ctx, uptime); err != nil {

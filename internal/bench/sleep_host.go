@@ -20,11 +20,16 @@ type sleeper interface {
 	Rouse(group int) error
 }
 
+// begin creates a group beside those that are measured.
+func (h *hostProcess) begin(ctx context.Context) (err error) {
+	if h.emptyDescriptors, err = countDescriptors(); err == nil {
+		_, err = h.host.Create(ctx, h.Row.Groups+1)
+	}
+	return err
+}
+
 // found creates the groups, and writes to each.
 func (h *hostProcess) found(ctx context.Context) (wroteAt time.Time, err error) {
-	if h.emptyDescriptors, err = countDescriptors(); err != nil {
-		return wroteAt, err
-	}
 	err = h.profiled("create", func() error {
 		if err = h.create(ctx); err == nil {
 			h.commands = make([]uint64, len(h.replicas))

@@ -60,7 +60,7 @@ func (m *machine) boot() {
 		ID: m.id, Cluster: cluster, FS: m.disk, Dir: "host", ElectionTimeout: electionTimeout,
 		HeartbeatInterval: electionTimeout / 3, DiskStallLimit: electionTimeout, Random: hash(uint64(m.id[0]), m.boots),
 		Log:         wal.Options{SegmentBytes: 32 << 10, Inline: true, Random: func() uint64 { salt++; return hash(salt) }},
-		MemoryBytes: 1 << 20, LogBytes: 1 << 20, MaxGroups: 1, SnapshotRate: 1 << 30,
+		MemoryBytes: 1 << 20, LogBytes: 1 << 20, MaxGroups: 2, SnapshotRate: 1 << 30,
 	}, m)
 	if err != nil {
 		m.world.judge.failf("host %s does not start: %v", m.id, err)

@@ -62,6 +62,12 @@ func created(w *world) {
 
 // createdLater is created on hosts that have listened for the group already.
 func createdLater(w *world) {
+	for _, m := range w.machines {
+		if _, err := m.host.Create(group+1, nil); err != nil {
+			w.judge.failf("%v", err)
+		}
+		m.opening = nil // it only keeps the host from being empty
+	}
 	w.now += 4 * electionTimeout
 	created(w)
 }

@@ -104,7 +104,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
 	h.openedAt = env.Now()
-	h.listensUntil = h.openedAt + foundersTimeouts*settings.ElectionTimeout
+	h.listenFor(foundersTimeouts)
 	return h, nil
 }
 

@@ -1,9 +1,16 @@
 package host
 
-import proto "github.com/raft/raft/internal/proto"
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
 
 // A founder first listens for a group that may exist already. A running host does that for all groups that it lacks, so
 // their founders need not begin anew. It keeps one time for all of them: if one group misses it, others may as well.
+//
+// The time without any replica does not count. Such a host may be wiped, and its program may call Create at the moment
+// when the network begins to work.
 
 // foundersTimeouts covers both waits of a founder, the one before entry 1 and the quiet period after it.
 const foundersTimeouts = 4
@@ -15,6 +22,11 @@ func (h *Host) hasListened() bool {
 	return h.env.Now() >= h.listensUntil
 }
 
+// listenFor makes founders wait for at least this many election timeouts from now. mu is held.
+func (h *Host) listenFor(timeouts time.Duration) {
+	h.listensUntil = max(h.listensUntil, h.env.Now()+timeouts*h.settings.ElectionTimeout)
+}
+
 // noteRefused makes the host listen again if it has refused a request that would keep a new replica from founding
 // its group. mu is held.
 func (h *Host) noteRefused(request proto.PeerRequest) {
@@ -23,6 +35,6 @@ func (h *Host) noteRefused(request proto.PeerRequest) {
 		return
 	}
 	if t := h.tenants[proto.GroupID(header.Group)]; t != nil && t.state == opening && t.isAsked || len(h.log.Label(header.Group)) == 0 {
-		h.listensUntil = h.env.Now() + patientTimeouts*h.settings.ElectionTimeout
+		h.listenFor(patientTimeouts)
 	}
 }

@@ -14,20 +14,17 @@ import (
 
 func (m *StepContext) hasListened() bool { return m.HostHasListened != nil && m.HostHasListened() }
 
-// mayAcceptInvitation reports false if the inviter has founded a second cluster.
-func (m *StepContext) mayAcceptInvitation() bool { return !m.WasKnown || len(m.Survivors) == 0 }
-
-// isPrompt reports whether the hosts of this node and of all founders that have answered have listened. A sole
-// founder always waits, because no answer shows it that the network works.
+// isPrompt reports whether this node may invite, because its host and those of all founders that have answered have
+// listened. A sole founder always waits, because no answer shows it that the network works.
 func (p *joinCluster) isPrompt(m *StepContext) bool {
-	return len(p.founders.others) > 0 && len(p.founders.listening) == 0 && m.hasListened()
+	return !p.hasInvited && len(p.founders.others) > 0 && len(p.founders.listening) == 0 && m.hasListened()
 }
 
-// inviteNext lets the next founder begin, which may be this node.
+// inviteNext lets the next founder begin, which may be this node. It gives up at any sign of a cluster.
 func (p *joinCluster) inviteNext(m *StepContext) Action {
 	f, last := &p.founders, len(p.uninvited)-1
-	if last < 0 || !m.mayAcceptInvitation() || m.Term > core.FoundingTerm {
-		p.uninvited = nil
+	if last < 0 || !m.KnowsNone || !m.hasListened() {
+		p.uninvited, f.agreed = nil, 0
 		return p.rest(m, m.ElectionTimeout)
 	}
 	id := p.uninvited[last]
@@ -46,6 +43,8 @@ func (p *joinCluster) inviteNext(m *StepContext) Action {
 func (p *joinCluster) handleInvitationAnswer(m *StepContext) Action {
 	if _, err := m.answer(p.asked); err == nil {
 		p.accepted++
+	} else if m.Result.Response != nil {
+		p.uninvited = nil
 	}
 	p.asked = ""
 	return p.inviteNext(m)

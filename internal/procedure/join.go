@@ -41,8 +41,9 @@ type joinCluster struct {
 	founders founders
 	pace     joinPace
 
-	uninvited []proto.NodeID // by rank; nil unless it sends invitations
-	accepted  int            // how many of those
+	uninvited  []proto.NodeID // by rank; nil unless it sends invitations
+	accepted   int            // how many of those
+	hasInvited bool           // it tries that only once, so a founder that refuses holds up no other
 
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
@@ -94,11 +95,11 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
 	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
-		if f.isInvited = false; p.isPrompt(m) {
-			p.uninvited, p.accepted = foundersByRank(m.Settings), 0
+		if f.isInvited = false; m.KnowsNone && p.isPrompt(m) {
+			p.uninvited, p.hasInvited = foundersByRank(m.Settings), true
 			return p.inviteNext(m)
 		}
-		if m.mayAcceptInvitation() {
+		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has founded a second cluster
 			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
 		}
 	case !isJoined || p.turns > 10: // after a start it learns from the leader what is committed

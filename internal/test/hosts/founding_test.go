@@ -10,8 +10,20 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// listeningTime is how long a host runs before its founders need not wait.
-const listeningTime = 4 * electionTimeout
+// giveOwnGroup founds a group on each host alone. An empty host does not listen for its founders.
+func (f *fleet) giveOwnGroup(ids ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range ids {
+		f.create(id, 1000+raft.GroupID(id[0]), id)
+	}
+}
+
+// listen returns once the founders on these hosts need not wait.
+func (f *fleet) listen(ids ...raft.NodeID) {
+	f.t.Helper()
+	f.giveOwnGroup(ids...)
+	time.Sleep(6*electionTimeout + heartbeat)
+}
 
 func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
 	f.t.Helper()
@@ -44,7 +56,7 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 	const groups = 48
 	for _, hosts := range []int{2, 3, 5} {
 		inBubble(t, hosts, options{}, func(t *testing.T, f *fleet) {
-			time.Sleep(listeningTime)
+			f.listen(f.ids...)
 			for group := range raft.GroupID(groups) {
 				f.createOnAll(group+1, f.ids...)
 			}
@@ -52,7 +64,7 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 			for _, id := range f.ids {
 				s := f.host(id).Status()
 				require.Zero(t, s.Leaderless, "%s of %d", id, hosts)
-				require.Positive(t, s.Leading, "the leaders are spread")
+				require.Greater(t, s.Leading, 1, "the leaders are spread")
 			}
 			f.propose(groups, "at once")
 		})
@@ -61,6 +73,7 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 
 func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.listen(f.ids...)
 		for group := range raft.GroupID(6) {
 			for _, id := range abc {
 				time.Sleep(convergeTime + heartbeat/2)
@@ -78,10 +91,11 @@ func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
 
 func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		time.Sleep(listeningTime)
+		f.listen(f.ids...)
 		f.requireFoundersWait(1, "a")
 		f.requireFoundersWait(0, "a", "b")
-		f.wipe("c")
+		f.stop("c")
+		f.start("c")
 		f.requireFoundersWait(2, abc...)
 	})
 }
@@ -98,6 +112,7 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 		f.wipe("b")
 		f.network.Intercept(nil)
 		f.start("c")
+		f.giveOwnGroup("a", "b")
 		time.Sleep(4 * convergeTime)
 		require.False(t, f.has("a", 1) || f.has("b", 1))
 		f.createOnAll(1, "a", "b")
@@ -105,9 +120,29 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 	})
 }
 
+func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
+	inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.createOnAll(1, "a", "b")
+		f.propose(1, "kept")
+		for _, id := range f.ids[2:] {
+			require.NoError(t, f.leading(1).AddVoter(f.context(), member(id)))
+		}
+		f.makeLeader(1, "c")
+		f.network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: (from < "c") != (to < "c")} })
+		f.wipe("a")
+		f.wipe("b")
+		time.Sleep(convergeTime)
+		f.createOnAll(1, "a", "b")
+		time.Sleep(electionTimeout)
+		f.network.Intercept(nil)
+		time.Sleep(convergeTime)
+		require.Equal(t, []string{"kept"}, f.awaitEqual(1, f.ids...))
+	})
+}
+
 func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		time.Sleep(listeningTime)
+		f.listen(f.ids...)
 		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isInvitation(message)} })
 		f.found(6)
 	})
@@ -116,12 +151,12 @@ func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
 func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, abc...)
-		time.Sleep(listeningTime + heartbeat)
+		f.listen(f.ids...)
 		sent := f.archiveRequestsTo("a")
 		f.found(1)
 		f.crash("b", "c")
 		f.wipe("a")
-		time.Sleep(listeningTime)
+		f.listen("a")
 		f.create("a", 1, abc...)
 		invitations := 0
 		for _, request := range sent.all() {
