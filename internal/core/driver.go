@@ -300,7 +300,9 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 // Deadline returns when the driver must be advanced at the latest.
 func (d *Driver) Deadline() time.Duration {
 	next := d.sleep.alarm
-	if !d.sleep.isAsleep {
+	if d.isUnused() {
+		next = Never
+	} else if !d.sleep.isAsleep {
 		next = d.core.deadline()
 	}
 	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline(), d.diskQueryDeadline()} {

@@ -47,8 +47,10 @@ func (d *Driver) catchUpWithPulses(now time.Duration) {
 	for i := range s.leading.peers {
 		d.catchUpWithFollower(now, &s.leading.peers[i])
 	}
-	if s.isAsleep {
-		c.checkDue, d.survey.ledAt = 0, now
+	if isUnused := d.isUnused(); s.isAsleep || isUnused {
+		if c.checkDue, d.survey.ledAt = 0, now; isUnused {
+			d.survey.dueAt = 0
+		}
 		d.updateBacklog(now)
 		d.reads.delivery.update(now, c)
 	}
@@ -162,6 +164,13 @@ func (d *Driver) setSleepAlarm(now time.Duration) {
 		consider(isPreferred && now >= c.nextPreference(), now+c.settings.ElectionTimeout) // a late pulse has made it seem silent
 		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(c.peer(r.id)))
 	}
+}
+
+// isUnused reports whether this replica only waits to be added or founded. It needs no timer either, and thousands
+// may wait for their turn.
+func (d *Driver) isUnused() bool {
+	c := d.core
+	return c.currentTerm == 0 && c.isHosted && c.isNew() && !c.removed && !d.holdsCalls && !d.hasOwnWork() && len(d.reads.batches) == 0
 }
 
 // hasOwnWork reports whether something is under way that the peers need not know of.

@@ -66,7 +66,7 @@ func (d *Driver) StartClock(now time.Duration) {
 	d.core.quietUntil += now
 	d.core.startedAt += now
 	if d.budget.disk.Share.Step > 0 { // a host starts thousands of replicas, which have just measured the same volume
-		d.budget.dueAt = now + d.core.settings.ElectionTimeout
+		d.budget.dueAt = Never // the first step brings it forward to the usual interval
 	}
 	d.backlog.movedAt, d.comparison.since = now, now
 }

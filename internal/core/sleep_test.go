@@ -1,0 +1,21 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestReplicaHasNoTimerUntilItIsAdded(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	d := r.node("b").driver
+	d.core.isHosted = true
+	r.do("b")
+	require.Equal(t, Never, d.Deadline())
+
+	r.pass(30 * electionTimeout)
+	r.change("a", 0, r.addsLearner("b"))
+	r.pass(electionTimeout)
+	require.Less(t, d.Deadline(), r.now+2*electionTimeout)
+	require.Equal(t, noPenalty, d.core.penalty)
+}
