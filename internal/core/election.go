@@ -84,7 +84,7 @@ func (c *Core) campaign(now time.Duration) {
 	if !c.takePlace(now) {
 		return
 	}
-	if now < c.preVotedUntil && c.currentTerm == FoundingTerm {
+	if now < c.unanimousUntil && c.currentTerm == FoundingTerm {
 		c.startElection(now)
 		return
 	}
@@ -344,6 +344,9 @@ func (c *Core) countVotes(now time.Duration) {
 		if !c.defersElection(now) {
 			c.startElection(now)
 		}
+		return
+	}
+	if c.awaitsAllVotes(now) {
 		return
 	}
 	granted := 0

@@ -54,6 +54,8 @@ func (c *Core) followerDeadline() time.Duration {
 		return f.heldUntil
 	case p.isWanted: // the driver's waits have bounds too
 		return p.since + 2*c.settings.ElectionTimeout
+	case c.role == proto.Candidate && c.unanimousUntil > 0:
+		return f.before(c.unanimousUntil)
 	case p.isUsed:
 		return f.before(min(c.electionDeadline, c.placeEnd()))
 	default:

@@ -85,7 +85,7 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.noteBeginning()
 	c.hastenFirstElection(now, e.HasListened)
 	if e.HasPreVotes {
-		c.preVotedUntil = now + c.settings.HeartbeatInterval
+		c.unanimousUntil = now + 2*c.settings.HeartbeatInterval
 	}
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
@@ -103,6 +103,22 @@ func (c *Core) hastenFirstElection(now time.Duration, hasListened bool) {
 	isPreceded := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return c.precedes(m.ID, s.ID) })
 	if s.Group != 0 && !c.soleVoter() && !isPreceded && !c.host.IsDraining {
 		c.electionDeadline = min(c.electionDeadline, earliest)
+	}
+}
+
+// awaitsAllVotes reports whether a founder with a majority waits a moment for the other votes. Its first entry then
+// names all disks, which saves an entry for each late one.
+func (c *Core) awaitsAllVotes(now time.Duration) bool {
+	return now < c.unanimousUntil && len(c.ballots) < c.configuration.Voters()-1
+}
+
+// endUnanimity lets a majority decide once that moment is over.
+func (c *Core) endUnanimity(now time.Duration) {
+	if c.unanimousUntil == 0 || now < c.unanimousUntil {
+		return
+	}
+	if c.unanimousUntil = 0; c.role == proto.Candidate {
+		c.countVotes(now)
 	}
 }
 

@@ -66,7 +66,7 @@ type Core struct {
 	ledUntil         time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt        time.Duration
-	preVotedUntil    time.Duration // a founder needs no pre-election before, see [FoundingRequested]
+	unanimousUntil   time.Duration // a founder expects the votes of all others, see [FoundingRequested]; 0: it does not
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit
@@ -278,6 +278,7 @@ func (c *Core) tick(now time.Duration) {
 	c.place.isWanted = false
 	c.advanceFailover(now)
 	c.resumeLeading(now)
+	c.endUnanimity(now)
 	if c.role == proto.Leader && c.allowance.IsBusy && !wantedPlace && now < min(c.deadline(), c.checkDue) {
 		return
 	}

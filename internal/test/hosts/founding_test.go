@@ -140,6 +140,27 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 	})
 }
 
+func TestFirstLeaderWaitsOnlyAMomentForTheLastVote(t *testing.T) {
+	for _, isLost := range []bool{false, true} {
+		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+			f.listen(f.ids...)
+			f.create("a", 3, abc...)
+			f.create("b", 3, abc...)
+			time.Sleep(heartbeat)
+			f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+				if _, isVote := message.(*raft.VoteRequest); isVote && to == "b" {
+					return raft.Verdict{Drop: isLost, Delay: heartbeat}
+				}
+				return raft.Verdict{}
+			})
+			n := f.create("c", 3, abc...) // the first by rank
+			time.Sleep(5 * heartbeat / 2)
+			require.True(t, n.Leader().IsSelf)
+			require.EqualValues(t, 2+proto.BoolToUint(isLost), n.Status().LastIndex, "only a missing vote costs another entry")
+		})
+	}
+}
+
 func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
