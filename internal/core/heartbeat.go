@@ -13,11 +13,18 @@ import (
 // nothing about the log beyond what the follower has acknowledged.
 func (c *Core) sendHeartbeats(now time.Duration) { c.sendHeartbeatsTo(now, c.peers) }
 
-// sendDueHeartbeats is sendHeartbeats without the followers that rest, see [followerRest].
+// sendDueHeartbeats is sendHeartbeats without the followers that rest, see [followerRest] and [Core.isCalledRarely].
 func (c *Core) sendDueHeartbeats(now time.Duration) {
 	peers := c.peers
-	if rests := func(p *progress) bool { return now < p.restsUntil }; slices.ContainsFunc(peers, rests) {
-		peers = slices.DeleteFunc(slices.Clone(peers), rests)
+	if rests := func(p *progress) bool { return now < p.restsUntil || c.isCalledRarely(now, p) }; slices.ContainsFunc(peers, rests) {
+		peers = nil
+		for _, p := range c.peers {
+			if rests(p) {
+				p.slack = c.links().Period
+			} else {
+				peers = append(peers, p)
+			}
+		}
 	}
 	c.sendHeartbeatsTo(now, peers)
 }

@@ -101,6 +101,7 @@ type Core struct {
 type leadership struct {
 	peers        []*progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
+	newsRound    uint64        // the first with the last news of an idle leader on a host; 0: it is not idle
 	heartbeatAt  time.Duration // when the last one did
 	checkDue     time.Duration // until when a tick on a busy host may skip its checks
 	round        uint64        // counts rounds of heartbeats

@@ -70,7 +70,7 @@ func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
 	}
 	if news := (leaderNews{c.currentTerm, c.log.last(), c.kinds, c.readRound}); news != s.news {
 		d.wakeLeader()
-		s.news, s.since, s.round = news, now, c.round
+		s.news, s.since, s.round, c.newsRound = news, now, c.round, c.round+1
 	}
 	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || c.kinds.configuration != c.configuration.Index {
 		return false
@@ -106,10 +106,28 @@ func (s *leaderSleep) stateOf(id proto.NodeID) restState {
 	return called
 }
 
+func (c *Core) isFitToSleep(p *progress) bool {
+	return p.match == c.log.last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
+}
+
+// isCalledRarely reports whether an idle leader omits a heartbeat, because a sleeping one would send no pulse either. The
+// follower has the last news, or its host has just stopped answering. Otherwise thousands of groups on their way to sleep
+// take half of a busy host from those that have work.
+func (c *Core) isCalledRarely(now time.Duration, p *progress) bool {
+	interval, links := c.settings.HeartbeatInterval, c.links()
+	if c.newsRound == 0 || !c.allowance.IsBusy || c.settings.Lease > 0 || links.Period <= interval || p.removed {
+		return false
+	}
+	link := links.To(p.id)
+	isInformed := c.isFitToSleep(p) && p.answered >= max(p.asked, c.newsRound)
+	isDown := p.lastError != "" && link.HeardAt < p.calledAt
+	return link.ID != 0 && (isInformed || isDown) && now < p.calledAt.Truncate(interval)+links.Period
+}
+
 // advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
 func (d *Driver) advanceOffer(now time.Duration, r *followerRest) {
 	c, p := d.core, d.core.peer(r.id)
-	isFit := p.match == c.log.last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
+	isFit := c.isFitToSleep(p)
 	switch link := c.links().To(r.id); {
 	case r.state == called && isFit && p.answered > r.round && len(p.inflight) == 0 && link.ID != 0:
 		d.sleep.offers++
@@ -212,6 +230,6 @@ func (d *Driver) wakeLeader() {
 		d.callAgain(0, &s.peers[i])
 	}
 	if s.news.term != 0 {
-		*s = leaderSleep{}
+		*s, d.core.newsRound = leaderSleep{}, 0
 	}
 }

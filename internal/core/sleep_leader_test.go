@@ -30,3 +30,23 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	r.do("a")
 	require.Equal(t, "a", r.membersOf("a"), "silence after the pause counts")
 }
+
+func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	c := r.node("a").driver.core
+	interval := c.settings.HeartbeatInterval
+	links := &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1}}, Period: 2 * interval}
+	r.node("a").driver.SeeHost(HostState{Links: links})
+	rounds := func() int {
+		r.pass(4 * interval)
+		before := c.round
+		r.pass(6 * interval)
+		return int(c.round - before)
+	}
+	require.Equal(t, 6, rounds())
+	c.allowance.IsBusy = true
+	require.Equal(t, 3, rounds())
+	links.Out[0].ID = 0
+	require.Equal(t, 6, rounds(), "without a link")
+}
