@@ -70,7 +70,7 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	h := &Host{
-		config: config, given: given, transport: transport, epoch: time.Now(), logQueue: lines,
+		config: config, given: given, transport: transport, epoch: host.Epoch(time.Now(), config.HeartbeatInterval, config.ElectionTimeout), logQueue: lines,
 		opened: make(chan struct{}), stopped: make(chan struct{}), done: make(chan struct{}),
 		hostWorkers: newHostWorkers(), homes: map[GroupID]*hostedHome{}, starts: map[*host.Tenant]*hostedHome{},
 	}

@@ -25,6 +25,13 @@ type pulses struct {
 	isEnded       bool
 }
 
+// Epoch returns the moment, just before now, from which [Env.Now] should count. Hosts whose wall clocks agree then send
+// their pulses together, and each wakes once for all of them. Nothing else depends on that.
+func Epoch(now time.Time, heartbeatInterval, electionTimeout time.Duration) time.Time {
+	period := pulse.Settings{HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout}.Period()
+	return now.Add(-now.Sub(now.Truncate(period))) // Truncate alone would drop the monotonic clock
+}
+
 // Pulse does what is due by time, and returns when it must be called again.
 func (h *Host) Pulse() (alarm time.Duration) {
 	alarm = replica.NoAlarm

@@ -35,10 +35,10 @@ type Settings struct {
 	HeartbeatInterval, ElectionTimeout time.Duration
 }
 
-// period is the time between the pulses of a link without notices: a whole number of heartbeat intervals, and one with
+// Period is the time between the pulses of a link without notices: a whole number of heartbeat intervals, and one with
 // the default timeouts. Heartbeats are left out only while three periods stay below the election timeout. A link then
 // outlasts the loss of a pulse, or a pause too short for [Exchange.Tick] to notice.
-func (s Settings) period() time.Duration {
+func (s Settings) Period() time.Duration {
 	return max(s.HeartbeatInterval, (s.ElectionTimeout / 10 * 3).Truncate(s.HeartbeatInterval))
 }
 
@@ -79,7 +79,7 @@ func (x *Exchange) Links() *proto.Links {
 	for i := range x.in {
 		all = append(all, x.in[i].Link)
 	}
-	return &proto.Links{Out: all[:len(x.out):len(x.out)], In: all[len(x.out):], Period: x.settings.period()}
+	return &proto.Links{Out: all[:len(x.out):len(x.out)], In: all[len(x.out):], Period: x.settings.Period()}
 }
 
 // Send queues a replica's notice. If its link has ended, the replica is woken to see that.
@@ -97,10 +97,10 @@ func (x *Exchange) Send(n proto.RoutedNotice) {
 // whose disk is stalled has no links.
 func (x *Exchange) Tick(now time.Duration, isStalled bool) (alarm time.Duration) {
 	s := x.settings
-	if x.alarm > 0 && now >= x.alarm+s.period() && now >= x.graceUntil+s.ElectionTimeout { // this process was paused, so pulses may be unread
+	if x.alarm > 0 && now >= x.alarm+s.Period() && now >= x.graceUntil+s.ElectionTimeout { // this process was paused, so pulses may be unread
 		x.graceUntil = now + s.ElectionTimeout/2
 	}
-	x.isStalled, x.alarm = isStalled, nextMultiple(now, s.period())
+	x.isStalled, x.alarm = isStalled, nextMultiple(now, s.Period())
 	x.tickInbound(now)
 	for i := range x.out {
 		x.tickOutbound(now, &x.out[i])

@@ -67,7 +67,7 @@ func (x *Exchange) call(now time.Duration, o *outbound) {
 		o.last.Notices, o.hasMore = o.mail.take()
 	}
 	x.lastCall++
-	o.isAnswered, o.call, o.dueAt = false, x.lastCall, nextMultiple(now, x.settings.period())
+	o.isAnswered, o.call, o.dueAt = false, x.lastCall, nextMultiple(now, x.settings.Period())
 	if len(o.last.Notices) > 0 {
 		o.dueAt = nextMultiple(now, x.settings.HeartbeatInterval)
 	}
