@@ -121,7 +121,7 @@ func (c *Core) isCalledRarely(now time.Duration, p *progress) bool {
 	link := links.To(p.id)
 	isInformed := c.isFitToSleep(p) && p.answered >= max(p.asked, c.newsRound)
 	isDown := p.lastError != "" && link.HeardAt < p.calledAt
-	return link.ID != 0 && (isInformed || isDown) && now < p.calledAt.Truncate(interval)+links.Period
+	return link.ID != 0 && (isInformed || isDown) && now < p.calledAt-p.calledAt%interval+links.Period
 }
 
 // advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
