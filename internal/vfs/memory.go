@@ -597,11 +597,18 @@ func (m *Memory) room(n *node) int64 {
 	if m.capacity == 0 {
 		return math.MaxInt64
 	}
-	free := m.capacity
-	for _, file := range m.files() {
-		free -= file.node.content.size
+	return n.content.size + max(0, m.capacity-m.root.bytes())
+}
+
+// bytes returns the size of a file, or of all files below a directory.
+func (n *node) bytes() (sum int64) {
+	if !n.isDir() {
+		return n.content.size
 	}
-	return n.content.size + max(0, free)
+	for _, entry := range n.entries {
+		sum += entry.bytes()
+	}
+	return sum
 }
 
 // namedFile is a file and its path from the root.
