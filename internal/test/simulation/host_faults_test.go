@@ -74,6 +74,9 @@ func (h hostInjector) InWrite(i int, happen func()) {
 }
 
 func (h hostInjector) Freeze(i int, frozen bool) {
+	if h.faultsOver { // all have continued, and checkSleep may have frozen one again
+		return
+	}
 	for _, g := range h.groups {
 		injector{g}.Freeze(i, frozen)
 	}
@@ -155,7 +158,7 @@ func (h hostInjector) Operate(f sim.Fault) {
 		n.recreate(random)
 	case sim.Drain:
 		m.shared.SetDraining(true)
-		m.later(f.For, func() { m.shared.SetDraining(false) })
+		m.later(f.For, func() { m.shared.SetDraining(h.faultsOver && m.shared.IsDraining()) })
 	case sim.Adopt:
 		m.adopt(random)
 	case sim.MoveReplica:
