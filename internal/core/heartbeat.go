@@ -175,6 +175,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
 		p.lastKind = response.LastKind
+		p.isHasty = response.Timeout < uint64(c.settings.ElectionTimeout)
 		if !p.removed {
 			c.recordDivergenceReport(p.id, response.DiffersAt)
 		}

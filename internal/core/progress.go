@@ -64,6 +64,7 @@ type heartbeatTimes struct {
 
 	calledAt   time.Duration // when it was last sent a heartbeat
 	restsUntil time.Duration // nothing is sent to it before, see [followerRest]
+	isHasty    bool          // it states a shorter election timeout than this leader has
 	slack      time.Duration // how much older its contact may be, because it is heard only as often as pulses go
 
 	penalty          penalty // as it last reported

@@ -115,7 +115,7 @@ func (c *Core) isFitToSleep(p *progress) bool {
 // take half of a busy host from those that have work.
 func (c *Core) isCalledRarely(now time.Duration, p *progress) bool {
 	interval, links := c.settings.HeartbeatInterval, c.links()
-	if c.newsRound == 0 || !c.allowance.IsBusy || c.settings.Lease > 0 || links.Period <= interval || p.removed {
+	if c.newsRound == 0 || !c.allowance.IsBusy || c.settings.Lease > 0 || links.Period <= interval || p.removed || p.isHasty {
 		return false
 	}
 	link := links.To(p.id)

@@ -47,6 +47,9 @@ func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
 	require.Equal(t, 6, rounds())
 	c.allowance.IsBusy = true
 	require.Equal(t, 3, rounds())
+	c.settings.ElectionTimeout *= 2
+	require.Equal(t, 6, rounds(), "for a follower with a shorter timeout")
+	c.settings.ElectionTimeout /= 2
 	links.Out[0].ID = 0
 	require.Equal(t, 6, rounds(), "without a link")
 }
