@@ -11,7 +11,7 @@ import (
 const creationLimit = 100 * time.Second
 
 // uptime is how long the hosts have run one group when they create the others.
-const uptime = 5 * groupElectionTimeout
+const uptime = 8 * groupElectionTimeout
 
 // sleep measures groups that are idle most of the time: their creation, their cost, and how they wake.
 func (t task) sleep(ctx context.Context, s samples) error {

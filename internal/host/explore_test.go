@@ -66,7 +66,8 @@ func createdLater(w *world) {
 		if _, err := m.host.Create(group+1, nil); err != nil {
 			w.judge.failf("%v", err)
 		}
-		m.opening = nil // it only keeps the host from being empty
+		m.opening.SetMembers(proto.SortedKeys(w.scope.founders))
+		m.opening = nil // it only gives the host its peers
 	}
 	w.now += 4 * electionTimeout
 	created(w)

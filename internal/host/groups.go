@@ -63,9 +63,6 @@ func (h *Host) drainingError(group proto.GroupID) error {
 
 // add replaces the tenant of a group by one that is opening. mu is held.
 func (h *Host) add(group proto.GroupID, l label) *Tenant {
-	if len(h.tenants) == 0 {
-		h.listenFor(foundersTimeouts)
-	}
 	t := h.newTenant(group, l, true)
 	t.isAddition = h.isUnexpected(group)
 	h.tenants[group] = t

@@ -39,6 +39,7 @@ type Host struct {
 	closed       error                   // why no replica begins any more
 	refusals     map[proto.GroupID]error // why the application has not opened these lately
 	refusedUntil time.Duration
+	hasPeers     bool
 	listensUntil time.Duration                   // see hasListened
 	missed       map[proto.GroupID]time.Duration // until when a leader is taken to count on a replica that is not here
 }
@@ -104,7 +105,6 @@ func Open(settings Settings, env Env) (*Host, error) {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
 	h.openedAt = env.Now()
-	h.listenFor(foundersTimeouts)
 	return h, nil
 }
 

@@ -9,8 +9,8 @@ import (
 // A founder first listens for a group that may exist already. A running host does that for all groups that it lacks, so
 // their founders need not begin anew. It keeps one time for all of them: if one group misses it, others may as well.
 //
-// The time without any replica does not count. Such a host may be wiped, and its program may call Create at the moment
-// when the network begins to work.
+// The time in which it shares no group with a peer does not count. Such a host may be wiped and cut off, and its program
+// may call Create at the moment when the network begins to work.
 
 // foundersTimeouts covers both waits of a founder, the one before entry 1 and the quiet period after it.
 const foundersTimeouts = 4
@@ -19,12 +19,20 @@ const foundersTimeouts = 4
 func (h *Host) hasListened() bool {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	return h.env.Now() >= h.listensUntil
+	return h.hasPeers && h.env.Now() >= h.listensUntil
 }
 
 // listenFor makes founders wait for at least this many election timeouts from now. mu is held.
 func (h *Host) listenFor(timeouts time.Duration) {
 	h.listensUntil = max(h.listensUntil, h.env.Now()+timeouts*h.settings.ElectionTimeout)
+}
+
+// setHasPeers records that the host has got its first group with another member, or has lost the last.
+func (h *Host) setHasPeers(hasPeers bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hasPeers = hasPeers
+	h.listenFor(foundersTimeouts)
 }
 
 // noteRefused makes the host listen again if it has refused a request that would keep a new replica from founding

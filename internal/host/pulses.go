@@ -218,8 +218,12 @@ func (t *Tenant) SetMembers(members []proto.NodeID) {
 			p.hasOtherPeers = p.hasOtherPeers || len(p.shared) != before
 		}
 	}
+	hadPeers := len(p.shared) > 0
 	count(members, 1)
 	count(t.members, -1)
+	if hasPeers := len(p.shared) > 0; hasPeers != hadPeers {
+		h.setHasPeers(hasPeers)
+	}
 	if t.members = members; p.hasOtherPeers {
 		h.env.WakePulser()
 	}

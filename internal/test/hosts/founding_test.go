@@ -10,19 +10,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// giveOwnGroup founds a group on each host alone. An empty host does not listen for its founders.
-func (f *fleet) giveOwnGroup(ids ...raft.NodeID) {
-	f.t.Helper()
-	for _, id := range ids {
-		f.create(id, 1000+raft.GroupID(id[0]), id)
-	}
-}
-
-// listen returns once the founders on these hosts need not wait.
+// listen returns once the founders on these hosts need not wait. For that they must share another group.
 func (f *fleet) listen(ids ...raft.NodeID) {
 	f.t.Helper()
-	f.giveOwnGroup(ids...)
-	time.Sleep(6*electionTimeout + heartbeat)
+	f.createOnAll(1000, ids...)
+	time.Sleep(8*electionTimeout + heartbeat)
 }
 
 func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
@@ -112,7 +104,7 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 		f.wipe("b")
 		f.network.Intercept(nil)
 		f.start("c")
-		f.giveOwnGroup("a", "b")
+		f.listen("a", "b")
 		time.Sleep(4 * convergeTime)
 		require.False(t, f.has("a", 1) || f.has("b", 1))
 		f.createOnAll(1, "a", "b")
@@ -131,6 +123,9 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 		f.network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: (from < "c") != (to < "c")} })
 		f.wipe("a")
 		f.wipe("b")
+		f.createOnAll(2, abc...) // it cannot begin
+		f.createOnAll(3, "a")
+		f.createOnAll(4, "b")
 		time.Sleep(convergeTime)
 		f.createOnAll(1, "a", "b")
 		time.Sleep(electionTimeout)
@@ -177,7 +172,6 @@ func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
 		f.found(1)
 		f.crash("b", "c")
 		f.wipe("a")
-		f.listen("a")
 		f.create("a", 1, abc...)
 		invitations := 0
 		for _, request := range sent.all() {

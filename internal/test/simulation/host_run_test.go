@@ -55,7 +55,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	r.sizes.isBusy, r.sizes.balances = random.IntN(4) == 0, random.IntN(3) == 0
 	r.sizes.hasSparsePulses = w.Random("pulse period").IntN(2) == 0
 	if late := w.Random("late group"); late.IntN(3) == 0 { // on hosts that have listened, and often amid the faults
-		r.sizes.lateGroupAt = foundingTime + time.Duration(late.IntN(4)-1)*electionTimeout
+		r.sizes.lateGroupAt = foundingTime + time.Duration(2+late.IntN(3))*electionTimeout
 	}
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
 	if plan == nil {
