@@ -120,7 +120,7 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 // until it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
 // returning from a repair itself.
 type ResignDamaged struct {
-	Read     core.Event // the event that ends the use of the disk, if no voter takes over
+	Read     core.Event // the failed read, which ends the use of the disk unless it is obsolete
 	attempts int
 	state    resignState
 }
@@ -138,9 +138,16 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 	switch err := m.Result.Err; {
 	case m.Ended != nil || p.state == resignCheckingFiles:
 		return Finish{}
+	case p.isObsolete(m):
+		m.emit(p.Read)
+		p.state = resignCheckingFiles
+		return CheckFiles{m.ElectionTimeout / 2}
 	case p.state == resignPausing:
-		p.state = resignTransferring
+		p.state, m.Alarm = resignTransferring, m.Now+m.ElectionTimeout
 		return transferTo("")
+	case m.Result.IsDue: // a transfer may wait long for its successor
+		m.Alarm = m.Now + m.ElectionTimeout
+		return KeepWaiting{}
 	case p.state == resignTransferring && (err == nil || errors.Is(err, proto.ErrNotLeader)):
 		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
@@ -150,6 +157,17 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 	default:
 		p.state, p.attempts = resignPausing, p.attempts+1
 		return m.pause(m.ElectionTimeout)
+	}
+}
+
+// isObsolete reports whether a newer snapshot has taken the place of the damaged bytes. The follower can have that one,
+// and may be the voter that a handover needs.
+func (p *ResignDamaged) isObsolete(m *StepContext) bool {
+	switch read := p.Read.(type) {
+	case core.ChunkRead:
+		return read.ID.Index < m.Snapshot
+	default:
+		return read.(core.EntriesRead).First < m.First
 	}
 }
 

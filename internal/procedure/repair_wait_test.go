@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -17,4 +18,18 @@ func TestDamagedNodeGivesUpOnlyAfterAllSleepersHaveCalled(t *testing.T) {
 	}
 	end, _ := p.Step(&StepContext{Settings: settings, Now: 80 * time.Second}).(Finish)
 	require.ErrorContains(t, end.Err, "no leader has called")
+}
+
+func TestDamagedLeaderStopsResigningOnceTheEntriesAreCompacted(t *testing.T) {
+	read := core.EntriesRead{LogRead: core.LogRead{First: 5, Last: 9}, Err: proto.ErrCorrupt}
+	p, m := &ResignDamaged{Read: read}, &StepContext{Settings: &Settings{ElectionTimeout: time.Second}}
+	m.First = 5
+	require.Equal(t, Pause{}, p.Step(m))
+	m.Result.IsDue = true
+	require.IsType(t, AskDriver{}, p.Step(m))
+	require.Equal(t, KeepWaiting{}, p.Step(m))
+	require.Empty(t, m.Events)
+	m.First = 6
+	require.IsType(t, CheckFiles{}, p.Step(m))
+	require.Equal(t, []core.Event{read}, m.Events)
 }

@@ -87,6 +87,30 @@ func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 	}
 }
 
+// No voter can take over, and the majority needs the follower for which the leader has read the damage.
+func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
+		takeSnapshot := func() {
+			time.Sleep(2 * electionTimeout)
+			_, err := c.node("a").TakeSnapshot(t.Context())
+			require.NoError(t, err)
+		}
+		c.stop("c")
+		c.proposeMany("a", 30, 10)
+		takeSnapshot()
+		c.propose("a", "after the snapshot")
+		c.corrupt("a", snapshotFiles, "command 35")
+		c.start("c")
+		c.stop("b")
+		takeSnapshot()
+		began := time.Now()
+		c.propose("a", "with c")
+		require.Less(t, time.Since(began), 3*electionTimeout)
+	})
+}
+
 func TestNewDiskIsDamagedToo(t *testing.T) {
 	t.Parallel()
 	for _, files := range firstOf(1, []string{logFiles, "repair"}) {
