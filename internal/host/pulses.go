@@ -82,6 +82,9 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 		h.sendPulse(c)
 	}
 	h.wake(e.Woken)
+	if e.NeedsTick {
+		h.env.WakePulser()
+	}
 }
 
 func (h *Host) wake(groups []proto.GroupID) {

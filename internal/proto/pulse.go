@@ -31,6 +31,8 @@ type PulseAnswer struct {
 	HasMore    bool   // notices are left
 	Notices    []SleepNotice
 	IsOneWay   bool // the receiver sends no pulses back, because none of its groups has the sender
+
+	Timeout uint64 // the receiver's election timeout in nanoseconds, after which it ends a silent link; 0: not stated
 }
 
 // SleepNotice is what a replica tells one peer about its sleep. It replaces the earlier ones of its group.
@@ -115,6 +117,7 @@ func (a *PulseAnswer) fields(c *codec) {
 	c.notices(&a.Notices)
 	c.optionalFields()
 	c.flag(&a.IsOneWay)
+	number(c, &a.Timeout)
 }
 
 // Marshal returns the payload of the response.

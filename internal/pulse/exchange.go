@@ -49,6 +49,8 @@ type Effects struct {
 	Returned []proto.NodeID       // leaders that sleep without these peers, or have passed them over, must call them
 	Lost     []proto.NodeID
 	Calls    []Call // [Exchange.Answered] or [Exchange.Failed] must follow each, within an election timeout
+
+	NeedsTick bool // the next one may be due before the last alarm
 }
 
 // Call is a pulse to send.

@@ -144,3 +144,18 @@ func TestIdlePulsesKeepToTheHeartbeats(t *testing.T) {
 		}
 	}
 }
+
+func TestPulsesFollowTheShorterElectionTimeout(t *testing.T) {
+	p := &pair{t: t, a: New(Settings{time.Second, 40 * time.Second}, 100), b: New(settings, 200)}
+	p.a.SetPeers([]proto.NodeID{"b"})
+	a, _ := p.complete(p.nextCall())
+	require.True(t, a.NeedsTick)
+	slow := p.nextCall()
+	require.Equal(t, p.now+time.Second, p.a.Tick(p.now, false), "also while a pulse is under way")
+	a, _ = p.complete(slow)
+	require.False(t, a.NeedsTick)
+
+	p.b.settings = p.a.settings
+	p.complete(p.nextCall())
+	require.Equal(t, p.a.settings.Period(), p.a.outboundTo("b").period)
+}

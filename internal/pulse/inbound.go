@@ -47,6 +47,7 @@ func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) 
 		x.deliver(i.Link, true, p.Notices)
 	}
 	i.answer.Link, i.answer.Window = i.ID, uint64(max(1, maxCalling/len(x.in)))
+	i.answer.Timeout = uint64(x.settings.ElectionTimeout)
 	if p.Number == 0 { // the other peers may not have asked for their links yet
 		i.answer.Window = 1
 	}

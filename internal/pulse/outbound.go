@@ -19,6 +19,7 @@ type outbound struct {
 	call       uint64 // the serial of the one under way; 0: none
 	isRefusing bool   // the last call has reached a peer that takes no pulses
 	dueAt      time.Duration
+	period     time.Duration // between its pulses without notices
 }
 
 func (x *Exchange) outboundTo(peer proto.NodeID) *outbound {
@@ -32,7 +33,7 @@ func (x *Exchange) outboundTo(peer proto.NodeID) *outbound {
 func (x *Exchange) SetPeers(peers []proto.NodeID) {
 	next := make([]outbound, len(peers))
 	for i, peer := range peers {
-		next[i].Peer = peer
+		next[i].Peer, next[i].period = peer, x.settings.Period()
 	}
 	for _, o := range x.out {
 		if i, stays := slices.BinarySearch(peers, o.Peer); stays {
@@ -50,6 +51,7 @@ func (x *Exchange) tickOutbound(now time.Duration, o *outbound) {
 		x.endOutbound(o)
 		o.IsAbsent = true
 	}
+	x.alarm = min(x.alarm, nextMultiple(now, o.period))
 	if o.call != 0 || x.isStalled {
 		return
 	}
@@ -67,11 +69,23 @@ func (x *Exchange) call(now time.Duration, o *outbound) {
 		o.last.Notices, o.hasMore = o.mail.take()
 	}
 	x.lastCall++
-	o.isAnswered, o.call, o.dueAt = false, x.lastCall, nextMultiple(now, x.settings.Period())
+	o.isAnswered, o.call, o.dueAt = false, x.lastCall, nextMultiple(now, o.period)
 	if len(o.last.Notices) > 0 {
 		o.dueAt = nextMultiple(now, x.settings.HeartbeatInterval)
 	}
 	x.effects.Calls = append(x.effects.Calls, Call{o.Peer, o.last, o.call})
+}
+
+// adaptPeriod makes the pulses frequent enough for a peer whose election timeout is shorter than this host's.
+func (x *Exchange) adaptPeriod(now time.Duration, o *outbound, peerTimeout uint64) {
+	s := x.settings
+	if peerTimeout > 0 && peerTimeout < uint64(s.ElectionTimeout) {
+		s.ElectionTimeout = time.Duration(peerTimeout)
+	}
+	if s.Period() < o.period {
+		o.dueAt, x.effects.NeedsTick = min(o.dueAt, nextMultiple(now, s.Period())), true
+	}
+	o.period = s.Period()
 }
 
 func (x *Exchange) endOutbound(o *outbound) {
@@ -112,6 +126,7 @@ func (x *Exchange) Answered(now time.Duration, c Call, a proto.PulseAnswer) {
 	}
 	o.ID, o.HeardAt, o.isAnswered = a.Link, now, true
 	o.IsAbsent, o.IsDraining, o.IsOneWay = false, a.IsDraining, a.IsOneWay
+	x.adaptPeriod(now, o, a.Timeout)
 	x.deliver(o.Link, false, a.Notices)
 	if o.hasMore || a.HasMore || now >= o.dueAt {
 		x.call(now, o)

@@ -91,6 +91,19 @@ func TestIdleGroupsSendOnlyPulses(t *testing.T) {
 	})
 }
 
+func TestGroupsStayAsleepOnHostsWithShorterTimeoutsThanTheLeader(t *testing.T) {
+	slowLeader := func(c *raft.HostConfig) {
+		if c.ID == "a" {
+			c.ElectionTimeout = 4 * electionTimeout
+		}
+	}
+	inBubble(t, 3, options{configure: slowLeader}, func(t *testing.T, f *fleet) {
+		groups := f.found(3)
+		f.sleepOn("a", groups)
+		f.requireQuiet(20 * electionTimeout)
+	})
+}
+
 func TestSleepersReplaceALostLeaderWithoutCallers(t *testing.T) {
 	for name, lose := range map[string]func(*fleet){
 		"crash":       func(f *fleet) { f.network.Isolate("a"); f.crash("a") },
