@@ -9,11 +9,13 @@ import (
 
 // Slots lets a number of users do something at once. The others wait in line.
 type Slots struct {
-	Size int
+	Size      int
+	MaxPassed int // how many hurried claims in a row may pass the others; 0: any number
 
 	mu             sync.Mutex // guards what follows
 	taken          int
 	urgent, others list.List // the line, of claims
+	passed         int       // hurried claims, since the last of the others got a slot
 }
 
 // Taken returns how many slots are held.
@@ -53,17 +55,30 @@ func (c *Claim) Want(isWanted bool) {
 	default:
 		c.leaveLine()
 	}
-	var next *Claim
-	if first := cmp.Or(s.urgent.Front(), s.others.Front()); s.taken < s.Size && first != nil {
-		next = first.Value.(*Claim)
-		next.leaveLine()
-		next.isHeld.Store(true)
-		s.taken++
-	}
+	next := s.serveNext()
 	s.mu.Unlock()
 	if next != nil {
 		next.Wake()
 	}
+}
+
+// serveNext gives a free slot to a claim that waits, and returns that, or nil. mu is held.
+func (s *Slots) serveNext() *Claim {
+	first := cmp.Or(s.urgent.Front(), s.others.Front())
+	if first == nil || s.taken >= s.Size {
+		return nil
+	}
+	if s.MaxPassed > 0 && s.passed >= s.MaxPassed {
+		first = cmp.Or(s.others.Front(), first)
+	}
+	next := first.Value.(*Claim)
+	if s.passed++; !next.isUrgent || s.others.Len() == 0 {
+		s.passed = 0
+	}
+	next.leaveLine()
+	next.isHeld.Store(true)
+	s.taken++
+	return next
 }
 
 func (c *Claim) leaveLine() {

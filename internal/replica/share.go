@@ -48,6 +48,7 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
 	b.Elections.Size, b.Foundings.Size = MaxElections, maxFoundings
+	b.Elections.MaxPassed = 3 // groups with callers and without a majority campaign for ever
 	b.Host.Store(new(HostState))
 	return b
 }
