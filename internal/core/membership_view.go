@@ -56,9 +56,11 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	return s
 }
 
-// HasLostDisk reports whether the cluster is known to have counted on an earlier disk of this node.
+// HasLostDisk reports whether the cluster is known to have counted on an earlier disk of this node, or has given up
+// the present one for a repair.
 func (d *Driver) HasLostDisk(now time.Duration) bool {
-	return d.missedUntil > 0 || d.MembershipView(now).WasKnown
+	isReplaced := d.core.configuration.Slot(d.core.settings.ID).Intent.Stage != 0
+	return isReplaced || d.missedUntil > 0 || d.MembershipView(now).WasKnown
 }
 
 func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }

@@ -196,8 +196,11 @@ func (d *Driver) awaitsPromotion() bool {
 	committed, own := c.ConfigurationAt(c.commitIndex), c.configuration.Origins[c.settings.ID]
 	isUnnamed := own.Disk == 0 && own.Added > 0 && c.configuration.Index >= d.reconfiguration.announced // by a leader of version 0.1.0
 	switch s := committed.Slot(c.settings.ID); {
-	case !c.Counts(c.configuration) && !isUnnamed, !s.IsMember(), s.Added != own.Added:
+	case !c.Counts(c.configuration) && !isUnnamed:
 		return asks
+	case !s.IsMember(), s.Added != own.Added: // its addition is not committed yet
+		latest := c.configuration.Slot(c.settings.ID)
+		return asks || latest.Intent.Role == proto.Voter || own.Added > 0 && latest.Role == proto.Voter
 	case committed.IsVoter(s.ID):
 		return false
 	case s.Intent.Role != 0:

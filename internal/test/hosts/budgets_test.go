@@ -41,14 +41,18 @@ func counters(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMac
 
 // slowDisks gives each sync a duration, so that virtual time passes under load.
 func (f *fleet) slowDisks(d time.Duration) {
-	for _, m := range f.machines {
-		m.disk.Inject(func(op vfs.Op) error {
-			if op.Kind == vfs.OpSync {
-				time.Sleep(d)
-			}
-			return nil
-		})
+	for _, id := range f.ids {
+		f.slowDisk(id, d)
 	}
+}
+
+func (f *fleet) slowDisk(id raft.NodeID, d time.Duration) {
+	f.machines[id].disk.Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			time.Sleep(d)
+		}
+		return nil
+	})
 }
 
 // peaks are the largest values that a fleet has shown.

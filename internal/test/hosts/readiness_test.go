@@ -1,6 +1,8 @@
 package hosts_test
 
 import (
+	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -90,6 +92,68 @@ func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
 		f.create("c", 3, abc...)
 		time.Sleep(2 * convergeTime)
 		require.ErrorContains(t, f.unready("c"), "member: 2 groups")
+	})
+}
+
+// Its admission comes so late that its peers do not announce the group any more, and takes a while to commit.
+func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
+	var admits atomic.Bool
+	admitLater := func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error {
+			if !admits.Load() {
+				return raft.ErrNotAccepted
+			}
+			return nil
+		}
+	}
+	inBubble(t, 3, options{configure: admitLater}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.slowDisk("b", heartbeat)
+		f.wipe("c")
+		time.Sleep(12 * electionTimeout)
+		admits.Store(true)
+		f.awaitReady("c")
+		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
+	})
+}
+
+// The group is younger than the host, and the replica gets no answer when it asks for the repair.
+func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		time.Sleep(convergeTime)
+		groups := f.found(2)
+		f.propose(2, "the victim")
+		f.propose(2, "later")
+		f.sleepOn("a", groups)
+		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			r, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: isAnswer && to == "c" && len(r.Payload) > 60} // a ticket is longer than the answer to a pulse
+		})
+		f.flip("c", ".wal", "the victim")
+		f.eventually("the leader consents", func() bool { return f.roles(2) == "a:voter b:voter c:learner " })
+		time.Sleep(2 * electionTimeout)
+		require.ErrorContains(t, f.unready("c"), "voter: group 2")
+	})
+}
+
+// The group is younger than the host, and the replica cannot keep working until a leader consents.
+func TestReplicaBetweenTwoDisksIsNotJoining(t *testing.T) {
+	noScrubs := func(c *raft.HostConfig) {
+		repairs(c)
+		c.ScrubInterval, c.LogCacheBytes = -1, 1
+		c.Admit = func(context.Context, raft.JoinRequest) error { return raft.ErrNotAccepted }
+	}
+	inBubble(t, 4, options{configure: noScrubs}, func(t *testing.T, f *fleet) {
+		time.Sleep(convergeTime)
+		f.found(1)
+		f.create("c", 2, "c")
+		f.propose(2, "the victim")
+		f.propose(2, "later")
+		f.awaitReady("c")
+		f.flip("c", ".wal", "the victim")
+		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d")))
+		f.eventually("c leaves its disk", func() bool { return slices.Contains(f.node("c", 2).Status().Causes, raft.CauseRepairing) })
+		require.ErrorContains(t, f.unready("c"), "node: group 2")
 	})
 }
 
