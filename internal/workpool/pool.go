@@ -13,6 +13,10 @@ import (
 // maxIdle is how many workers wait for work. Others end.
 const maxIdle = 32
 
+// maxShift is how many tasks a worker runs before the next one takes over. Otherwise each worker would use up its time slice
+// under a long backlog, and bring in another. The goroutines of connections would wait for them all, and peers would miss the host.
+const maxShift = 64
+
 // Pool is a queue of tasks, and the workers that run them. The zero value is ready to use.
 type Pool struct {
 	workers sync.WaitGroup
@@ -110,10 +114,11 @@ func (p *Pool) addWorker() chan bool {
 	return calls
 }
 
-// drain runs tasks until none is queued. It then makes its worker idle, or ends it.
+// drain runs tasks until none is queued, or its shift is over. It then makes its worker idle, or ends it.
 func (p *Pool) drain(calls chan bool) {
 	p.mu.Lock()
-	for p.isComing = false; p.first != nil; {
+	p.isComing = false
+	for runs := 0; runs < maxShift && p.first != nil; runs++ {
 		t := p.first
 		p.first, t.next, t.isDue = t.next, nil, false
 		p.unlock(true)
@@ -122,12 +127,15 @@ func (p *Pool) drain(calls chan bool) {
 		t.isFree = goesOn
 		p.queueIfDue(t, InTurn)
 	}
-	if p.last = nil; p.isClosed || len(p.idle) == maxIdle {
+	if p.first == nil {
+		p.last = nil
+	}
+	if p.isClosed || len(p.idle) == maxIdle {
 		close(calls)
 	} else {
 		p.idle = append(p.idle, calls)
 	}
-	p.mu.Unlock()
+	p.unlock(true)
 }
 
 // Close waits for the tasks that are queued or running, and ends the workers. No task may become due after that.

@@ -46,6 +46,27 @@ func TestBlockedTasksHoldUpNoOther(t *testing.T) {
 	})
 }
 
+func TestBacklogLetsOtherGoroutinesRun(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	withPool(t, func(t *testing.T, p *Pool) {
+		const runs = 20 * maxShift
+		var done, doneBefore atomic.Int64
+		var task *Task
+		task = p.add(func() {
+			if done.Load() == 0 {
+				go func() { doneBefore.Store(done.Load()) }()
+			}
+			if done.Add(1) < runs {
+				task.Wake(InTurn)
+			}
+		})
+		task.Wake(InTurn)
+		synctest.Wait()
+		require.EqualValues(t, runs, done.Load())
+		require.Less(t, doneBefore.Load(), int64(runs))
+	})
+}
+
 func TestWakesDuringARunCauseOneMore(t *testing.T) {
 	withPool(t, func(t *testing.T, p *Pool) {
 		runs, release := 0, make(chan struct{})
