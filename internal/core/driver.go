@@ -278,6 +278,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.advanceSleep(now)
 	d.core.recordName()
 	effects := d.core.finish(now)
+	d.releasePlace(now)
 	d.collect(effects)
 	if batch, ok := d.core.nextWrite(now); ok {
 		d.work.Save = placed(&d.spareSave, batch)

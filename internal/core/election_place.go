@@ -8,36 +8,57 @@ import (
 
 // A host has a number of places for elections, because thousands at once would make each other time out. A replica
 // needs one to campaign, or to hand over by preference. It votes without one.
+//
+// An idle group keeps its place until it sleeps. Its heartbeats until then cost more than its election, so a host that
+// elected as fast as it can would soon fail to serve its new leaders, and lose them again.
 
 // electionPlace is a replica's use of such a place.
 type electionPlace struct {
 	isWanted    bool          // by the last tick
 	since       time.Duration // when it was last wanted, or began to be used
 	isUsed      bool
+	isDecided   bool          // the election or handover is over
 	urgentUntil time.Duration // a caller has lately found no leader here
 }
 
 // takePlace reports whether an election may begin. Otherwise the replica turns again once it has a place.
 func (c *Core) takePlace(now time.Duration) bool {
 	p := &c.place
-	p.isWanted, p.isUsed, p.since = c.allowance.LacksPlace, c.isHosted && !c.allowance.LacksPlace, now
+	p.isWanted, p.isUsed, p.isDecided, p.since = c.allowance.LacksPlace, c.isHosted && !c.allowance.LacksPlace, false, now
 	return !p.isWanted
 }
 
 // placeEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
 // moment, which bounds the rate of hopeless ones.
 func (c *Core) placeEnd() time.Duration {
+	if c.place.isDecided {
+		return c.place.since + drowsyTimeouts*c.settings.ElectionTimeout
+	}
 	if c.role == proto.Follower || c.role == proto.PreCandidate && len(c.ballots) >= c.configuration.Voters()-1 {
 		return c.place.since + 2*c.settings.HeartbeatInterval
 	}
 	return c.place.since + c.settings.ElectionTimeout
 }
 
-func (c *Core) releasePlace(now time.Duration) {
-	if p := &c.place; p.isUsed {
-		isOver := c.leader != "" && (c.role != proto.Leader || c.handover == nil && c.committedInTerm())
-		p.isUsed = !isOver && now < c.placeEnd()
+// drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its place.
+const drowsyTimeouts = 3
+
+func (d *Driver) releasePlace(now time.Duration) {
+	c, p := d.core, &d.core.place
+	if !p.isUsed {
+		return
 	}
+	p.isDecided = p.isDecided || c.leader != "" && (c.role != proto.Leader || c.handover == nil && c.committedInTerm())
+	p.isUsed = now < c.placeEnd() && !(p.isDecided && (d.sleep.isAsleep || c.hasWorked() || c.leader == ""))
+}
+
+// hasWorked reports whether the present term has seen commands, changes or reads.
+func (c *Core) hasWorked() bool {
+	last := c.log.last()
+	if last == c.marked {
+		last--
+	}
+	return c.log.lastTerm() == c.currentTerm && last > c.log.newest.First || c.readRound > 0
 }
 
 // noteCallerWithoutLeader lets the group's election pass those that nobody waits for.

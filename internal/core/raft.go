@@ -267,7 +267,6 @@ func (c *Core) finish(now time.Duration) effects {
 		c.scheduleNotice(now)
 	}
 	c.endObsoleteTransfer()
-	c.releasePlace(now)
 	out := c.out
 	c.out = effects{}
 	return out

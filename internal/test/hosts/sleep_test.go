@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -315,6 +316,27 @@ func TestHostBoundsItsElections(t *testing.T) {
 		for i, at := range began[256:] {
 			require.GreaterOrEqual(t, at.Sub(began[i]), electionTimeout)
 		}
+	})
+}
+
+// Only a can campaign, and its new leaders cannot fall asleep.
+func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		groups := f.foundMany()
+		f.sleepOn("b", groups)
+		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			_, isVote := message.(*raft.VoteRequest)
+			_, isPulse := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: from == "b" || to == "b" || isPulse || isVote && from == "c"}
+		})
+		time.Sleep(3*electionTimeout + heartbeat)
+		require.Equal(t, 256, f.host("a").Status().Leading)
+		for _, group := range slices.DeleteFunc(groups, func(g raft.GroupID) bool { return f.leaderNow(g) == "" })[:10] {
+			f.propose(group, "work")
+		}
+		time.Sleep(heartbeat)
+		require.Equal(t, 266, f.host("a").Status().Leading)
+		f.eventually("the others get their turn", func() bool { return f.host("a").Status().Leading == manyGroups })
 	})
 }
 
