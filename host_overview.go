@@ -86,8 +86,9 @@ func sumReadiness(views []groupView, options ReadyOptions) Readiness {
 	return sum
 }
 
-// maxViewed is how many replicas are asked for their status at once.
-const maxViewed = 64
+// maxViewed is how many replicas are asked for their status at once. Each batch waits behind all turns that are due, which
+// are thousands while a host is in trouble.
+const maxViewed = 512
 
 // viewGroups returns a view of each replica, in the order of their groups.
 func (h *Host) viewGroups(tenants []*host.Tenant, options ReadyOptions) []groupView {
