@@ -7,7 +7,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raft/raft"
@@ -25,14 +27,21 @@ var errNoReplica = fmt.Errorf("%w: this host has no replica of the group that kn
 // routes returns the API for clients, for other hosts, and for operators. It has no authentication.
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()
-	for _, method := range []string{"GET", "PUT", "DELETE"} {
-		mux.Handle(method+" /kv/{key...}", endpoint(s.serveKey))
+	methods := []string{"GET", "HEAD", "PUT", "DELETE"}
+	for _, method := range methods {
+		mux.Handle(method+" /kv/", endpoint(s.serveKey))
 		mux.Handle(method+" /local/kv", endpoint(s.serveLocalKey))
 	}
 	mux.Handle("GET /local/members/{group}", endpoint(s.serveLocalMembers))
 	mux.Handle("/raft/", http.StripPrefix("/raft", admin.HostHandler(s.host, admin.Options{AllowChanges: true, Actions: s.actions})))
 	mux.Handle("GET /{$}", http.RedirectHandler("/raft/", http.StatusFound))
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/kv/") && slices.Contains(methods, r.Method) {
+			endpoint(s.serveKey).ServeHTTP(w, r) // the mux would redirect the key "a//b" to "a/b"
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	})
 }
 
 // endpoint gets the method and the body of a request. The method is never HEAD.
@@ -56,7 +65,7 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *server) serveKey(r *http.Request, method string, value []byte) answer {
-	key := r.PathValue("key")
+	key := strings.TrimPrefix(r.URL.Path, "/kv/")
 	if key == "" || len(key) > maxKeyBytes {
 		return answer{http.StatusBadRequest, fmt.Appendf(nil, "the key has %d bytes: want 1 to %d\n", len(key), maxKeyBytes)}
 	}

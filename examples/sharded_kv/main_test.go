@@ -117,6 +117,8 @@ func checkKeys(t *testing.T, web []string) {
 		require.Equal(t, http.StatusNoContent, call(1, "DELETE", key, "").status)
 		require.Equal(t, http.StatusNotFound, call(2, "GET", key, "").status)
 	}
+	require.Equal(t, http.StatusNoContent, call(0, "PUT", "x//../y", "as typed").status)
+	require.Equal(t, answer{http.StatusOK, []byte("as typed")}, send(t.Context(), web[0], request{"GET", "/kv/x//../y", nil}))
 	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "", "").status)
 	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "k", strings.Repeat("x", maxValueBytes+1)).status)
 }
