@@ -44,7 +44,6 @@ type row struct {
 	Trials   int  `json:"trials,omitempty"`   // changes of the leader in a cell
 	Frozen   bool `json:"frozen,omitempty"`   // the leader is stopped, not killed
 	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
-	Wakes    bool `json:"wakes,omitempty"`    // sleeping groups are woken, by writes and by a kill
 
 	Members   int           `json:"members,omitempty"`   // 0: three
 	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
@@ -99,7 +98,7 @@ func allRows() []row {
 		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
 	}
 	return append(all,
-		row{Kind: sleeping, Bytes: 128, Groups: 1000, Wakes: true},
+		row{Kind: sleeping, Bytes: 128, Groups: 1000},
 		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
 }
 

@@ -41,10 +41,8 @@ func (t task) sleep(ctx context.Context, s samples) error {
 	if err := t.measureIdle(ctx, hs, s); err != nil {
 		return err
 	}
-	if t.Row.Wakes {
-		if err := t.measureWaking(ctx, hs, s); err != nil {
-			return err
-		}
+	if err := t.measureWaking(ctx, hs, s); err != nil {
+		return err
 	}
 	_, err = t.awaitEqual(ctx, hs)
 	return err

@@ -135,7 +135,7 @@ func TestGroups(t *testing.T) {
 }
 
 func TestSleepingGroups(t *testing.T) {
-	r := row{Kind: sleeping, Bytes: 128, Groups: 48, Wakes: true}
+	r := row{Kind: sleeping, Bytes: 128, Groups: 48}
 	m, _ := smoke(t, ours, []row{r})
 	rs, err := readResults(resultsFile(m.out))
 	require.NoError(t, err)
