@@ -9,13 +9,15 @@ import (
 
 // Slots lets a number of users do something at once. The others wait in line.
 type Slots struct {
-	Size      int
-	MaxPassed int // how many hurried claims in a row may pass the others; 0: any number
+	Size int
+	// Parts, if not 0, keeps each kind of claims from shutting the other out. One of that many parts of the slots is
+	// only for hurried claims, and they leave one of that many slots in a row to the others.
+	Parts int
 
 	mu             sync.Mutex // guards what follows
-	taken          int
-	urgent, others list.List // the line, of claims
-	passed         int       // hurried claims, since the last of the others got a slot
+	taken, hurried int        // slots that are held, and by hurried claims
+	urgent, others list.List  // the line, of claims
+	passed         int        // hurried claims, since the last of the others got a slot
 }
 
 // Taken returns how many slots are held.
@@ -31,7 +33,7 @@ type Claim struct {
 	Wake  func() // is called when the claim gets a slot; must not block
 
 	place    *list.Element // in line; guarded by the mu of the slots
-	isUrgent bool
+	isUrgent bool          // likewise
 	isWanted bool
 	isHeld   atomic.Bool
 }
@@ -44,32 +46,29 @@ func (c *Claim) Want(isWanted bool) {
 	if isWanted == c.isWanted {
 		return
 	}
-	c.isWanted, c.isUrgent = isWanted, false
 	s := c.Slots
 	s.mu.Lock()
+	wasUrgent := c.isUrgent
+	c.isWanted, c.isUrgent = isWanted, false
 	switch {
 	case isWanted:
 		c.place = s.others.PushBack(c)
 	case c.isHeld.Swap(false):
-		s.taken--
+		if s.taken--; wasUrgent {
+			s.hurried--
+		}
 	default:
 		c.leaveLine()
 	}
-	next := s.serveNext()
-	s.mu.Unlock()
-	if next != nil {
-		next.Wake()
-	}
+	s.serveAndUnlock()
 }
 
-// serveNext gives a free slot to a claim that waits, and returns that, or nil. mu is held.
-func (s *Slots) serveNext() *Claim {
-	first := cmp.Or(s.urgent.Front(), s.others.Front())
+// serveAndUnlock gives a free slot to a claim that waits. mu is held.
+func (s *Slots) serveAndUnlock() {
+	first := s.firstInLine()
 	if first == nil || s.taken >= s.Size {
-		return nil
-	}
-	if s.MaxPassed > 0 && s.passed >= s.MaxPassed {
-		first = cmp.Or(s.others.Front(), first)
+		s.mu.Unlock()
+		return
 	}
 	next := first.Value.(*Claim)
 	if s.passed++; !next.isUrgent || s.others.Len() == 0 {
@@ -77,8 +76,24 @@ func (s *Slots) serveNext() *Claim {
 	}
 	next.leaveLine()
 	next.isHeld.Store(true)
-	s.taken++
-	return next
+	if s.taken++; next.isUrgent {
+		s.hurried++
+	}
+	s.mu.Unlock()
+	next.Wake()
+}
+
+// firstInLine returns the claim whose turn it is, or nil. mu is held.
+func (s *Slots) firstInLine() *list.Element {
+	urgent, other := s.urgent.Front(), s.others.Front()
+	switch {
+	case s.Parts > 0 && s.taken-s.hurried >= s.Size-s.Size/s.Parts:
+		return urgent
+	case s.Parts > 0 && s.passed+1 >= s.Parts:
+		return cmp.Or(other, urgent)
+	default:
+		return cmp.Or(urgent, other)
+	}
 }
 
 func (c *Claim) leaveLine() {
@@ -91,11 +106,11 @@ func (c *Claim) leaveLine() {
 func (c *Claim) Hurry() {
 	s := c.Slots
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if c.place != nil && !c.isUrgent {
 		c.leaveLine()
 		c.place, c.isUrgent = s.urgent.PushBack(c), true
 	}
+	s.serveAndUnlock()
 }
 
 // Try takes a slot if one is free, and reports whether the claim has one. It neither joins the line nor calls Wake.
@@ -103,7 +118,7 @@ func (c *Claim) Try() bool {
 	s := c.Slots
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.isWanted && s.taken < s.Size { // so the line is empty
+	if !c.isWanted && s.taken < s.Size { // without Parts the line is then empty
 		c.isWanted = true
 		c.isHeld.Store(true)
 		s.taken++

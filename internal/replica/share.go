@@ -48,7 +48,7 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
 	b.Elections.Size, b.Foundings.Size = MaxElections, maxFoundings
-	b.Elections.MaxPassed = 3 // groups with callers and without a majority campaign for ever
+	b.Elections.Parts = 4 // idle groups keep their places long, and those with callers and no majority campaign for ever
 	b.Host.Store(new(HostState))
 	return b
 }

@@ -330,12 +330,17 @@ func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.
 			return raft.Verdict{Drop: from == "b" || to == "b" || isPulse || isVote && from == "c"}
 		})
 		time.Sleep(3*electionTimeout + heartbeat)
-		require.Equal(t, 256, f.host("a").Status().Leading)
-		for _, group := range slices.DeleteFunc(groups, func(g raft.GroupID) bool { return f.leaderNow(g) == "" })[:10] {
+		require.Equal(t, 192, f.host("a").Status().Leading)
+		for _, group := range slices.DeleteFunc(slices.Clone(groups), func(g raft.GroupID) bool { return f.leaderNow(g) == "" })[:10] {
 			f.propose(group, "work")
 		}
-		time.Sleep(heartbeat)
-		require.Equal(t, 266, f.host("a").Status().Leading)
+		time.Sleep(heartbeat / 2)
+		require.Equal(t, 202, f.host("a").Status().Leading)
+		waiting := groups[slices.IndexFunc(groups, func(g raft.GroupID) bool { return f.leaderNow(g) == "" })]
+		_, err := f.node("a", waiting).Propose(f.context(), []byte("too early"))
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+		time.Sleep(heartbeat / 2)
+		require.NotEmpty(t, f.leaderNow(waiting), "a caller waits for no idle group")
 		f.eventually("the others get their turn", func() bool { return f.host("a").Status().Leading == manyGroups })
 	})
 }
