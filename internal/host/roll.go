@@ -159,7 +159,7 @@ func (h *Host) missedGroups() []proto.GroupID {
 
 // IsJoining reports whether a replica with this status is new to its group, replaces no other, and has not caught up yet.
 func (t *Tenant) IsJoining(s *proto.Status) bool {
-	if t.hasLostDisk() || s.Has(proto.CauseApplyStalled) || s.Has(proto.CauseRepairing) {
+	if t.hasLostDisk() || s.Has(proto.CauseApplyStalled) {
 		return false
 	}
 	if t.isAddition {
