@@ -77,7 +77,11 @@ func (t *tool) hostStatus(ctx context.Context) error {
 	for _, load := range s.Busiest {
 		rows = append(rows, row{"Busy", fmt.Sprintf("group %d, %v entries per second", load.Group, load.EntriesPerSecond)})
 	}
-	if err := t.print(s, rows...); err != nil || unready == nil {
+	withReadiness := struct {
+		raft.HostStatus
+		Readiness raft.Readiness `json:"readiness"`
+	}{s, o.Readiness}
+	if err := t.print(withReadiness, rows...); err != nil || unready == nil {
 		return err
 	}
 	return failf(exitUnhealthy, "%s is not ready: %w", s.ID, unready)

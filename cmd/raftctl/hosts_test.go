@@ -27,6 +27,7 @@ func TestGroupsShowsTheTroubledOnesFirst(t *testing.T) {
 		hosts := s.startHosts()
 		s.run("groups", 0, `REASON\n(\d +healthy .*\n){5}Groups: 5 healthy.\n$`)
 		s.run("status", 0, `Host +a\nReady +true`)
+		s.run("status -o json", 0, `"id":"a".*"readiness":\[{"name":"host"}`)
 		s.run("events", 0, `group=\d`)
 		node, _ := hosts.ByID["c"].Node(3)
 		require.NoError(t, node.Stop(t.Context()))
