@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,14 +76,14 @@ func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	if !testenv.Full() {
 		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")
 	}
-	ids := []raft.NodeID{"a", "b", "c", "d"}
-	dir, at := t.TempDir(), testenv.FreeAddresses(t, append(ids, "a-http", "b-http", "c-http", "d-http")...)
+	ids := []raft.NodeID{"a", "b", "c", "d", "e"}
+	dir, at := t.TempDir(), testenv.FreeAddresses(t, append(ids, "a-http", "b-http", "c-http", "d-http", "e-http")...)
 	web := []string{at["a-http"], at["b-http"], at["c-http"], at["d-http"]}
 	start := func(id raft.NodeID) (kill func()) {
 		return startProcess(t, "-id", string(id), "-dir", filepath.Join(dir, string(id)), "-raft", at[id], "-http", at[id+"-http"],
 			"-founders", fmt.Sprintf("a=%s, b=%s, c=%s", at["a"], at["b"], at["c"]))
 	}
-	killA, killB, _ := start("a"), start("b"), start("c")
+	killA, killB, killC := start("a"), start("b"), start("c")
 	awaitSettled(t, web[:3])
 	writers := startLoad(t.Context(), web)
 	defer writers.stop()
@@ -99,6 +100,17 @@ func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	require.NotEmpty(t, keys)
 	require.NoError(t, verify(t.Context(), web[0], keys))
 	checkKeys(t, web)
+
+	killC() // for good, and e takes its place
+	web[2] = at["e-http"]
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(web, func(address string) bool {
+			return send(t.Context(), address, request{method: "DELETE", path: "/raft/groups/1/members/c"}).status/100 == 2
+		})
+	}, settleTimeout, 100*time.Millisecond)
+	start("e")
+	awaitSettled(t, web)
+	require.NoError(t, verify(t.Context(), web[2], keys))
 }
 
 func checkKeys(t *testing.T, web []string) {

@@ -90,22 +90,43 @@ func (s *server) placeGroup(ctx context.Context, group raft.GroupID, node *raft.
 	}
 }
 
-// move makes the owners voters, and only then removes the other members.
+// move makes the owners voters, and only then removes the other members that run.
 func (s *server) move(ctx context.Context, group raft.GroupID, leader *raft.Node) error {
 	owners, members := s.owners(group), leader.Status().Members
 	for _, owner := range owners {
 		if roleOf(members, owner.ID) != raft.Voter {
+			if err := s.removeAbsent(ctx, leader, owners); err != nil {
+				return err
+			}
 			if err := leader.EnsureMember(ctx, raft.Member{ID: owner.ID, Address: owner.Address, Role: raft.Voter}); err != nil {
 				return err
 			}
 		}
 	}
-	for _, m := range members {
+	for _, m := range leader.Status().Members {
 		if roleOf(owners, m.ID) == 0 && len(owners) == replicas {
 			return leader.RemoveMember(ctx, m.ID)
 		}
 	}
 	return nil
+}
+
+// removeAbsent prepares for a new voter, which the library does not promote beside a dead one. It fails while an owner is down.
+func (s *server) removeAbsent(ctx context.Context, leader *raft.Node, owners []raft.Member) error {
+	var absent raft.NodeID
+	for _, peer := range s.host.Status().Peers {
+		switch {
+		case !peer.Absent:
+		case roleOf(owners, peer.ID) != 0:
+			return fmt.Errorf("its owner %s does not answer", peer.ID)
+		case roleOf(leader.Status().Members, peer.ID) != 0:
+			absent = peer.ID
+		}
+	}
+	if absent == "" || len(owners) < replicas {
+		return nil
+	}
+	return leader.RemoveMember(ctx, absent)
 }
 
 // deleteIfRemoved asks the group, because a replica may never learn of its removal.
