@@ -141,6 +141,9 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time
 	if i := slices.IndexFunc(v.members, func(id NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
 		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
 	}
+	if id := v.node.replica.Vacancy(); id != nil {
+		v.worsen(urgencyPeerTrouble, string(*id)+" has not returned with a new disk")
+	}
 	if t.HasUsedLogShare() {
 		v.worsen(urgencyOwnTrouble, longLogReason)
 	}

@@ -21,7 +21,7 @@ import (
 // peers are as Config.Peers with Config.Join. To found a group, call Create on each founder with the same peers: the
 // group begins once all of them run. A replica that finds the group existing asks it for admission, see Config.Admit.
 // Without peers it waits to be added, or for [Node.Found]. To move a replica here, Create is not needed: the leader's
-// [Node.AddVoter] opens it.
+// [Node.AddVoter] opens it. If the group misses a replica that this host has lost, one without peers asks for that place.
 //
 // A host that has deleted a replica of the group never founds that group again, and no founder does with it.
 //

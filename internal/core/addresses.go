@@ -158,12 +158,13 @@ func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
 }
 
 // recordCallingLeader records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
-// because Config.Peers may name no other member.
-func (d *Driver) recordCallingLeader(beat *proto.Heartbeat) {
+// because Config.Peers may name no other member. A replica without peers heeds only a call that could have opened it.
+func (d *Driver) recordCallingLeader(h proto.Header, address string, isInvitation bool) {
 	a, c := &d.addresses, d.core
-	if len(a.configured) > 0 && c.configuration.Index == 0 && (c.isNew() || beat.Fingerprint == c.settings.Fingerprint) {
-		a.newLeader, a.changed = proto.Member{ID: beat.From, Address: beat.LeaderAddress}, true
-		a.recordAdvertised(beat.From, beat.LeaderAddress) // in case it is in Peers with another address
+	mayAsk := len(a.configured) > 0 || c.isHosted && isInvitation
+	if mayAsk && c.configuration.Index == 0 && (c.isNew() || h.Fingerprint == c.settings.Fingerprint) {
+		a.newLeader, a.changed = proto.Member{ID: h.From, Address: address}, true
+		a.recordAdvertised(h.From, address) // in case it is in Peers with another address
 	}
 }
 

@@ -100,6 +100,9 @@ func (d *Driver) askForDisk(id proto.NodeID, number proto.Index) {
 		Header: c.header(id, proto.WhichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
 		Address: c.settings.Address, Cluster: c.settings.Cluster, Members: &members,
 	}
+	if s := c.configuration.Slot(id); s.IsVacant {
+		question.Added = s.Generation
+	}
 	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
 }
 
@@ -123,6 +126,10 @@ func (d *Driver) handleDiskQuery(now time.Duration, r *proto.VoteRequest, respon
 		}
 		c.recordCluster(h.From, proto.ListedMembers(r))
 		c.abandonFounding(r.Header, proto.ListedMembers(r))
+		if r.Added > 0 && c.configuration.Index == 0 { // the vacancy may be for a disk that is lost too
+			d.noteMissed(now)
+			d.recordCallingLeader(r.Header, r.Address, r.Cluster == c.settings.Cluster)
+		}
 	}
 	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", proto.ErrOtherDisk, c.settings.ID)

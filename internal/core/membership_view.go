@@ -12,6 +12,7 @@ type MembershipView struct {
 	IsSettled bool // the configuration is committed, and not joint
 	Follows   bool // this node has heard from a leader within an election timeout
 	IsCurrent bool // this node has the configuration of a living leader
+	IsMissed  bool // its cluster has lately called another disk of this node
 	IsLeaving bool // a leader is about to confirm the removal of this node
 
 	WithholdsState     bool // it may differ from the majority's
@@ -36,7 +37,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s.WithholdsState, s.MayBeCopy = c.withholdsState(), c.claimedName() != ""
 	s.Follows = c.hasLeaderContact && now < max(c.leaderContact, d.lastPulse())+c.settings.ElectionTimeout
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
-	s.LedSince = d.reconfiguration.ledSince
+	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil
 	s.IsLeaving = s.Follows && c.belonged && !s.Counts
 	for _, met := range c.learned.KnownMembers {
 		if met.ID == c.settings.ID {
@@ -45,7 +46,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	mayExist := c.settings.NeverFounds || now < d.missedUntil || c.mayBeCalledSoon(d.isInPeers)
+	mayExist := c.settings.NeverFounds || s.IsMissed || c.mayBeCalledSoon(d.isInPeers)
 	s.KnowsNone = c.isNew() && !mayExist && len(s.Survivors) == 0 ||
 		c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {

@@ -77,11 +77,12 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	}
 	if err != nil {
 		if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
-			d.missedUntil = now + 10*c.settings.ElectionTimeout
+			d.noteMissed(now)
 			c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 		}
 		if isBeat && invalid == nil && errors.Is(err, proto.ErrOtherDisk) {
-			d.recordCallingLeader(beat)
+			disk, _ := proto.FindDisk(beat.Members, c.settings.ID)
+			d.recordCallingLeader(h, beat.LeaderAddress, proto.DisksDiffer(disk, c.settings.Incarnation) && beat.Cluster == c.settings.Cluster)
 			if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
 				c.recordDivergenceReport(h.From, beat.DiffersAt)
 			}
@@ -106,6 +107,11 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 		d.findLeader(beat)
 	}
 	return true
+}
+
+// noteMissed records that a cluster has counted on another disk of this node.
+func (d *Driver) noteMissed(now time.Duration) {
+	d.missedUntil = now + 10*d.core.settings.ElectionTimeout
 }
 
 // refuse answers a request with an error.

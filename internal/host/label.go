@@ -21,7 +21,7 @@ type label struct {
 	// No replica of it is a founder here again: that replica might repeat a vote, or begin a second history.
 	exists bool
 
-	replacesLostDisk bool                    // a leader's heartbeat has opened the replica
+	replacesLostDisk bool                    // a leader that missed an earlier replica has opened this one
 	peers            map[proto.NodeID]string // whom it asks until it is a member
 
 	adoption adoption

@@ -126,6 +126,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 		s.Driver.Peers, s.Procedures.Peers, s.RequireExisting = nil, nil, true
 		s.Procedures.HasWaited = len(t.label.peers) == 0 // so Node.Found may be repeated
 	}
+	s.Procedures.MayHaveLostDisk = s.Procedures.Join && len(t.label.peers) == 0 && t.label.generation == 1 // a deleted one does not return unasked
 	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
 }
 

@@ -155,7 +155,8 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		}
 	}
 	if errors.Is(err, proto.ErrUnknownMember) {
-		if !p.request.IsReturning { // its log may lack the removal
+		isUnused := m.MayHaveLostDisk && m.Configuration.Index == 0 // it goes on waiting to be added
+		if !p.request.IsReturning && !isUnused {                    // its log may lack the removal
 			m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
 		}
 		return fail(err)

@@ -25,6 +25,7 @@ type Settings struct {
 	Join              bool
 	HasWaited         bool // it has dropped Join as a member, and had no Peers
 	ReplacesLostDisk  bool // it asks to join only as the member that it was
+	MayHaveLostDisk   bool // it has no Peers, and does that once a leader misses it
 	ForwardsAll       bool
 	HasAdmit          bool
 	ApplyErrors       proto.ApplyErrors

@@ -42,7 +42,8 @@ type VoteRequest struct {
 	Transfer     bool // the leader asked for this election: stickiness does not refuse it (§3.10)
 
 	// Added is the entry that added the candidate, as far as it knows, or 0 for a founding member.
-	// Only nodes of version 0.1.0 use it.
+	// Only nodes of version 0.1.0 use that. In a question for the receiver's disk it is the entry that
+	// has given the receiver a vacancy, or 0.
 	Added Index
 
 	Address string // where the sender listens

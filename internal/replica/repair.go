@@ -25,6 +25,9 @@ func (r *Replica) beginMaintenance() {
 	if p := procedure.ForStartup(&r.settings.Procedures, r.ticket, r.hasPublishedMetadata); p != nil {
 		r.Begin(r.jobs, p, func(_ proto.Result, err error) { r.hasPublishedMetadata = r.hasPublishedMetadata || err == nil })
 	}
+	if r.settings.Procedures.MayHaveLostDisk && r.ticket == nil {
+		r.beginOwn(new(procedure.HealIfMissed))
+	}
 	if r.hasStaleTicket {
 		r.beginOwn(&procedure.OneAction{Begin: func(*procedure.StepContext) procedure.Action { return procedure.DiscardTicket{} }})
 	}

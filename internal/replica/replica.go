@@ -52,6 +52,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
+	vacancy       atomic.Pointer[proto.NodeID]
 	knowsLeader   atomic.Bool
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64

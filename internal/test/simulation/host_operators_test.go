@@ -47,7 +47,7 @@ func (n *node) tend() {
 	}
 	switch hasEnded, cause := t.Ended(); {
 	case !hasEnded:
-		if n.driver != nil && n.ticket == nil && n.driver.Configuration().Index == 0 && (isFounder || n.isNeeded()) && len(t.Peers()) == 0 {
+		if n.driver != nil && n.ticket == nil && n.driver.Configuration().Index == 0 && (isFounder || n.hasTombstone && n.isNeeded()) && len(t.Peers()) == 0 {
 			n.stop() // it waits to be added
 			n.create(n.usualPeers())
 		}
