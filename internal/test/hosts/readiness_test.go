@@ -301,3 +301,19 @@ func TestRenamedHostIsNotReadyWithoutTheReplicasThatItRefuses(t *testing.T) {
 		require.ErrorContains(t, f.unready("c"), "the first of group 2")
 	})
 }
+
+func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		f.create("d", 9, "d")
+		f.sleepOn("a", f.found(1))
+		f.awaitReady("d")
+		f.slowDisks(10 * time.Millisecond)
+		ctx, added, leader := f.context(), make(chan error, 1), f.leading(1)
+		go func() { added <- leader.AddVoter(ctx, member("d")) }()
+		f.awaitRoles(1, cVotes+"d:voter ")
+		f.network.Isolate("d")
+		require.NoError(t, <-added)
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("d"), "group 1")
+	})
+}
