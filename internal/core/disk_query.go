@@ -100,7 +100,7 @@ func (d *Driver) askForDisk(id proto.NodeID, number proto.Index) {
 		Header: c.header(id, proto.WhichDisk), Term: c.currentTerm + 1, PreVote: true, LastLogIndex: number,
 		Address: c.settings.Address, Cluster: c.settings.Cluster, Members: &members,
 	}
-	if s := c.configuration.Slot(id); s.IsVacant {
+	if s := c.configuration.Slot(id); s.IsVacant && d.searchOf(id).number == number {
 		question.Added = s.Generation
 	}
 	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})

@@ -81,8 +81,8 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 			c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 		}
 		if isBeat && invalid == nil && errors.Is(err, proto.ErrOtherDisk) {
-			disk, _ := proto.FindDisk(beat.Members, c.settings.ID)
-			d.recordCallingLeader(h, beat.LeaderAddress, proto.DisksDiffer(disk, c.settings.Incarnation) && beat.Cluster == c.settings.Cluster)
+			disk, isListed := proto.FindDisk(beat.Members, c.settings.ID)
+			d.recordCallingLeader(h, beat.LeaderAddress, isListed && disk != proto.AwaitedDisk && beat.Cluster == c.settings.Cluster)
 			if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
 				c.recordDivergenceReport(h.From, beat.DiffersAt)
 			}

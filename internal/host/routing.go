@@ -24,7 +24,7 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	call, isInvited := invitationIn(request, h.settings.ID)
 	isRenamed := isInvited && call.cluster != h.settings.Cluster && h.addressOf(call.from) == call.address
 	h.mu.Lock()
-	if isRenamed && call.isMissed { // it opens nothing, and yet it is no copy
+	if isRenamed && !call.isQuestion { // it opens nothing, and yet it is no copy
 		h.noteMissed(group)
 	}
 	t, err := h.openFor(group, call, isInvited)
@@ -71,12 +71,12 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 	case call.cluster != h.settings.Cluster:
 		return nil, fmt.Errorf("%w: host %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, id, h.settings.Cluster, call.from, call.cluster)
 	}
-	if call.isMissed {
+	if !call.isQuestion {
 		h.noteMissed(group)
 	}
 	last, err := h.checkRoomFor(group)
 	switch {
-	case err == nil && !call.isMissed && h.IsDraining():
+	case err == nil && call.isQuestion && h.IsDraining():
 		return nil, finalRefusal(h.drainingError(group))
 	case errors.Is(err, proto.ErrOverloaded):
 		return nil, finalRefusal(err)
@@ -88,7 +88,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 		return nil, h.refusals[group]
 	}
 	l := last.successor()
-	l.exists, l.peers, l.replacesLostDisk = true, nil, call.isMissed && t == nil && last.state != labelDeleted
+	l.exists, l.peers, l.replacesLostDisk = true, nil, !call.isQuestion && t == nil
 	if l.replacesLostDisk {
 		l.peers = map[proto.NodeID]string{call.from: call.address}
 	}
@@ -99,8 +99,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 type invitation struct {
 	from             proto.NodeID
 	address, cluster string
-	isQuestion       bool // the leader asks for the incarnation, in order to add it
-	isMissed         bool // the host is a member, or has a vacancy
+	isQuestion       bool // the leader asks for the incarnation, in order to add it; false if it only misses the one of a vacancy
 }
 
 // invitationIn returns the invitation for a host in a request. No other request opens a replica.
@@ -111,10 +110,10 @@ func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool)
 	}
 	switch r := request.(type) {
 	case *proto.VoteRequest:
-		return invitation{h.From, r.Address, r.Cluster, true, r.Added > 0}, h.Disk == proto.WhichDisk
+		return invitation{h.From, r.Address, r.Cluster, r.Added == 0}, h.Disk == proto.WhichDisk
 	case *proto.Heartbeat: // it states its members and its cluster once a heartbeat has failed
 		disk, isListed := proto.FindDisk(r.Members, id)
-		return invitation{h.From, r.LeaderAddress, r.Cluster, false, true}, isListed && disk == h.Disk && r.LeaderAddress != ""
+		return invitation{h.From, r.LeaderAddress, r.Cluster, false}, isListed && disk == h.Disk && r.LeaderAddress != ""
 	default:
 		return invitation{}, false
 	}

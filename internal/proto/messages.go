@@ -43,7 +43,7 @@ type VoteRequest struct {
 
 	// Added is the entry that added the candidate, as far as it knows, or 0 for a founding member.
 	// Only nodes of version 0.1.0 use that. In a question for the receiver's disk it is the entry that
-	// has given the receiver a vacancy, or 0.
+	// has given the receiver a vacancy, if the leader wants only the disk that it has admitted.
 	Added Index
 
 	Address string // where the sender listens

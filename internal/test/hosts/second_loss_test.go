@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // The stages through which the replica on c returns.
@@ -109,5 +110,61 @@ func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 		require.Equal(t, cIsVacant, f.roles(1))
 		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
 		f.awaitReady("c")
+	})
+}
+
+func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.beginReturn(true, cIsVacant)
+		f.network.Isolate("c")
+		f.remove("c", 2)
+		f.network.Heal()
+		time.Sleep(convergeTime)
+		require.False(t, f.has("c", 2))
+		require.ErrorContains(t, f.unready("c"), "group 2")
+		f.create("c", 2, abc...)
+		f.requireReturn()
+	})
+}
+
+func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.slowDisk("b", 10*time.Millisecond)
+		f.stop("c")
+		c := f.machines["c"]
+		old := c.disk
+		c.disk = vfs.NewMemory() // its volume is not mounted
+		f.start("c")
+		f.awaitRoles(1, cIsVacant)
+		f.crash("c")
+		c.disk = old
+		f.start("c")
+		time.Sleep(convergeTime)
+		require.Error(t, f.unready("c"))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("c")))
+		f.awaitReady("c")
+		require.Equal(t, cVotes, f.roles(1))
+	})
+}
+
+func TestFounderThatNoLeaderHasHeardHealsWithoutPeers(t *testing.T) {
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			switch message.(type) {
+			case *raft.ForwardRequest, *raft.ForwardResponse:
+				return raft.Verdict{}
+			}
+			return raft.Verdict{Drop: from == "c" || to == "c"}
+		})
+		for _, id := range abc {
+			f.create(id, 1, abc...)
+		}
+		f.propose(1, "first")
+		f.wipe("c")
+		f.create("c", 1)
+		f.network.Intercept(nil)
+		f.awaitReady("c")
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }

@@ -47,7 +47,8 @@ func (n *node) tend() {
 	}
 	switch hasEnded, cause := t.Ended(); {
 	case !hasEnded:
-		if n.driver != nil && n.ticket == nil && n.driver.Configuration().Index == 0 && (isFounder || n.hasTombstone && n.isNeeded()) && len(t.Peers()) == 0 {
+		isWiped := n.lost && !n.hasTombstone
+		if n.driver != nil && n.ticket == nil && n.driver.Configuration().Index == 0 && (isFounder || !isWiped && n.isNeeded()) && len(t.Peers()) == 0 {
 			n.stop() // it waits to be added
 			n.create(n.usualPeers())
 		}

@@ -234,7 +234,9 @@ func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 	if entries, isAppend := request.(*proto.AppendEntries); isAppend {
 		m.largestBatch = max(m.largestBatch, entries.Entries.Size())
 	}
-	m.isInvited = proto.HeaderOf(request).Disk == proto.WhichDisk
+	question, _ := request.(*proto.VoteRequest)
+	isQuestion := question != nil && question.Disk == proto.WhichDisk
+	m.isInvited = isQuestion && question.Added == 0
 	m.shared.Receive(request, func(response proto.PeerResponse, err error) {
 		if errors.Is(err, proto.ErrOverloaded) {
 			n.world.Count("requests refused over a budget")
@@ -245,6 +247,8 @@ func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 	case n.tenant == before:
 	case m.isInvited:
 		n.world.Count("replicas opened by a question")
+	case isQuestion:
+		n.world.Count("replicas opened for a vacancy")
 	case isHeartbeat:
 		n.isHealing = true
 		n.world.Count("replicas opened by a heartbeat")
