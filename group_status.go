@@ -63,6 +63,8 @@ type groupView struct {
 	failed  Readiness // nil if all checks pass
 	members []NodeID
 	node    *Node // nil unless it runs
+
+	newVoter NodeID // a member that has got its vote before the log; only a leader knows one
 }
 
 // counts reports whether a group may count on the replica.
@@ -115,7 +117,21 @@ func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
 			v.worsen(urgencyPeerTrouble, string(p.ID)+": "+p.Trouble)
 		}
 	}
+	if n != nil && s.Role == Leader {
+		v.addShortfall()
+	}
 	return v
+}
+
+// addShortfall adds what only a leader knows of the other members.
+func (v *groupView) addShortfall() {
+	s := v.node.replica.Shortfall()
+	if s.Vacant != "" {
+		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the disk that was admitted")
+	}
+	if v.newVoter = s.NewVoter; v.newVoter != "" {
+		v.worsen(urgencyPeerTrouble, string(v.newVoter)+" is a voter, and has not caught up yet")
+	}
 }
 
 // viewOfEnded is viewOf for a replica that has stopped with err, or could not start.
@@ -140,9 +156,6 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time
 	v.EntriesPerSecond = v.node.replica.Meters.EntriesPerSecond(now)
 	if i := slices.IndexFunc(v.members, func(id NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
 		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
-	}
-	if id := v.node.replica.Vacancy(); id != nil {
-		v.worsen(urgencyPeerTrouble, string(*id)+" has not returned with a new disk")
 	}
 	if t.HasUsedLogShare() {
 		v.worsen(urgencyOwnTrouble, longLogReason)

@@ -18,7 +18,8 @@ type HostOverview struct {
 	// [Status.Readiness], each for all replicas that are neither joining nor removed.
 	//
 	//	host      it runs
-	//	replicas  it has some, and all that groups count on; left out with ReadyOptions.WithoutLeader
+	//	replicas  it has some, and all that groups count on, and leads none whose new voter lacks the log;
+	//	          left out with ReadyOptions.WithoutLeader
 	Readiness Readiness `json:"readiness"`
 
 	// Groups has all replicas, in the order of the constants of [GroupState].
@@ -41,6 +42,9 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 	o := HostOverview{Status: status, Readiness: Readiness{{"host", h.downReason()}}, Groups: make([]GroupStatus, len(views))}
 	if !slices.ContainsFunc(views, groupView.counts) {
 		incomplete = cmp.Or(incomplete, "it is not a member of any group")
+	}
+	if i := slices.IndexFunc(views, func(v groupView) bool { return v.newVoter != "" }); i >= 0 {
+		incomplete = cmp.Or(incomplete, fmt.Sprintf("it leads group %d, whose new voter %s has not caught up yet", views[i].Group, views[i].newVoter))
 	}
 	if !options.WithoutLeader {
 		o.Readiness = append(o.Readiness, Check{"replicas", incomplete})

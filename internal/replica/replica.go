@@ -52,7 +52,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
-	vacancy       atomic.Pointer[proto.NodeID]
+	shortfall     atomic.Pointer[core.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
@@ -187,7 +187,21 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	}
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
+	var shortfall *core.Shortfall
+	if found := r.driver.Shortfall(); found != (core.Shortfall{}) {
+		shortfall = new(core.Shortfall)
+		*shortfall = found
+	}
+	r.shortfall.Store(shortfall)
 	return s
+}
+
+// Shortfall returns what the last call of Status has found. Any goroutine may call it.
+func (r *Replica) Shortfall() core.Shortfall {
+	if s := r.shortfall.Load(); s != nil {
+		return *s
+	}
+	return core.Shortfall{}
 }
 
 // HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier disk. Any goroutine may call it.

@@ -62,17 +62,8 @@ func (r *Replica) publishMembers(v *core.View) {
 			ids = append(ids, m.ID)
 		}
 	}
-	if vacant := ids[len(v.Configuration.Members):]; len(vacant) > 0 {
-		first := vacant[0]
-		r.vacancy.Store(&first)
-	} else {
-		r.vacancy.Store(nil)
-	}
 	r.settings.SetMembers(ids)
 }
-
-// Vacancy returns a member of a hosted group that is between two disks, or nil. Any goroutine may call it.
-func (r *Replica) Vacancy() *proto.NodeID { return r.vacancy.Load() }
 
 // shed frees the buffers that only an active replica needs, also those that would return with w.
 func (r *Replica) shed(w *core.Work) {

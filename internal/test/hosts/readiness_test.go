@@ -317,3 +317,34 @@ func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
 		require.ErrorContains(t, f.unready("d"), "group 1")
 	})
 }
+
+// The new replica does not know its role, so it counts as joining.
+func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
+	slowSnapshots := func(c *raft.HostConfig) { c.SnapshotRate, c.TrailingEntries = 8192, 1 }
+	inBubble(t, 4, options{configure: slowSnapshots}, func(t *testing.T, f *fleet) {
+		f.create("d", 9, "d")
+		f.sleepOn("a", f.found(1))
+		f.awaitReady("d")
+		f.write(1, 3000, make([]byte, 32))
+		f.awaitEqual(1, abc...)
+		for _, id := range abc {
+			_, err := f.node(id, 1).TakeSnapshot(f.context())
+			require.NoError(t, err)
+		}
+		f.network.Intercept(func(_, to raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: to == "d" && f.has("d", 1)} })
+		d := member("d")
+		d.Role = raft.Voter
+		_, err := f.leading(1).ChangeMembers(f.context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: d})
+		require.NoError(t, err)
+		require.ErrorContains(t, f.unready("a"), "new voter d")
+
+		f.network.Intercept(nil)
+		f.makeLeader(1, "b")
+		time.Sleep(4 * electionTimeout)
+		require.NoError(t, f.unready("a"))
+		require.ErrorContains(t, f.unready("b"), "new voter d")
+		require.Equal(t, "1:degraded ", f.states("b"))
+		time.Sleep(3 * time.Minute)
+		f.awaitReady(f.ids...)
+	})
+}
