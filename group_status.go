@@ -130,7 +130,7 @@ func (v *groupView) addShortfall() {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the disk that was admitted")
 	}
 	if v.newVoter = s.NewVoter; v.newVoter != "" {
-		v.worsen(urgencyPeerTrouble, string(v.newVoter)+" is a voter, and has not caught up yet")
+		v.worsen(urgencyPeerTrouble, string(v.newVoter)+" is a voter, and is not known to have caught up")
 	}
 }
 

@@ -44,7 +44,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 		incomplete = cmp.Or(incomplete, "it is not a member of any group")
 	}
 	if i := slices.IndexFunc(views, func(v groupView) bool { return v.newVoter != "" }); i >= 0 {
-		incomplete = cmp.Or(incomplete, fmt.Sprintf("it leads group %d, whose new voter %s has not caught up yet", views[i].Group, views[i].newVoter))
+		incomplete = cmp.Or(incomplete, fmt.Sprintf("it leads group %d, whose voter %s is not known to have caught up", views[i].Group, views[i].newVoter))
 	}
 	if !options.WithoutLeader {
 		o.Readiness = append(o.Readiness, Check{"replicas", incomplete})

@@ -20,12 +20,23 @@ func (d *Driver) Shortfall() (s Shortfall) {
 		}
 	}
 	for _, p := range c.peers {
-		slot := c.configuration.Slot(p.id)
-		isKnown := !p.probing || slot.Added > c.log.newest.First // a new leader knows no match yet
-		needsSnapshot := p.transfer != nil || p.awaitsTransfer
-		if slot.Role == proto.Voter && slot.IsMember() && (isKnown && p.match < slot.Added || needsSnapshot && p.match < slot.Generation) {
+		if d.mayVoteWithoutLog(p) {
 			s.NewVoter = p.id
 		}
 	}
 	return s
+}
+
+// mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows
+// that of no follower, and trusts a silent one only if an earlier leader has had it as a learner.
+func (d *Driver) mayVoteWithoutLog(p *progress) bool {
+	c := d.core
+	slot := c.configuration.Slot(p.id)
+	if !slot.IsMember() || slot.Role != proto.Voter {
+		return false
+	}
+	needsSnapshot := p.transfer != nil || p.awaitsTransfer
+	isSilent := p.probing && (p.lastError != "" || p.otherDisk || d.sleep.isAsleep || c.links().To(p.id).IsAbsent)
+	wasLearner := slot.Added < slot.Generation && slot.Added < c.log.newest.First
+	return p.match < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.match < slot.Generation
 }

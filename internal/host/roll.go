@@ -163,8 +163,8 @@ func (t *Tenant) IsJoining(s *proto.Status) bool {
 		return false
 	}
 	if t.isAddition {
-		isBehind := s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp)
-		return s.LeaderCommitIndex == 0 || s.Has(proto.CauseNotMember) || isBehind && s.Leader != "" // without one it may have missed its promotion
+		isBehind := s.Has(proto.CauseNotMember) || s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp)
+		return s.LeaderCommitIndex == 0 || isBehind && s.Leader != "" // without one it may have missed its promotion
 	}
 	return t.mayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
 }

@@ -336,15 +336,48 @@ func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
 		d.Role = raft.Voter
 		_, err := f.leading(1).ChangeMembers(f.context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: d})
 		require.NoError(t, err)
-		require.ErrorContains(t, f.unready("a"), "new voter d")
+		require.ErrorContains(t, f.unready("a"), "voter d")
+		f.makeLeader(1, "c")
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("c"), "voter d")
 
 		f.network.Intercept(nil)
 		f.makeLeader(1, "b")
 		time.Sleep(4 * electionTimeout)
 		require.NoError(t, f.unready("a"))
-		require.ErrorContains(t, f.unready("b"), "new voter d")
+		require.ErrorContains(t, f.unready("b"), "voter d")
 		require.Equal(t, "1:degraded ", f.states("b"))
 		time.Sleep(3 * time.Minute)
 		f.awaitReady(f.ids...)
+	})
+}
+
+func TestNewLeaderIsReadyWithoutAVoterThatHadCaughtUp(t *testing.T) {
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		groups := f.found(1)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		f.sleepOn("d", groups)
+		f.crash("d")
+		time.Sleep(convergeTime)
+		f.propose(1, "wakes it")
+		require.NoError(t, f.unready(f.leader(1)))
+	})
+}
+
+func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		f.create("d", 9, "d")
+		f.sleepOn("a", f.found(1))
+		f.awaitReady("d")
+		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isAppend := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: isAppend && to == "d"}
+		})
+		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		time.Sleep(2 * electionTimeout)
+		require.NoError(t, f.unready("d"))
+		f.network.Isolate("d")
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("d"), "group 1", "ChangeMembers may have promoted it")
 	})
 }
