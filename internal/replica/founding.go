@@ -8,7 +8,7 @@ import (
 
 // maxFoundings is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups
 // are founded no faster than they get their leaders. Fewer would share too few syncs and packets.
-const maxFoundings = 64
+const maxFoundings = 32
 
 // beginAwait carries out [procedure.Await].
 func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.ActionResult)) {

@@ -65,14 +65,14 @@ func TestFoundersAskEachOtherTwiceAndElectSoon(t *testing.T) {
 func TestFewFoundersAskAtOnceAndASilentHostKeepsNoPlace(t *testing.T) {
 	j := joinCounter{cIsSilent: true}
 	inBubble(t, 3, j.onHostA(), func(t *testing.T, f *fleet) {
-		for group := range raft.GroupID(3 * 64) {
+		for group := range raft.GroupID(3 * 32) {
 			f.create("a", group+2, "a", "c")
 		}
 		began := time.Now()
 		f.create("a", 1, "a", "b")
 		f.create("b", 1, "a", "b")
 		time.Sleep(heartbeat)
-		require.EqualValues(t, 64, j.underWay.Load())
+		require.EqualValues(t, 32, j.underWay.Load())
 		f.leader(1)
 		require.Less(t, time.Since(began), 4*electionTimeout)
 	})
