@@ -1,11 +1,5 @@
 package procedure
 
-import (
-	"errors"
-
-	proto "github.com/raft/raft/internal/proto"
-)
-
 // HealIfMissed runs on a hosted replica that waits to be added. Its host may have lost an earlier replica, and then no
 // caller will add this one. So once a leader calls for another disk, it asks to join as the member that it was.
 type HealIfMissed struct{ join *joinCluster }
@@ -21,11 +15,5 @@ func (p *HealIfMissed) Step(m *StepContext) Action {
 		p.join, m.Result = newJoinCluster(m.Settings), ActionResult{}
 		p.join.request.KeepsRole = true
 	}
-	next := p.join.Step(m)
-	if end, _ := next.(Finish); errors.Is(end.Err, proto.ErrUnknownMember) {
-		p.join = nil
-		m.setBlockedReason("")
-		return m.pause(m.ElectionTimeout)
-	}
-	return next
+	return p.join.Step(m)
 }

@@ -155,8 +155,9 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		}
 	}
 	if errors.Is(err, proto.ErrUnknownMember) {
-		isUnused := m.MayHaveLostDisk && m.Configuration.Index == 0 // it goes on waiting to be added
-		if !p.request.IsReturning && !isUnused {                    // its log may lack the removal
+		if m.MayHaveLostDisk && m.Configuration.Index == 0 { // it goes on waiting to be added
+			m.setBlockedReason("")
+		} else if !p.request.IsReturning { // its log may lack the removal
 			m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
 		}
 		return fail(err)
