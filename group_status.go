@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 )
 
 // GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
@@ -64,7 +65,7 @@ type groupView struct {
 	members []NodeID
 	node    *Node // nil unless it runs
 
-	newVoter NodeID // a member that has got its vote before the log; only a leader knows one
+	risk string // why the group may not outlast the loss of a host, although the replica is ready
 }
 
 // counts reports whether a group may count on the replica.
@@ -78,6 +79,14 @@ func (v *groupView) set(u urgency, reason string) {
 func (v *groupView) worsen(u urgency, reason string) {
 	if v.counts() && u <= v.urgency {
 		v.set(u, reason)
+	}
+}
+
+// addRisk is worsen for a finding that must hold up a rolling update.
+func (v *groupView) addRisk(u urgency, reason string) {
+	v.risk = reason
+	if u < v.urgency { // an earlier reason tells more
+		v.worsen(u, reason)
 	}
 }
 
@@ -129,8 +138,10 @@ func (v *groupView) addShortfall() {
 	if s.Vacant != "" {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the disk that was admitted")
 	}
-	if v.newVoter = s.NewVoter; v.newVoter != "" {
-		v.worsen(urgencyPeerTrouble, string(v.newVoter)+" is a voter, and is not known to have caught up")
+	if s.NewVoter != "" {
+		v.addRisk(urgencyPeerTrouble, "voter "+string(s.NewVoter)+" is not known to have caught up")
+	} else if s.Missing != "" {
+		v.addRisk(urgencyPeerTrouble, "voter "+string(s.Missing)+" does not take part, although its host answers")
 	}
 }
 
@@ -163,5 +174,8 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time
 	if pass, _ := v.node.scrubber.Last(); pass.Err != nil {
 		v.Damaged = true
 		v.worsen(urgencyOwnTrouble, proto.ErrorText(pass.Err))
+		if store.IsDamage(pass.Err) && !pass.Ended.Before(v.LastRepair) {
+			v.addRisk(urgencyOwnTrouble, "its replica here is damaged")
+		}
 	}
 }

@@ -14,11 +14,11 @@ import (
 type HostOverview struct {
 	Status HostStatus `json:"status"`
 
-	// Readiness says whether a rolling update may go on to the next host. It has these checks, and then those of
-	// [Status.Readiness], each for all replicas that are neither joining nor removed.
+	// Readiness says whether a rolling update may go on to the next host, which needs all hosts ready. It has these
+	// checks, and then those of [Status.Readiness], each for all replicas that are neither joining nor removed.
 	//
 	//	host      it runs
-	//	replicas  it has some, and all that groups count on, and leads none whose new voter lacks the log;
+	//	replicas  it has some, and all that groups count on, undamaged, and the groups that it leads have their voters;
 	//	          left out with ReadyOptions.WithoutLeader
 	Readiness Readiness `json:"readiness"`
 
@@ -43,8 +43,8 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 	if !slices.ContainsFunc(views, groupView.counts) {
 		incomplete = cmp.Or(incomplete, "it is not a member of any group")
 	}
-	if i := slices.IndexFunc(views, func(v groupView) bool { return v.newVoter != "" }); i >= 0 {
-		incomplete = cmp.Or(incomplete, fmt.Sprintf("it leads group %d, whose voter %s is not known to have caught up", views[i].Group, views[i].newVoter))
+	if i := slices.IndexFunc(views, func(v groupView) bool { return v.risk != "" }); i >= 0 {
+		incomplete = cmp.Or(incomplete, fmt.Sprintf("group %d: %s", views[i].Group, views[i].risk))
 	}
 	if !options.WithoutLeader {
 		o.Readiness = append(o.Readiness, Check{"replicas", incomplete})
@@ -139,7 +139,7 @@ func (h *Host) beginView(t *host.Tenant, options ReadyOptions, view *groupView) 
 	return func() {
 		s := n.awaitStatus(answer)
 		*view, home.view = viewOf(t, n, s, options), nil
-		if s.Asleep && len(s.Causes) == 0 { // then neither the options nor the time matter
+		if s.Asleep && len(s.Causes) == 0 && view.risk == "" { // then the options, the time and the links do not matter
 			kept := *view
 			home.view, home.viewedAt = &kept, turns+1 // valid if the request has caused the only turn since
 		}

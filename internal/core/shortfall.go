@@ -6,6 +6,7 @@ import proto "github.com/raft/raft/internal/proto"
 type Shortfall struct {
 	Vacant   proto.NodeID // it is between two disks
 	NewVoter proto.NodeID // it has got its vote before the log, and so takes itself for a newcomer
+	Missing  proto.NodeID // its host answers, and has not shown that it has this voter
 }
 
 // Shortfall returns one member of each kind, if there is one.
@@ -24,7 +25,28 @@ func (d *Driver) Shortfall() (s Shortfall) {
 			s.NewVoter = p.id
 		}
 	}
+	for _, link := range c.links().Out {
+		if !link.IsAbsent && c.missesVoter(link.Peer) {
+			s.Missing = link.Peer
+		}
+	}
 	return s
+}
+
+// missesVoter reports whether a leader lacks the proof that a voter still has its disk, or has got its vote back. A host
+// without its disk cannot know which groups have yet to call it, so only an answer counts. Founders have just answered
+// their first leader. The pulses announce the followers that are left out, see [PeerReturned].
+func (c *Core) missesVoter(id proto.NodeID) bool {
+	slot, p := c.configuration.Slot(id), c.peer(id)
+	switch {
+	case !slot.HoldsVote():
+		return false
+	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.otherDisk:
+		return true
+	default:
+		isFirstLeader := c.log.newest.First <= FoundingIndex+1
+		return p.restsUntil != Never && (p.mayHaveRestarted || p.answered == 0 && !isFirstLeader)
+	}
 }
 
 // mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows

@@ -381,3 +381,34 @@ func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
 		require.ErrorContains(t, f.unready("d"), "group 1", "ChangeMembers may have promoted it")
 	})
 }
+
+// The leader would stop when it reads the entry for a host that has lost its disk.
+func TestHostWithDamageIsNotReady(t *testing.T) {
+	onlyScrubs := func(c *raft.HostConfig) { repairs(c); c.Repair = false }
+	inBubble(t, 3, options{configure: onlyScrubs}, func(t *testing.T, f *fleet) {
+		groups := f.found(1)
+		f.propose(1, "the victim")
+		f.propose(1, "later")
+		f.sleepOn("a", groups)
+		f.flip("a", ".wal", "the victim")
+		time.Sleep(convergeTime)
+		require.EqualError(t, f.unready("a"), "replicas: group 1: its replica here is damaged")
+		f.remove("a", 1)
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("a")))
+		f.awaitReady(abc...)
+	})
+}
+
+func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
+	rareScrubs := func(c *raft.HostConfig) { repairs(c); c.ScrubInterval = time.Minute }
+	inBubble(t, 3, options{configure: rareScrubs}, func(t *testing.T, f *fleet) {
+		groups := f.found(1)
+		f.propose(1, "the victim")
+		f.propose(1, "later")
+		f.sleepOn("a", groups)
+		f.flip("c", ".wal", "the victim")
+		time.Sleep(time.Minute + convergeTime)
+		require.NotZero(t, f.node("c", 1).Status().LastRepair)
+		require.NoError(t, f.unready("c"))
+	})
+}
