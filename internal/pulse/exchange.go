@@ -39,8 +39,13 @@ type Settings struct {
 // the default timeouts. Heartbeats are left out only while three periods stay below the election timeout. A link then
 // outlasts the loss of a pulse, or a pause too short for [Exchange.Tick] to notice.
 func (s Settings) Period() time.Duration {
-	return max(s.HeartbeatInterval, (s.ElectionTimeout / 10 * 3).Truncate(s.HeartbeatInterval))
+	intervals := s.ElectionTimeout / 10 * 3 / s.HeartbeatInterval
+	return min(max(intervals, 1), maxIntervals) * s.HeartbeatInterval
 }
+
+// maxIntervals lets a pulse reach a peer that has lost its disk while it listens for its groups. It does that for three of
+// its own election timeouts, which may be as little as nine intervals of this host.
+const maxIntervals = 6
 
 // Effects are what the host must do. It first publishes [Exchange.Links], and then does the rest.
 type Effects struct {

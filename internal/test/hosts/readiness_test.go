@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // Each host loses its disk at the first moment at which the previous one is ready.
@@ -410,5 +411,38 @@ func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
 		time.Sleep(time.Minute + convergeTime)
 		require.NotZero(t, f.node("c", 1).Status().LastRepair)
 		require.NoError(t, f.unready("c"))
+	})
+}
+
+// Group 2 takes c back at once, and tells it nothing about the hosts of group 1.
+func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
+	o := options{configure: func(c *raft.HostConfig) {
+		if admitAll(c); c.ID < "c" {
+			c.ElectionTimeout *= 20
+		}
+	}}
+	inBubble(t, 5, o, func(t *testing.T, f *fleet) {
+		for i := range 3 {
+			f.create(f.ids[i], 1, abc...)
+			f.create(f.ids[i+2], 2, f.ids[2:]...)
+		}
+		time.Sleep(time.Minute)
+		f.makeLeader(1, "a")
+		f.makeLeader(2, "d")
+		f.crash("c")
+		for _, id := range []raft.NodeID{"a", "b"} { // they forget the timeout of c
+			f.stop(id)
+			f.start(id)
+		}
+		time.Sleep(time.Minute)
+		time.Sleep(time.Until(time.Now().Truncate(3 * time.Second).Add(3*time.Second + heartbeat))) // just after a pulse
+		f.machines["c"].disk = vfs.NewMemory()
+		f.start("c")
+		f.eventually("c has group 1", func() bool {
+			require.Error(t, f.unready("c"))
+			return f.has("c", 1)
+		})
+		time.Sleep(time.Minute)
+		f.awaitReady(f.ids...)
 	})
 }
