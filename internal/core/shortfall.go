@@ -1,6 +1,10 @@
 package core
 
-import proto "github.com/raft/raft/internal/proto"
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
 
 // Shortfall names members on which a group cannot count, and which cannot tell that themselves. Only a leader has any.
 type Shortfall struct {
@@ -10,7 +14,7 @@ type Shortfall struct {
 }
 
 // Shortfall returns one member of each kind, if there is one.
-func (d *Driver) Shortfall() (s Shortfall) {
+func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 	c := d.core
 	if c.role != proto.Leader {
 		return s
@@ -26,7 +30,7 @@ func (d *Driver) Shortfall() (s Shortfall) {
 		}
 	}
 	for _, link := range c.links().Out {
-		if !link.IsAbsent && c.missesVoter(link.Peer) {
+		if !link.IsAbsent && c.missesVoter(now, link.Peer) {
 			s.Missing = link.Peer
 		}
 	}
@@ -36,7 +40,7 @@ func (d *Driver) Shortfall() (s Shortfall) {
 // missesVoter reports whether a leader lacks the proof that a voter still has its disk, or has got its vote back. A host
 // without its disk cannot know which groups have yet to call it, so only an answer counts. Founders have just answered
 // their first leader. The pulses announce the followers that are left out, see [PeerReturned].
-func (c *Core) missesVoter(id proto.NodeID) bool {
+func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
 	slot, p := c.configuration.Slot(id), c.peer(id)
 	switch {
 	case !slot.HoldsVote():
@@ -45,7 +49,7 @@ func (c *Core) missesVoter(id proto.NodeID) bool {
 		return true
 	default:
 		isFirstLeader := c.log.newest.First <= FoundingIndex+1
-		return p.restsUntil != Never && (p.mayHaveRestarted || p.answered == 0 && !isFirstLeader)
+		return p.restsUntil != Never && (now >= p.contact+c.settings.ElectionTimeout || p.answered == 0 && !isFirstLeader)
 	}
 }
 

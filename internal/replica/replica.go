@@ -188,7 +188,7 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
 	var shortfall *core.Shortfall
-	if found := r.driver.Shortfall(); found != (core.Shortfall{}) {
+	if found := r.driver.Shortfall(now); found != (core.Shortfall{}) {
 		shortfall = new(core.Shortfall)
 		*shortfall = found
 	}

@@ -3,6 +3,7 @@ package hosts_test
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -103,5 +104,30 @@ func TestFirstLeaderIsReadyBeforeADistantFounderAnswers(t *testing.T) {
 			require.NoError(t, errors.Join(f.unready("a"), f.unready("b")))
 			return !slices.ContainsFunc(f.overview("a").Groups, func(g raft.GroupStatus) bool { return !g.Asleep })
 		})
+	})
+}
+
+func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
+	littleMemory := func(c *raft.HostConfig) {
+		if c.SegmentBytes = 4 << 20; c.ID == "c" {
+			c.MemoryBytes = 4 << 20
+		}
+	}
+	inBubble(t, 3, options{configure: littleMemory}, func(t *testing.T, f *fleet) {
+		groups := f.found(8)
+		f.sleepOn("a", groups)
+		f.awaitReady(abc...)
+		f.slowDisk("c", heartbeat*7/10)
+		refusals := 0
+		for i := range 600 {
+			group := groups[i%len(groups)]
+			f.propose(group, strings.Repeat("x", 32<<10))
+			time.Sleep(time.Millisecond)
+			require.NoError(t, f.unready("a"))
+			if slices.ContainsFunc(f.node("a", group).Status().Peers, func(p raft.PeerStatus) bool { return strings.Contains(p.Trouble, "MemoryBytes") }) {
+				refusals++
+			}
+		}
+		require.NotZero(t, refusals)
 	})
 }
