@@ -32,7 +32,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 	var views []groupView
 	status, incomplete := HostStatus{ID: h.config.ID}, "it is starting"
 	if h.isOpened() {
-		before := h.shared.CheckComplete() // first, so that the views include every replica that it has waited for
+		before := cmp.Or(h.shared.CheckComplete(), h.checkPeersFound()) // first, so that the views include what they have waited for
 		tenants := h.shared.Tenants()
 		views, status, incomplete = h.viewGroups(tenants, options), h.statusOf(tenants), ""
 		if err := cmp.Or(before, h.shared.CheckComplete()); err != nil { // a replica may have been deleted meanwhile
@@ -55,6 +55,16 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 		o.Groups[i] = views[i].GroupStatus
 	}
 	return o
+}
+
+// checkPeersFound returns an error while a peer may be back without its disk, and without hearing from this host.
+func (h *Host) checkPeersFound() error {
+	for _, link := range h.shared.Links() {
+		if link.IsAbsent && h.shared.IsSought(link.Peer) {
+			return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", link.Peer)
+		}
+	}
+	return nil
 }
 
 // downReason says why the host does not run, if it does not.

@@ -46,6 +46,7 @@ type peerAddresses struct {
 	announceAt   time.Duration // again, because a failed call makes a replica forget; 0: none has failed since
 	answersUntil time.Duration // an election timeout after the last call that has reached the peer at the current address
 	leadsUntil   time.Duration // an election timeout after its last heartbeat that has named the current address
+	soughtUntil  time.Duration // for a while after a replica has turned from one address to another
 }
 
 // UpdatePeers replaces the addresses that the replica has chosen. The map must not change afterwards.
@@ -75,6 +76,14 @@ func (h *Host) addressOf(peer proto.NodeID) string {
 		return p.current
 	}
 	return ""
+}
+
+// IsSought reports whether the host has several addresses to try for a peer. It may then notice the peer's return late.
+func (h *Host) IsSought(peer proto.NodeID) bool {
+	h.book.mu.Lock()
+	defer h.book.mu.Unlock()
+	p := h.book.peers[peer]
+	return p != nil && (len(p.candidates) > 1 || h.env.Now() < p.soughtUntil)
 }
 
 func (t *Tenant) hasAddressOf(peer proto.NodeID) bool {
@@ -111,6 +120,9 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 	if delete(p.choosers, t); to != "" {
 		p.choices[to]++
 		p.choosers[t] = struct{}{}
+	}
+	if from != "" && to != "" {
+		p.soughtUntil = h.env.Now() + patientTimeouts*h.settings.ElectionTimeout
 	}
 	was, configured := p.current, h.settings.Peers[peer]
 	switch p.isAnnounced = false; {
