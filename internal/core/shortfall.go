@@ -23,15 +23,16 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 		if c.configuration.Slot(q.id).IsVacant {
 			s.Vacant = q.id
 		}
+		if c.missesVoter(now, q.id) {
+			s.Missing = q.id
+		}
 	}
 	for _, p := range c.peers {
 		if d.mayVoteWithoutLog(p) {
 			s.NewVoter = p.id
 		}
-	}
-	for _, link := range c.links().Out {
-		if !link.IsAbsent && c.missesVoter(now, link.Peer) {
-			s.Missing = link.Peer
+		if c.missesVoter(now, p.id) {
+			s.Missing = p.id
 		}
 	}
 	return s
@@ -43,7 +44,7 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
 	slot, p := c.configuration.Slot(id), c.peer(id)
 	switch {
-	case !slot.HoldsVote():
+	case !slot.HoldsVote() || c.isHostDown(id):
 		return false
 	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.otherDisk:
 		return true
@@ -51,6 +52,15 @@ func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
 		isFirstLeader := c.log.newest.First <= FoundingIndex+1
 		return p.restsUntil != Never && (now >= p.contact+c.settings.ElectionTimeout || p.answered == 0 && !isFirstLeader)
 	}
+}
+
+// isHostDown reports whether the pulses to a peer fail, or the calls of this leader if it gets no pulses, as in group 0.
+func (c *Core) isHostDown(id proto.NodeID) bool {
+	if link := c.links().To(id); link.Peer != "" {
+		return link.IsAbsent
+	}
+	p := c.peer(id)
+	return p != nil && p.lastError != "" && !p.otherDisk && c.configuration.IsVoter(id) // one that returns refuses calls too
 }
 
 // mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows

@@ -1,7 +1,9 @@
 package hosts_test
 
 import (
+	"context"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // A host without its disk may take itself for complete. Then the host of a leader holds up the rolling update.
@@ -19,29 +23,43 @@ func (f *fleet) areAllReady() bool {
 	return !slices.ContainsFunc(f.ids, func(id raft.NodeID) bool { return f.unready(id) != nil })
 }
 
+// foundApart founds a group on a, b and c, and group 9 on c, d and e. That one tells c nothing about a and b.
+func (f *fleet) foundApart(group raft.GroupID, leader raft.NodeID) {
+	for i := range 3 {
+		f.create(f.ids[i], group, abc...)
+		f.create(f.ids[i+2], 9, f.ids[2:]...)
+	}
+	time.Sleep(time.Minute)
+	f.makeLeader(group, leader)
+	f.makeLeader(9, "d")
+	time.Sleep(2 * electionTimeout)
+}
+
 func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
-	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		f.sleepOn("c", f.found(2))
-		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			r, isVote := message.(*raft.VoteRequest)
-			return raft.Verdict{Drop: isVote && r.Group == 2}
+	for _, group := range []raft.GroupID{0, 1} { // group 0 has no pulses
+		inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+			f.foundApart(group, "c")
+			f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				r, isVote := message.(*raft.VoteRequest)
+				return raft.Verdict{Drop: isVote && raft.GroupID(r.Group) == group}
+			})
+			f.network.Isolate("c")
+			f.wipe("c")
+			f.network.Heal()
+			time.Sleep(16 * electionTimeout) // its peers announce a group for 10
+			for _, id := range []raft.NodeID{"a", "b"} {
+				f.network.Delay(id, "c", heartbeat, heartbeat) // so the leader commits before c refuses it
+			}
+			f.network.Intercept(nil)
+			leader := f.leader(group)
+			f.awaitReady(leader)
+			require.True(t, f.has("c", group))
+			require.Equal(t, cVotes, f.roles(group))
+			f.eventually("all hosts are ready", f.areAllReady)
+			f.wipe(leader)
+			f.propose(group, "it has a majority")
 		})
-		f.network.Isolate("c")
-		f.wipe("c")
-		f.network.Heal()
-		time.Sleep(16 * electionTimeout) // its peers announce a group for 10
-		for _, id := range []raft.NodeID{"a", "b"} {
-			f.network.Delay(id, "c", heartbeat, heartbeat) // so the leader commits before c refuses it
-		}
-		f.network.Intercept(nil)
-		leader := f.leader(2)
-		f.awaitReady(leader)
-		require.True(t, f.has("c", 2))
-		require.Equal(t, cVotes, f.roles(2))
-		f.eventually("all hosts are ready", f.areAllReady)
-		f.wipe(leader)
-		f.propose(2, "it has a majority")
-	})
+	}
 }
 
 // The leader calls so rarely that the host forgets the group in between.
@@ -68,7 +86,7 @@ func TestLeaderIsNotReadyWhileAHostWithAShorterTimeoutRefusesItsVoter(t *testing
 		}
 		require.EqualError(t, f.unready("a"), "replicas: group 2: voter c does not take part, although its host answers")
 		f.crash("c")
-		f.awaitReady("a", "b") // or a scheduler that starts hosts in order would never start c
+		f.awaitReady("a", "b")
 		refuses.Store(false)
 		f.start("c")
 		f.eventually("all hosts are ready", f.areAllReady)
@@ -129,5 +147,80 @@ func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
 			}
 		}
 		require.NotZero(t, refusals)
+	})
+}
+
+func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
+	inBubble(t, 5, options{}, func(t *testing.T, f *fleet) {
+		f.foundApart(0, "a")
+		f.crash("c")
+		time.Sleep(convergeTime)
+		require.NoError(t, f.unready("a"))
+	})
+}
+
+// c has moved long ago, and the Peers of a still have its first address. Calls hang where nobody listens.
+func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
+	network := testenv.NewPipeNetwork()
+	o := options{configure: func(c *raft.HostConfig) {
+		if admitAll(c); c.ID == "a" {
+			c.Peers = peers(abc...)
+		}
+	}, connect: func(c raft.Config) raft.Transport {
+		return overPipes(network, raft.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := network.Dialer(c.Address)(ctx, address)
+			if err != nil {
+				<-ctx.Done()
+			}
+			return conn, err
+		}))(c)
+	}}
+	inBubble(t, 5, o, func(t *testing.T, f *fleet) {
+		f.foundApart(1, "a")
+		f.stop("c")
+		f.machines["c"].address = "elsewhere"
+		f.start("c")
+		time.Sleep(convergeTime)
+		f.eventually("all hosts are ready", f.areAllReady)
+		f.stop("c")
+		time.Sleep(2 * convergeTime)
+		require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+		f.machines["c"].disk = vfs.NewMemory()
+		f.start("c")
+		f.eventually("all hosts are ready", f.areAllReady)
+		require.True(t, f.has("c", 1))
+	})
+}
+
+// Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
+func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
+	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.stop("c")
+		f.machines["c"].address = "elsewhere"
+		f.start("c")
+		time.Sleep(convergeTime)
+		f.stop("c")
+		for began := time.Now(); time.Since(began) < convergeTime; time.Sleep(heartbeat) {
+			f.propose(1, "keeps it awake")
+			if time.Since(began) > 2*electionTimeout {
+				require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+			}
+		}
+		f.start("c")
+		f.eventually("all hosts are ready", f.areAllReady)
+	})
+}
+
+func TestLaterLeaderIsNotReadyWhileAVacancyIsOpen(t *testing.T) {
+	inBubble(t, 4, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.beginReturn(true, cIsVacant)
+		f.network.Isolate("c")
+		f.remove("c", 2)
+		f.network.Heal()
+		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d"))) // the next leader no longer calls c as a former member
+		f.makeLeader(2, "b")
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("b"), "group 2: voter c")
 	})
 }

@@ -414,7 +414,6 @@ func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
 	})
 }
 
-// Group 2 takes c back at once, and tells it nothing about the hosts of group 1.
 func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
 	o := options{configure: func(c *raft.HostConfig) {
 		if admitAll(c); c.ID < "c" {
@@ -422,13 +421,7 @@ func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
 		}
 	}}
 	inBubble(t, 5, o, func(t *testing.T, f *fleet) {
-		for i := range 3 {
-			f.create(f.ids[i], 1, abc...)
-			f.create(f.ids[i+2], 2, f.ids[2:]...)
-		}
-		time.Sleep(time.Minute)
-		f.makeLeader(1, "a")
-		f.makeLeader(2, "d")
+		f.foundApart(1, "a")
 		f.crash("c")
 		for _, id := range []raft.NodeID{"a", "b"} { // they forget the timeout of c
 			f.stop(id)
