@@ -218,6 +218,7 @@ func TestLaterLeaderIsNotReadyWhileAVacancyIsOpen(t *testing.T) {
 		f.network.Isolate("c")
 		f.remove("c", 2)
 		f.network.Heal()
+		time.Sleep(electionTimeout)
 		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d"))) // the next leader no longer calls c as a former member
 		f.makeLeader(2, "b")
 		time.Sleep(convergeTime)
