@@ -373,6 +373,7 @@ var tcpErrors = rpc.Errors{
 	TooLarge:       ErrTooLarge,
 	WrongNode:      ErrWrongNode,
 	WrongCluster:   ErrWrongCluster,
+	AddressChanged: proto.ErrAddressChanged,
 }
 
 // unreachable returns the error of a request that was not sent. Its text differs if the peer

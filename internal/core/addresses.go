@@ -70,6 +70,9 @@ func (a *addresses) recordAdvertised(id proto.NodeID, address string) {
 // recordResult records the end of a call. After every tries failures in a row, the next address is
 // tried.
 func (a *addresses) recordResult(id proto.NodeID, err error, tries int) {
+	if errors.Is(err, proto.ErrAddressChanged) { // all calls that hung end at once, and would use up the tries of the next address
+		return
+	}
 	if err == nil {
 		if a.failures[id] > 0 {
 			drop(&a.failures, id)

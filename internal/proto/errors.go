@@ -71,6 +71,9 @@ func (e *ConfigurationMismatchError) Error() string {
 	return fmt.Sprintf("raft: the members have changed: the configuration in force is that of entry %d", e.Have)
 }
 
+// ErrAddressChanged ends the calls to a peer's previous address. It says nothing about the new one.
+var ErrAddressChanged = errors.New("the peer's address has changed")
+
 // ErrCompacted is documented in package raft.
 var ErrCompacted = errors.New("raft: entries compacted")
 

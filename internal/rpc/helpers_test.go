@@ -98,7 +98,7 @@ var testErrors = Errors{
 		return codeInternal
 	},
 	Unreachable: errNotSent, InvalidMessage: errInvalid, Unsupported: errUnsupported, Overloaded: errOverloaded,
-	TooLarge: errTooLarge, WrongNode: errWrongNode, WrongCluster: errWrongCluster,
+	TooLarge: errTooLarge, WrongNode: errWrongNode, WrongCluster: errWrongCluster, AddressChanged: errors.New("the address has changed"),
 }
 
 // fakeHandler answers through its functions. If one is nil, it echoes the number of the request.

@@ -169,7 +169,7 @@ func (t *Transport) UpdatePeers(peers map[string]string) {
 	}
 	t.mu.Unlock()
 	for _, link := range stale {
-		link.close(errors.New("the peer's address has changed"))
+		link.close(t.errs.AddressChanged)
 	}
 }
 

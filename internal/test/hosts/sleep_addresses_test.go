@@ -1,7 +1,9 @@
 package hosts_test
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"testing"
 	"time"
 
@@ -36,6 +38,41 @@ func TestSleepersAwaitAHostAtItsLoggedAddress(t *testing.T) {
 				time.Sleep(convergeTime)
 				require.Equal(t, 3, f.host("c").Status().Groups, "readiness of c: %v", f.unready("c"))
 			})
+		})
+	}
+}
+
+// overHangingPipes connects hosts by a network in which a dial hangs where nobody listens, as for a machine that is off.
+func overHangingPipes() func(raft.Config) raft.Transport {
+	network := testenv.NewPipeNetwork()
+	return func(c raft.Config) raft.Transport {
+		return overPipes(network, raft.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := network.Dialer(c.Address)(ctx, address)
+			if err != nil {
+				<-ctx.Done()
+			}
+			return conn, err
+		}))(c)
+	}
+}
+
+func TestLeaderFindsAHostWhileManyCallsHangAtItsOldAddress(t *testing.T) {
+	longTimeout := func(c *raft.HostConfig) { c.ElectionTimeout = 20 * heartbeat }
+	for i := range 16 {
+		inBubble(t, 3, options{configure: longTimeout, connect: overHangingPipes()}, func(_ *testing.T, f *fleet) {
+			group := raft.GroupID(i % 2)
+			for _, id := range abc {
+				f.create(id, group, abc...)
+			}
+			time.Sleep(2 * convergeTime)
+			f.makeLeader(group, "a")
+			time.Sleep(time.Second)
+			f.stop("c")
+			f.machines["c"].address = "elsewhere"
+			time.Sleep(time.Duration(i) * heartbeat * 2 / 3)
+			f.start("c")
+			time.Sleep(convergeTime)
+			f.awaitReady("c")
 		})
 	}
 }
