@@ -61,10 +61,14 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 func (h *Host) checkPeersFound() error {
 	for _, link := range h.shared.Links() {
 		if link.IsAbsent && h.shared.IsSought(link.Peer) {
-			return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", link.Peer)
+			return soughtError(link.Peer)
 		}
 	}
 	return nil
+}
+
+func soughtError(peer NodeID) error {
+	return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", peer)
 }
 
 // downReason says why the host does not run, if it does not.
@@ -149,6 +153,11 @@ func (h *Host) beginView(t *host.Tenant, options ReadyOptions, view *groupView) 
 	return func() {
 		s := n.awaitStatus(answer)
 		*view, home.view = viewOf(t, n, s, options), nil
+		for _, p := range s.Peers {
+			if t.Group == 0 && p.Trouble != "" && slices.Contains(view.members, p.ID) && h.shared.IsSought(p.ID) { // it may get no pulses
+				view.addRisk(urgencyPeerTrouble, soughtError(p.ID).Error())
+			}
+		}
 		if s.Asleep && len(s.Causes) == 0 && view.risk == "" { // then the options, the time and the links do not matter
 			kept := *view
 			home.view, home.viewedAt = &kept, turns+1 // valid if the request has caused the only turn since

@@ -1,9 +1,7 @@
 package hosts_test
 
 import (
-	"context"
 	"errors"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -159,37 +157,30 @@ func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
 	})
 }
 
-// c has moved long ago, and the Peers of a still have its first address. Calls hang where nobody listens.
+// c has moved long ago, and the Peers of a still have its first address.
 func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
-	network := testenv.NewPipeNetwork()
-	o := options{configure: func(c *raft.HostConfig) {
+	firstPeers := func(c *raft.HostConfig) {
 		if admitAll(c); c.ID == "a" {
 			c.Peers = peers(abc...)
 		}
-	}, connect: func(c raft.Config) raft.Transport {
-		return overPipes(network, raft.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := network.Dialer(c.Address)(ctx, address)
-			if err != nil {
-				<-ctx.Done()
-			}
-			return conn, err
-		}))(c)
-	}}
-	inBubble(t, 5, o, func(t *testing.T, f *fleet) {
-		f.foundApart(1, "a")
-		f.stop("c")
-		f.machines["c"].address = "elsewhere"
-		f.start("c")
-		time.Sleep(convergeTime)
-		f.eventually("all hosts are ready", f.areAllReady)
-		f.stop("c")
-		time.Sleep(2 * convergeTime)
-		require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
-		f.machines["c"].disk = vfs.NewMemory()
-		f.start("c")
-		f.eventually("all hosts are ready", f.areAllReady)
-		require.True(t, f.has("c", 1))
-	})
+	}
+	for _, group := range []raft.GroupID{0, 1} {
+		inBubble(t, 5, options{configure: firstPeers, connect: overHangingPipes()}, func(t *testing.T, f *fleet) {
+			f.foundApart(group, "a")
+			f.stop("c")
+			f.machines["c"].address = "elsewhere"
+			f.start("c")
+			time.Sleep(convergeTime)
+			f.eventually("all hosts are ready", f.areAllReady)
+			f.stop("c")
+			time.Sleep(2 * convergeTime)
+			require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+			f.machines["c"].disk = vfs.NewMemory()
+			f.start("c")
+			f.eventually("all hosts are ready", f.areAllReady)
+			require.True(t, f.has("c", group))
+		})
+	}
 }
 
 // Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
