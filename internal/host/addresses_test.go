@@ -32,7 +32,7 @@ func openWithOldAddress(t *testing.T) (*Host, *Tenant, *bookEnv) {
 	env := new(bookEnv)
 	h, err := Open(Settings{
 		ID: "a", Peers: map[proto.NodeID]string{"b": "old"}, FS: vfs.NewMemory(), Dir: "host", Log: wal.Options{Inline: true},
-		ElectionTimeout: time.Second, MaxGroups: 1,
+		HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second, MaxGroups: 1,
 	}, env)
 	require.NoError(t, err)
 	tenant, err := h.Create(1, nil)
