@@ -27,7 +27,7 @@ func (f *fleet) foundApart(group raft.GroupID, leader raft.NodeID) {
 		f.create(f.ids[i], group, abc...)
 		f.create(f.ids[i+2], 9, f.ids[2:]...)
 	}
-	time.Sleep(time.Minute)
+	time.Sleep(time.Minute) // founders wait several election timeouts, and some tests have long ones
 	f.makeLeader(group, leader)
 	f.makeLeader(9, "d")
 	time.Sleep(2 * electionTimeout)
@@ -44,7 +44,7 @@ func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 			f.network.Isolate("c")
 			f.wipe("c")
 			f.network.Heal()
-			time.Sleep(16 * electionTimeout) // its peers announce a group for 10
+			time.Sleep(16 * electionTimeout) // its peers announce a group for 10 election timeouts
 			for _, id := range []raft.NodeID{"a", "b"} {
 				f.network.Delay(id, "c", heartbeat, heartbeat) // so the leader commits before c refuses it
 			}
@@ -210,7 +210,7 @@ func TestLaterLeaderIsNotReadyWhileAVacancyIsOpen(t *testing.T) {
 		f.remove("c", 2)
 		f.network.Heal()
 		time.Sleep(electionTimeout)
-		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d"))) // the next leader no longer calls c as a former member
+		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d"))) // a new leader calls a former member only if the last change has removed it
 		f.makeLeader(2, "b")
 		time.Sleep(convergeTime)
 		require.ErrorContains(t, f.unready("b"), "group 2: voter c")
