@@ -133,8 +133,8 @@ func (h *Host) Write() bool {
 func (h *Host) IsBusy() bool { return h.Budgets.IsBusy.Load() }
 
 const (
-	quietYields  = 3                // in a row without a new save; a message passes several goroutines before it causes one
-	maxGathering = time.Millisecond // a yield takes long in a process that has other work
+	quietYields  = 3                    // in a row without a new save; a message passes several goroutines before it causes one
+	maxGathering = 5 * time.Millisecond // several shifts of the workers, and less than the time slice of a goroutine that has other work
 )
 
 // GatherSaves lets other goroutines run before a write of a busy host, for as long as that brings more saves.
