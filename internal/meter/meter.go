@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unsafe"
+
+	"github.com/raft/raft/internal/prefetch"
 )
 
 // allocated returns what p points to, and allocates it for the first that asks.
@@ -32,6 +34,9 @@ func (h *Histogram) Add(value uint64, n int) {
 	b.counts[min(bits.Len64(max(value, 1)-1), len(b.counts)-1)].Add(uint64(n))
 	b.sum.Add(value * uint64(n))
 }
+
+// Prefetch begins to load the buckets into the processor's caches.
+func (h *Histogram) Prefetch() { prefetch.Value(h.buckets.Load()) }
 
 // Merge counts the values of another histogram.
 func (h *Histogram) Merge(other *Histogram) {
@@ -167,6 +172,14 @@ func (s *Stages) Advance(now time.Duration, durable, committed, applied uint64) 
 	if done := min(s.durable, s.applied); 2*done > len(s.batches) {
 		s.batches = append(s.batches[:0], s.batches[done:]...)
 		s.durable, s.committed, s.applied = s.durable-done, s.committed-done, s.applied-done
+	}
+}
+
+// Prefetch begins to load what Append and Advance use.
+func (s *Stages) Prefetch() {
+	prefetch.First(s.batches)
+	for _, h := range [...]*Histogram{&s.Queue, &s.Disk, &s.Network, &s.Apply, &s.Total} {
+		h.Prefetch()
 	}
 }
 

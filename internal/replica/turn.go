@@ -24,6 +24,9 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		r.stepTasks(r.env.Now())
 		return r.tasks.alarm, r.StopCause()
 	}
+	if r.share != nil {
+		r.prefetchState()
+	}
 	d := r.driver
 	if t := r.tuning.Load(); t != r.tuned {
 		r.tuned = t

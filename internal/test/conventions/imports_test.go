@@ -16,15 +16,16 @@ var mayImport = map[string]string{
 	"host":      "replica pulse store proto budget meter vfs wal wire",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",
-	"replica":   "procedure core store proto backup budget buffer meter quarantine session snapshot vfs wal wire",
+	"replica":   "procedure core store proto backup budget buffer meter prefetch quarantine session snapshot vfs wal wire",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
-	"core":      "proto crc32c quorum wire",
+	"core":      "proto crc32c prefetch quorum wire",
 	"store":     "proto backup snapshot vfs wal wire",
 	"proto":     "crc32c quorum session wire",
 
 	// These know bytes and integers, and nothing of Raft.
 	"backup":     "crc32c vfs",
+	"meter":      "prefetch",
 	"quarantine": "crc32c vfs wal",
 	"rpc":        "crc32c sockets wire",
 	"scrub":      "vfs",
