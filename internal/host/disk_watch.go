@@ -22,7 +22,8 @@ func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration)
 	if s.wait += min(now-s.sampledAt, longest); !s.isWaiting || phase != s.phase {
 		s.wait = 0
 	}
-	s.sampledAt, s.phase, s.isWaiting = now, phase, phase%2 == 1 || w.queued() > 0
+	saves, _ := w.queued()
+	s.sampledAt, s.phase, s.isWaiting = now, phase, phase%2 == 1 || saves > 0
 }
 
 // RoomTimeouts is how many election timeouts pass between two calls of [Host.WatchRoom].

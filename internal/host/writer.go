@@ -31,8 +31,9 @@ type writer struct {
 	phase      atomic.Uint64 // counts the beginnings and the ends of writes
 	shortUntil atomic.Int64  // an election timeout after the last save that has found no room
 
-	mu    sync.Mutex // guards queue, and isQueued of each save
-	queue []*save    // in the order of their arrival
+	mu          sync.Mutex // guards what follows, and isQueued of each save
+	queue       []*save    // in the order of their arrival
+	queuedBytes int
 }
 
 // maxWriteBytes bounds the entries of one write, so that a vote does not wait long. One save is always taken.
@@ -83,6 +84,7 @@ func (t *Tenant) enqueue(batch proto.SaveBatch, change wal.Change, done func(err
 	w.mu.Lock()
 	s.batch, s.change, s.bytes, s.done, s.isQueued = batch, change, batch.Entries.Size(), done, true
 	w.queue = append(w.queue, s)
+	w.queuedBytes += s.bytes
 	isFirst := len(w.queue) == 1
 	w.mu.Unlock()
 	if isFirst {
@@ -135,28 +137,32 @@ func (h *Host) IsBusy() bool { return h.Budgets.IsBusy.Load() }
 const (
 	quietYields  = 3                    // in a row without a new save; a message passes several goroutines before it causes one
 	maxGathering = 5 * time.Millisecond // several shifts of the workers, and less than the time slice of a goroutine that has other work
+
+	gatheringsPerTimeout = 20 // at least, because votes wait too
 )
 
-// GatherSaves lets other goroutines run before a write of a busy host, for as long as that brings more saves.
-// With idle processors it returns at once.
+// GatherSaves lets other goroutines run before a write of a busy host, for as long as that brings more saves
+// and the write has room for them. With idle processors it returns at once.
 func (h *Host) GatherSaves(yield func()) {
 	if !h.IsBusy() {
 		return
 	}
-	until, most := h.env.Now()+maxGathering, h.writer.queued()
-	for quiet := 0; quiet < quietYields && h.env.Now() < until; {
+	until := h.env.Now() + min(maxGathering, h.settings.ElectionTimeout/gatheringsPerTimeout)
+	saves, bytes := h.writer.queued()
+	for quiet := 0; quiet < quietYields && bytes < maxWriteBytes && h.env.Now() < until; {
 		yield()
 		quiet++
-		if n := h.writer.queued(); n > most {
-			most, quiet = n, 0
+		before := saves
+		if saves, bytes = h.writer.queued(); saves > before {
+			quiet = 0
 		}
 	}
 }
 
-func (w *writer) queued() int {
+func (w *writer) queued() (saves, bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.queue)
+	return len(w.queue), w.queuedBytes
 }
 
 // Syncs returns the durations of the writes.
@@ -220,6 +226,7 @@ func (w *writer) takeSaves() {
 	for bytes := 0; len(w.taken) < len(w.queue) && bytes < maxWriteBytes; {
 		s := w.queue[len(w.taken)]
 		s.isQueued = false
+		w.queuedBytes -= s.bytes
 		w.taken, w.changes, bytes = append(w.taken, s), append(w.changes, s.change), bytes+s.bytes
 	}
 	w.queue = slices.Delete(w.queue, 0, len(w.taken))
