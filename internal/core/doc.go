@@ -31,10 +31,10 @@
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
 //   - restore.go, restore_call.go: a backup replaces the state of the running cluster.
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
-//   - room.go, room_admission.go, room_budget.go: what a node takes, removes and refuses when its disk is nearly full.
+//   - room.go, room_admission.go, room_budget.go, room_refusal.go: what a node takes, removes and refuses when its disk is nearly full.
 //   - allowance.go, shared_connections.go: what a replica may use of its host.
 //   - sleep.go, sleep_leader.go, shed.go, roll_call.go: idle groups on hosts. election_place.go, rank.go: when and where such groups elect.
-//   - deferrable.go, ready_ack.go: results that need no steps of their own.
-//   - status.go, readiness.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
+//   - deferrable.go, ready_ack.go: results that need no steps of their own. memory_reuse.go, prefetch.go: cheaper steps.
+//   - status.go, readiness.go, shortfall.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 package core

@@ -1,7 +1,8 @@
 // Package prefetch asks the processor to load memory into its caches. Many lines then arrive at once, where code that
 // finds them missing would wait for one after the other.
 //
-// It is only a hint, and does nothing except on amd64. It is no access, so other goroutines may be writing that memory.
+// It is only a hint, and no access, so other goroutines may be writing that memory. It does nothing on other processors
+// than amd64, or with the build tag purego.
 package prefetch
 
 import "unsafe"
