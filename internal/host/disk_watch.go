@@ -32,7 +32,7 @@ const RoomTimeouts = 8
 // WatchRoom has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
 // eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchRoom() {
-	room := h.measureRoom(false)
+	room := h.gauge.read(false)
 	h.watchedRoom.Store(&room)
 	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
 	if hasChanged {
@@ -55,12 +55,6 @@ func (h *Host) Volume() (free, size uint64) {
 		free, size = uint64(room.Free), uint64(room.Total)
 	}
 	return free, size
-}
-
-func (h *Host) measureRoom(release bool) wal.Room {
-	h.writer.measuring <- struct{}{}
-	defer func() { <-h.writer.measuring }()
-	return h.log.MeasureRoom(release)
 }
 
 func (h *Host) isVolumeShort(room wal.Room) bool {

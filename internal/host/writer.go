@@ -25,8 +25,7 @@ type writer struct {
 	crowd   int   // for how many more writes the host counts as busy
 	closed  error // why nothing is written any more
 
-	measuring chan struct{} // held while the room of the log is measured
-	syncs     meter.Histogram
+	syncs meter.Histogram
 
 	phase      atomic.Uint64 // counts the beginnings and the ends of writes
 	shortUntil atomic.Int64  // an election timeout after the last save that has found no room
@@ -50,10 +49,7 @@ type save struct {
 	isQueued bool
 }
 
-func (w *writer) init() {
-	w.turn, w.measuring = make(chan struct{}, 1), make(chan struct{}, 1)
-}
-
+func (w *writer) init()   { w.turn = make(chan struct{}, 1) }
 func (w *writer) lock()   { w.turn <- struct{}{} }
 func (w *writer) unlock() { <-w.turn }
 
@@ -199,7 +195,7 @@ func (h *Host) writeOnce() bool {
 	return true
 }
 
-// hasRefusedWrite reports whether a save waits for room. Its replica repeats it many times in an election timeout.
+// hasRefusedWrite reports whether a save waits for room. Its replica repeats it at least twice in an election timeout.
 func (h *Host) hasRefusedWrite() bool { return int64(h.env.Now()) < h.writer.shortUntil.Load() }
 
 // A host is busy from a write with busySaves on, until it has made busyWrites with fewer.
