@@ -21,6 +21,7 @@ type Allowance struct {
 	OthersRoom int64 // the sum of the other replicas' Demand.Room
 	LogBytes   int64 // of all replicas, with the entries that are not written yet
 	LogCeiling int64 // how far this replica's commands may raise that; 0: no limit
+	Lacking    int   // how many replicas have Demand.LacksRoom
 
 	MayWrite, MaySend bool // one snapshot
 	MayKeepNeedless   bool // all replicas together have few entries in memory
@@ -59,6 +60,7 @@ type Demand struct {
 
 	Room      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
 	Unwritten int64 // the part for the log
+	LacksRoom bool  // it measures again and again
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
@@ -87,7 +89,7 @@ func (d *Driver) Allow(a Allowance) {
 // Demand returns what the last step has left in use or waiting.
 func (d *Driver) Demand(now time.Duration) Demand {
 	c, p := d.core, &d.compaction
-	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes}
+	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
 	demand.Elects = c.place.isWanted || c.place.isUsed
@@ -101,6 +103,16 @@ func (d *Driver) Demand(now time.Duration) Demand {
 		demand.IsFeeding = demand.IsFeeding || p.transfer != nil || p.reading || p.paced
 	}
 	return demand
+}
+
+// fewLacking is up to how many replicas of a host deal with a lack of room as if each were alone.
+const fewLacking = 8
+
+// roomPollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
+// lack it at once, and their measurements must leave the processors to the snapshots that free some.
+func (c *Core) roomPollInterval() time.Duration {
+	eager := c.settings.HeartbeatInterval / 4
+	return min(eager*time.Duration(max(fewLacking, c.allowance.Lacking))/fewLacking, c.settings.ElectionTimeout/2)
 }
 
 // mayCapture reports whether the host allows a snapshot. A backup needs no permission, because its caller bounds it.

@@ -3,6 +3,7 @@ package core
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -86,4 +87,44 @@ func TestFollowerWithNothingToCompactPassesTheCeilingByOneCommittedEntry(t *test
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
 	require.True(t, response.Success && response.DiskFull)
 	require.EqualValues(t, 2, response.Match)
+}
+
+func TestReplicasLookForRoomLessOftenTheMoreLackIt(t *testing.T) {
+	for lacking, interval := range map[int]time.Duration{1: heartbeatInterval / 4, 8: heartbeatInterval / 4, 32: heartbeatInterval, 10000: electionTimeout / 2} {
+		r := newRig(t, "a b c")
+		r.start("b")
+		d := r.node("b").driver
+		d.Allow(Allowance{CacheBytes: 1 << 20, Lacking: lacking})
+		require.False(t, d.Demand(r.now).LacksRoom)
+		r.measure(0, "b", "b") // the first has the next one begin
+		require.True(t, d.Demand(r.now).LacksRoom)
+		require.Equal(t, r.now+interval, d.roomDeadline(), "%d lack room", lacking)
+	}
+}
+
+func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
+	for name, c := range map[string]struct {
+		lacking int
+		wasFull []proto.NodeID
+		stays   bool
+	}{
+		"few lack room":         {fewLacking, []proto.NodeID{"c"}, false},
+		"only its host is full": {fewLacking + 1, nil, false},
+		"a follower was full":   {fewLacking + 1, []proto.NodeID{"c"}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newCluster(t, "a b c")
+			r.elect("a")
+			r.measure(0, c.wasFull...)
+			r.pass(2 * heartbeatInterval)
+			r.measure(512<<10, "c", "c") // the first may not show its snapshot
+			require.False(t, r.core("c").room.isFull)
+			r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 20, Lacking: c.lacking})
+			r.measure(0, "a")
+			r.pass((shortageTimeouts - 1) * electionTimeout)
+			require.Equal(t, c.stays, r.core("a").role == proto.Leader)
+			r.pass(2 * electionTimeout)
+			require.Equal(t, proto.Follower, r.core("a").role)
+		})
+	}
 }

@@ -170,7 +170,8 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		p.contact, p.slack, p.lastError = now, 0, ""
 		if response.Round >= p.answered {
 			c.recordPenalty(p, penalty(response.Handicap))
-			p.isFull, p.room = response.DiskFull, response.Room
+			c.recordFullness(now, p, response.DiskFull)
+			p.room = response.Room
 		}
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))

@@ -21,12 +21,13 @@ type progress struct {
 	isSpare bool        // the last commit did not need it, see [spareBatch]
 	window
 
-	contact   time.Duration // when it last answered
-	granted   bool          // it voted for this leader
-	otherDisk bool          // it answers from another disk, or with impossible terms, so it does not count
-	isFull    bool          // it has no room for commands
-	room      uint64        // see HeartbeatResponse.Room
-	lastError string        // why the last message failed; empty once it answers
+	contact    time.Duration // when it last answered
+	granted    bool          // it voted for this leader
+	otherDisk  bool          // it answers from another disk, or with impossible terms, so it does not count
+	isFull     bool          // it has no room for commands
+	shortUntil time.Duration // see [Core.sharesShortage]
+	room       uint64        // see HeartbeatResponse.Room
+	lastError  string        // why the last message failed; empty once it answers
 	heartbeatTimes
 	removal
 

@@ -17,9 +17,26 @@ const fullFollowerBatch = 4 << 10
 
 // pauseForRoom takes back what a follower has no room for, and offers it again after a heartbeat interval.
 func (c *Core) pauseForRoom(now time.Duration, p *progress) {
-	p.isFull = true
+	c.recordFullness(now, p, true)
 	p.probe(p.match + 1)
 	p.retryAt = now + c.settings.HeartbeatInterval
+}
+
+// shortageTimeouts is for how many election timeouts a follower that was full is expected to be so again.
+const shortageTimeouts = 10
+
+func (c *Core) recordFullness(now time.Duration, p *progress, isFull bool) {
+	if p.isFull = isFull; isFull {
+		p.shortUntil = now + shortageTimeouts*c.settings.ElectionTimeout
+	}
+}
+
+// sharesShortage reports whether many replicas on this leader's host lack room, and no majority without it has had
+// room for long. The leader then stays. Its successor would soon hand over too, and the first entries of
+// all those leaders would fill the logs as fast as the hosts compact them.
+func (c *Core) sharesShortage(now time.Duration) bool {
+	return c.role == proto.Leader && c.allowance.Lacking > fewLacking &&
+		!c.isMajority(now, false, func(p *progress) bool { return now >= p.shortUntil })
 }
 
 // majorityHasRoom reports whether full voters leave a majority in contact, with or without this leader.
@@ -146,7 +163,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 func (d *Driver) yieldForRoom(now time.Duration) bool {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
 	switch {
-	case !c.room.isFull || !c.majorityHasRoom(now, false):
+	case !c.room.isFull || !c.majorityHasRoom(now, false) || c.sharesShortage(now):
 		return false
 	case now < a.yieldAt:
 		return c.room.isExhausted

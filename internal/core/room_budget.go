@@ -295,7 +295,7 @@ func (d *Driver) advanceRoom(now time.Duration) {
 	}
 	interval := c.settings.ElectionTimeout
 	if d.lacksRoom() {
-		interval = c.settings.HeartbeatInterval / 4
+		interval = c.roomPollInterval()
 	} else if b.disk.Share.Step > 0 && !b.isTight && !b.disk.Share.IsLong { // thousands of replicas measure the same volume
 		interval *= 8
 	}

@@ -19,6 +19,7 @@ type Budgets struct {
 
 	room      atomic.Int64 // the sum of [core.Demand.Room]
 	unwritten atomic.Int64 // the sum of [core.Demand.Unwritten]
+	lacking   atomic.Int64 // replicas with [core.Demand.LacksRoom]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
@@ -61,13 +62,13 @@ func (b *Budgets) MemoryBytes() int64 {
 // share is what the turns of a replica hold of the budgets. The inbox holds the rest.
 type share struct {
 	*Budgets
-	cache                 budget.Loan
-	write, send, receive  budget.Claim
-	election              budget.Claim
-	ownRoom, ownUnwritten int64
-	isFeeding             bool
-	writesLater           bool          // see [core.Demand]
-	lastChunk             time.Duration // when it arrived
+	cache                  budget.Loan
+	write, send, receive   budget.Claim
+	election               budget.Claim
+	ownRoom, ownUnwritten  int64
+	ownLacking, ownFeeding int64
+	writesLater            bool          // see [core.Demand]
+	lastChunk              time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
@@ -103,6 +104,7 @@ func (r *Replica) allowance() core.Allowance {
 		OthersRoom:    s.room.Load() - s.ownRoom,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
+		Lacking:       int(s.lacking.Load()),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 		LacksPlace:      !s.election.IsHeld(),
 		MayKeepNeedless: s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
@@ -114,16 +116,14 @@ func (s *share) hold(demand core.Demand) {
 	s.cache.Set(demand.CachedBytes)
 	setPart(&s.room, &s.ownRoom, demand.Room)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
+	setPart(&s.lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksRoom)))
+	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
 	if s.election.Want(demand.Elects); demand.IsUrgent {
 		s.election.Hurry()
 	}
 	s.writesLater = demand.WritesLater
-	if demand.IsFeeding != s.isFeeding {
-		s.isFeeding = demand.IsFeeding
-		s.feeding.Add(2*int64(proto.BoolToUint(s.isFeeding)) - 1)
-	}
 }
 
 // setPart changes one part of a sum.

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
 )
 
 // What goes on, and what is reported, when the logs of a host together come close to LogBytes.
@@ -159,5 +161,32 @@ func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 1, f.node("c", 1).Status().Repairs)
 		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
+	})
+}
+
+// watchedVolume counts how often its space is measured.
+type watchedVolume struct {
+	vfs.FS
+	measurements atomic.Int64
+}
+
+func (v *watchedVolume) Space(dir string) vfs.Space {
+	v.measurements.Add(1)
+	return v.FS.Space(dir)
+}
+
+// Thousands of them would otherwise leave no processor to the snapshots that they wait for.
+func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
+	volume := &watchedVolume{FS: vfs.NewMemory()}
+	o := smallLog(onlyGroupOneCompacts)
+	o.configure = func(c *raft.HostConfig) { c.LogBytes, c.Storage = smallLogBytes, disk{fs: volume} }
+	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
+		groups := f.foundAlone(65)
+		f.fillLogs(groups[1:]...)
+		f.write(1, 1, make([]byte, 128<<10)) // no room is left for the others
+		volume.measurements.Store(0)
+		time.Sleep(40 * heartbeat)
+		perHeartbeat := int(volume.measurements.Load() / 40)
+		require.Less(t, perHeartbeat, len(groups), "one that is alone measures four times")
 	})
 }
