@@ -106,11 +106,13 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 	for name, c := range map[string]struct {
 		lacking int
 		wasFull []proto.NodeID
+		lacked  int64
 		stays   bool
 	}{
-		"few lack room":         {fewLacking, []proto.NodeID{"c"}, false},
-		"only its host is full": {fewLacking + 1, nil, false},
-		"a follower was full":   {fewLacking + 1, []proto.NodeID{"c"}, true},
+		"few lack room":         {fewLacking, []proto.NodeID{"c"}, 0, false},
+		"only its host is full": {fewLacking + 1, nil, 0, false},
+		"a follower was full":   {fewLacking + 1, []proto.NodeID{"c"}, 0, true},
+		"no snapshot fits":      {fewLacking + 1, []proto.NodeID{"c"}, 1 << 10, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newCluster(t, "a b c")
@@ -120,6 +122,7 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 			r.measure(512<<10, "c", "c") // the first may not show its snapshot
 			require.False(t, r.core("c").room.isFull)
 			r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 20, Lacking: c.lacking})
+			r.node("a").driver.budget.lacked = c.lacked
 			r.measure(0, "a")
 			r.pass((shortageTimeouts - 1) * electionTimeout)
 			require.Equal(t, c.stays, r.core("a").role == proto.Leader)

@@ -25,7 +25,7 @@ type progress struct {
 	granted    bool          // it voted for this leader
 	otherDisk  bool          // it answers from another disk, or with impossible terms, so it does not count
 	isFull     bool          // it has no room for commands
-	shortUntil time.Duration // see [Core.sharesShortage]
+	shortUntil time.Duration // see [Driver.sharesShortage]
 	room       uint64        // see HeartbeatResponse.Room
 	lastError  string        // why the last message failed; empty once it answers
 	heartbeatTimes

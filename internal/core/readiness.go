@@ -144,7 +144,7 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 	case own.Diverged:
 		return penaltyDiverged
 	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, d.rebuild.retryAt > 0,
-		c.room.isExhausted && d.isLongFull(now) && !c.sharesShortage(now),
+		c.room.isExhausted && d.isLongFull(now) && !d.sharesShortage(now),
 		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now):

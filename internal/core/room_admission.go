@@ -31,11 +31,12 @@ func (c *Core) recordFullness(now time.Duration, p *progress, isFull bool) {
 	}
 }
 
-// sharesShortage reports whether many replicas on this leader's host lack room, and no majority without it has had
-// room for long. The leader then stays. Its successor would soon hand over too, and the first entries of
+// sharesShortage reports whether this leader is one of many on its host that wait for a compaction, and no majority
+// without it has had room for long. It then stays. Its successor would soon hand over too, and the first entries of
 // all those leaders would fill the logs as fast as the hosts compact them.
-func (c *Core) sharesShortage(now time.Duration) bool {
-	return c.role == proto.Leader && c.allowance.Lacking > fewLacking &&
+func (d *Driver) sharesShortage(now time.Duration) bool {
+	c := d.core
+	return c.role == proto.Leader && c.allowance.Lacking > fewLacking && d.isMakingRoom(now) &&
 		!c.isMajority(now, false, func(p *progress) bool { return now >= p.shortUntil })
 }
 
@@ -163,7 +164,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 func (d *Driver) yieldForRoom(now time.Duration) bool {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
 	switch {
-	case !c.room.isFull || !c.majorityHasRoom(now, false) || c.sharesShortage(now):
+	case !c.room.isFull || !c.majorityHasRoom(now, false) || d.sharesShortage(now):
 		return false
 	case now < a.yieldAt:
 		return c.room.isExhausted

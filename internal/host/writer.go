@@ -195,7 +195,7 @@ func (h *Host) writeOnce() bool {
 	return true
 }
 
-// hasRefusedWrite reports whether a save waits for room. Its replica repeats it at least twice in an election timeout.
+// hasRefusedWrite reports whether a save waits for room. Its replica repeats it within about half an election timeout.
 func (h *Host) hasRefusedWrite() bool { return int64(h.env.Now()) < h.writer.shortUntil.Load() }
 
 // A host is busy from a write with busySaves on, until it has made busyWrites with fewer.

@@ -187,6 +187,7 @@ func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
 		volume.measurements.Store(0)
 		time.Sleep(40 * heartbeat)
 		perHeartbeat := int(volume.measurements.Load() / 40)
+		require.Positive(t, perHeartbeat)
 		require.Less(t, perHeartbeat, len(groups), "one that is alone measures four times")
 	})
 }
