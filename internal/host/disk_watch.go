@@ -32,7 +32,7 @@ const RoomTimeouts = 8
 // WatchRoom has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
 // eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchRoom() {
-	room := h.gauge.read(false)
+	room := h.gauge.Read(false)
 	h.watchedRoom.Store(&room)
 	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
 	if hasChanged {

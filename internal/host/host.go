@@ -27,7 +27,7 @@ type Host struct {
 	openedAt time.Duration
 
 	writer writer
-	gauge  gauge
+	gauge  wal.Gauge
 	book   addressBook
 	pulses pulses
 
@@ -100,7 +100,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	}
 	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})
 	h.writer.init()
-	h.gauge.measure = h.log.MeasureRoom
+	h.gauge.Measure = h.log.MeasureRoom
 	h.publishLogBytes()
 	h.book.peers = map[proto.NodeID]*peerAddresses{}
 	if err := h.load(); err != nil {

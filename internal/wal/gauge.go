@@ -1,15 +1,13 @@
-package host
+package wal
 
 import (
 	"sync"
-
-	"github.com/raft/raft/internal/wal"
 )
 
-// gauge measures the room of the log. All callers that arrive during one measurement share the next, so none waits for
+// Gauge measures the room of the log. All callers that arrive during one measurement share the next, so none waits for
 // more than two. A line would hold up the snapshots that free room, because a replica locks its files while it measures.
-type gauge struct {
-	measure func(release bool) wal.Room // is called by one goroutine at a time
+type Gauge struct {
+	Measure func(release bool) Room // is called by one goroutine at a time
 
 	mu   sync.Mutex // guards last, and the flags of each reading
 	last *reading
@@ -19,12 +17,12 @@ type gauge struct {
 type reading struct {
 	releases, hasBegun bool
 
-	room wal.Room
+	room Room
 	done chan struct{} // is closed once room is set
 }
 
-// read returns a measurement that has begun after the call. With release the log first removes its recycled files.
-func (g *gauge) read(release bool) wal.Room {
+// Read returns a measurement that has begun after the call. With release the log first removes its recycled files.
+func (g *Gauge) Read(release bool) Room {
 	g.mu.Lock()
 	last := g.last
 	if last != nil && !last.hasBegun {
@@ -44,6 +42,6 @@ func (g *gauge) read(release bool) wal.Room {
 	r.hasBegun = true
 	g.mu.Unlock()
 	defer close(r.done)
-	r.room = g.measure(r.releases)
+	r.room = g.Measure(r.releases)
 	return r.room
 }
