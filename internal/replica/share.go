@@ -19,7 +19,7 @@ type Budgets struct {
 
 	room      atomic.Int64 // the sum of [core.Demand.Room]
 	unwritten atomic.Int64 // the sum of [core.Demand.Unwritten]
-	lacking   atomic.Int64 // replicas with [core.Demand.LacksRoom]
+	Lacking   atomic.Int64 // replicas with [core.Demand.LacksRoom]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
@@ -104,7 +104,7 @@ func (r *Replica) allowance() core.Allowance {
 		OthersRoom:    s.room.Load() - s.ownRoom,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
-		Lacking:       int(s.lacking.Load()),
+		Lacking:       int(s.Lacking.Load()),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
 		LacksPlace:      !s.election.IsHeld(),
 		MayKeepNeedless: s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
@@ -116,7 +116,7 @@ func (s *share) hold(demand core.Demand) {
 	s.cache.Set(demand.CachedBytes)
 	setPart(&s.room, &s.ownRoom, demand.Room)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
-	setPart(&s.lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksRoom)))
+	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksRoom)))
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)

@@ -1,8 +1,6 @@
 package wal
 
-import (
-	"sync"
-)
+import "sync"
 
 // Gauge measures the room of the log. All callers that arrive during one measurement share the next, so none waits for
 // more than two. A line would hold up the snapshots that free room, because a replica locks its files while it measures.

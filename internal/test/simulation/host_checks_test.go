@@ -41,6 +41,9 @@ func (n *node) checkSharing() {
 		m.judge.Failf("bounded snapshots", "%s writes %d, sends %d and receives %d, with %d slots for each", m.id, writes, sends, receives, most)
 	}
 	m.checkBudgets()
+	if others := m.sizes.othersLacking; others > 0 && m.shared.Budgets.Lacking.Load() > others {
+		m.world.Count("turns in a shortage of room")
+	}
 	for kind, count := range [...]int{writes, sends, receives} {
 		if count == most {
 			m.world.Count([...]string{"turns without a slot to write", "turns without a slot to send", "turns without a slot to receive"}[kind])
@@ -102,9 +105,9 @@ func (n *node) isWritingSnapshot() bool {
 func (m *hostMachine) checkReturned() {
 	b := m.shared.Budgets
 	held := [...]int64{b.Proposals.Used(), b.Received.Used(), b.Caches.Used(), int64(b.Writes.Taken()), int64(b.Sends.Taken()), int64(b.Receives.Taken()),
-		int64(b.Elections.Taken())}
+		int64(b.Elections.Taken()), b.Lacking.Load() - m.sizes.othersLacking}
 	if held != [len(held)]int64{} || b.MemoryBytes() != 0 {
-		m.judge.Failf("stopped replicas hold nothing", "%s has lent %v of proposals, received entries, caches, writes, sends, receives and elections", m.id, held)
+		m.judge.Failf("stopped replicas hold nothing", "%s has lent %v of proposals, received entries, caches, writes, sends, receives, elections and lacks of room", m.id, held)
 	}
 	m.world.Count("budgets found returned")
 }

@@ -128,6 +128,7 @@ func (m *hostMachine) start() {
 	if b, slots := shared.Budgets, m.sizes.slots; slots > 0 {
 		b.Writes.Size, b.Sends.Size, b.Receives.Size, b.Elections.Size = slots, slots, slots, slots
 	}
+	shared.Budgets.Lacking.Add(m.sizes.othersLacking)
 	m.note("hosts started", "")
 	for _, n := range m.replicas {
 		n.leavesFiles = false

@@ -35,6 +35,7 @@ type hostSizes struct {
 	balances              bool
 	lateGroupAt           time.Duration // operators do not create the last group before
 	hasSparsePulses       bool          // they are further apart than the heartbeats of the groups
+	othersLacking         int64         // hosts count so many more replicas that lack room, as if they had many more groups
 }
 
 const (
@@ -54,6 +55,9 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	r.simulation = newEmptyCluster(w, "", drawHostSettings(random))
 	r.sizes.isBusy, r.sizes.balances = random.IntN(4) == 0, random.IntN(3) == 0
 	r.sizes.hasSparsePulses = w.Random("pulse period").IntN(2) == 0
+	if shortage := w.Random("shortage"); shortage.IntN(8) == 0 {
+		r.sizes.othersLacking = pick[int64](shortage, 8, 1000)
+	}
 	if late := w.Random("late group"); late.IntN(3) == 0 { // on hosts that have listened, and often amid the faults
 		r.sizes.lateGroupAt = foundingTime + time.Duration(2+late.IntN(3))*electionTimeout
 	}

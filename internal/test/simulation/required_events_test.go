@@ -85,4 +85,5 @@ var requiredRareHostEvents = []string{
 	"writes that waited for room", "nodes adopted", "adoptions cut short", "starts refused over groups without their log", "starts refused over the directory of another host",
 	"leaders that fell asleep without a member", "replicas refused over a drain", "sleeping leaders that crashed", "sleeping leaders that froze",
 	"sleeping leaders that stopped", "sleeping leaders that heard nothing", "sleeping leaders that were not heard", "sleeping leaders that were drained",
+	"turns in a shortage of room",
 }
