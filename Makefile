@@ -168,7 +168,7 @@ bench-groups:
 	grep . bin/groups/results.jsonl >docs/performance-groups.jsonl
 
 # Sleeping groups beside dragonboat with quiesce, likewise.
-bench-sleep: ROUNDS = 3
+bench-sleep: ROUNDS = 7
 bench-sleep:
 	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/performance.md
 	grep . bin/sleep/results.jsonl >docs/performance-sleep.jsonl
