@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"io"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,22 @@ const sectorSize = 512
 
 // sector is never changed once it is part of an image.
 type sector [sectorSize]byte
+
+// zeros stands for each sector that is written with zeros, as all of a new log file is.
+var zeros sector
+
+// with returns a sector that has p at start, and elsewhere the bytes of s, which may be nil.
+func (s *sector) with(p []byte, start int) *sector {
+	if bytes.Equal(p, zeros[:]) {
+		return &zeros
+	}
+	changed := new(sector)
+	if s != nil && len(p) < sectorSize {
+		*changed = *s
+	}
+	copy(changed[start:], p)
+	return changed
+}
 
 // image is the content of a file. Its sectors are shared with other images. A missing sector is all zeros,
 // as are the bytes past the size.
@@ -70,14 +87,11 @@ func (m *image) bytes() []byte {
 
 // write puts the bytes into new sectors and reports those.
 func (m *image) write(p []byte, offset int64) change {
-	c := change{offset: offset, length: int64(len(p))}
+	c := change{offset: offset, length: int64(len(p)), sectors: make([]sectorVersion, 0, len(p)/sectorSize+2)}
 	for len(p) > 0 {
 		index, start := int(offset/sectorSize), int(offset%sectorSize)
-		s := new(sector)
-		if old := m.at(index); old != nil {
-			*s = *old
-		}
-		n := copy(s[start:], p)
+		n := min(len(p), sectorSize-start)
+		s := m.at(index).with(p[:n], start)
 		m.set(index, s)
 		c.sectors = append(c.sectors, sectorVersion{index, s})
 		p = p[n:]
