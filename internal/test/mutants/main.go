@@ -1,12 +1,14 @@
 // Command mutants tests the tests. It applies small mistakes (mutants), one at a time, to a
 // copy of the module, and checks that a test catches each:
 //
-//	go run ./internal/test/mutants [-run REGEXP] [-workers N]
+//	go run ./internal/test/mutants [-run REGEXP] [-sample N [-seed N]] [-quick] [-workers N]
 //
 // The mutants are listed in testdata. Each names a test that is known to catch it. That test
 // runs first, and the others run only if it passes. If no test can catch a mutant, its entry
 // says why. The command fails if a mutant is not caught, is caught although it should survive,
 // matches no line or does not compile.
+//
+// With -quick only the default run of the tests counts, and it must catch nine mutants in ten.
 package main
 
 import (
@@ -15,21 +17,36 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"sync"
 	"time"
 )
 
+// options are the flags of the command.
+type options struct {
+	only    string
+	sample  uint
+	seed    uint64
+	isQuick bool
+	workers int
+}
+
 func main() {
-	only := flag.String("run", "", "only mutants whose name, scenario or file matches this `regexp`")
-	workers := flag.Int("workers", 2, "how many are tried at the same time")
+	var o options
+	flag.StringVar(&o.only, "run", "", "only mutants whose name, scenario or file matches this `regexp`")
+	flag.UintVar(&o.sample, "sample", 0, "draw so many of them at random; 0: take all")
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "the seed of that draw")
+	flag.BoolVar(&o.isQuick, "quick", false, "try only the default run of the tests")
+	flag.IntVar(&o.workers, "workers", 2, "how many are tried at the same time")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *only, *workers); err != nil {
+	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
 		os.Exit(1)
 	}
@@ -40,32 +57,55 @@ func main() {
 var unchanged = mutant{name: "unchanged", breaks: "Nothing.", scenario: "-", survives: "nothing is changed"}
 
 // run tries the mutants of the module in the working directory.
-func run(ctx context.Context, only string, workers int) error {
+func run(ctx context.Context, o options) error {
 	start := time.Now()
-	pattern, err := regexp.Compile(only)
-	if err != nil {
-		return err
-	}
 	all, err := readMutants(".")
 	if err != nil {
 		return err
 	}
-	chosen := []mutant{unchanged}
+	chosen, err := o.choose(all)
+	if err != nil {
+		return err
+	}
+	if o.sample > 0 {
+		fmt.Printf("%d of %d mutants, drawn with -seed %d\n", len(chosen), len(all), o.seed)
+	}
+	sizes, mayEscape := []string{defaultRun, fullRun}, 0
+	if o.isQuick {
+		sizes, mayEscape = sizes[:1], len(chosen)/10
+	}
+	outcomes, err := tryAll(ctx, append([]mutant{unchanged}, chosen...), sizes, max(1, o.workers))
+	if err != nil {
+		return err
+	}
+	report(outcomes, time.Since(start))
+	return judge(outcomes, mayEscape)
+}
+
+// choose returns the mutants that the options select.
+func (o options) choose(all []mutant) (chosen []mutant, err error) {
+	pattern, err := regexp.Compile(o.only)
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range all {
 		if pattern.MatchString(m.name) || pattern.MatchString(m.scenario) || pattern.MatchString(m.file) {
 			chosen = append(chosen, m)
 		}
 	}
-	outcomes, err := tryAll(ctx, chosen, workers)
-	if err != nil {
-		return err
+	if len(chosen) == 0 {
+		return nil, fmt.Errorf("no mutant matches %q", o.only)
 	}
-	return report(outcomes, time.Since(start))
+	for random := rand.New(rand.NewPCG(o.seed, 0)); o.sample > 0 && uint(len(chosen)) > o.sample; {
+		i := random.IntN(len(chosen))
+		chosen = slices.Delete(chosen, i, i+1)
+	}
+	return chosen, nil
 }
 
 // tryAll tries mutants in one copy of the module per worker, and returns the outcomes
 // in the order of the mutants.
-func tryAll(ctx context.Context, mutants []mutant, workers int) ([]outcome, error) {
+func tryAll(ctx context.Context, mutants []mutant, sizes []string, workers int) ([]outcome, error) {
 	outcomes := make([]outcome, len(mutants))
 	next := make(chan int)
 	failures := make([]error, workers)
@@ -74,7 +114,7 @@ func tryAll(ctx context.Context, mutants []mutant, workers int) ([]outcome, erro
 		group.Go(func() {
 			failures[w] = inCopy(func(root string) {
 				for i := range next {
-					outcomes[i] = try(ctx, root, mutants[i])
+					outcomes[i] = try(ctx, root, mutants[i], sizes)
 					fmt.Println(outcomes[i])
 				}
 			})

@@ -155,7 +155,7 @@ func (m mutant) bounds(content string) (start, end int, err error) {
 	if receiver, method, is := strings.Cut(m.function, "."); is {
 		head = fmt.Sprintf(`\((?:\w+ )?\*?%s(?:\[.*?\])?\) %s`, regexp.QuoteMeta(receiver), regexp.QuoteMeta(method))
 	}
-	at := regexp.MustCompile(`(?m)^func ` + head + `[\[(]`).FindStringIndex(content)
+	at := regexp.MustCompile(`\nfunc ` + head + `[\[(]`).FindStringIndex(content)
 	if at == nil {
 		return 0, 0, fmt.Errorf("%s: there is no function %s", m.name, m.place())
 	}

@@ -11,7 +11,14 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
+
+func TestMain(m *testing.M) {
+	testenv.Begin()
+	m.Run()
+}
 
 const root = "../../.."
 
@@ -26,16 +33,17 @@ func read(t *testing.T, name string) string {
 func TestMutantsFit(t *testing.T) {
 	mutants, err := readMutants(root)
 	require.NoError(t, err)
-	survivors, names := 0, map[string]bool{}
+	survivors, names, scenarios := 0, map[string]bool{}, read(t, "internal/test/scenarios.md")
 	for _, m := range mutants {
 		assert.False(t, names[m.name], "there are two of %s", m.name)
 		names[m.name] = true
 		t.Run(m.name, func(t *testing.T) {
+			t.Parallel()
 			wrong, err := m.apply(read(t, m.file))
 			require.NoError(t, err)
-			_, err = parser.ParseFile(token.NewFileSet(), m.file, wrong, 0)
+			_, err = parser.ParseFile(token.NewFileSet(), m.file, wrong, parser.SkipObjectResolution)
 			assert.NoError(t, err)
-			assert.True(t, isKnownScenario(t, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
+			assert.True(t, isKnownScenario(scenarios, m.scenario), "internal/test/scenarios.md does not explain %s", m.scenario)
 			assert.True(t, strings.HasSuffix(m.breaks, "."), "what breaks is no sentence")
 		})
 		if m.survives != "" {
@@ -46,13 +54,12 @@ func TestMutantsFit(t *testing.T) {
 	assert.LessOrEqual(t, 20*survivors, len(mutants), "more than one in twenty survives")
 }
 
+var thesisSection = regexp.MustCompile(`^thesis [0-9]+(\.[0-9]+)*$`)
+
 // isKnownScenario reports whether a scenario is explained in scenarios.md, or is a section of the
 // thesis.
-func isKnownScenario(t *testing.T, scenario string) bool {
-	if regexp.MustCompile(`^thesis [0-9]+(\.[0-9]+)*$`).MatchString(scenario) {
-		return true
-	}
-	return strings.Contains(read(t, "internal/test/scenarios.md"), "\n| "+scenario+" | ")
+func isKnownScenario(scenarios, scenario string) bool {
+	return thesisSection.MatchString(scenario) || strings.Contains(scenarios, "\n| "+scenario+" | ")
 }
 
 const stubborn = `stubborn: A leader never gives up.
@@ -122,6 +129,34 @@ func TestOutcomeIsComparedWithTheEntry(t *testing.T) {
 	assert.Error(t, outcome{mutant: caught}.unexpected())
 	assert.Error(t, outcome{mutant: survivor, by: "TestB"}.unexpected())
 	assert.Error(t, outcome{mutant: caught, by: "TestB", problem: os.ErrNotExist}.unexpected())
+}
+
+func TestOnlyEscapesAreTolerated(t *testing.T) {
+	escaped := outcome{mutant: mutant{test: "TestA"}}
+	assert.Error(t, judge([]outcome{escaped}, 0))
+	assert.NoError(t, judge([]outcome{escaped}, 1))
+	assert.Error(t, judge([]outcome{escaped, escaped}, 1))
+	assert.Error(t, judge([]outcome{{mutant: unchanged, by: "TestA"}}, 1))
+}
+
+func TestSeedDecidesTheSample(t *testing.T) {
+	var all []mutant
+	for _, name := range strings.Split("abcdefghij", "") {
+		all = append(all, mutant{name: name})
+	}
+	choose := func(o options) []mutant {
+		chosen, err := o.choose(all)
+		require.NoError(t, err)
+		return chosen
+	}
+	first := choose(options{sample: 4, seed: 1})
+	assert.Len(t, first, 4)
+	assert.Equal(t, first, choose(options{sample: 4, seed: 1}))
+	assert.NotEqual(t, first, choose(options{sample: 4, seed: 2}))
+	assert.Equal(t, all, choose(options{}))
+	assert.Equal(t, all[:2], choose(options{only: "a|b", sample: 4}))
+	_, err := options{only: "z"}.choose(all)
+	assert.ErrorContains(t, err, "no mutant matches")
 }
 
 func TestIsolateKeepsOnlyTheTestsThatAreNeeded(t *testing.T) {

@@ -24,8 +24,8 @@ type outcome struct {
 }
 
 // try applies the mutant to a copy of the module, runs its known test, runs all tests
-// in full if that one passes, and undoes the change.
-func try(ctx context.Context, root string, m mutant) outcome {
+// in the last of the sizes if that one passes, and undoes the change.
+func try(ctx context.Context, root string, m mutant, sizes []string) outcome {
 	start := time.Now()
 	o := outcome{mutant: m}
 	undo, err := m.install(root)
@@ -35,10 +35,10 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	}
 	defer undo()
 	if m.test != "" {
-		o.runKnownTest(ctx, root)
+		o.runKnownTest(ctx, root, sizes)
 	}
 	if o.undecided() {
-		o.run(ctx, root, fullRun, "-timeout=10m", "-skip="+selfCheck, "./...")
+		o.run(ctx, root, sizes[len(sizes)-1], "-timeout=20m", "-skip="+selfCheck, "./...")
 		if o.by != "" && m.test != "" {
 			o.how = ", and not by " + m.test
 		}
@@ -47,8 +47,8 @@ func try(ctx context.Context, root string, m mutant) outcome {
 	return o
 }
 
-// runKnownTest runs the test that the entry names: in its default size first, and then in full.
-func (o *outcome) runKnownTest(ctx context.Context, root string) {
+// runKnownTest runs the test that the entry names, in one size after the other.
+func (o *outcome) runKnownTest(ctx context.Context, root string, sizes []string) {
 	test, _, _ := strings.Cut(o.test, "/")
 	undo, err := isolate(filepath.Join(root, o.testPackage), test)
 	if err != nil {
@@ -56,9 +56,11 @@ func (o *outcome) runKnownTest(ctx context.Context, root string) {
 		return
 	}
 	defer undo()
-	o.run(ctx, root, defaultRun, "-timeout=2m", "-run="+o.pattern(), o.testPackage)
-	if o.undecided() {
-		o.run(ctx, root, fullRun, "-timeout=10m", "-run="+o.pattern(), o.testPackage)
+	timeouts := map[string]string{defaultRun: "2m", fullRun: "10m"}
+	for _, size := range sizes {
+		if o.undecided() {
+			o.run(ctx, root, size, "-timeout="+timeouts[size], "-run="+o.pattern(), o.testPackage)
+		}
 	}
 }
 
@@ -141,6 +143,8 @@ func firstFailure(output string) string {
 	return first
 }
 
+var errEscaped = errors.New("no test notices it")
+
 // unexpected returns why the outcome differs from what the entry expects, or nil.
 func (o outcome) unexpected() error {
 	switch {
@@ -149,7 +153,7 @@ func (o outcome) unexpected() error {
 	case o.by != "" && o.survives != "":
 		return fmt.Errorf("%s notices it, though %s", o.by, o.survives)
 	case o.by == "" && o.survives == "":
-		return errors.New("nobody notices it")
+		return errEscaped
 	default:
 		return nil
 	}
@@ -166,11 +170,10 @@ func (o outcome) String() string {
 	return fmt.Sprintf("%4.0fs  %-13s %-32s %s", o.took.Seconds(), o.scenario, o.name, what)
 }
 
-// report prints all outcomes in the given order. It returns an error if any is
-// unexpected.
-func report(outcomes []outcome, took time.Duration) error {
+// report prints all outcomes in the given order.
+func report(outcomes []outcome, took time.Duration) {
 	fmt.Println()
-	mutants, caught, wrong := 0, 0, 0
+	mutants, caught := 0, 0
 	for _, o := range outcomes {
 		fmt.Println(o)
 		fmt.Println(strings.Repeat(" ", 21), o.breaks)
@@ -180,11 +183,24 @@ func report(outcomes []outcome, took time.Duration) error {
 		if o.by != "" {
 			caught++
 		}
-		if o.unexpected() != nil {
+	}
+	fmt.Printf("\n%d of %d mutants are caught, in %v.\n", caught, mutants, took.Round(time.Second))
+}
+
+// judge returns an error if an outcome is unexpected, except for mayEscape mutants that no test has noticed.
+func judge(outcomes []outcome, mayEscape int) error {
+	wrong, escaped := 0, 0
+	for _, o := range outcomes {
+		switch err := o.unexpected(); {
+		case errors.Is(err, errEscaped):
+			escaped++
+		case err != nil:
 			wrong++
 		}
 	}
-	fmt.Printf("\n%d of %d mutants are caught, in %v.\n", caught, mutants, took.Round(time.Second))
+	if escaped > mayEscape {
+		wrong += escaped
+	}
 	if wrong > 0 {
 		return fmt.Errorf("%d outcomes are not what internal/test/mutants/testdata says", wrong)
 	}
