@@ -706,8 +706,12 @@ const (
 // No interleaving of actions violates a property.
 func TestExploration(t *testing.T) {
 	t.Parallel()
+	places := make(chan struct{}, 2) // this bounds the memory, however many cores there are
 	for _, s := range scopes {
 		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			places <- struct{}{}
+			defer func() { <-places }()
 			t.Logf("%d commands, %d crashes, terms up to %d, %d entries under way to a follower, pre-votes %v", s.commands, s.crashes,
 				s.terms, s.window, s.preVotes)
 			x := newExplorer(s)

@@ -163,9 +163,11 @@ func scopes() []scope {
 func TestW7ExplorationOfIdentity(t *testing.T) { exploreAll(t, scopes()) }
 
 func exploreAll(t *testing.T, scopes []scope) {
-	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	percent := debug.SetGCPercent(800)
+	t.Cleanup(func() { debug.SetGCPercent(percent) })
 	for _, s := range scopes {
 		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
 			s.steps, s.hasty = s.steps+*moreSteps, s.hasty+*moreHasty
 			x := explorer{t: t, scope: &s, seen: map[uint64]budget{}}
 			x.explore()
