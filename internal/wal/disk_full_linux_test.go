@@ -15,9 +15,16 @@ import (
 // namespaces.
 const smallDiskVariable = "RAFT_TEST_SMALL_DISK"
 
+// mountRefused is the exit code of a child that may not mount.
+const mountRefused = 3
+
 func TestD10OnARealFileSystem(t *testing.T) {
 	if dir := os.Getenv(smallDiskVariable); dir != "" {
-		require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"))
+		err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m")
+		if os.IsPermission(err) { // Ubuntu grants the namespaces, but no rights in them
+			os.Exit(mountRefused)
+		}
+		require.NoError(t, err)
 		fillDisk(t, dir+"/a.raft", func() {
 			require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=16m"))
 		})
@@ -31,7 +38,7 @@ func TestD10OnARealFileSystem(t *testing.T) {
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
 	output, err := child.CombinedOutput()
-	if len(output) == 0 && os.Getuid() != 0 {
+	if (len(output) == 0 || child.ProcessState.ExitCode() == mountRefused) && os.Getuid() != 0 {
 		t.Skipf("only root may mount a file system here: %v", err)
 	}
 	require.NoError(t, err, "%s", output)
