@@ -2,8 +2,12 @@ package raft
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
+	"os/exec"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,7 +23,34 @@ import (
 func TestMain(m *testing.M) {
 	core.CheckInvariants = true
 	testenv.Begin()
+	if flag.Lookup("test.run").Value.String()+flag.Lookup("test.skip").Value.String() == "" {
+		flag.Set("test.skip", "^Example") // TestExamplesSideBySide runs them
+	}
 	os.Exit(m.Run())
+}
+
+// Examples wait for elections in real time, and package testing would run one after the other.
+// Here each gets its own process.
+func TestExamplesSideBySide(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	require.NoError(t, err)
+	names, err := exec.Command(self, "-test.list=^Example").Output()
+	require.NoError(t, err)
+	require.NotEmpty(t, names)
+	var examples sync.WaitGroup
+	places := make(chan struct{}, 5) // a crowd of starting processes could make one miss its heartbeats
+	for name := range strings.FieldsSeq(string(names)) {
+		places <- struct{}{}
+		examples.Go(func() {
+			defer func() { <-places }()
+			output, err := exec.Command(self, "-test.v", "-test.timeout=1m", "-test.run=^"+name+"$").CombinedOutput()
+			if err != nil || !strings.Contains(string(output), "--- PASS: "+name) {
+				t.Errorf("%s: %v\n%s", name, err, output)
+			}
+		})
+	}
+	examples.Wait()
 }
 
 type noMachine struct{}

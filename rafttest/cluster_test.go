@@ -24,6 +24,7 @@ func isolateLeader(t *testing.T, c *Cluster) {
 var often = WithConfig(func(_ int, c *raft.Config) { c.SnapshotEntries, c.TrailingEntries = 2, 1 })
 
 func TestClusterSurvivesEveryFault(t *testing.T) {
+	t.Parallel()
 	for name, open := range testenv.Size(map[string]opener{"on file": rightMachines["on file"]}, rightMachines) {
 		inVirtualTime(t, name, func(t *testing.T) {
 			c := NewCluster(t, 3, open, often)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestProgramsLinkNoTestCode(t *testing.T) {
+	t.Parallel()
 	const module = "github.com/raft/raft"
 	listed, err := exec.Command("go", "list", "-deps", module+"/examples/counter").Output()
 	require.NoError(t, err)

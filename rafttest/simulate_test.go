@@ -50,6 +50,7 @@ func TestTheReportedSeedReplaysAFailure(t *testing.T) {
 }
 
 func TestTheJudgeSeesTheHistory(t *testing.T) {
+	t.Parallel()
 	var h History
 	judge := func(seen History) error {
 		if h = seen; h.Seed < 3 {

@@ -59,6 +59,7 @@ func TestAClockIsBlamedForTickingInAnotherCheck(t *testing.T) {
 }
 
 func TestATickerShortensThePause(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		go func() {
 			for t.Context().Err() == nil {
@@ -183,6 +184,7 @@ func TestCommandsMayWaitForAView(t *testing.T) {
 }
 
 func TestBadInputIsExplained(t *testing.T) {
+	t.Parallel()
 	right := rightMachines["plain"]
 	for want, test := range map[string]func(testing.TB){
 		"open is nil":           func(t testing.TB) { TestStateMachine(t, nil, draw) },

@@ -21,9 +21,7 @@ import (
 // TestProgram does what README.md says. Three processes add up numbers, and continue with the same sum after all
 // of them restart.
 func TestProgram(t *testing.T) {
-	if !testenv.Full() {
-		t.Skipf("builds and starts real processes: set %s=1", testenv.FullVariable)
-	}
+	testenv.FullOnly(t, "builds and starts real processes")
 	program, dir := build(t), t.TempDir()
 	members := make([]*process, 3)
 	for _, numbers := range [][]string{{"5", "6"}, {"0"}} {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -39,6 +40,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestFourthHostTakesItsShareUnderLoad(t *testing.T) {
+	testenv.FullOnly(t, "takes ten seconds of real time")
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	var out strings.Builder
@@ -47,6 +49,19 @@ func TestFourthHostTakesItsShareUnderLoad(t *testing.T) {
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left)
+}
+
+func TestOneHostServesAllKeys(t *testing.T) {
+	at := testenv.FreeAddresses(t, "raft", "http")
+	ctx, stop := context.WithCancel(t.Context())
+	args, ended := []string{"-id", "a", "-founders", "a=" + at["raft"], "-http", at["http"], "-dir", testenv.TempDir(t)}, make(chan error, 1)
+	go func() { ended <- run(ctx, args, io.Discard, io.Discard) }()
+	defer func() {
+		stop()
+		require.NoError(t, <-ended)
+	}()
+	require.Eventually(t, func() bool { return overviewAt(at["http"]).Status.Leading == groups }, settleTimeout, 50*time.Millisecond)
+	checkKeys(t, slices.Repeat([]string{at["http"]}, replicas))
 }
 
 func TestWrongFlagsAreExplained(t *testing.T) {
@@ -73,15 +88,14 @@ func TestSnapshotReplacesAShard(t *testing.T) {
 }
 
 func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
-	if !testenv.Full() {
-		t.Skip("kills real processes; set RAFT_TEST_FULL=1 to run it")
-	}
+	testenv.FullOnly(t, "kills real processes")
 	ids := []raft.NodeID{"a", "b", "c", "d", "e"}
 	dir, at := t.TempDir(), testenv.FreeAddresses(t, append(ids, "a-http", "b-http", "c-http", "d-http", "e-http")...)
 	web := []string{at["a-http"], at["b-http"], at["c-http"], at["d-http"]}
 	start := func(id raft.NodeID) (kill func()) {
-		return startProcess(t, "-id", string(id), "-dir", filepath.Join(dir, string(id)), "-raft", at[id], "-http", at[id+"-http"],
+		end := startProcess(t, "", "-id", string(id), "-dir", filepath.Join(dir, string(id)), "-raft", at[id], "-http", at[id+"-http"],
 			"-founders", fmt.Sprintf("a=%s, b=%s, c=%s", at["a"], at["b"], at["c"]))
+		return func() { _ = end(os.Kill) }
 	}
 	killA, killB, killC := start("a"), start("b"), start("c")
 	awaitSettled(t, web[:3])
@@ -135,25 +149,26 @@ func checkKeys(t *testing.T, web []string) {
 	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "k", strings.Repeat("x", maxValueBytes+1)).status)
 }
 
-func startProcess(t *testing.T, args ...string) (kill func()) {
+// startProcess runs a program, by default this one. end sends it a signal, and waits for its exit.
+func startProcess(t *testing.T, program string, args ...string) (end func(os.Signal) error) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	var log strings.Builder
-	process := exec.Command(self, args...)
+	process := exec.Command(cmp.Or(program, self), args...)
 	process.Env, process.Stderr = append(os.Environ(), programVariable+"=1"), &log
 	_, err = process.StdinPipe()
 	require.NoError(t, err)
 	require.NoError(t, process.Start())
-	kill = func() {
-		_ = process.Process.Kill() // it may have ended
-		_ = process.Wait()
+	end = func(signal os.Signal) error {
+		_ = process.Process.Signal(signal) // it may have ended
+		return process.Wait()
 	}
 	t.Cleanup(func() {
-		if kill(); t.Failed() || strings.Contains(log.String(), "DATA RACE") {
+		if _ = end(os.Kill); t.Failed() || strings.Contains(log.String(), "DATA RACE") {
 			t.Error(args, log.String())
 		}
 	})
-	return kill
+	return end
 }
 
 const settleTimeout = 2 * time.Minute

@@ -91,6 +91,7 @@ func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 
 // Replies do not pile up without bound while the disk hangs.
 func TestHeldRepliesAreBounded(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1", term: 2})
 	r.stall("b")
@@ -111,6 +112,7 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 
 // Entries that accumulate while a disk hangs are written in bounded pieces.
 func TestWritesAreBounded(t *testing.T) {
+	t.Parallel()
 	r := newCluster(t, "a b c")
 	r.maxUnappliedBytes = 1 << 30
 	r.restart("a")

@@ -293,6 +293,7 @@ func TestW3HeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 // Many founding members answer for the first time at once. Each answer creates a configuration, and the hard state
 // holds all uncommitted ones. It must still fit into a log.
 func TestManyFoundersAreNamedInTurns(t *testing.T) {
+	t.Parallel()
 	const founders = 35
 	names := ""
 	for i := range founders {

@@ -163,6 +163,7 @@ func TestM13RoleLeavingCannotBeRequested(t *testing.T) {
 // The hard state holds the last configurations, and its size is limited. They fit after any number of changes,
 // even if a member receives them all at once. A change that would make a configuration too large is refused.
 func TestConfigurationsFitIntoTheHardState(t *testing.T) {
+	t.Parallel()
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.isolate("c")

@@ -502,6 +502,7 @@ func TestDiskThatFailsForASnapshotStopsNothing(t *testing.T) {
 // S1: a snapshot with another configuration replaces a log with an uncommitted one. Wherever the power fails, the
 // configuration in force is that of the log on disk.
 func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
+	t.Parallel()
 	const terms = "1 1 1 2 2 2 2 2"
 	members := func(ids ...proto.NodeID) []byte {
 		var c proto.Configuration

@@ -8,6 +8,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The exploration of sleep is that of identity with pulses, and with steps that disturb them. After every event no lease may
@@ -53,7 +54,7 @@ func sleepScopes() []scope {
 		s := &scopes[i]
 		s.hosts, s.founders, s.admits, s.sleeps = 3, founders("a", "b", "c"), true, true
 	}
-	return scopes
+	return testenv.Size(scopes[1:4], scopes)
 }
 
 func TestW8ExplorationOfSleep(t *testing.T) { exploreAll(t, sleepScopes()) }

@@ -194,7 +194,7 @@ func TestExplorationOfFound(t *testing.T) {
 		{lists: []string{"abc", "cab"}, losses: 1, wipes: 1, attempts: 3, isFull: true},
 		{lists: []string{"ab", "bc", "ca"}, attempts: 3, isFull: true},
 	} {
-		if scope.isFull && (!testenv.Full() || testenv.Race) {
+		if scope.isFull && testenv.Brief() {
 			continue
 		}
 		start := foundWorld{nodes: [4]proto.Founder{{Disk: 1}, {Disk: 3}, {Disk: 5}, {Disk: 7}}}

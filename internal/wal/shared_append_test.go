@@ -64,6 +64,7 @@ func TestSharedRefusesChangesOneByOne(t *testing.T) {
 }
 
 func TestSharedSplitsLargeAppends(t *testing.T) {
+	t.Parallel()
 	disk := vfs.NewMemory()
 	log := openShared(t, disk, inline(1<<20))
 	large := bytes.Repeat([]byte("x"), maxLabelBytes)

@@ -55,7 +55,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 		disk, cases, relocations := vfs.NewMemory(), 0, 0
 		stride := 1
 		if testenv.Brief() {
-			stride = 11
+			stride = testenv.Size(37, 11)
 		}
 		crashAtEachOperation(disk, stride, func(crashed *vfs.Memory, at string) {
 			if cases++; cases%37 == 0 {
@@ -86,7 +86,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 func TestSharedFailedOperations(t *testing.T) {
 	t.Parallel()
 	steps := slices.DeleteFunc(newSharedGenerator(4, 6, 1<<10).steps(90), func(s sharedStep) bool { return s.reopen })
-	injected, stride := errors.New("injected"), testenv.Size(7, 1)
+	injected, stride := errors.New("injected"), testenv.Size(23, 1)
 	for failing := 1; ; failing += stride {
 		disk := vfs.NewMemory()
 		disk.KeepAfterFailedSync(failing%2 == 0)

@@ -59,7 +59,7 @@ func TestSharedEveryByte(t *testing.T) {
 	readOnly := Options{ReadOnly: true}
 	intact, stride := openShared(t, s.disk.CrashClone(vfs.CrashKeep, 0), readOnly), int64(1)
 	if testenv.Brief() {
-		stride = 5
+		stride = testenv.Size[int64](17, 5)
 	}
 	for _, name := range s.order {
 		file := s.files[name]

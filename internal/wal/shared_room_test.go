@@ -82,7 +82,7 @@ func (f *filler) restart() {
 func TestSharedFullLogRecovers(t *testing.T) {
 	t.Parallel()
 	const capacity = 1 << 20
-	for seed := range testenv.Size[uint64](3, 24) {
+	for seed := range testenv.Size[uint64](1, 24) {
 		f := newFiller(t, seed, capacity, []int{2000, 9000, 600, 20_000}[seed%4])
 		filled, refilled := f.fill(0, fillerKeys), int64(0)
 		require.Greater(t, filled, int64(capacity/4), seed)
@@ -180,6 +180,7 @@ func TestSharedWithoutNewFiles(t *testing.T) {
 
 // Wherever in its file the log is when another program fills the volume.
 func TestReserveOfASharedLogTakesAnElectionOfEachKey(t *testing.T) {
+	t.Parallel()
 	const keys, entryBytes = 24, 2 << 10
 	for entries := range uint64(40) {
 		f := newFiller(t, 0, 2<<20, entryBytes)

@@ -22,9 +22,9 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 
-// In the full run every driver checks its invariants after every step.
+// In the full run every driver checks its invariants after every step. The race detector does not repeat that.
 func TestMain(m *testing.M) {
-	core.CheckInvariants = testenv.Full()
+	core.CheckInvariants = !testenv.Brief()
 	testenv.Begin()
 	allTests = testsOf(m)
 	os.Exit(m.Run())

@@ -64,6 +64,7 @@ func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
 // All members restart at new addresses, as after a move to another network. The log is updated, so the next start
 // needs no Peers.
 func TestAllMembersMove(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
@@ -89,6 +90,7 @@ func TestAllMembersMove(t *testing.T) {
 
 // One of the last two members moves while there is no leader to update the log. It announces its address itself.
 func TestMemberOfTheLastMajorityMoves(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, b, c := m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)
@@ -107,6 +109,7 @@ func TestMemberOfTheLastMajorityMoves(t *testing.T) {
 // Two of three members come back with each other's address. The log follows, though either change
 // alone would give two members one address, so the two find each other without the third.
 func TestMembersSwapAddresses(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		at := func(id raft.NodeID, address string) map[raft.NodeID]string {

@@ -23,7 +23,7 @@ import (
 
 // startFromBackup returns a one-node cluster that starts from a backup.
 func startFromBackup(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
-	dir := filepath.Join(tempDir(t), "new")
+	dir := filepath.Join(testenv.TempDir(t), "new")
 	require.NoError(t, raft.RestoreBackup(copied, dir, newMember(id)))
 	c := newCluster(t, 0, clusterOptions{ended: mayBeRemovedOrWiped, each: func(node raft.NodeID, config *raft.Config) {
 		if node == id {
@@ -171,7 +171,7 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		require.NoError(t, err)
 		whole := copied.Bytes()
 
-		root := tempDir(t)
+		root := testenv.TempDir(t)
 		dir := filepath.Join(root, "new")
 		restore := func(b []byte) error { return raft.RestoreBackup(bytes.NewReader(b), dir, newMember("b")) }
 		for n := 0; n < len(whole); n += testenv.Size(7, 1) {

@@ -34,7 +34,7 @@ func newSite(t *testing.T, pipes *testenv.PipeNetwork, host, name string) *site 
 		pipes: pipes, host: host, name: name, configure: func(*raft.Config) {},
 		dirs: map[raft.NodeID]string{}, storages: map[raft.NodeID]raft.Storage{},
 	}
-	root := tempDir(t)
+	root := testenv.TempDir(t)
 	for _, id := range []raft.NodeID{"a", "b", "c", "d"} {
 		s.dirs[id] = filepath.Join(root, string(id))
 	}

@@ -54,6 +54,11 @@ type member struct {
 	joins   bool // sets Config.Join
 }
 
+// leadSoon shortens the election timeout that a new sole voter awaits, for tests in real time.
+func leadSoon(config *raft.Config) {
+	config.ElectionTimeout, config.DiskStallLimit = 50*time.Millisecond, time.Minute
+}
+
 // bubble runs a test in a bubble of virtual time.
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
@@ -382,7 +387,7 @@ func requireUnknownOrRefused(t *testing.T, err error) {
 
 // directories gives every node a data directory, which outlives it.
 func directories(t *testing.T) clusterOptions {
-	root := tempDir(t)
+	root := testenv.TempDir(t)
 	return clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 		config.Storage, config.DataDir = nil, filepath.Join(root, string(id))
 		config.SegmentBytes = 64 << 10

@@ -450,12 +450,13 @@ func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 // A6: starts and stops with real files and sockets, including failed starts, leak no descriptors and leave no
 // files except those of the log.
 func TestA6DataDirectoriesAndSocketsAreReleased(t *testing.T) {
-	root := tempDir(t)
+	root := testenv.TempDir(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer taken.Close()
 	start := func(i int) error {
 		config := raft.NewConfig("a", "127.0.0.1:0", map[raft.NodeID]string{"a": "127.0.0.1:0"})
+		leadSoon(&config)
 		config.DataDir, config.SegmentBytes = filepath.Join(root, "data"), 64<<10
 		switch i % 4 {
 		case 1: // port in use

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // State machines that keep their own state.
@@ -241,7 +242,7 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 		options := durableMachines(nil)
 		options.each, options.ended = directories(t).each, anyExit
 		c := startCluster(t, 1, options)
-		dir, before := c.config("a").DataDir, tempDir(t)
+		dir, before := c.config("a").DataDir, testenv.TempDir(t)
 		require.NoError(t, os.CopyFS(before, os.DirFS(dir)))
 		c.proposeMany("a", 0, 5)
 		_, err := c.node("a").TakeSnapshot(t.Context())

@@ -36,6 +36,7 @@ var flipsFor = flag.Duration("flips", 0, "how long TestD30FlippedBytesLoseNothin
 // Each round waits until its flips are repaired or gone. Nodes compact only when the test asks, so an undetected
 // flip stays and fails the test.
 func TestD30FlippedBytesLoseNothing(t *testing.T) {
+	testenv.FullOnly(t, "keeps a cluster under load for seconds of real time", "flips")
 	t.Parallel()
 	c := startFlipping(t)
 	c.round(flipRound{leads: true})

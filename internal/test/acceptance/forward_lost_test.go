@@ -22,6 +22,7 @@ func loseNext[M any](c *cluster) {
 }
 
 func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*cluster){"request": loseNext[*raft.ForwardRequest], "answer": loseNext[*raft.ForwardResponse]} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -45,6 +46,7 @@ func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
 
 // Each answer takes longer than the first attempt may, because the leader always has other commands to apply first.
 func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
+	t.Parallel()
 	for _, hasDeadline := range []bool{true, false} {
 		t.Run(fmt.Sprint("deadline ", hasDeadline), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -90,6 +92,7 @@ func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 
 // A leader that is gone was not slow, so its silence does not lengthen the next attempt.
 func TestSessionWaitsNoLongerAfterLeadersThatAreGone(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const losses = 5
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})

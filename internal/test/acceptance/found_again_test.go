@@ -24,6 +24,7 @@ func outgrow(t *testing.T, list string, options clusterOptions) (c *cluster, fou
 }
 
 func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
+	t.Parallel()
 	for _, list := range []string{"a", "ab"} {
 		for _, leader := range []raft.NodeID{"a", "x"} {
 			bubble(t, func(t *testing.T) {
@@ -44,6 +45,7 @@ func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
 }
 
 func TestSoleFounderOfASecondClusterStopsOnceTheFirstReachesIt(t *testing.T) {
+	t.Parallel()
 	for _, restarts := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			c, _ := outgrow(t, "a", clusterOptions{ended: mayLoseDisk})

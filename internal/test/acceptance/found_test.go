@@ -45,6 +45,7 @@ func foundStepIn(message any) proto.FoundStep {
 }
 
 func TestOneCallerFoundsACluster(t *testing.T) {
+	t.Parallel()
 	for name, connect := range map[string]func() func(raft.Config) raft.Transport{
 		"memory": func() func(raft.Config) raft.Transport { return nil },
 		"TCP": func() func(raft.Config) raft.Transport {
@@ -74,6 +75,7 @@ func TestOneCallerFoundsACluster(t *testing.T) {
 }
 
 func TestCallsWithEqualListsAllFound(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b")
 		c.delayAll(time.Millisecond)
@@ -89,6 +91,7 @@ func TestCallsWithEqualListsAllFound(t *testing.T) {
 }
 
 func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 5, clusterOptions{}, "a", "b", "c", "d", "e")
 		c.delayAll(time.Millisecond)
@@ -104,6 +107,7 @@ func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
 }
 
 func TestFailedFoundIsRepeatedWithAnyList(t *testing.T) {
+	t.Parallel()
 	for _, next := range []string{"abc", "bc", "cd"} {
 		for _, restarts := range []bool{false, true} {
 			bubble(t, func(t *testing.T) {
@@ -126,6 +130,7 @@ func TestFailedFoundIsRepeatedWithAnyList(t *testing.T) {
 }
 
 func TestConsentOutlastsARestart(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b", "c")
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict { // b does not learn of the commit
@@ -141,6 +146,7 @@ func TestConsentOutlastsARestart(t *testing.T) {
 }
 
 func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b", "c")
 		require.NoError(t, c.found("abc"))
@@ -157,6 +163,7 @@ func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
 }
 
 func TestFoundRefusesWrongCalls(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 4, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			switch id {
@@ -182,6 +189,7 @@ func TestFoundRefusesWrongCalls(t *testing.T) {
 }
 
 func TestCommitOfFoundSpreadsOnlyOnceItIsDurable(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := waitingNodes(t, 2, clusterOptions{}, "a", "b")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,10 +27,10 @@ func keysFor(percent int) int { return volumeBytes * percent / 100 / valueBytes 
 func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 	percents, volumes := []int{1, 10, 27, 33, 40}, 10
 	if testenv.Brief() {
-		percents, volumes = []int{27, 40}, 3
+		percents, volumes = testenv.Size([]int{27}, []int{27, 40}), testenv.Size(2, 3)
 	}
 	if isHosted(t) { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
-		percents = percents[:len(percents)-1]
+		percents = slices.DeleteFunc(percents, func(percent int) bool { return percent == 40 })
 	}
 	for _, percent := range percents {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
@@ -49,13 +50,15 @@ func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 }
 
 func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
+		versions := testenv.Size(4, 10) // four fill the volume
 		var callers sync.WaitGroup
 		for key := range keysFor(27) {
-			c.written[fmt.Sprint(key)] = 10
+			c.written[fmt.Sprint(key)] = versions
 			callers.Go(func() {
-				for version := 1; version <= 10; version++ {
+				for version := 1; version <= versions; version++ {
 					_, err := c.node("a").Propose(t.Context(), []byte(row(fmt.Sprint(key), version)))
 					assert.NoError(t, err)
 				}
@@ -67,6 +70,7 @@ func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
 }
 
 func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		for range 2 {
@@ -84,6 +88,7 @@ func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
 }
 
 func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		var err error
@@ -107,6 +112,7 @@ func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
 }
 
 func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		session := c.session("b")
@@ -139,6 +145,7 @@ func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
 }
 
 func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
@@ -156,6 +163,7 @@ func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 }
 
 func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
@@ -180,6 +188,7 @@ func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 }
 
 func TestFullLeaderHandsOver(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
@@ -196,6 +205,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 }
 
 func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{ended: mayBeRemoved})
 		c.putMany("a", 20, 50)
@@ -223,6 +233,7 @@ func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
 }
 
 func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		require.ErrorIs(t, c.submit("a", strings.Repeat("x", volumeBytes/2)), raft.ErrDiskFull)
@@ -233,6 +244,7 @@ func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 }
 
 func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.volumes["a"].SetCapacity(64 * volumeBytes)
@@ -247,6 +259,7 @@ func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
 
 // Another program may take the space between a measurement and a write.
 func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		synctest.Wait()
@@ -260,6 +273,7 @@ func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 }
 
 func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		c.putMany("a", 20, 20)
@@ -273,6 +287,7 @@ func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
 }
 
 func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		for range 2 {
@@ -297,6 +312,7 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 }
 
 func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, durableMachines(nil))
 		c.putMany("a", 1, 2*volumeBytes/valueBytes)
@@ -306,6 +322,7 @@ func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
 }
 
 func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(nil))
 		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return 0 } })
@@ -333,6 +350,7 @@ func (m healingMachine) Sync() (raft.Index, error) {
 }
 
 func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		machine := healingMachine{new(durableMachine)}
 		c := startOnVolumes(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return machine }})
@@ -347,6 +365,7 @@ func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
 
 // The state machine has synced less than the only snapshot covers, so no snapshot has the sessions of its state.
 func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(nil))
 		place := raft.SessionPlace{Session: c.session("a").ID(), FirstAwaited: 1}
@@ -372,6 +391,7 @@ func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 }
 
 func TestSlowBackupLeavesRoomForCommands(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		var isLarge atomic.Bool
 		machine := &streamer{writing: func(_ context.Context, w io.Writer, _ []byte) (err error) {

@@ -47,7 +47,7 @@ func TestHosted(t *testing.T) {
 	oneIn := uint32(1)
 	if flag.Lookup("test.run").Value.String() == "" {
 		if testenv.Brief() {
-			oneIn = 4
+			oneIn = testenv.Size[uint32](20, 4)
 		}
 		t.Setenv(testenv.FullVariable, "") // the drivers go on checking their invariants
 	}

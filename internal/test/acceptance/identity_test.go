@@ -238,6 +238,7 @@ func TestW1SwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 // W1: the only founder returns empty while the others are unreachable, and leads alone for a moment. Once it has
 // learned of its old disk it serves nothing, however often it restarts.
 func TestW1SoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()
@@ -265,6 +266,7 @@ func TestW1SoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 
 // AddLearner reports that an existing learner has lost its disk.
 func TestLearnerWithAnotherDisk(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()

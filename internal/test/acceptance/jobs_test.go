@@ -20,6 +20,7 @@ func (c *cluster) lead(ctx context.Context, id raft.NodeID, job func(context.Con
 }
 
 func TestJobRunsOnceInEachTermAndNeverOverlaps(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		begun, release := make(chan context.Context, 4), make(chan struct{})
@@ -49,6 +50,7 @@ func TestJobRunsOnceInEachTermAndNeverOverlaps(t *testing.T) {
 }
 
 func TestJobWaitsForTheState(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(id raft.NodeID) raft.StateMachine {
 			if id != "b" {
@@ -66,6 +68,7 @@ func TestJobWaitsForTheState(t *testing.T) {
 }
 
 func TestCommandOfAJobEntersTheLogInItsTermOrNever(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{configure: forwarding})
 		session, begun := c.session("a"), make(chan context.Context, 4)
@@ -99,6 +102,7 @@ func TestCommandOfAJobEntersTheLogInItsTermOrNever(t *testing.T) {
 }
 
 func TestReadWithRetryOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		written, follower := c.propose("a", "last"), c.node("b")

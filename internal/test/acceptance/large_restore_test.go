@@ -21,6 +21,7 @@ var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreO
 // machines keep no state in memory, so the heap is what the library needs. All nodes run in this process. With 1 GiB
 // each needs up to 3 GiB of disk.
 func TestRestoreOfALargeState(t *testing.T) {
+	measureInFullRun(t, "restore.mib")
 	checkInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
 	size := func(fullMiB int) int64 {

@@ -40,6 +40,7 @@ const transferClients = 64
 // It reports the clients' latency before and during the transfer, and the memory of the process, which is both
 // sender and receiver. The figures need an idle machine.
 func TestTransferOfALargeState(t *testing.T) {
+	measureInFullRun(t, "transfer.mib")
 	checkInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
 	size := int64(*transferMiB) << 20
@@ -427,6 +428,7 @@ func (s generatedState) generate(size int64, f func([]byte) error) error {
 // TestTransferToABackup measures a backup of a state of -transfer.mib, taken while clients write, and its
 // restore, beside a copy of the file that results.
 func TestTransferToABackup(t *testing.T) {
+	measureInFullRun(t, "transfer.mib")
 	c := startTransfer(t, int64(*transferMiB)<<20)
 	c.awaitWrites(100)
 	node := c.node(c.ids[(slices.Index(c.ids, c.leader())+1)%3])

@@ -244,7 +244,7 @@ func TestOutcomeOfARestoreIsResolvedMuchLater(t *testing.T) {
 // crashInTrial leaves the directory and the durable state of a as a loss of power during the trial does.
 func (c *restorable) crashInTrial() {
 	p := c.pauseRestore(tryingState)
-	dir, copied := c.config("a").DataDir, tempDir(c.t)+"/copy"
+	dir, copied := c.config("a").DataDir, testenv.TempDir(c.t)+"/copy"
 	require.NoError(c.t, os.CopyFS(copied, os.DirFS(dir)))
 	tried := c.durables["a"].durable
 	require.Equal(c.t, []string{backupCommand}, tried.Commands)

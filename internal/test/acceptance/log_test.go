@@ -262,6 +262,7 @@ func TestF5LogTakesNoMoreMemoryThanItMay(t *testing.T) {
 	const size = 32 << 10
 	commands := testenv.Size(600, 1600) // 19 or 50 MiB
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
+	leadSoon(&config)
 	config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
 	config.Storage, config.LogCacheBytes, config.MaxBatchBytes = &zeroStorage{size: size, snapshots: raft.NewMemorySnapshotStore()}, 1<<20, 256<<10
 	run := func(use func(*raft.Node)) {
@@ -345,6 +346,7 @@ func TestF5CompactedEntriesAreFree(t *testing.T) {
 	const size, window = 32 << 10, 100
 	commands := testenv.Size(800, 10_000)
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
+	leadSoon(&config)
 	config.Storage = raft.NewMemoryStorage()
 	config.SnapshotEntries, config.TrailingEntries = window, window
 	config.SnapshotBytes, config.LogCacheBytes = 2*window*size, window*size

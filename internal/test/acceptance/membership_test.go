@@ -484,6 +484,7 @@ func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 
 // M11: the leader dies, and its successor is asked at once to remove the only other voter that works.
 func TestM11RemovalRightAfterAnElection(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		old := c.leader()
@@ -505,6 +506,7 @@ func TestM11RemovalRightAfterAnElection(t *testing.T) {
 // M11: whenever a leader dies, a member with a new id is added, as an autoscaler does. The addition is refused if
 // the next failure would stop the cluster.
 func TestM11ThrowawayNames(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		alive := []raft.NodeID{"a", "b", "c"}

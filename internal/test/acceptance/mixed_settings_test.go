@@ -13,6 +13,7 @@ import (
 )
 
 func TestTuneChangesWhenSnapshotsAreTaken(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 1, clusterOptions{})
 		node := c.node("a")
@@ -33,6 +34,7 @@ func TestTuneChangesWhenSnapshotsAreTaken(t *testing.T) {
 }
 
 func TestTuneTellsClosuresApart(t *testing.T) {
+	t.Parallel()
 	var admits []func(context.Context, raft.JoinRequest) error
 	for _, verdict := range []error{nil, errHeld} {
 		admits = append(admits, func(context.Context, raft.JoinRequest) error { return verdict })
@@ -45,6 +47,7 @@ func TestTuneTellsClosuresApart(t *testing.T) {
 }
 
 func TestTuneRefusesOtherChangesWhole(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 1, clusterOptions{})
 		for field, change := range map[string]func(*raft.Config){
@@ -68,6 +71,7 @@ func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 }
 
 func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		core, logs := observer.New(zap.WarnLevel)
 		c := newCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
@@ -89,6 +93,7 @@ func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
 }
 
 func TestClusterStatusShowsEachApplicationVersion(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = "of " + string(id) }})
 		all := c.node("a").ClusterStatus(t.Context())
@@ -100,6 +105,7 @@ func TestClusterStatusShowsEachApplicationVersion(t *testing.T) {
 }
 
 func TestLeaderContactStandsStillOnceTheLeaderIsLost(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.start("c")

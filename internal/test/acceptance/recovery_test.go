@@ -486,6 +486,7 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 }
 
 func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		options := directories(t)
 		options.machine = durableMachines(nil).machine

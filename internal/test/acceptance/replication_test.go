@@ -230,9 +230,7 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 
 // If the window is larger than a stream's queue, the leader holds back what does not fit and discards nothing.
 func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
-	if !testenv.Full() {
-		t.Skip("it sends 60 MiB, so only the full run has it")
-	}
+	testenv.FullOnly(t, "sends 60 MiB")
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{

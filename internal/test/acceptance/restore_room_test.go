@@ -55,6 +55,7 @@ func (c *volumeCluster) requireServing(ids ...raft.NodeID) {
 }
 
 func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
+	t.Parallel()
 	for percent, fits := range map[int]bool{5: true, 12: true, 30: false, 60: false, 120: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -68,6 +69,7 @@ func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
 }
 
 func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
+	t.Parallel()
 	for _, voters := range []int{2, 3} {
 		bubble(t, func(t *testing.T) {
 			c := startOnVolumes(t, voters, clusterOptions{})
@@ -84,6 +86,7 @@ func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
 
 // The leader appends pieces that the others cannot take, and cannot compact either.
 func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing.T) {
+	t.Parallel()
 	for _, percent := range []int{40, 100, 400} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -98,6 +101,7 @@ func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing
 }
 
 func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 5, 20)
@@ -113,6 +117,7 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 // A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
 // snapshot, no node could lead.
 func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	t.Parallel()
 	for percent, fits := range map[int]bool{20: true, 48: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -139,6 +144,7 @@ func durableBackup(t *testing.T, size int) []byte {
 
 // The pieces make the room short, and the state machine says that everything is durable.
 func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
 		c.volumes["a"].SetCapacity(16 * volumeBytes)

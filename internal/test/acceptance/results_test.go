@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 var (
@@ -63,6 +64,7 @@ func requireVerdict(t *testing.T, command string, result raft.Result, err error)
 var verdicts = []string{"fine", "plain", "wrapped", "joined", "foreign", "unlisted"}
 
 func TestResultHasOneShapeOnEveryPath(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, judges(func(*raft.Config) {}))
 		for _, id := range c.ids {
@@ -88,8 +90,9 @@ func TestResultHasOneShapeOnEveryPath(t *testing.T) {
 }
 
 func TestRepeatedRefusalOutlastsSnapshotsAndBackups(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
-		dir, isRestored := filepath.Join(tempDir(t), "restored"), false
+		dir, isRestored := filepath.Join(testenv.TempDir(t), "restored"), false
 		c := startCluster(t, 1, judges(func(config *raft.Config) {
 			if isRestored {
 				config.Storage, config.DataDir = nil, dir
@@ -120,6 +123,7 @@ func TestRepeatedRefusalOutlastsSnapshotsAndBackups(t *testing.T) {
 }
 
 func TestValueOutlastsARetryOfItsSession(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, judges(func(*raft.Config) {}))
 		c.makeLeader("a")

@@ -2,11 +2,8 @@ package raft_test
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -33,19 +30,10 @@ func firstOf[T any](n int, cases []T) []T { return testenv.Size(cases[:n], cases
 // expensive, so the default run stops after 20 election timeouts.
 func idle(d time.Duration) { time.Sleep(testenv.Size(min(d, 20*electionTimeout), d)) }
 
-// memoryRoot is a directory in memory with plenty of room, or empty if the system has none.
-var memoryRoot string
-
-// tempDir is t.TempDir for small data directories. The default run keeps them in memory if it can,
-// because these tests spend much of their time in fsync and do not simulate power failures.
-func tempDir(t *testing.T) string {
-	if testenv.Full() || memoryRoot == "" {
-		return t.TempDir()
+// measureInFullRun leaves a measurement of a large state to the full run, unless its flag is set. TestHosted
+// chooses its own tests.
+func measureInFullRun(t *testing.T, flag string) {
+	if !isHosted(t) {
+		testenv.FullOnly(t, "measures the whole process in real time", flag)
 	}
-	dir, err := os.MkdirTemp(memoryRoot, "raft-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	return dir
 }

@@ -26,6 +26,7 @@ func newSingleNode(t *testing.T, configure func(*raft.Config)) (*raft.Node, *rec
 
 // Start returns once the node is usable, and the node keeps running after ctx ends.
 func TestStartAndWaitForLeader(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(*raft.Config) {})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -47,6 +48,7 @@ func TestStartAndWaitForLeader(t *testing.T) {
 
 // What was committed before a restart is applied when Start returns, without a leader.
 func TestStartRestoresTheState(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = storage })
@@ -89,6 +91,7 @@ func TestStartReturnsWhyItFailed(t *testing.T) {
 }
 
 func TestStartThatTakesTooLong(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = slowStorage{c.Storage, time.Minute} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -100,6 +103,7 @@ func TestStartThatTakesTooLong(t *testing.T) {
 }
 
 func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
 		require.NoError(t, n.Start(t.Context()))

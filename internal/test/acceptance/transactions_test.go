@@ -42,6 +42,7 @@ func (t *transactionalTable) RestoreFrom(context.Context, io.Reader) error {
 // An error from ApplyTransaction stops the node with that cause. The failed commands are applied once after the
 // next start.
 func TestStateMachineWhoseDiskFails(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		storage, machine := raft.NewMemoryStorage(), new(transactionalTable)
 		start := func() *raft.Node {

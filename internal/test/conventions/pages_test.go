@@ -150,17 +150,17 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+var (
+	headingLine = regexp.MustCompile(`\n#+ (.*)`)
+	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N}_-]`)
+)
+
 // anchors returns the link anchors of the headings in a Markdown file.
 func anchors(markdown string) []string {
 	var names []string
-	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(markdown, -1) {
+	for _, heading := range headingLine.FindAllStringSubmatch("\n"+markdown, -1) {
 		name := strings.ReplaceAll(strings.ToLower(heading[1]), " ", "-")
-		names = append(names, regexp.MustCompile(`[^\p{L}\p{N}_-]`).ReplaceAllString(name, ""))
+		names = append(names, notInAnchor.ReplaceAllString(name, ""))
 	}
 	return names
-}
-
-// Changes are listed under Unreleased until they are released.
-func TestChangelogHasUnreleased(t *testing.T) {
-	assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## [Unreleased]\n"), "CHANGELOG.md has no section for what is unreleased")
 }

@@ -13,7 +13,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
+
+func TestMain(m *testing.M) {
+	testenv.Begin()
+	m.Run()
+}
 
 // project holds the files that the rules apply to.
 var project = os.DirFS("../../..")
@@ -41,7 +48,7 @@ func (s source) imports() []string {
 
 func parseFile(t *testing.T, name string) source {
 	files := token.NewFileSet()
-	file, err := parser.ParseFile(files, name, read(t, name), parser.ParseComments)
+	file, err := parser.ParseFile(files, name, read(t, name), parser.ParseComments|parser.SkipObjectResolution)
 	require.NoError(t, err)
 	return source{name, files, file}
 }

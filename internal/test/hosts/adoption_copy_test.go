@@ -24,6 +24,7 @@ func rehearsal() options {
 }
 
 func TestAdoptedCopiesLeaveTheOriginalAlone(t *testing.T) {
+	t.Parallel()
 	for _, group := range []raft.GroupID{0, 7} {
 		t.Run(fmt.Sprint("group ", group), func(t *testing.T) {
 			inTempSite(t, rehearsal(), func(t *testing.T, s *site) {
@@ -44,6 +45,7 @@ func TestAdoptedCopiesLeaveTheOriginalAlone(t *testing.T) {
 
 // Version 0.1.0 records no name, so only the Peers of the hosts show that these are copies.
 func TestAdoptedCopiesOfTheFirstReleaseAreDetected(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, rehearsal(), func(t *testing.T, s *site) {
 		for _, id := range abc {
 			require.NoError(t, os.CopyFS(s.nodeDir(id), os.DirFS("../acceptance/testdata/golden/clusters-0.1.0/founded/"+string(id))))

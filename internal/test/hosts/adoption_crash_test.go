@@ -104,8 +104,9 @@ func startable(t *testing.T, disk *vfs.Memory, want contents, paths ...string) (
 }
 
 func TestAdoptionSurvivesACrashAtEveryOperation(t *testing.T) {
+	t.Parallel()
 	places := []string{"node", "host/groups/1", "host/groups/2", "other/groups/1"}
-	for _, hasHost := range []bool{false, true} {
+	for _, hasHost := range testenv.Size([]bool{true}, []bool{false, true}) {
 		old := vfs.NewMemory()
 		commands := writeNode(t, old, "node", 12, 1000)
 		require.NoError(t, quarantine.Record(old, "node", []byte("the cluster record")))
@@ -160,6 +161,7 @@ func TestAdoptionSurvivesACrashAtEveryOperation(t *testing.T) {
 }
 
 func TestAdoptionMayBeRepeatedAfterEachErrorOfTheDisk(t *testing.T) {
+	t.Parallel()
 	old := vfs.NewMemory()
 	writeNode(t, old, "node", 6, 1000)
 	want, err := readContents(old, "node")
@@ -197,6 +199,7 @@ func interruptAdoption(t *testing.T, disk *vfs.Memory, hasNotice bool) *vfs.Memo
 }
 
 func TestInactiveCopyNeverStarts(t *testing.T) {
+	t.Parallel()
 	for _, hasNotice := range []bool{false, true} {
 		disk := vfs.NewMemory()
 		commands := writeNode(t, disk, "node", 6, 10)
@@ -230,6 +233,7 @@ func TestInactiveCopyNeverStarts(t *testing.T) {
 }
 
 func TestRepeatedAdoptionTakesWhatTheNodeHasWrittenMeanwhile(t *testing.T) {
+	t.Parallel()
 	disk := vfs.NewMemory()
 	writeNode(t, disk, "node", 6, 10)
 	disk = interruptAdoption(t, disk, false)
@@ -240,6 +244,7 @@ func TestRepeatedAdoptionTakesWhatTheNodeHasWrittenMeanwhile(t *testing.T) {
 }
 
 func TestAdoptionKeepsTheStateBeforeAnInterruptedTrial(t *testing.T) {
+	t.Parallel()
 	disk := vfs.NewMemory()
 	writeNode(t, disk, "node", 4, 10)
 	require.NoError(t, disk.Put("node/snapshots/before-trial", []byte("the state")))
@@ -248,6 +253,7 @@ func TestAdoptionKeepsTheStateBeforeAnInterruptedTrial(t *testing.T) {
 }
 
 func TestLargeLogIsAdoptedInPiecesOnceThereIsRoom(t *testing.T) {
+	t.Parallel()
 	disk := vfs.NewMemory()
 	writeNode(t, disk, "node", 60, 100<<10)
 	want, err := readContents(disk, "node")

@@ -42,7 +42,7 @@ func newSite(t *testing.T, root string, o options) *site {
 // inTempSite is inSite in a new directory.
 func inTempSite(t *testing.T, o options, test func(*testing.T, *site)) {
 	t.Helper()
-	inSite(t, t.TempDir(), o, test)
+	inSite(t, testenv.TempDir(t), o, test)
 }
 
 // inSite runs a test in a bubble, with the directories below root.
@@ -119,6 +119,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 }
 
 func TestStoppedClusterBecomesAGroup(t *testing.T) {
+	t.Parallel()
 	moved := map[raft.NodeID]string{"a": "new a", "b": addressOf("b"), "c": "new c"}
 	for name, configure := range map[string]func(*raft.HostConfig){
 		"as it was":                   nil,
@@ -153,6 +154,7 @@ func TestStoppedClusterBecomesAGroup(t *testing.T) {
 }
 
 func TestAdoptedDirectorySaysWhereItsDataWent(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runPlain(abc...)
 		require.NoError(t, s.adopt("a", 7))
@@ -175,6 +177,7 @@ func TestAdoptedDirectorySaysWhereItsDataWent(t *testing.T) {
 }
 
 func TestRefusedAdoptionLeavesTheNodeAsItWas(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runPlain(abc...)
 		files := filesIn(t, s.nodeDir("a"))
@@ -213,7 +216,7 @@ func TestRefusedAdoptionLeavesTheNodeAsItWas(t *testing.T) {
 }
 
 func TestAdoptionTakesOrdinaryPaths(t *testing.T) {
-	root := t.TempDir()
+	root := testenv.TempDir(t)
 	t.Chdir(root)
 	inSite(t, root, options{}, func(t *testing.T, s *site) {
 		want := s.runPlain("a")
@@ -226,6 +229,7 @@ func TestAdoptionTakesOrdinaryPaths(t *testing.T) {
 }
 
 func TestAdoptionAfterADeletion(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		want := s.runPlain("a")
 		older := filepath.Join(s.root, "older")
@@ -252,6 +256,7 @@ func TestAdoptionAfterADeletion(t *testing.T) {
 
 // Such a founder would count for the blank that the deleted replica has voted for.
 func TestFounderWithoutALeaderIsNotAdoptedOverATombstone(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		require.NoError(t, s.startPlain(s.plainConfig("a", abc...), s.network.Transport("a")))
 		require.NoError(t, s.plain["a"].Stop(t.Context()))
@@ -265,6 +270,7 @@ func TestFounderWithoutALeaderIsNotAdoptedOverATombstone(t *testing.T) {
 }
 
 func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		config := s.plainConfig("a")
 		config.Join = true
@@ -284,6 +290,7 @@ func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
 }
 
 func TestFoundersThatHaveNeverHadALeaderAreAdopted(t *testing.T) {
+	t.Parallel()
 	for _, founders := range [][]raft.NodeID{abc, {"a"}} {
 		inTempSite(t, options{}, func(t *testing.T, s *site) {
 			for _, id := range founders {
@@ -300,6 +307,7 @@ func TestFoundersThatHaveNeverHadALeaderAreAdopted(t *testing.T) {
 
 // The log of version 0.1.0 names no incarnations.
 func TestClusterOfTheFirstReleaseIsAdopted(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{configure: func(c *raft.HostConfig) { c.Peers = peers(abc...) }}, func(t *testing.T, s *site) {
 		for _, id := range abc {
 			require.NoError(t, os.CopyFS(s.nodeDir(id), os.DirFS("../acceptance/testdata/golden/clusters-0.1.0/founded/"+string(id))))
@@ -312,8 +320,9 @@ func TestClusterOfTheFirstReleaseIsAdopted(t *testing.T) {
 }
 
 func TestClusterConvertsMemberByMemberUnderLoad(t *testing.T) {
+	testenv.FullOnly(t, "keeps a cluster under load for seconds of real time")
 	addresses := testenv.FreeAddresses(t, abc...)
-	s := newSite(t, t.TempDir(), options{
+	s := newSite(t, testenv.TempDir(t), options{
 		configure: func(c *raft.HostConfig) { c.Address, c.SnapshotEntries, c.TrailingEntries = addresses[c.ID], 100, 50 },
 		connect:   func(raft.Config) raft.Transport { return raft.NewTCPTransport(nil, electionTimeout) },
 	})

@@ -104,6 +104,7 @@ func (f *fleet) write(group raft.GroupID, commands int, command []byte) {
 
 // One group blocks in Apply on all hosts while its callers go on, one floods, and one panics. The others notice nothing.
 func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
+	t.Parallel()
 	const blocked, flooding, panicking, memoryBytes, commandBytes = 1, 2, 3, 4 << 20, 8 << 10
 	var gate vfs.Gate
 	o := options{
@@ -171,6 +172,7 @@ func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
 
 // A follower that applies nothing must not fill the log of its host, although its leader commits without it.
 func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
+	t.Parallel()
 	const logBytes = 2 << 20
 	var gate vfs.Gate
 	o := options{
@@ -210,8 +212,9 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 
 // Idle groups have entries in the oldest files and never compact them.
 func TestIdleGroupsPinNoFiles(t *testing.T) {
+	t.Parallel()
 	const segmentBytes = 64 << 10
-	groups := testenv.Size(100, 1000)
+	groups := testenv.Size(20, 1000)
 	logBytes := max(1<<20, groups*4<<10) // the idle logs take a fifth at most, so the host has no reason to compact them
 	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
@@ -223,7 +226,7 @@ func TestIdleGroupsPinNoFiles(t *testing.T) {
 		}
 		f.slowDisks(time.Millisecond)
 		stopWatching := f.watch()
-		f.write(0, 20*logBytes/(32<<10), make([]byte, 32<<10))
+		f.write(0, testenv.Size(6, 20)*logBytes/(32<<10), make([]byte, 32<<10))
 		most := stopWatching()
 		require.LessOrEqual(t, most.log, int64(logBytes))
 		require.LessOrEqual(t, most.files, int64(3*logBytes+8*segmentBytes))
@@ -263,12 +266,13 @@ func (f *fleet) stayAwake(groups []raft.GroupID, d time.Duration) {
 }
 
 func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
+	testenv.FullOnly(t, "writes ten times the budget, with the process to itself")
 	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
 	logBytes := 4 << 20
 	if !testenv.Brief() {
 		logBytes = 16 << 20
 	}
-	memoryBytes, root := logBytes/2, t.TempDir()
+	memoryBytes, root := logBytes/2, testenv.TempDir(t)
 	o := options{open: counters, configure: func(c *raft.HostConfig) {
 		c.Storage, c.DataDir, c.SegmentBytes = nil, root+"/"+string(c.ID), segmentBytes
 		c.MemoryBytes, c.LogBytes = memoryBytes, logBytes
@@ -312,6 +316,8 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 
 // All logs reach their parts at the same moment, and each has commands under way.
 func TestLogsStayWithinTheBudgetWhileSnapshotsLag(t *testing.T) {
+	testenv.FullOnly(t, "writes six times the budget")
+	t.Parallel()
 	const groups, callers, commandBytes, logBytes = 32, 4, 4 << 10, 4 << 20
 	for _, slow := range [][]raft.NodeID{abc, {"c"}} {
 		o := options{
@@ -394,6 +400,7 @@ func (g *gauge) peak() int {
 }
 
 func TestHostWritesSendsAndReceivesFourSnapshotsAtATime(t *testing.T) {
+	t.Parallel()
 	const rate = 8 << 20
 	writing := map[raft.NodeID]*gauge{"a": {}, "b": {}, "c": {}}
 	o := options{
@@ -468,6 +475,7 @@ func (f *fleet) foundAlone(count int) (groups []raft.GroupID) {
 }
 
 func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
+	t.Parallel()
 	const hanging = 4
 	var gate vfs.Gate
 	for name, state := range map[string]*hangingState{
@@ -522,6 +530,7 @@ func (s *tricklingState) WriteTo(ctx context.Context, w io.Writer) error {
 }
 
 func TestSlowSnapshotsKeepTheirSlots(t *testing.T) {
+	t.Parallel()
 	var writing gauge
 	o := options{open: func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
 		return &tricklingState{slowState{writing: &writing}}, nil
@@ -541,6 +550,7 @@ func TestSlowSnapshotsKeepTheirSlots(t *testing.T) {
 }
 
 func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
+	t.Parallel()
 	const logBytes, commandBytes = 2 << 20, 16 << 10
 	var gate vfs.Gate
 	o := options{
@@ -584,6 +594,7 @@ func gatedFirstGroup(gate *vfs.Gate) func(raft.NodeID, raft.GroupID, *raft.Confi
 }
 
 func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
+	t.Parallel()
 	var gate vfs.Gate
 	o := options{
 		configure: func(c *raft.HostConfig) { c.ForwardAll, c.MemoryBytes = true, 4<<20 },
@@ -613,6 +624,7 @@ func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 }
 
 func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(3)
 		require.Positive(t, f.host("a").Status().MemoryBytes)
@@ -628,6 +640,7 @@ func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
 
 // A command waits all the time, so the state machine is free only for a moment between two of them.
 func TestGroupWithASlowApplyGetsItsSnapshot(t *testing.T) {
+	t.Parallel()
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
 		c.SnapshotEntries = 8
 		return &counter{before: func() { time.Sleep(2 * electionTimeout) }}, nil

@@ -15,6 +15,7 @@ import (
 
 // The ID of a session is an index, so those of different groups are equal.
 func TestSessionsOfSeveralGroupsOutlastCrashesOverTLS(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, options{
 			configure: func(c *raft.HostConfig) { c.ForwardProposals = true },
@@ -43,6 +44,7 @@ func TestSessionsOfSeveralGroupsOutlastCrashesOverTLS(t *testing.T) {
 }
 
 func TestOnlyGroupsWithLeasesReadWhileTheirHostIsCutOff(t *testing.T) {
+	t.Parallel()
 	o := options{open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		c.LeaseReads = group%2 == 0
 		return r, nil

@@ -36,6 +36,7 @@ func overPipes(network *testenv.PipeNetwork, more ...raft.TCPOption) func(raft.C
 }
 
 func TestGroupsShareConnectionsWithAndWithoutTLS(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"plain", "TLS"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -49,7 +50,7 @@ func TestGroupsShareConnectionsWithAndWithoutTLS(t *testing.T) {
 					return transports[c.ID]
 				}})
 				f.start(abc...)
-				f.found(100) // more than a connection of a node serves at once
+				f.found(testenv.Size(10, 100)) // 100 are more than a connection of a node serves at once
 				time.Sleep(2 * electionTimeout)
 				for _, id := range abc {
 					s := transports[id].Stats()
@@ -63,8 +64,9 @@ func TestGroupsShareConnectionsWithAndWithoutTLS(t *testing.T) {
 }
 
 func TestAllGroupsFailOverAtOnceWhenAHostEnds(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
-		groups := f.found(80)
+		groups := f.found(testenv.Size(12, 80))
 		for _, group := range groups {
 			f.makeLeader(group, "c")
 		}
@@ -81,6 +83,7 @@ func TestAllGroupsFailOverAtOnceWhenAHostEnds(t *testing.T) {
 }
 
 func TestStopHandsAllLeadershipOver(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(10)
 		for _, group := range groups {
@@ -97,6 +100,7 @@ func TestStopHandsAllLeadershipOver(t *testing.T) {
 
 // The logs learn of the move one by one, and must not tear the shared connection between two addresses meanwhile.
 func TestHostMovesToAnotherAddress(t *testing.T) {
+	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork())}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		groups := f.found(12)
@@ -112,6 +116,7 @@ func TestHostMovesToAnotherAddress(t *testing.T) {
 }
 
 func TestWrongAddressInOneGroupDisturbsNoOther(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 		f.found(2)
 		require.NoError(t, f.makeLeader(1, "a").AddVoter(f.context(), member("d")))
@@ -129,6 +134,7 @@ func TestWrongAddressInOneGroupDisturbsNoOther(t *testing.T) {
 type ownTransport struct{ raft.Transport }
 
 func TestHostRunsOnATransportWithoutStreams(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 4, options{})
 		f.options.connect = func(c raft.Config) raft.Transport { return ownTransport{f.network.Transport(c.ID)} }
@@ -178,6 +184,7 @@ func (h *orderedHandler) BeginAppend(request *raft.AppendEntries, respond func(*
 }
 
 func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f, handlers := newFleet(t, 3, options{}), map[raft.NodeID]*orderedHandler{}
 		f.options.connect = func(c raft.Config) raft.Transport {
@@ -204,6 +211,7 @@ func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
 
 // Each caller needs 5 ms between two commands, as on a host whose processors are busy.
 func TestBusyHostSavesMessages(t *testing.T) {
+	t.Parallel()
 	const commands = 200
 	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {
 		groups := f.found(24)
@@ -245,6 +253,7 @@ func TestBusyHostSavesMessages(t *testing.T) {
 
 // Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
 func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
+	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.found(2)
@@ -265,6 +274,7 @@ func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
 }
 
 func TestEnsureMemberFindsAnEmptyHostWhileAnotherGroupUsesItsOldAddress(t *testing.T) {
+	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork())}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		groups := f.found(2)

@@ -45,6 +45,7 @@ func (f *fleet) awaitRepair(id raft.NodeID, group raft.GroupID) {
 }
 
 func TestDamageBelongsToOneReplica(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		files     string
 		isRunning bool
@@ -82,6 +83,7 @@ func TestDamageBelongsToOneReplica(t *testing.T) {
 }
 
 func TestDamagedReplicaWithoutRepairStopsAloneAndCanBeReplaced(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(2)
 		f.propose(2, "the victim")
@@ -99,7 +101,8 @@ func TestDamagedReplicaWithoutRepairStopsAloneAndCanBeReplaced(t *testing.T) {
 
 // A crash may come at any step of a repair, whose log and files are discarded in different places.
 func TestRepairSurvivesACrashAtEveryOperation(t *testing.T) {
-	for operation, hasCrashed := 1, true; hasCrashed; operation += testenv.Size(5, 1) {
+	t.Parallel()
+	for operation, hasCrashed := 1, true; hasCrashed; operation += testenv.Size(13, 1) {
 		inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 			f.found(2)
 			f.propose(2, "the victim")
@@ -124,6 +127,7 @@ func TestRepairSurvivesACrashAtEveryOperation(t *testing.T) {
 
 // Whichever byte of the log is flipped, the host refuses to start, or one replica does, or nothing is lost.
 func TestFlippedByteStopsOneReplicaOrTheHost(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		groups := []raft.GroupID{1, 2, 3}
 		for _, group := range groups {
@@ -165,6 +169,7 @@ func TestFlippedByteStopsOneReplicaOrTheHost(t *testing.T) {
 }
 
 func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		groups := f.found(3)
 		leader := f.makeLeader(1, "b")
@@ -186,6 +191,7 @@ func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
 }
 
 func TestIdleHostNoticesDamagedRecordsAndLostFiles(t *testing.T) {
+	t.Parallel()
 	for name, harm := range map[string]func(*fleet){
 		"record": func(f *fleet) { f.flip("a", ".wal", "btch") },
 		"file":   func(f *fleet) { require.NoError(t, f.machines["a"].disk.Remove("host/0000000000000001.wal")) },
@@ -210,6 +216,7 @@ func TestIdleHostNoticesDamagedRecordsAndLostFiles(t *testing.T) {
 }
 
 func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, "a")
 		f.propose(1, "one")
@@ -227,6 +234,7 @@ func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {
 }
 
 func TestCreateOnAFullDiskIsRefusedAndWorksLater(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, options{configure: func(c *raft.HostConfig) { c.SegmentBytes = 64 << 10 }})
 		disk := f.machines["a"].disk
@@ -250,6 +258,7 @@ func TestCreateOnAFullDiskIsRefusedAndWorksLater(t *testing.T) {
 
 // Another program fills the volume while the log is being cleaned.
 func TestFullDiskLosesNothingAndEnds(t *testing.T) {
+	t.Parallel()
 	const capacity = 8 << 20
 	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}
 	for fillAfter := 100; fillAfter < 400; fillAfter += testenv.Size(150, 20) {
@@ -300,6 +309,7 @@ func TestFullDiskLosesNothingAndEnds(t *testing.T) {
 
 // Each group has measured the same free space. Those whose commands were written first hold the room that the others need.
 func TestGroupsCompactForWritesOfOthersThatFindNoRoom(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, options{open: counters})
 		f.machines["a"].disk.SetCapacity(8 << 20)
@@ -323,6 +333,7 @@ func (*pageState) Snapshot() ([]byte, error) { return make([]byte, 4<<10), nil }
 
 // Each command fits into the free space, and all of them together would leave no room for a snapshot.
 func TestGroupsTogetherLeaveRoomForTheirSnapshots(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, options{
 			configure: func(c *raft.HostConfig) { c.SegmentBytes = 64 << 10 },

@@ -33,6 +33,7 @@ func (s *durableState) Snapshot() ([]byte, error) {
 
 // The group may be unable to commit without that follower.
 func TestFailedSnapshotIsTriedAgainWhileAFollowerNeedsIt(t *testing.T) {
+	t.Parallel()
 	states := map[raft.NodeID]*durableState{"a": {snapshotErr: errors.New("broken")}, "b": {}}
 	o := options{
 		configure: func(c *raft.HostConfig) { c.SnapshotEntries, c.TrailingEntries = 10, 1 },

@@ -1,7 +1,8 @@
 // Package hosts_test tests what a Host adds to its nodes, through the public interface. The directory has nothing
 // but tests. Those of internal/test/acceptance also run on hosted nodes.
 //
-// Most tests run a fleet in the virtual time of a bubble, on disks in memory.
+// Most tests run a fleet in the virtual time of a bubble, on disks in memory. They run in parallel, unless they
+// measure the process, change its working directory, or load the machine in real time.
 package hosts_test
 
 import (
@@ -24,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	core.CheckInvariants = testenv.Full()
+	core.CheckInvariants = !testenv.Brief()
 	testenv.Begin()
 	os.Exit(m.Run())
 }

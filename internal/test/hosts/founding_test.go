@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // listen returns once the founders on these hosts need not wait. For that they must share another group.
@@ -45,8 +46,9 @@ func isInvitation(message any) bool {
 }
 
 func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
+	t.Parallel()
 	const groups = 48
-	for _, hosts := range []int{2, 3, 5} {
+	for _, hosts := range testenv.Size([]int{3}, []int{2, 3, 5}) {
 		inBubble(t, hosts, options{}, func(t *testing.T, f *fleet) {
 			f.listen(f.ids...)
 			for group := range raft.GroupID(groups) {
@@ -64,9 +66,10 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 }
 
 func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
-		for group := range raft.GroupID(6) {
+		for group := range testenv.Size[raft.GroupID](2, 6) {
 			for _, id := range abc {
 				time.Sleep(convergeTime + heartbeat/2)
 				f.create(id, group+1, abc...)
@@ -82,6 +85,7 @@ func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
 }
 
 func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
 		f.requireFoundersWait(1, "a")
@@ -94,6 +98,7 @@ func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
 
 // The survivor has no majority, so it opens no replica. Only its requests for votes show that the group exists.
 func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.createOnAll(1, "a", "b")
 		f.propose(1, "kept")
@@ -113,6 +118,7 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 }
 
 func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		f.createOnAll(1, "a", "b")
 		f.propose(1, "kept")
@@ -136,6 +142,7 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 }
 
 func TestFirstLeaderWaitsOnlyAMomentForTheLastVote(t *testing.T) {
+	t.Parallel()
 	for _, isLost := range []bool{false, true} {
 		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 			f.listen(f.ids...)
@@ -157,6 +164,7 @@ func TestFirstLeaderWaitsOnlyAMomentForTheLastVote(t *testing.T) {
 }
 
 func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
 		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isInvitation(message)} })
@@ -165,6 +173,7 @@ func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
 }
 
 func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, abc...)
 		f.listen(f.ids...)

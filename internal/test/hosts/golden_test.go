@@ -41,6 +41,7 @@ type goldenGroup struct {
 }
 
 func TestGoldenHosts(t *testing.T) {
+	t.Parallel()
 	if _, err := os.Stat(thisFormat); *rewrite && errors.Is(err, fs.ErrNotExist) {
 		inTempSite(t, options{}, writeGoldenHosts)
 	}

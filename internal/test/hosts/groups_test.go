@@ -18,6 +18,7 @@ import (
 )
 
 func TestGroupsKeepTheirOwnLogsAcrossACrash(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups, fingerprints := f.found(8), map[string]bool{}
 		for _, group := range groups {
@@ -40,6 +41,7 @@ func TestGroupsKeepTheirOwnLogsAcrossACrash(t *testing.T) {
 }
 
 func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
+	t.Parallel()
 	slow := func(_ raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		r.before = func([]byte) { time.Sleep(heartbeat) }
 		return r, nil
@@ -60,6 +62,7 @@ func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
 }
 
 func TestGroupsShareSyncs(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(40)
 		var syncs atomic.Int64
@@ -85,6 +88,7 @@ func TestGroupsShareSyncs(t *testing.T) {
 }
 
 func TestCreateMayBeRepeatedAndRestartsAStoppedReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		first := f.node("a", 1)
@@ -102,6 +106,7 @@ func TestCreateMayBeRepeatedAndRestartsAStoppedReplica(t *testing.T) {
 }
 
 func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		nodes := make([]*raft.Node, 8)
 		var callers sync.WaitGroup
@@ -118,6 +123,7 @@ func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
 }
 
 func TestReplicaMovesByTheUsualCalls(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		f.found(2)
 		leader := f.makeLeader(1, "b")
@@ -150,6 +156,7 @@ func TestReplicaMovesByTheUsualCalls(t *testing.T) {
 }
 
 func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		leader := f.makeLeader(1, "a")
@@ -163,6 +170,7 @@ func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
 }
 
 func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.MaxGroups = 2 }}, func(t *testing.T, f *fleet) {
 		f.found(2)
 		f.create("d", 8, "d")
@@ -183,6 +191,7 @@ func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
 }
 
 func TestOpenMayRefuseOrChangeSettings(t *testing.T) {
+	t.Parallel()
 	errNotHere := errors.New("not on this host")
 	open := func(id raft.NodeID, group raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error) {
 		switch {
@@ -226,6 +235,7 @@ func TestOpenMayRefuseOrChangeSettings(t *testing.T) {
 }
 
 func TestReplicaThatOpenRefusesAtAStartLeavesTheOthersRunning(t *testing.T) {
+	t.Parallel()
 	var refuses atomic.Bool
 	open := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if group == 1 && refuses.Load() {
@@ -250,6 +260,7 @@ func TestReplicaThatOpenRefusesAtAStartLeavesTheOthersRunning(t *testing.T) {
 }
 
 func TestFoundWorksOnReplicasWithoutPeers(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		for _, id := range abc {
 			f.create(id, 7)

@@ -22,9 +22,7 @@ var healedGroups = map[bool]int{false: 1000, true: 48}[testenv.Race]
 // TestKilledFrozenAndWipedHostsHeal has most groups asleep, and clients that move on to others. Nothing helps the hosts
 // after the founding. One is wiped as soon as all say that they are ready, so a wrong answer costs a group its majority.
 func TestKilledFrozenAndWipedHostsHeal(t *testing.T) {
-	if *healing == 0 && !testenv.Full() {
-		t.Skip("kills real processes; set RAFT_TEST_FULL=1 or -healing to run it")
-	}
+	testenv.FullOnly(t, "kills real processes", "healing")
 	k := newKillRun(t, healedGroups)
 	k.start(0, 1, 2)
 	k.awaitHealth()

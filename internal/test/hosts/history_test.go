@@ -111,6 +111,7 @@ func (h *history) oracle() *sim.Oracle {
 }
 
 func TestHistoryCheckFindsViolations(t *testing.T) {
+	t.Parallel()
 	put := sim.Applied{Index: 2, Command: "1 put k v"}
 	for want, c := range map[string]struct {
 		applied []sim.Applied

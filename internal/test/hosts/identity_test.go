@@ -16,6 +16,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // archive keeps the requests that were sent to one host, and delivers them again.
@@ -95,6 +96,7 @@ func (f *fleet) requireNoMajority(group raft.GroupID, ids ...raft.NodeID) {
 
 // Founder c has heard of no election, so it would count any disk of b. If b voted for it, "first" would be lost.
 func TestW7RecreatedFounderDoesNotVoteAgain(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		old := f.archiveRequestsTo("b")
 		for _, id := range abc {
@@ -136,6 +138,7 @@ func TestW7RecreatedFounderDoesNotVoteAgain(t *testing.T) {
 }
 
 func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		for _, id := range abc {
@@ -162,6 +165,7 @@ func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
 }
 
 func TestOneTombstoneKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		f.remove("c", 1)
@@ -178,6 +182,7 @@ func TestOneTombstoneKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 }
 
 func TestTombstoneIgnoresHeartbeatsUntilTheLeaderAsks(t *testing.T) {
+	t.Parallel()
 	compacts := func(c *raft.HostConfig) {
 		admitAll(c)
 		c.TrailingEntries = 1
@@ -223,6 +228,7 @@ func (f *fleet) segmentsOf(id raft.NodeID) []string {
 }
 
 func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var asked []string
 	admit := func(c *raft.HostConfig) {
@@ -255,6 +261,7 @@ func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
 }
 
 func TestWipedHostDoesNotCountWithoutAdmit(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		f.makeLeader(1, "a")
@@ -270,6 +277,7 @@ func TestWipedHostDoesNotCountWithoutAdmit(t *testing.T) {
 }
 
 func TestHeartbeatForARemovedMemberOpensNothing(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		leader := f.makeLeader(1, "a")
@@ -292,6 +300,7 @@ func listsMembers(request proto.PeerRequest) bool {
 }
 
 func TestLateHeartbeatBringsNoRemovedMemberBack(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		leader, sent := f.makeLeader(1, "a"), f.archiveRequestsTo("c")
@@ -310,6 +319,7 @@ func TestLateHeartbeatBringsNoRemovedMemberBack(t *testing.T) {
 }
 
 func TestAnotherClusterNameOpensNothing(t *testing.T) {
+	t.Parallel()
 	for _, names := range [][2]string{{"ours", "theirs"}, {"ours", ""}, {"", "theirs"}} {
 		t.Run(fmt.Sprintf("%q calls %q", names[0], names[1]), func(t *testing.T) {
 			var isRenamed bool
@@ -337,6 +347,7 @@ func TestAnotherClusterNameOpensNothing(t *testing.T) {
 }
 
 func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
+	t.Parallel()
 	var isWiped atomic.Bool
 	configure := func(c *raft.HostConfig) {
 		if admitAll(c); isWiped.Load() {
@@ -367,6 +378,7 @@ func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
 }
 
 func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		h := raft.Header{Fingerprint: [16]byte{1}, Group: 1, From: "b", To: "a", Incarnation: 3, Disk: 5, Founding: 7}
 		members := []raft.Contact{{ID: "a", Incarnation: 5}, {ID: "b", Incarnation: 3}}
@@ -410,6 +422,7 @@ func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
 }
 
 func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
+	t.Parallel()
 	network, ctx := raft.NewMemoryNetwork(), t.Context()
 	runHost := func(id raft.NodeID, dir string) error {
 		open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return new(recorder), nil }
@@ -423,7 +436,7 @@ func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
 		require.NoError(t, err)
 		return errors.Join(n.Start(ctx), n.Stop(ctx))
 	}
-	ofHost, ofNode := t.TempDir(), t.TempDir()
+	ofHost, ofNode := testenv.TempDir(t), testenv.TempDir(t)
 	require.NoError(t, runHost("a", ofHost))
 	require.NoError(t, runNode("a", ofNode))
 
@@ -436,6 +449,7 @@ func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
 }
 
 func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 2, options{configure: admitAll})
 		f.start(f.ids...)

@@ -21,6 +21,7 @@ func (f *fleet) requirePromptCommit(group raft.GroupID) {
 }
 
 func TestForwardedCallsOfABlockedGroupLeaveTheReceiveBudget(t *testing.T) {
+	t.Parallel()
 	var gate vfs.Gate
 	o := options{
 		configure: func(c *raft.HostConfig) { c.ForwardAll = true },
@@ -45,6 +46,7 @@ func TestForwardedCallsOfABlockedGroupLeaveTheReceiveBudget(t *testing.T) {
 
 // The volume of b shrinks after b has measured it. So group 1 accepts a command that it cannot write.
 func TestWriteThatWaitsForRoomDelaysNoOtherGroup(t *testing.T) {
+	t.Parallel()
 	for name, o := range map[string]options{
 		"order of answers": {},
 		"receive budget":   {connect: overPipes(testenv.NewPipeNetwork(), raft.WithReceiveBudget(512<<10))},

@@ -43,9 +43,7 @@ const (
 // The moments of the kills are random, and the verdict does not depend on them. The run consists of laps, in each
 // of which every host must take snapshots and clean its log.
 func TestKilledHostsLoseNothing(t *testing.T) {
-	if *killing == 0 && !testenv.Full() {
-		t.Skip("kills real processes; set RAFT_TEST_FULL=1 or -killing to run it")
-	}
+	testenv.FullOnly(t, "kills real processes", "killing")
 	k := newKillRun(t, killedGroups)
 	k.start(0, 1, 2)
 	stopLoad := k.startLoad(func(int) (host, group int) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func balanced(c *raft.HostConfig) { c.BalanceLeaders = true }
@@ -23,13 +24,14 @@ func (f *fleet) led(groups []raft.GroupID) map[raft.NodeID]int {
 }
 
 func TestLeadersSpreadAndReturnToAHost(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: balanced}, func(t *testing.T, f *fleet) {
-		groups := f.found(60)
+		groups := f.found(testenv.Size(15, 60))
 		f.sleepOn("a", groups)
 		time.Sleep(12 * electionTimeout)
 		spread := f.led(groups)
 		for _, id := range abc {
-			require.InDelta(t, 20, spread[id], 8)
+			require.InDelta(t, len(groups)/3, spread[id], float64(len(groups)*2/15))
 		}
 		f.requireQuiet(30 * electionTimeout)
 
@@ -44,6 +46,7 @@ func TestLeadersSpreadAndReturnToAHost(t *testing.T) {
 }
 
 func TestLeadersStayWithoutBalanceLeaders(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(6)
 		f.sleepOn("a", groups)
@@ -52,6 +55,7 @@ func TestLeadersStayWithoutBalanceLeaders(t *testing.T) {
 }
 
 func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
+	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
 		if balanced(c); c.ID == "a" {
 			c.Priority = 1
@@ -72,6 +76,7 @@ func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
 }
 
 func TestDrainUnderLoadLosesNothing(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(12)
 		f.sleepOn("a", groups)
@@ -96,6 +101,7 @@ func TestDrainUnderLoadLosesNothing(t *testing.T) {
 }
 
 func TestDrainedHostVotesAndCampaignsLast(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(12)
 		f.sleepOn("b", groups)
@@ -109,6 +115,7 @@ func TestDrainedHostVotesAndCampaignsLast(t *testing.T) {
 }
 
 func TestDrainedHostRefusesNewReplicas(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		require.NoError(t, f.host("d").Drain(f.context(), true))
@@ -121,6 +128,7 @@ func TestDrainedHostRefusesNewReplicas(t *testing.T) {
 }
 
 func TestDrainNamesAGroupWithoutASuccessor(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		a := f.host("a")
 		f.create("a", 7, "a")
@@ -140,6 +148,7 @@ func TestDrainNamesAGroupWithoutASuccessor(t *testing.T) {
 
 // Pulses are late for less than an election timeout, so no link ends.
 func TestDrainOutlastsLatePulses(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		time.Sleep(30 * electionTimeout)
@@ -154,6 +163,7 @@ func TestDrainOutlastsLatePulses(t *testing.T) {
 
 // With these timeouts a sleeper hears its followers in every third heartbeat interval. They do not count as silent in between.
 func TestDrainWaitsForNoPulse(t *testing.T) {
+	t.Parallel()
 	sparse := options{configure: func(c *raft.HostConfig) { c.HeartbeatInterval = electionTimeout / 10 }}
 	inBubble(t, 3, sparse, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))

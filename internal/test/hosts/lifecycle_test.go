@@ -17,6 +17,7 @@ import (
 )
 
 func TestNewHostNamesEveryProblem(t *testing.T) {
+	t.Parallel()
 	config := raft.HostConfig{Config: raft.Config{ID: "a", Storage: raft.NewMemoryStorage()}, MemoryBytes: 1, LogBytes: -1, MaxGroups: -1}
 	_, err := raft.NewHost(config, raft.NewMemoryNetwork().Transport("a"))
 	require.ErrorIs(t, err, raft.ErrConfig)
@@ -29,6 +30,7 @@ func TestNewHostNamesEveryProblem(t *testing.T) {
 }
 
 func TestHostOutsideItsRun(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, options{})
 		h := f.build("a")
@@ -57,6 +59,7 @@ func TestHostOutsideItsRun(t *testing.T) {
 }
 
 func TestRequireExistingConcernsTheDirectoryAndNotNewGroups(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		f.stop("a")
 		f.options.configure = func(c *raft.HostConfig) { c.RequireExisting = true }
@@ -69,6 +72,7 @@ func TestRequireExistingConcernsTheDirectoryAndNotNewGroups(t *testing.T) {
 }
 
 func TestStartDoesNotWaitForAGroupThatHangs(t *testing.T) {
+	t.Parallel()
 	var applying, opening vfs.Gate
 	open := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if id == "a" && group == 1 {
@@ -97,6 +101,7 @@ func TestStartDoesNotWaitForAGroupThatHangs(t *testing.T) {
 }
 
 func TestStartEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, "a")
 		f.stop("a")
@@ -111,6 +116,7 @@ func TestStartEndsWithItsContext(t *testing.T) {
 }
 
 func TestStatusAndMetricsCoverAllGroups(t *testing.T) {
+	t.Parallel()
 	lines, logs := observer.New(zap.InfoLevel)
 	inBubble(t, 3, options{configure: func(c *raft.HostConfig) { c.Logger = zap.New(lines) }}, func(t *testing.T, f *fleet) {
 		for _, group := range f.found(4) {
@@ -142,6 +148,7 @@ func TestStatusAndMetricsCoverAllGroups(t *testing.T) {
 
 // A new counter of a node must be added up too.
 func TestMetricsOfAHostWithOneGroupAreThoseOfItsNode(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		n := f.leading(1)
@@ -156,6 +163,7 @@ func TestMetricsOfAHostWithOneGroupAreThoseOfItsNode(t *testing.T) {
 }
 
 func TestTuneOnAHostLeavesTheRatesToIt(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		n := f.create("a", 1, "a")
 		require.ErrorIs(t, n.Tune(func(c *raft.Config) { c.SnapshotRate = 1 }), raft.ErrConfig)
@@ -173,6 +181,7 @@ func (*brokenDatabase) Sync() (raft.Index, error)                     { return 0
 func (*brokenDatabase) ApplyBatch([]raft.Command, []raft.ApplyResult) {}
 
 func TestPanicInAppliedIndexStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		f.foundAlone(2)
 		f.stop("a")

@@ -62,6 +62,7 @@ func (f *fleet) fillLogs(groups ...raft.GroupID) {
 }
 
 func TestRestoreTakesABackupBeyondLogBytes(t *testing.T) {
+	t.Parallel()
 	o := smallLog(func(raft.NodeID, raft.GroupID) raft.StateMachine { return &sizedState{bytes: smallLogBytes * 5 / 4} })
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.found(1)
@@ -75,6 +76,7 @@ func TestRestoreTakesABackupBeyondLogBytes(t *testing.T) {
 
 // No snapshot is due, because the last one covers everything.
 func TestTrailingEntriesMakeWayForALargeCommand(t *testing.T) {
+	t.Parallel()
 	for name, ids := range map[string][]raft.NodeID{"all": abc, "followers": {"b", "c"}} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
@@ -95,6 +97,7 @@ func TestTrailingEntriesMakeWayForALargeCommand(t *testing.T) {
 }
 
 func TestGroupWritesAfterOthersHaveFilledTheLog(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
 		groups := f.foundAlone(41)
 		f.write(1, 12, make([]byte, 2<<10))
@@ -108,6 +111,7 @@ func TestGroupWritesAfterOthersHaveFilledTheLog(t *testing.T) {
 }
 
 func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
 		f.fillLogs(f.foundAlone(17)[1:]...)
 		_, err := f.node("a", 2).Propose(f.context(), make([]byte, 16<<10))
@@ -120,6 +124,7 @@ func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
 }
 
 func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 2, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
 		stuck := []raft.GroupID{2, 3, 4, 5, 6, 7, 8, 9}
 		for _, group := range stuck {
@@ -134,6 +139,7 @@ func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
 
 // The replica can compact nothing until its log has reached what its state machine has kept.
 func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
+	t.Parallel()
 	states := map[raft.NodeID]*durableState{"a": {}, "b": {}, "c": {}}
 	o := smallLog(func(id raft.NodeID, group raft.GroupID) raft.StateMachine {
 		if group == 1 {
@@ -177,6 +183,7 @@ func (v *watchedVolume) Space(dir string) vfs.Space {
 
 // Thousands of them would otherwise leave no processor to the snapshots that they wait for.
 func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
+	t.Parallel()
 	volume := &watchedVolume{FS: vfs.NewMemory()}
 	o := smallLog(onlyGroupOneCompacts)
 	o.configure = func(c *raft.HostConfig) { c.LogBytes, c.Storage = smallLogBytes, disk{fs: volume} }

@@ -13,6 +13,7 @@ import (
 
 // Machine d runs a second host with the ID c. Group 2 keeps the connections at the first.
 func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
+	t.Parallel()
 	for name, prepare := range map[string]func(*fleet){
 		"running": func(*fleet) {},
 		"stopped": func(f *fleet) { require.NoError(f.t, f.node("c", 1).Stop(f.context())) },
@@ -56,6 +57,7 @@ func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
 
 // The other group keeps the host at the old address for a while, so the first questions arrive there.
 func TestEnsureMemberPassesOverAnotherClusterAtTheOldAddress(t *testing.T) {
+	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork())}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))

@@ -68,6 +68,7 @@ func (s *site) runTwoGroups() {
 }
 
 func TestOfflineToolsNameAGroupByItsPath(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runTwoGroups()
 		s.start("a")
@@ -98,7 +99,7 @@ func TestOfflineToolsNameAGroupByItsPath(t *testing.T) {
 }
 
 func TestGroupPathsHaveOrdinaryVariants(t *testing.T) {
-	root := t.TempDir()
+	root := testenv.TempDir(t)
 	t.Chdir(root)
 	inSite(t, root, options{}, func(t *testing.T, s *site) {
 		s.runTwoGroups()
@@ -123,6 +124,7 @@ func TestGroupPathsHaveOrdinaryVariants(t *testing.T) {
 }
 
 func TestRecoveryOfOneGroupLeavesTheOthers(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runTwoGroups()
 		other, err := raft.VerifyDataDir(s.groupPath("a", 2))
@@ -151,6 +153,7 @@ func TestRecoveryOfOneGroupLeavesTheOthers(t *testing.T) {
 }
 
 func TestRecoveryOfAGroupSurvivesACrashAtEveryOperation(t *testing.T) {
+	t.Parallel()
 	var old *vfs.Memory
 	inBubble(t, 3, options{configure: func(c *raft.HostConfig) { c.TrailingEntries = 1 }}, func(t *testing.T, f *fleet) {
 		f.found(2)
@@ -188,6 +191,7 @@ func TestRecoveryOfAGroupSurvivesACrashAtEveryOperation(t *testing.T) {
 }
 
 func TestOfflineToolsReportDamageOfTheirGroupOnly(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runTwoGroups()
 		flipIn(t, s.hostDir("a"), ".wal", "third of 1")
@@ -211,6 +215,7 @@ func TestOfflineToolsReportDamageOfTheirGroupOnly(t *testing.T) {
 }
 
 func TestSalvagedBackupBecomesAGroup(t *testing.T) {
+	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
 		s.runTwoGroups()
 		flipIn(t, s.hostDir("a"), ".wal", "btch")

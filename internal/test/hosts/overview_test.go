@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func (f *fleet) overview(id raft.NodeID) raft.HostOverview {
@@ -36,7 +37,7 @@ func (f *fleet) states(id raft.NodeID) (text string) {
 
 func TestOverviewWakesNothingAndAsksASleeperOnce(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(70)
+		groups := f.found(testenv.Size(30, 70))
 		f.sleepOn("a", groups)
 		_, others := f.countRequests(func() {
 			for _, id := range abc {
@@ -59,6 +60,7 @@ func TestOverviewWakesNothingAndAsksASleeperOnce(t *testing.T) {
 }
 
 func TestOverviewListsTroubledGroupsFirst(t *testing.T) {
+	t.Parallel()
 	var release chan struct{} // made in the bubble
 	o := options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		r.before = func(command []byte) {
@@ -97,6 +99,7 @@ func TestOverviewListsTroubledGroupsFirst(t *testing.T) {
 }
 
 func TestStatusNamesTheBusiestGroups(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(12)
 		for range 40 {
@@ -115,7 +118,8 @@ func TestStatusNamesTheBusiestGroups(t *testing.T) {
 }
 
 func TestLogAndEventsOfAHostDoNotGrowWithItsGroups(t *testing.T) {
-	const groups = 40
+	t.Parallel()
+	groups := testenv.Size(20, 40)
 	core, logs := observer.New(zap.DebugLevel)
 	o := options{configure: func(c *raft.HostConfig) {
 		if c.ID == "a" {

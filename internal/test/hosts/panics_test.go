@@ -19,6 +19,7 @@ func (f *fleet) requireStopsAlone(n *raft.Node) {
 }
 
 func TestPanicInAdmitStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
 		c.Admit = func(context.Context, raft.JoinRequest) error { panic("a bug") }
 	}}
@@ -31,6 +32,7 @@ func TestPanicInAdmitStopsOnlyItsReplica(t *testing.T) {
 }
 
 func TestPanicInTheCallbackOfARefusedCommandStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(2)
 		f.makeLeader(1, "a")
@@ -42,6 +44,7 @@ func TestPanicInTheCallbackOfARefusedCommandStopsOnlyItsReplica(t *testing.T) {
 }
 
 func TestPanicInTheCallbackOfAnAppliedCommandStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
 		f.foundAlone(2)
 		n, called := f.node("a", 1), make(chan struct{}, 8)

@@ -34,7 +34,8 @@ func (f *fleet) foundApart(group raft.GroupID, leader raft.NodeID) {
 }
 
 func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
-	for _, group := range []raft.GroupID{0, 1} { // group 0 has no pulses
+	t.Parallel()
+	for _, group := range []raft.GroupID{0, 1}[:testenv.Size(1, 2)] { // group 0 has no pulses
 		inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 			f.foundApart(group, "c")
 			f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -62,6 +63,7 @@ func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 
 // The leader calls so rarely that the host forgets the group in between.
 func TestLeaderIsNotReadyWhileAHostWithAShorterTimeoutRefusesItsVoter(t *testing.T) {
+	t.Parallel()
 	var isUpdated, refuses atomic.Bool
 	o := options{configure: func(c *raft.HostConfig) {
 		if admitAll(c); !isUpdated.Load() {
@@ -92,6 +94,7 @@ func TestLeaderIsNotReadyWhileAHostWithAShorterTimeoutRefusesItsVoter(t *testing
 }
 
 func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
@@ -106,6 +109,7 @@ func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T)
 }
 
 func TestFirstLeaderIsReadyBeforeADistantFounderAnswers(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.awaitReady(abc...)
@@ -124,6 +128,8 @@ func TestFirstLeaderIsReadyBeforeADistantFounderAnswers(t *testing.T) {
 }
 
 func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
+	testenv.FullOnly(t, "writes five times the budget")
+	t.Parallel()
 	littleMemory := func(c *raft.HostConfig) {
 		if c.SegmentBytes = 4 << 20; c.ID == "c" {
 			c.MemoryBytes = 4 << 20
@@ -149,6 +155,7 @@ func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
 }
 
 func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 5, options{}, func(t *testing.T, f *fleet) {
 		f.foundApart(0, "a")
 		f.crash("c")
@@ -159,12 +166,13 @@ func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
 
 // c has moved long ago, and the Peers of a still have its first address.
 func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
+	t.Parallel()
 	firstPeers := func(c *raft.HostConfig) {
 		if admitAll(c); c.ID == "a" {
 			c.Peers = peers(abc...)
 		}
 	}
-	for _, group := range []raft.GroupID{0, 1} {
+	for _, group := range []raft.GroupID{0, 1}[testenv.Size(1, 0):] {
 		inBubble(t, 5, options{configure: firstPeers, connect: overHangingPipes()}, func(t *testing.T, f *fleet) {
 			f.foundApart(group, "a")
 			f.stop("c")
@@ -185,6 +193,7 @@ func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
 
 // Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
 func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.stop("c")
@@ -204,6 +213,7 @@ func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
 }
 
 func TestLaterLeaderIsNotReadyWhileAVacancyIsOpen(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.beginReturn(true, cIsVacant)
 		f.network.Isolate("c")

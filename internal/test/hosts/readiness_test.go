@@ -11,13 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
 // Each host loses its disk at the first moment at which the previous one is ready.
 func TestW9RollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		groups := f.foundMany()
+		groups := f.foundIdle(testenv.Size(8, manyGroups))
 		for _, group := range groups {
 			f.propose(group, "kept")
 		}
@@ -36,6 +38,7 @@ func TestW9RollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
 }
 
 func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		f.sleepOn("a", groups[:1])
@@ -58,6 +61,7 @@ func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
 }
 
 func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		f.sleepOn("a", groups[:1])
@@ -81,6 +85,7 @@ func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
 }
 
 func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
+	t.Parallel()
 	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if group > 1 {
 			c.Admit = nil
@@ -98,6 +103,7 @@ func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
 
 // Its admission comes so late that its peers do not announce the group any more, and takes a while to commit.
 func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
+	t.Parallel()
 	var admits atomic.Bool
 	admitLater := func(c *raft.HostConfig) {
 		c.Admit = func(context.Context, raft.JoinRequest) error {
@@ -120,6 +126,7 @@ func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
 
 // The group is younger than the host, and the replica gets no answer when it asks for the repair.
 func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		time.Sleep(convergeTime)
 		groups := f.found(2)
@@ -139,6 +146,7 @@ func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
 
 // The group is younger than the host, and the replica cannot keep working until a leader consents.
 func TestReplicaBetweenTwoDisksIsNotJoining(t *testing.T) {
+	t.Parallel()
 	noScrubs := func(c *raft.HostConfig) {
 		repairs(c)
 		c.ScrubInterval, c.LogCacheBytes = -1, 1
@@ -159,6 +167,7 @@ func TestReplicaBetweenTwoDisksIsNotJoining(t *testing.T) {
 }
 
 func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		f.awaitReady("c")
@@ -173,6 +182,7 @@ func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
 }
 
 func TestHostStaysReadyWhenItDeletesARemovedReplica(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		f.awaitReady("c")
@@ -184,6 +194,7 @@ func TestHostStaysReadyWhenItDeletesARemovedReplica(t *testing.T) {
 }
 
 func TestHostIsReadyAfterItDeletesAReplicaThatMissedItsRemoval(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		f.stop("c")
@@ -198,6 +209,7 @@ func TestHostIsReadyAfterItDeletesAReplicaThatMissedItsRemoval(t *testing.T) {
 }
 
 func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 9, "a")
 		f.found(1)
@@ -220,6 +232,7 @@ func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
 }
 
 func TestHostIsNotReadyBeforeItsStartOrAfterItsStop(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, options{})
 		h := f.build("a")
@@ -233,6 +246,7 @@ func TestHostIsNotReadyBeforeItsStartOrAfterItsStop(t *testing.T) {
 }
 
 func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
@@ -246,6 +260,7 @@ func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
 }
 
 func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.network.Isolate("c")
@@ -260,6 +275,7 @@ func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
 }
 
 func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
+	t.Parallel()
 	var release chan struct{} // made in the bubble
 	o := options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if id == "d" {
@@ -278,6 +294,7 @@ func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
 }
 
 func TestUnfinishedFoundingHoldsUpNoRollingUpdate(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		f.create("c", 2, abc...)
@@ -289,6 +306,7 @@ func TestUnfinishedFoundingHoldsUpNoRollingUpdate(t *testing.T) {
 }
 
 func TestRenamedHostIsNotReadyWithoutTheReplicasThatItRefuses(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		f.options.configure = func(c *raft.HostConfig) { admitAll(c); c.Cluster = "renamed" }
@@ -304,6 +322,7 @@ func TestRenamedHostIsNotReadyWithoutTheReplicasThatItRefuses(t *testing.T) {
 }
 
 func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.create("d", 9, "d")
 		f.sleepOn("a", f.found(1))
@@ -321,6 +340,8 @@ func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
 
 // The new replica does not know its role, so it counts as joining.
 func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
+	testenv.FullOnly(t, "sends a snapshot for minutes")
+	t.Parallel()
 	slowSnapshots := func(c *raft.HostConfig) { c.SnapshotRate, c.TrailingEntries = 8192, 1 }
 	inBubble(t, 4, options{configure: slowSnapshots}, func(t *testing.T, f *fleet) {
 		f.create("d", 9, "d")
@@ -354,6 +375,7 @@ func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
 }
 
 func TestNewLeaderIsReadyWithoutAVoterThatHadCaughtUp(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(1)
 		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
@@ -366,6 +388,7 @@ func TestNewLeaderIsReadyWithoutAVoterThatHadCaughtUp(t *testing.T) {
 }
 
 func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.create("d", 9, "d")
 		f.sleepOn("a", f.found(1))
@@ -385,6 +408,7 @@ func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
 
 // The leader would stop when it reads the entry for a host that has lost its disk.
 func TestHostWithDamageIsNotReady(t *testing.T) {
+	t.Parallel()
 	onlyScrubs := func(c *raft.HostConfig) { repairs(c); c.Repair = false }
 	inBubble(t, 3, options{configure: onlyScrubs}, func(t *testing.T, f *fleet) {
 		groups := f.found(1)
@@ -401,6 +425,7 @@ func TestHostWithDamageIsNotReady(t *testing.T) {
 }
 
 func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
+	t.Parallel()
 	rareScrubs := func(c *raft.HostConfig) { repairs(c); c.ScrubInterval = time.Minute }
 	inBubble(t, 3, options{configure: rareScrubs}, func(t *testing.T, f *fleet) {
 		groups := f.found(1)
@@ -415,6 +440,8 @@ func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
 }
 
 func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
+	testenv.FullOnly(t, "needs minutes of heartbeats")
+	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
 		if admitAll(c); c.ID < "c" {
 			c.ElectionTimeout *= 20

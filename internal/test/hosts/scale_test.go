@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // joinCounter counts the questions of the founders on one host. Each takes a millisecond, and those to c hang if cIsSilent.
@@ -46,6 +47,7 @@ func (j *joinCounter) onHostA() options {
 }
 
 func TestFoundersAskEachOtherTwiceAndElectSoon(t *testing.T) {
+	t.Parallel()
 	const groups = 48
 	var j joinCounter
 	inBubble(t, 3, j.onHostA(), func(t *testing.T, f *fleet) {
@@ -63,6 +65,7 @@ func TestFoundersAskEachOtherTwiceAndElectSoon(t *testing.T) {
 }
 
 func TestFewFoundersAskAtOnceAndASilentHostKeepsNoPlace(t *testing.T) {
+	t.Parallel()
 	j := joinCounter{cIsSilent: true}
 	inBubble(t, 3, j.onHostA(), func(t *testing.T, f *fleet) {
 		for group := range raft.GroupID(3 * 32) {
@@ -79,6 +82,7 @@ func TestFewFoundersAskAtOnceAndASilentHostKeepsNoPlace(t *testing.T) {
 }
 
 func TestLateFounderBeginsWhenItsGroupCalls(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, abc...)
 		f.create("b", 1, abc...)
@@ -90,6 +94,7 @@ func TestLateFounderBeginsWhenItsGroupCalls(t *testing.T) {
 }
 
 func TestIdleReplicasHaveNoGoroutines(t *testing.T) {
+	testenv.FullOnly(t, "needs far more replicas than workers")
 	const groups = 100
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		before := runtime.NumGoroutine()
@@ -105,11 +110,12 @@ func TestHostMetricsAllocateNothingPerReplica(t *testing.T) {
 			f.found(groups)
 			return testing.AllocsPerRun(20, func() { f.host("a").Metrics() })
 		}
-		require.InDelta(t, allocations(8), allocations(64), 16)
+		require.InDelta(t, allocations(testenv.Size(2, 8)), allocations(testenv.Size(24, 64)), 16)
 	})
 }
 
 func TestEntriesOfASleeperGrowOlder(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		n := f.node("a", 1)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -50,7 +51,8 @@ func (f *fleet) requireReturn() {
 }
 
 func TestHostThatIsWipedWhileItReturnsHeals(t *testing.T) {
-	for _, isWiped := range []bool{false, true} {
+	t.Parallel()
+	for _, isWiped := range testenv.Size([]bool{true}, []bool{false, true}) {
 		for _, stage := range []string{cIsVacant, cLearns} {
 			t.Run(fmt.Sprint(stage, isWiped), func(t *testing.T) {
 				inBubble(t, 3, options{configure: repairs}, func(_ *testing.T, f *fleet) {
@@ -65,6 +67,7 @@ func TestHostThatIsWipedWhileItReturnsHeals(t *testing.T) {
 
 // Only the leader's question reaches the host.
 func TestVacancyIsFilledOnAHostThatComesLateAndDrains(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.beginReturn(false, cIsVacant)
 		f.network.Isolate("c")
@@ -80,7 +83,8 @@ func TestVacancyIsFilledOnAHostThatComesLateAndDrains(t *testing.T) {
 }
 
 func TestReplicaThatWaitsToBeAddedHealsIfALeaderMissesIt(t *testing.T) {
-	for _, stage := range []string{cIsVacant, cVotes} {
+	t.Parallel()
+	for _, stage := range []string{cIsVacant, cVotes}[:testenv.Size(1, 2)] {
 		t.Run(stage, func(t *testing.T) {
 			inBubble(t, 3, options{configure: repairs}, func(_ *testing.T, f *fleet) {
 				f.beginReturn(true, stage)
@@ -96,6 +100,7 @@ func TestReplicaThatWaitsToBeAddedHealsIfALeaderMissesIt(t *testing.T) {
 }
 
 func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.network.Isolate("c")
@@ -114,6 +119,7 @@ func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 }
 
 func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.beginReturn(true, cIsVacant)
 		f.network.Isolate("c")
@@ -128,6 +134,7 @@ func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
 }
 
 func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.slowDisk("b", 10*time.Millisecond)
@@ -149,6 +156,7 @@ func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
 }
 
 func TestFounderThatNoLeaderHasHeardHealsWithoutPeers(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
 			switch message.(type) {

@@ -16,7 +16,8 @@ import (
 
 // c has moved long ago. It is down during a write, and returns empty at the address that the log has.
 func TestSleepersAwaitAHostAtItsLoggedAddress(t *testing.T) {
-	for writes := range 3 {
+	t.Parallel()
+	for _, writes := range testenv.Size([]int{1}, []int{0, 1, 2}) {
 		t.Run(fmt.Sprint(writes), func(t *testing.T) {
 			inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork()), configure: admitAll}, func(t *testing.T, f *fleet) {
 				groups := f.found(3)
@@ -57,8 +58,9 @@ func overHangingPipes() func(raft.Config) raft.Transport {
 }
 
 func TestLeaderFindsAHostWhileManyCallsHangAtItsOldAddress(t *testing.T) {
+	t.Parallel()
 	longTimeout := func(c *raft.HostConfig) { c.ElectionTimeout = 20 * heartbeat }
-	for i := range 16 {
+	for i := 0; i < 16; i += testenv.Size(7, 1) {
 		inBubble(t, 3, options{configure: longTimeout, connect: overHangingPipes()}, func(_ *testing.T, f *fleet) {
 			group := raft.GroupID(i % 2)
 			for _, id := range abc {
@@ -94,7 +96,8 @@ func (f *fleet) startCopies(ids ...raft.NodeID) *fleet {
 
 // The originals answer pulses at the addresses in the logs of the copies.
 func TestCopiesFindEachOtherBesideTheirOriginals(t *testing.T) {
-	for count := range 4 {
+	t.Parallel()
+	for count := range testenv.Size(1, 4) {
 		inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 			groups := f.found(1 + count)
 			f.awaitAsleep(groups, abc...)
@@ -111,6 +114,7 @@ func TestCopiesFindEachOtherBesideTheirOriginals(t *testing.T) {
 }
 
 func TestCopyDoesNotDelayTheReadinessOfAnOriginal(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		f.startCopies("c")

@@ -23,6 +23,7 @@ var comparing = options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config
 }}
 
 func TestSleepersRepeatAnIncompleteComparison(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, comparing, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		_, _ = f.recorder("c", 1).Apply([]byte("diverges"))
@@ -39,6 +40,7 @@ func TestSleepersRepeatAnIncompleteComparison(t *testing.T) {
 }
 
 func TestSleepersCompareAMemberThatHasRestarted(t *testing.T) {
+	t.Parallel()
 	for name, restart := range map[string]func(*fleet){
 		"host":    func(f *fleet) { f.stop("c"); f.start("c") },
 		"replica": func(f *fleet) { require.NoError(f.t, f.node("c", 1).Stop(f.context())); f.create("c", 1) },

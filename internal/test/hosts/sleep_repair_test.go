@@ -12,12 +12,11 @@ import (
 
 // The groups before the damaged one need snapshots, so its sleeping leader calls long after the start of the host.
 func TestDamagedReplicaAwaitsTheCallOfItsSleepingLeader(t *testing.T) {
-	if !testenv.Full() {
-		t.Skip("it needs more groups than call a host at a time")
-	}
+	t.Parallel()
+	testenv.FullOnly(t, "needs more groups than call a host at a time")
 	o := options{configure: func(c *raft.HostConfig) { repairs(c); c.ScrubInterval, c.TrailingEntries = -1, 1 }}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		groups := f.foundMany()
+		groups := f.foundIdle(manyGroups)
 		f.propose(manyGroups, "the victim")
 		f.propose(manyGroups, "later")
 		f.sleepOn("a", groups)

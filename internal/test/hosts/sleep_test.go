@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -62,6 +63,7 @@ func (f *fleet) requireQuiet(d time.Duration) {
 }
 
 func TestIdleGroupsSendOnlyPulses(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(20)
 		f.awaitAsleep(groups, abc...)
@@ -93,6 +95,7 @@ func TestIdleGroupsSendOnlyPulses(t *testing.T) {
 }
 
 func TestGroupsStayAsleepOnHostsWithShorterTimeoutsThanTheLeader(t *testing.T) {
+	t.Parallel()
 	slowLeader := func(c *raft.HostConfig) {
 		if c.ID == "a" {
 			c.ElectionTimeout = 4 * electionTimeout
@@ -106,6 +109,7 @@ func TestGroupsStayAsleepOnHostsWithShorterTimeoutsThanTheLeader(t *testing.T) {
 }
 
 func TestSleepersReplaceALostLeaderWithoutCallers(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*fleet){
 		"crash":       func(f *fleet) { f.network.Isolate("a"); f.crash("a") },
 		"silence":     func(f *fleet) { f.network.Hold("a", ""); f.network.Hold("", "a") },
@@ -151,6 +155,7 @@ func withLeases(c *raft.HostConfig) { c.LeaseReads = true }
 
 // Pulses still arrive, and nothing else does.
 func TestPulsesNeitherRenewALeaseNorConfirmARead(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: withLeases}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		time.Sleep(electionTimeout)
@@ -164,6 +169,7 @@ func TestPulsesNeitherRenewALeaseNorConfirmARead(t *testing.T) {
 }
 
 func TestIsolatedSleeperServesNoStaleRead(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: withLeases}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.network.Isolate("a")
@@ -175,6 +181,7 @@ func TestIsolatedSleeperServesNoStaleRead(t *testing.T) {
 }
 
 func TestLeadersSleepOnWithoutAHostAndCallItWhenItReturns(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(8)
 		f.sleepOn("a", groups)
@@ -200,6 +207,7 @@ func TestLeadersSleepOnWithoutAHostAndCallItWhenItReturns(t *testing.T) {
 }
 
 func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
 		f.stop("c")
@@ -211,6 +219,7 @@ func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
 }
 
 func TestStoppedFollowerIsCalledRarely(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		f.sleepOn("a", groups)
@@ -224,6 +233,7 @@ func TestStoppedFollowerIsCalledRarely(t *testing.T) {
 }
 
 func TestSleeperRemovesOnlyADeadLearner(t *testing.T) {
+	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) { c.RemoveDeadAfter = 20 * electionTimeout }}
 	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
 		f.found(1)
@@ -249,6 +259,7 @@ func (s summed) Checksum() (uint64, error) {
 }
 
 func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
+	t.Parallel()
 	var sums atomic.Int64
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		c.CompareInterval = 10 * time.Second
@@ -265,6 +276,7 @@ func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
 }
 
 func TestSleeperCompactsItsLogWhenOthersNeedTheRoom(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}, func(t *testing.T, f *fleet) {
 		groups := f.found(4)
 		f.write(1, 30, make([]byte, 10<<10))
@@ -281,9 +293,9 @@ func TestSleeperCompactsItsLogWhenOthersNeedTheRoom(t *testing.T) {
 // manyGroups is more than a host lets elect or call at a time.
 const manyGroups = 300
 
-// foundMany is found without commands.
-func (f *fleet) foundMany() (groups []raft.GroupID) {
-	for group := range raft.GroupID(manyGroups) {
+// foundIdle is found without commands.
+func (f *fleet) foundIdle(n int) (groups []raft.GroupID) {
+	for group := range raft.GroupID(n) {
 		groups = append(groups, group+1)
 		for _, id := range abc {
 			f.create(id, group+1, abc...)
@@ -294,8 +306,10 @@ func (f *fleet) foundMany() (groups []raft.GroupID) {
 }
 
 func TestHostBoundsItsElections(t *testing.T) {
+	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.foundMany()
+		groups := f.foundIdle(manyGroups)
 		f.sleepOn("b", groups)
 		var mu sync.Mutex
 		var began []time.Time
@@ -321,8 +335,10 @@ func TestHostBoundsItsElections(t *testing.T) {
 
 // Only a can campaign, and its new leaders cannot fall asleep.
 func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
+	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.foundMany()
+		groups := f.foundIdle(manyGroups)
 		f.sleepOn("b", groups)
 		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
 			_, isVote := message.(*raft.VoteRequest)
@@ -347,6 +363,8 @@ func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.
 
 // The last group began on a alone. That host would found it again, if it did not wait for the calls of the sleepers.
 func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T) {
+	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
+	t.Parallel()
 	var admits atomic.Bool
 	o := options{configure: func(c *raft.HostConfig) {
 		c.Admit = func(context.Context, raft.JoinRequest) error {
@@ -359,7 +377,7 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		const last = manyGroups + 1
 		f.create("a", last, "a")
-		groups := append(f.foundMany(), last)
+		groups := append(f.foundIdle(manyGroups), last)
 		f.propose(last, "kept")
 		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("b")))
 		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("c")))
@@ -381,6 +399,7 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 }
 
 func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{configure: withLeases}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)
 		f.sleepOn("a", groups)
@@ -407,6 +426,7 @@ func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
 
 // The leader adds d while its own request is lost, so the group sleeps before d looks again. Its metadata follow that.
 func TestSleeperNoticesThatItHasJoined(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.Metadata = []byte(c.ID) }}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -422,6 +442,7 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 
 // The restart ends the link long before silence would, and the leader has done nothing since it noticed the loss of c.
 func TestSleepingLeaderOutlastsAQuickRestartOfItsLastFollower(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		term := f.node("a", 1).Status().Term

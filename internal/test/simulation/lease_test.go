@@ -73,7 +73,7 @@ func TestLS5LeasesBeyondTheBoundAreStale(t *testing.T) {
 		return s.world.Counts()
 	}
 	const stale = "stale reads by a lease"
-	seed := uint64(9) // few short runs have a stale read, and any change of timing moves them
+	seed := uint64(20) // few short runs have a stale read, and any change of timing moves them
 	for counts(seed, proto.ReadLinearizable, proto.ReadConfirmed, proto.ReadLocal)[stale] == 0 {
 		seed++
 		require.Less(t, seed, uint64(60), "no run has a stale read")

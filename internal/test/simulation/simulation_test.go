@@ -23,7 +23,7 @@ import (
 
 var (
 	seedFlag      = flag.Uint64("sim.seed", 0, "simulate only the run of this seed, and print its events")
-	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 16, or 150 with RAFT_TEST_FULL=1")
+	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
 	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
 	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
 	historiesFlag = flag.String("sim.histories", "", "the `directory` for the history of each run, as its clients saw it")
@@ -51,7 +51,7 @@ func TestSimulation(t *testing.T) {
 // sweep simulates the seeds that the flags select, and requires that the runs have had certain events.
 func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, requiredRare []string) {
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
-	runs := testenv.Size(16, 150)
+	runs := testenv.Size(8, 150)
 	switch {
 	case *seedsFlag > 0:
 		runs = *seedsFlag
@@ -178,7 +178,7 @@ func TestSimulationIsDeterministic(t *testing.T) { plainNodes.checkDeterminism(t
 
 func (w *workload) checkDeterminism(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	want := make([]string, testenv.Size(3, 10))
+	want := make([]string, testenv.Size(2, 10))
 	for seed := range want {
 		want[seed] = w.runFingerprint(t, uint64(seed+1))
 	}

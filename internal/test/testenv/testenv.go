@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -22,9 +23,15 @@ func Begin() {
 	if flag.Lookup("test.bench").Value.String() == "" {
 		debug.SetGCPercent(400)
 	}
-	if parallel := flag.Lookup("test.parallel"); !Full() && !Race && parallel.Value.String() == parallel.DefValue {
+	if !Full() && !Race && !isAnySet("test.parallel") {
 		flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
 	}
+}
+
+// isAnySet reports whether the command line sets one of these flags.
+func isAnySet(flags ...string) (isSet bool) {
+	flag.Visit(func(f *flag.Flag) { isSet = isSet || slices.Contains(flags, f.Name) })
+	return isSet
 }
 
 // Race reports whether the race detector is enabled. It makes everything ten times
@@ -37,6 +44,14 @@ const FullVariable = "RAFT_TEST_FULL"
 // Full reports whether this is the full run. It reads the variable at each call, because
 // the cache of go test records only variables that are read while tests run.
 func Full() bool { return os.Getenv(FullVariable) == "1" }
+
+// FullOnly leaves a test to the full run, unless the command line sets one of its flags. It is for tests that have no small size.
+func FullOnly(t testing.TB, reason string, flags ...string) {
+	t.Helper()
+	if !Full() && !isAnySet(flags...) {
+		t.Skipf("%s; set %s=1 to run it", reason, FullVariable)
+	}
+}
 
 // Brief reports whether the longest sweeps are cut short: by default, and under the race detector.
 func Brief() bool { return !Full() || Race }

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package testenv
+
+func memoryRoot() (dir string, ok bool) { return "", false }
