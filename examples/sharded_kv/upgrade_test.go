@@ -1,0 +1,106 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+var oldProgram = flag.String("old", "", "the sharded_kv of another release, which TestHostsAreUpgradedUnderLoad upgrades; by default this one")
+
+// TestHostsAreUpgradedUnderLoad upgrades hosts of the old release. It also downgrades hosts that this release has founded.
+func TestHostsAreUpgradedUnderLoad(t *testing.T) {
+	testenv.FullOnly(t, "kills real processes", "old")
+	t.Run("forward", func(t *testing.T) { changeProgram(t, *oldProgram, "") })
+	if *oldProgram != "" {
+		t.Run("back", func(t *testing.T) { changeProgram(t, "", *oldProgram) })
+	}
+}
+
+// changeProgram switches three hosts to another program one by one, while clients write. The first host goes back once,
+// and the second is killed instead of stopped. Every group must commit while a host is down, also if that takes a
+// replica of each release. At the end each host must have every acknowledged write.
+func changeProgram(t *testing.T, from, to string) {
+	t.Parallel()
+	ids := []string{"a", "b", "c"}
+	dir, at := t.TempDir(), testenv.FreeAddresses(t, "a", "b", "c", "a-http", "b-http", "c-http")
+	web := []string{at["a-http"], at["b-http"], at["c-http"]}
+	var end [replicas]func(os.Signal) error
+	start := func(host int, program string) {
+		end[host] = startProcess(t, program, "-id", ids[host], "-dir", filepath.Join(dir, ids[host]), "-http", web[host],
+			"-founders", fmt.Sprintf("a=%s,b=%s,c=%s", at["a"], at["b"], at["c"]))
+	}
+	for host := range ids {
+		start(host, from)
+	}
+	awaitSettled(t, web)
+	keys := writeToEachGroup(t, web[0], "first")
+	writers := startLoad(t.Context(), web)
+	defer writers.stop()
+	for i, step := range []struct {
+		host    int
+		signal  os.Signal
+		program string
+	}{
+		{0, os.Interrupt, to}, {0, os.Interrupt, from}, {0, os.Interrupt, to}, {1, os.Kill, to}, {2, os.Interrupt, to},
+	} {
+		for group := 1; group <= groups; group += 8 { // the others start from their logs
+			a := send(t.Context(), web[step.host], request{method: http.MethodPost, path: fmt.Sprintf("/raft/groups/%d/snapshot", group)})
+			require.Equal(t, http.StatusOK, a.status, "%s", a.body)
+		}
+		if err := end[step.host](step.signal); step.signal != os.Kill {
+			require.NoError(t, err)
+		}
+		keys = append(keys, writeToEachGroup(t, web[(step.host+1)%replicas], fmt.Sprint("step", i))...)
+		start(step.host, step.program)
+		awaitSettled(t, web)
+		require.Zero(t, repairsAt(t, web[step.host]), "a repair would hide that the program cannot read its directory")
+	}
+	written := writers.stop()
+	require.NotEmpty(t, written)
+	for _, address := range web {
+		require.NoError(t, verify(t.Context(), address, append(written, keys...)))
+	}
+	t.Logf("each host has all %d acknowledged writes", len(written)+len(keys))
+}
+
+// writeToEachGroup returns the keys that it has written. Each is its own value.
+func writeToEachGroup(t *testing.T, address, prefix string) (keys []string) {
+	isWritten := map[raft.GroupID]bool{}
+	for n, limit := 0, time.Now().Add(settleTimeout); len(keys) < groups; n++ {
+		key := fmt.Sprint(prefix, "/", n)
+		if isWritten[groupOf(key)] {
+			continue
+		}
+		a := send(t.Context(), address, request{http.MethodPut, "/kv/" + key, []byte(key)})
+		if a.status == http.StatusNoContent {
+			keys, isWritten[groupOf(key)] = append(keys, key), true
+		}
+		require.True(t, time.Now().Before(limit), "only %d groups commit; the last answer is %d %s", len(keys), a.status, a.body)
+	}
+	return keys
+}
+
+// repairsAt returns how many repairs the replicas of a host have had since its start.
+func repairsAt(t *testing.T, address string) (repairs int) {
+	for group := 1; group <= groups; group++ {
+		a := send(t.Context(), address, request{method: http.MethodGet, path: fmt.Sprintf("/raft/groups/%d/status", group)})
+		require.Equal(t, http.StatusOK, a.status, "%s", a.body)
+		var status raft.Status
+		require.NoError(t, json.Unmarshal(a.body, &status))
+		repairs += int(status.Repairs)
+	}
+	return repairs
+}
