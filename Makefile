@@ -1,14 +1,22 @@
-# Each check is one target. verify runs those that a change must pass, and .ci/run runs all.
-# Outputs go to bin. See CONTRIBUTING.md.
+# Each check is one target, and runs alone. Outputs go to bin. See docs/checks.md.
 
-SIMULATION = ./internal/test/simulation
-# The packages that decide. The simulation must execute most of each of their files.
-DECIDING   = ./internal/core,./internal/procedure,./internal/replica,./internal/host,./internal/pulse
+# The steps of verify, which each change must pass.
+QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill upgrade
+
+# The parts of long, which has all other checks. Each takes less than ten minutes on two cores.
+LONG = full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-rest nested simcover seeds-nodes seeds-hosts \
+	explore fuzz processes releases vet-platforms
+
+# The tag of each release, or its commit if it has none. The newest comes first.
+RELEASES = 0380a0a7 9588e15 192f7d2
 
 GO           ?= go
-FUZZTIME     ?= 1m
+# A count, because fuzzing by time can fail on a busy machine.
+FUZZTIME     ?= 10000x
+# Seconds after which a fuzz target counts as hung. Empty means no limit.
+FUZZLIMIT    ?= $(if $(filter 10000x,$(FUZZTIME)),180)
 BENCH        ?= .
-HISTORIES    ?= 300
+HISTORIES    ?= 1000
 RUNS         ?= 3000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
@@ -18,17 +26,32 @@ REPLACEMENTS ?= 5
 ROUNDS       ?= 5
 ROWS         ?=
 MUTANTS      ?= .
-# Seconds after which a fuzz target counts as hung. Empty means no limit.
-FUZZLIMIT    ?=
 
 SHELL       = bash
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
-
-# The commits of versions 0.1.0 and 0.2.0.
-RELEASES = 192f7d211d652fd95622a6da45c9977b7ccb2bfe 9588e156ea3e03c0347adb2582197452f1c1a790
+ACTIONLINT  = $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+ONE_TEST    = bash .ci/one-test
+# By default the race detector waits a second at the end of each package.
+RACE        = GORACE=atexit_sleep_ms=0 bash .ci/retry-race $(GO) test -race -vet=off -timeout 20m
+LINCHECK    = $(GO) run -C internal/test/lincheck .
 
 # Selects the full sweeps, and the tests that kill real processes.
 FULL = RAFT_TEST_FULL=1
+unexport RAFT_TEST_FULL
+
+ACCEPTANCE = ./internal/test/acceptance
+HOSTS      = ./internal/test/hosts
+SIMULATION = ./internal/test/simulation
+
+# The packages that decide. The simulation must execute most of each of their files.
+DECIDING = ./internal/core,./internal/procedure,./internal/replica,./internal/host,./internal/pulse
+
+# The packages whose goroutines share nothing of the library. Only long gives them to the race detector.
+SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core crc32c health procedure proto pulse quarantine quorum sim \
+	test/conventions test/mutants test/simcover)
+
+# Other parts of long run these tests in larger sizes.
+LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|ProcessesHealUnderLoad|.*Are(Replaced|Upgraded)UnderLoad)$$
 
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
@@ -36,20 +59,29 @@ NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod 
 # $(call in_each,DIRECTORIES,COMMAND) stops at the first failure.
 in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; done
 
-# $(call one_test,TEST,PACKAGE,FLAGS) also fails if the test is missing or skipped.
-one_test = mkdir -p bin && set -o pipefail && \
-	$(FULL) $(GO) test -count=1 -timeout 20m -v -run '^$(1)$$' $(2) $(3) 2>&1 | tee bin/$@.log && \
-	grep -q '^--- PASS: $(1) ' bin/$@.log
+# $(call all_but,PACKAGES) lists the other packages of the main module.
+all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
-.PHONY: all verify fix build format tidy vet vet-platforms staticcheck doc test test-full race nested nested-race \
-	simcover simulation simulation-nodes simulation-hosts lincheck explore fuzz kill replace releases bench bench-headline bench-peers bench-groups bench-sleep mutants
+.PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
+	bench bench-headline bench-peers bench-groups bench-sleep mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
 
 all: verify
 
-verify: format tidy vet staticcheck doc race nested-race
+verify:
+	@bash .ci/steps $(QUICK)
+
+long:
+	@SETTINGS='$(FIRST_SEED) $(STATES) $(FUZZTIME) $(KILLROUNDS) $(REPLACEMENTS) $(MAKEOVERRIDES)' bash .ci/steps -resume bin/long $(LONG)
+
+need-cc:
+	@bash .ci/need "$$($(GO) env CC)" gcc libc6-dev
+
+need-programs:
+	@bash .ci/need prometheus prometheus
+	@bash .ci/need chromium,chromium-browser,google-chrome chromium fonts-dejavu-core
 
 fix:
 	gofmt -w .
@@ -57,6 +89,8 @@ fix:
 
 build:
 	$(GO) build ./...
+
+# The steps of verify.
 
 format:
 	@files=$$(gofmt -l .) || exit; [ -z "$$files" ] || { echo "not formatted:"; echo "$$files"; exit 1; }
@@ -67,63 +101,80 @@ tidy:
 vet:
 	$(call in_each,. $(NESTED),$(GO) vet ./...)
 
-vet-platforms:
-	GOOS=darwin $(GO) vet ./...
-	GOOS=windows $(GO) vet ./...
-	GOARCH=386 $(GO) vet ./...
-	GOARCH=arm $(GO) vet ./...
-
 staticcheck:
 	$(call in_each,. $(NESTED),$(STATICCHECK) ./...)
 
 doc:
 	@text=$$($(GO) doc -all .) || exit; [ $$(wc -l <<<"$$text") -gt 100 ] || { echo "go doc prints 100 lines or fewer"; exit 1; }
 
+workflows:
+	$(ACTIONLINT)
+
 test:
 	$(GO) test ./...
 
-# race does not replace this, because some sweeps stay small under the race detector.
-test-full:
-	$(FULL) $(GO) test -timeout 10m ./...
+adapter:
+	cd fromhashicorp && $(GO) test ./...
 
-race:
-	$(FULL) bash .ci/retry-race $(GO) test -race -timeout 40m ./...
+race: need-cc
+	@$(RACE) $(call all_but,$(SEQUENTIAL))
 
-nested:
-	$(call in_each,$(NESTED),$(FULL) $(GO) test -count=1 -timeout 5m ./...)
-
-nested-race:
-	$(call in_each,$(NESTED),$(FULL) $(GO) test -race ./...)
-
-# Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
-simcover:
-	$(call one_test,TestSimulation,$(SIMULATION),-sim.seeds=$(RUNS) -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out)
-	$(call one_test,TestHostSimulation,$(SIMULATION),-sim.seeds=$(HOST_RUNS) -coverpkg=$(DECIDING) -coverprofile=bin/hosts.out)
-	tail -n +2 bin/hosts.out >>bin/simulation.out
-	$(GO) run ./internal/test/simcover bin/simulation.out
-
-# Faster than simcover, because it takes no profile.
-simulation: simulation-nodes simulation-hosts
-
-simulation-nodes:
-	$(call one_test,TestSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS))
-
-# 100,000 runs take longer than the usual timeout.
-simulation-hosts:
-	$(call one_test,TestHostSimulation,$(SIMULATION),-sim.first=$(FIRST_SEED) -sim.seeds=$(HOST_RUNS) -timeout 0)
-
-# Checks the histories of simulated runs and of real processes. They stay, with a page for
-# each register that is not linearizable.
+# Runs both simulations, and checks the histories of those runs. They stay, with a page for each register that is not linearizable.
 lincheck:
 	rm -rf bin/histories
 	mkdir -p bin/histories
-	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestSimulation$$' $(SIMULATION) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
-	$(FULL) $(GO) test -count=1 -timeout 10m -run '^TestHostSimulation$$' $(SIMULATION) -sim.seeds=$$(($(HISTORIES) / 5 + 1)) -sim.histories="$(CURDIR)/bin/histories"
-	$(call one_test,TestProcessesHealUnderLoad,./examples/kv_store,-healing 10s -history "$(CURDIR)/bin/histories/processes.jsonl")
-	cd internal/test/lincheck && $(GO) run . -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
+	$(ONE_TEST) TestSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
+	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(HISTORIES) -sim.histories="$(CURDIR)/bin/histories"
+	$(LINCHECK) -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
+
+kill:
+	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds 1
+
+upgrade:
+	bash .ci/release $(firstword $(RELEASES)) requirement nodes
+
+# The parts of long.
+
+full-api:
+	$(FULL) $(GO) test -count=1 -timeout 15m $(ACCEPTANCE) $(HOSTS)
+
+full-rest:
+	@$(FULL) $(GO) test -count=1 -timeout 15m -skip '$(LARGER_ELSEWHERE)' $(call all_but,$(ACCEPTANCE) $(HOSTS))
+
+# These do not replace the two above, because some sweeps stay small under the race detector.
+race-nodes-1: need-cc
+	$(FULL) $(RACE) -skip '^Test[^A-G]' $(ACCEPTANCE)
+
+race-nodes-2: need-cc
+	$(FULL) $(RACE) -skip '^Test[A-G]' $(ACCEPTANCE)
+
+race-hosts: need-cc
+	$(FULL) $(RACE) $(HOSTS)
+
+race-rest: need-cc
+	@$(FULL) $(RACE) $(call all_but,$(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
+	$(RACE) $(SEQUENTIAL)
+
+nested: need-programs
+	$(call in_each,$(NESTED),$(FULL) $(GO) test -count=1 -timeout 5m ./...)
+
+# Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
+simcover:
+	mkdir -p bin
+	$(ONE_TEST) TestSimulation $(SIMULATION) -sim.seeds=3000 -coverpkg=$(DECIDING) -coverprofile=bin/simulation.out
+	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.seeds=1000 -coverpkg=$(DECIDING) -coverprofile=bin/hosts.out
+	tail -n +2 bin/hosts.out >>bin/simulation.out
+	$(GO) run ./internal/test/simcover bin/simulation.out
+
+# With the seeds of simcover, these make 10,000 of each kind. They take no profile, which would slow them down.
+seeds-nodes:
+	$(MAKE) simulation-nodes FIRST_SEED=$$(($(FIRST_SEED) + 3000)) RUNS=7000
+
+seeds-hosts:
+	$(MAKE) simulation-hosts FIRST_SEED=$$(($(FIRST_SEED) + 1000)) HOST_RUNS=9000
 
 explore:
-	$(call one_test,TestExploration,./internal/core,-explore.states=$(STATES))
+	$(ONE_TEST) TestExploration ./internal/core -explore.states=$(STATES)
 
 # Go fuzzes one target of one package at a time. The targets come from the source, because
 # go test -list builds the tests of every package.
@@ -138,14 +189,43 @@ fuzz:
 	done; \
 	[ $$count -gt 0 ] || { echo "there is no fuzz target"; exit 1; }
 
-kill:
-	$(call one_test,TestKilledProcessesLoseNothing,./examples/kv_store,-rounds $(KILLROUNDS))
-
-replace:
-	$(call one_test,TestProcessesAreReplacedUnderLoad,./examples/kv_store,-replacements $(REPLACEMENTS))
+processes:
+	mkdir -p bin
+	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds $(KILLROUNDS)
+	$(ONE_TEST) TestProcessesAreReplacedUnderLoad ./examples/kv_store -replacements $(REPLACEMENTS)
+	$(ONE_TEST) TestProcessesHealUnderLoad ./examples/kv_store -healing 10s -history "$(CURDIR)/bin/processes.jsonl"
+	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/processes.jsonl"
 
 releases:
-	for commit in $(RELEASES); do bash .ci/release $$commit || exit; done
+	for release in $(RELEASES); do bash .ci/release $$release || exit; done
+
+vet-platforms:
+	GOOS=darwin $(GO) vet ./...
+	GOOS=windows $(GO) vet ./...
+	GOARCH=386 $(GO) vet ./...
+	GOARCH=arm $(GO) vet ./...
+
+# Checks of any length, and measurements.
+
+nested-race: need-cc need-programs
+	$(call in_each,$(NESTED),$(FULL) $(GO) test -race ./...)
+
+simulation: simulation-nodes simulation-hosts
+
+# 100,000 runs take longer than the usual timeout.
+simulation-nodes:
+	$(ONE_TEST) TestSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(RUNS) -timeout $$((1200 + $(RUNS)))s
+
+simulation-hosts:
+	$(ONE_TEST) TestHostSimulation $(SIMULATION) -sim.first=$(FIRST_SEED) -sim.seeds=$(HOST_RUNS) -timeout $$((1200 + $(HOST_RUNS)))s
+
+# Whether the tests notice mistakes: one after another is made in a copy.
+mutants:
+	$(GO) run ./internal/test/mutants -run '$(MUTANTS)'
+
+# Whether go test ./... alone notices 36 of 40.
+mutants-quick:
+	$(GO) run ./internal/test/mutants -run '$(MUTANTS)' -quick -sample 40
 
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
@@ -172,7 +252,3 @@ bench-sleep: ROUNDS = 7
 bench-sleep:
 	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/performance.md
 	grep . bin/sleep/results.jsonl >docs/performance-sleep.jsonl
-
-# Whether the tests notice mistakes: one after another is made in a copy.
-mutants:
-	$(GO) run ./internal/test/mutants -run '$(MUTANTS)'
