@@ -1,0 +1,81 @@
+package conventions_test
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// release is a section of the changelog.
+type release struct {
+	version string
+	commit  string // only if the release has no tag
+}
+
+// revision returns the name under which git and the go command find a release.
+func (r release) revision() string { return cmp.Or(r.commit, "v"+r.version) }
+
+// releases returns the newest release first.
+func releases(t *testing.T) (all []release) {
+	heading := regexp.MustCompile(`\n## \[(\d[^\]]*)\].*(?:\n\nCommit ([0-9a-f]+)\.)?`)
+	for _, match := range heading.FindAllStringSubmatch(read(t, "CHANGELOG.md"), -1) {
+		all = append(all, release{match[1], match[2]})
+	}
+	require.NotEmpty(t, all)
+	return all
+}
+
+func revisions(t *testing.T) (names []string) {
+	for _, r := range releases(t) {
+		names = append(names, r.revision())
+	}
+	return names
+}
+
+// Changes are listed under Unreleased until they are released.
+func TestChangelogHasUnreleased(t *testing.T) {
+	assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## [Unreleased]\n"), "CHANGELOG.md has no section for what is unreleased")
+}
+
+func TestEachReleaseIsCheckedAndHasUpgradeNotes(t *testing.T) {
+	listed := regexp.MustCompile(`\nRELEASES = (.*)`).FindStringSubmatch(read(t, "Makefile"))
+	require.NotNil(t, listed)
+	assert.Equal(t, revisions(t), strings.Fields(listed[1]), "RELEASES in the Makefile differs from the changelog")
+	for _, r := range releases(t) {
+		assert.True(t, strings.Contains(read(t, "UPGRADING.md"), "\n## From version "+r.version+"\n"), "UPGRADING.md has no section for %s", r.version)
+	}
+}
+
+// A replace line has no effect for the users of a module. They get the library that it requires.
+func TestPublicModulesRequireTheLatestRelease(t *testing.T) {
+	latest := releases(t)[0]
+	want := regexp.QuoteMeta(latest.revision())
+	if latest.commit != "" {
+		want = `v\S+\d{14}-` + want + `[0-9a-f]*`
+	}
+	modules := 0
+	walk(t, ".", true, func(name string) {
+		if path.Base(name) != "go.mod" || name == "go.mod" || strings.HasPrefix(name, "internal/") {
+			return
+		}
+		modules++
+		required := regexp.MustCompile(modulePath + ` (v\S+)`).FindStringSubmatch(read(t, name))
+		require.NotNil(t, required, name)
+		assert.Regexp(t, "^"+want+"$", required[1], "%s must require version %s", name, latest.version)
+	})
+	require.Positive(t, modules)
+}
+
+func TestPagesFetchOnlyWhatExists(t *testing.T) {
+	fetch, existing := regexp.MustCompile(modulePath+`[\w/]*@([\w.-]*\w)`), append(revisions(t), "latest")
+	for _, name := range pages(t) {
+		for _, match := range fetch.FindAllStringSubmatch(read(t, name), -1) {
+			assert.Contains(t, existing, match[1], "%s names %s", name, match[0])
+		}
+	}
+}
