@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -47,6 +48,7 @@ func changeProgram(t *testing.T, from, to string) {
 	}
 	awaitSettled(t, web)
 	keys := writeToEachGroup(t, web[0], "first")
+	founded := configurationsAt(t, web[0])
 	writers := startLoad(t.Context(), web)
 	defer writers.stop()
 	for i, step := range []struct {
@@ -66,7 +68,7 @@ func changeProgram(t *testing.T, from, to string) {
 		keys = append(keys, writeToEachGroup(t, web[(step.host+1)%replicas], fmt.Sprint("step", i))...)
 		start(step.host, step.program)
 		awaitSettled(t, web)
-		require.Zero(t, repairsAt(t, web[step.host]), "a repair would hide that the program cannot read its directory")
+		require.Equal(t, founded, configurationsAt(t, web[step.host]), "step %d: a replica has not found its data, and was added again", i)
 	}
 	written := writers.stop()
 	require.NotEmpty(t, written)
@@ -93,14 +95,20 @@ func writeToEachGroup(t *testing.T, address, prefix string) (keys []string) {
 	return keys
 }
 
-// repairsAt returns how many repairs the replicas of a host have had since its start.
-func repairsAt(t *testing.T, address string) (repairs int) {
-	for group := 1; group <= groups; group++ {
-		a := send(t.Context(), address, request{method: http.MethodGet, path: fmt.Sprintf("/raft/groups/%d/status", group)})
-		require.Equal(t, http.StatusOK, a.status, "%s", a.body)
-		var status raft.Status
-		require.NoError(t, json.Unmarshal(a.body, &status))
-		repairs += int(status.Repairs)
-	}
-	return repairs
+// configurationsAt returns the index of each group's configuration, once the founders have added their metadata.
+func configurationsAt(t *testing.T, address string) (indexes [groups]raft.Index) {
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		for i := range indexes {
+			a := send(t.Context(), address, request{method: http.MethodGet, path: fmt.Sprintf("/raft/groups/%d/status", i+1)})
+			var status raft.Status
+			require.NoError(c, json.Unmarshal(a.body, &status), "%s", a.body)
+			require.Len(c, status.Members, replicas)
+			for _, m := range status.Members {
+				require.NotEmpty(c, m.Metadata)
+			}
+			require.GreaterOrEqual(c, status.CommitIndex, status.ConfigurationIndex)
+			indexes[i] = status.ConfigurationIndex
+		}
+	}, settleTimeout, 100*time.Millisecond)
+	return indexes
 }
