@@ -23,7 +23,7 @@ import (
 func TestMain(m *testing.M) {
 	core.CheckInvariants = true
 	testenv.Begin()
-	if flag.Lookup("test.run").Value.String()+flag.Lookup("test.skip").Value.String() == "" {
+	if flag.Lookup("test.run").Value.String()+flag.Lookup("test.skip").Value.String() == "" && testing.CoverMode() == "" {
 		flag.Set("test.skip", "^Example") // TestExamplesSideBySide runs them
 	}
 	os.Exit(m.Run())

@@ -54,7 +54,10 @@ func sleepScopes() []scope {
 		s := &scopes[i]
 		s.hosts, s.founders, s.admits, s.sleeps = 3, founders("a", "b", "c"), true, true
 	}
-	return testenv.Size(scopes[1:4], scopes)
+	if testenv.Full() || *isDeep {
+		return scopes
+	}
+	return scopes[1:4]
 }
 
 func TestW8ExplorationOfSleep(t *testing.T) { exploreAll(t, sleepScopes()) }

@@ -53,12 +53,12 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 	for seed := range testenv.Size[uint64](1, 2) {
 		var acked, pending sharedModel
 		disk, cases, relocations := vfs.NewMemory(), 0, 0
-		stride := 1
+		stride, twiceEvery := 1, testenv.Size(19, 37)
 		if testenv.Brief() {
 			stride = testenv.Size(37, 11)
 		}
 		crashAtEachOperation(disk, stride, func(crashed *vfs.Memory, at string) {
-			if cases++; cases%37 == 0 {
+			if cases++; cases%twiceEvery == 0 {
 				crashAtEachOperation(crashed, min(stride, 3), func(again *vfs.Memory, then string) {
 					checkSharedRecovery(t, again, acked, pending, at+", in the recovery "+then)
 				})
@@ -78,6 +78,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 			}
 		}
 		require.Greater(t, relocations, 5)
+		require.Greater(t, cases, twiceEvery, "no recovery has crashed")
 		require.NoError(t, log.Close())
 	}
 }

@@ -335,7 +335,6 @@ func TestHostBoundsItsElections(t *testing.T) {
 
 // Only a can campaign, and its new leaders cannot fall asleep.
 func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
-	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.foundIdle(manyGroups)

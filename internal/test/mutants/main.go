@@ -89,6 +89,9 @@ func (o options) choose(all []mutant) (chosen []mutant, err error) {
 		return nil, err
 	}
 	for _, m := range all {
+		if o.isQuick && m.survives != "" {
+			continue // no run can catch it
+		}
 		if pattern.MatchString(m.name) || pattern.MatchString(m.scenario) || pattern.MatchString(m.file) {
 			chosen = append(chosen, m)
 		}

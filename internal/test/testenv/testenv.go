@@ -45,7 +45,8 @@ const FullVariable = "RAFT_TEST_FULL"
 // the cache of go test records only variables that are read while tests run.
 func Full() bool { return os.Getenv(FullVariable) == "1" }
 
-// FullOnly leaves a test to the full run, unless the command line sets one of its flags. It is for tests that have no small size.
+// FullOnly leaves a test to the full run, unless the command line sets one of its flags. It is for tests
+// that have no small size.
 func FullOnly(t testing.TB, reason string, flags ...string) {
 	t.Helper()
 	if !Full() && !isAnySet(flags...) {
