@@ -4,8 +4,8 @@
 QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill upgrade
 
 # The parts of long, which has all other checks. Each takes less than ten minutes on two cores.
-LONG = full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-rest nested simcover seeds-nodes seeds-hosts \
-	explore fuzz processes releases vet-platforms
+LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-rest race-small nested simcover seeds-nodes seeds-hosts \
+	explore fuzz processes vet-platforms
 
 # The tag of each release, or its commit if it has none. The newest comes first.
 RELEASES = 0380a0a7 9588e15 192f7d2
@@ -32,7 +32,7 @@ STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT  = $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 ONE_TEST    = bash .ci/one-test
 # By default the race detector waits a second at the end of each package.
-RACE        = GORACE=atexit_sleep_ms=0 bash .ci/retry-race $(GO) test -race -vet=off -timeout 20m
+RACE        = GORACE=atexit_sleep_ms=0 bash "$(CURDIR)/.ci/retry-race" $(GO) test -race -count=1 -vet=off -timeout 20m
 LINCHECK    = $(GO) run -C internal/test/lincheck .
 
 # Selects the full sweeps, and the tests that kill real processes.
@@ -46,7 +46,7 @@ SIMULATION = ./internal/test/simulation
 # The packages that decide. The simulation must execute most of each of their files.
 DECIDING = ./internal/core,./internal/procedure,./internal/replica,./internal/host,./internal/pulse
 
-# The packages whose goroutines share nothing of the library. Only long gives them to the race detector.
+# The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
 SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core crc32c health procedure proto pulse quarantine quorum sim \
 	test/conventions test/mutants test/simcover)
 
@@ -153,7 +153,10 @@ race-hosts: need-cc
 
 race-rest: need-cc
 	@$(FULL) $(RACE) $(call all_but,$(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
+
+race-small: need-cc
 	$(RACE) $(SEQUENTIAL)
+	cd fromhashicorp && $(RACE) ./...
 
 nested: need-programs
 	$(call in_each,$(NESTED),$(FULL) $(GO) test -count=1 -timeout 5m ./...)
@@ -208,7 +211,7 @@ vet-platforms:
 # Checks of any length, and measurements.
 
 nested-race: need-cc need-programs
-	$(call in_each,$(NESTED),$(FULL) $(GO) test -race ./...)
+	$(call in_each,$(NESTED),$(FULL) $(RACE) ./...)
 
 simulation: simulation-nodes simulation-hosts
 
