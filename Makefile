@@ -4,8 +4,8 @@
 QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill upgrade
 
 # The parts of long, which has all other checks. Each takes less than ten minutes on two cores.
-LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-rest race-small nested simcover seeds-nodes seeds-hosts \
-	explore fuzz processes vet-platforms
+LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
+	nested simcover seeds-nodes seeds-hosts explore fuzz processes vet-platforms
 
 # The tag of each release, or its commit if it has none. The newest comes first.
 RELEASES = 0380a0a7 9588e15 192f7d2
@@ -151,15 +151,20 @@ race-nodes-2: need-cc
 race-hosts: need-cc
 	$(FULL) $(RACE) $(HOSTS)
 
+# An upgrade from this checkout to itself only restarts hosts, as another test of sharded_kv does.
+race-examples: need-cc
+	$(FULL) $(RACE) -skip '^TestHostsAreUpgraded' . ./examples/...
+
 race-rest: need-cc
-	@$(FULL) $(RACE) $(call all_but,$(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
+	@$(FULL) $(RACE) $(call all_but,. ./examples/... $(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
 
 race-small: need-cc
 	$(RACE) $(SEQUENTIAL)
 	cd fromhashicorp && $(RACE) ./...
 
+# Two at a time, because most of them wait for other programs.
 nested: need-programs
-	$(call in_each,$(NESTED),$(FULL) $(GO) test -count=1 -timeout 5m ./...)
+	printf '%s\n' $(NESTED) | $(FULL) xargs -P 2 -I DIR $(GO) test -C DIR -count=1 -timeout 8m ./...
 
 # Checks that the simulation executes the code that decides. The profile stays, for go tool cover.
 simcover:

@@ -177,7 +177,7 @@ func TestR7NothingIsLeftOfReads(t *testing.T) {
 		}
 		c.leader()
 		before := heap()
-		turns := testenv.Size(2, 10)
+		turns := testenv.Repeats(2, 10)
 		for i := range turns {
 			turn(i)
 		}

@@ -92,7 +92,7 @@ func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 		leader := awaitPipeLeader(t, nodes)
 		term := leader.Status().Term
 		var took []time.Duration
-		rounds := testenv.Size(60, 600) // in full about five minutes
+		rounds := testenv.Repeats(60, 600) // in full about five minutes
 		for range rounds {
 			began := time.Now()
 			_, err := leader.Propose(testenv.Context(t), []byte("x"))
@@ -145,7 +145,7 @@ func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
 		for name, nodes := range clusters {
 			terms[name] = awaitPipeLeader(t, nodes).Status().Term
 		}
-		rounds := testenv.Size(10, 200)
+		rounds := testenv.Repeats(10, 200)
 		for range rounds {
 			for name, nodes := range clusters {
 				leader := awaitPipeLeader(t, nodes)

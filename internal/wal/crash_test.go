@@ -347,7 +347,7 @@ func checkCutBatch(t *testing.T, fails bool) {
 	c.pending = c.acked.after(next)
 	torn.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpSync {
-			for seed := range testenv.Size[uint64](30, 200) {
+			for seed := range testenv.Repeats[uint64](30, 200) {
 				c.checkRecovery(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
 			}
 		}

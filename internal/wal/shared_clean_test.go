@@ -161,7 +161,7 @@ func TestSharedReadsDuringCleaning(t *testing.T) {
 		readers.Wait()
 		require.NoError(t, log.Close())
 	}()
-	for range testenv.Size(10, 200) {
+	for range testenv.Repeats(10, 200) {
 		churn(t, log, keys, func(Change) {})
 	}
 }

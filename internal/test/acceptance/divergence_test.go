@@ -118,7 +118,7 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		require.Equal(t, []raft.NodeID{"a"}, c.status("b").Comparison.Differing, "b has it from a")
 		require.False(t, c.status("b").Comparison.Split)
 
-		for range testenv.Size(2, 10) { // the election timeouts are random
+		for range testenv.Repeats(2, 10) { // the election timeouts are random
 			c.kill("b")
 			time.Sleep(4 * electionTimeout)
 			c.start("b")

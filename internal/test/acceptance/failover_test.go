@@ -133,7 +133,7 @@ func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 // No fault lasts for an election timeout, so any election would be one too many.
 func TestE17RunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
-	for seed := range cmp.Or(*failoverRuns, testenv.Size[uint64](4, 20)) {
+	for seed := range cmp.Or(*failoverRuns, testenv.Repeats[uint64](4, 20)) {
 		bubble(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })
 	}
 }

@@ -283,7 +283,7 @@ var foundings = flag.Uint64("foundings", 0, "clusters that are founded while dis
 // command is lost, and there is never a second cluster.
 func TestFoundingSurvivesLostDisks(t *testing.T) {
 	t.Parallel()
-	for seed := range cmp.Or(*foundings, testenv.Size[uint64](2, 30)) {
+	for seed := range cmp.Or(*foundings, testenv.Repeats[uint64](2, 30)) {
 		bubble(t, func(t *testing.T) { foundWithRandomFaults(t, seed) })
 	}
 }

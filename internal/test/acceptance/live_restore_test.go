@@ -385,7 +385,7 @@ func TestNoReadSeesTheTriedState(t *testing.T) {
 // Once a node has served the new state, no linearizable read on any node may see the old one.
 func TestClientsRunThroughARestore(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Size[uint64](1, 10) {
+	for seed := range testenv.Repeats[uint64](1, 10) {
 		forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 			c := startRestorable(t, 3, kind, clusterOptions{configure: func(config *raft.Config) { leasing(config); frequentSnapshots(config) }})
 			c.network.Seed(seed)

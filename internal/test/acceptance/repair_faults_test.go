@@ -153,7 +153,7 @@ func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 // In the first second the state machine is still busy with a command of the damaged disk.
 func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 	t.Parallel()
-	for i := range testenv.Size(2, 12) {
+	for i := range testenv.Repeats(2, 12) {
 		after := time.Duration(i) * 4 * heartbeat
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -261,7 +261,7 @@ func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
 // Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
 func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Size(1, 12)) {
+	for seed := range uint64(testenv.Repeats(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				options := repairing(t, frequentSnapshots, forwardingAll, forwarding,

@@ -214,7 +214,7 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 func TestIdleGroupsPinNoFiles(t *testing.T) {
 	t.Parallel()
 	const segmentBytes = 64 << 10
-	groups := testenv.Size(20, 1000)
+	groups := testenv.Repeats(20, 1000)
 	logBytes := max(1<<20, groups*4<<10) // the idle logs take a fifth at most, so the host has no reason to compact them
 	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {

@@ -58,6 +58,7 @@ func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, r
 	case testenv.Full() && testenv.Race:
 		runs = 100
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(2000)) // a run keeps a few megabytes, so the collector would run all the time
 	total := &totals{counts: map[string]int{}, runs: map[string]int{}}
 	began := time.Now()
 	var workers sync.WaitGroup

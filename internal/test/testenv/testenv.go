@@ -65,6 +65,15 @@ func Size[T any](small, full T) T {
 	return small
 }
 
+// Repeats is Size for the seeds, rounds or groups of a slow test. The race detector gets a quarter of full, because
+// further repeats take the same paths, and the full run without it has them all.
+func Repeats[T int | uint64](small, full T) T {
+	if Race {
+		full = max(small, full/4)
+	}
+	return Size(small, full)
+}
+
 // PollInterval is the pause between two checks of a condition in virtual time. It is uneven, because a check at the very
 // instant of a host's timer may see the work of that instant half done.
 const PollInterval = 10*time.Millisecond + time.Nanosecond
