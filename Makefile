@@ -231,7 +231,7 @@ simulation-hosts:
 mutants:
 	$(GO) run ./internal/test/mutants -run '$(MUTANTS)'
 
-# Whether go test ./... alone notices 36 of 40.
+# Whether the tests of verify notice 36 of 40.
 mutants-quick:
 	$(GO) run ./internal/test/mutants -run '$(MUTANTS)' -quick -sample 40
 

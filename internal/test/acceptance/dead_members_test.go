@@ -195,6 +195,7 @@ func TestTwoDeadVotersAreSwapped(t *testing.T) {
 }
 
 func TestSwappedVoterComesBack(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	t.Run("without Join it disturbs no member", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
@@ -263,6 +264,7 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 
 // d waits to be swapped for c. It has never voted, so a new disk does not make it a voter that returns.
 func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, replaceDisk := range sample(map[string]func(*cluster){
 		"repaired": func(c *cluster) { c.startRepair("d") },

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What happens to a recorded divergence when the member or its cluster changes.
@@ -35,6 +36,7 @@ func (c *cluster) divergeUnnotified(id, by raft.NodeID) {
 
 // The flaw was in the memory of a, which restarts and agrees in a later comparison. b misses that one.
 func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, stoppingOnDivergence)
@@ -104,6 +106,7 @@ func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 }
 
 func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: mayBeRemoved})

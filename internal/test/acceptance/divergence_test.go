@@ -89,6 +89,7 @@ func (c *cluster) countChunks(id raft.NodeID) *atomic.Int64 {
 }
 
 func TestDivergedLeaderHandsOverForGood(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
@@ -148,6 +149,7 @@ func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
 }
 
 func TestOnlyElectableMemberDiffers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	// b lags, a has the entries that it lacks, and c is gone.
 	strand := func(t *testing.T, more func(*raft.Config)) *cluster {
@@ -258,6 +260,7 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 }
 
 func TestWaysOutOfAStopOverDivergence(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, change := range sample(map[string]func(*raft.Config){
 		"without StopOnDivergence": func(config *raft.Config) { config.StopOnDivergence = false },
@@ -292,6 +295,7 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 
 // A new version says nothing about the state, so a rolling upgrade must not spread a state that differs.
 func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		version := "1"
@@ -346,6 +350,7 @@ func (m failingSnapshots) Snapshot() ([]byte, error) {
 
 // The member agrees again, and cannot replace the snapshot that has the flaw.
 func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, restarts := range firstOf(1, []bool{false, true}) {
 		bubble(t, func(t *testing.T) {

@@ -88,6 +88,7 @@ func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
 }
 
 func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
@@ -163,6 +164,7 @@ func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 }
 
 func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
@@ -312,6 +314,7 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 }
 
 func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, durableMachines(nil))

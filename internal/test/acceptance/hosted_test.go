@@ -61,7 +61,7 @@ func TestHosted(t *testing.T) {
 		t.Run(test.Name, func(t *testing.T) {
 			t.Cleanup(func() {
 				_, hasHost := startedHosts.LoadAndDelete(test.Name)
-				require.True(t, hasHost, "the test has started no host: list it in plainOnly")
+				require.True(t, hasHost || t.Skipped() && oneIn > 1, "the test has started no host: list it in plainOnly")
 			})
 			test.F(t)
 		})

@@ -81,6 +81,7 @@ func TestRestoreIsAllOrNothingIfAllNodesCrash(t *testing.T) {
 
 // The others go on, and what they acknowledge meanwhile survives the return of the old leader.
 func TestRestoreIsAllOrNothingIfItsLeaderIsCutOff(t *testing.T) {
+	testenv.Slow(t)
 	atEachStage(t, clusterOptions{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		c.network.Isolate("a")
 		p.resume()
@@ -190,6 +191,7 @@ func (c *restorable) corruptOwnCommand(id raft.NodeID) {
 
 // The repair interrupts the trial, and must not keep the state that is being tried.
 func TestLeaderIsRepairedDuringARestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, stage := range sample(map[string]restoreStage{"reading": readingBackup, "trying": tryingState, "undoing": undoingTrial}, "trying") {
 		t.Run(name, func(t *testing.T) {
@@ -334,6 +336,7 @@ func (c *cluster) recoverAlone(id raft.NodeID) {
 }
 
 func TestSurvivorOfARestoreIsRecovered(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		stage    restoreStage

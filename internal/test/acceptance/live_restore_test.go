@@ -384,6 +384,7 @@ func TestNoReadSeesTheTriedState(t *testing.T) {
 
 // Once a node has served the new state, no linearizable read on any node may see the old one.
 func TestClientsRunThroughARestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for seed := range testenv.Repeats[uint64](1, 10) {
 		forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
@@ -619,6 +620,7 @@ func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
 }
 
 func TestRestoreEndsADivergence(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, id := range firstOf(1, []raft.NodeID{"a", "b"}) {
 		for _, isKnown := range []bool{false, true} {
@@ -649,6 +651,7 @@ func TestRestoreEndsADivergence(t *testing.T) {
 
 // A diverged leader withholds its own snapshots, and sends that of a restore.
 func TestDivergedLeaderRestores(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)

@@ -343,6 +343,7 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 
 // F5: compacted entries are freed. After many compactions the heap holds little more than the retained entries.
 func TestF5CompactedEntriesAreFree(t *testing.T) {
+	testenv.Slow(t)
 	const size, window = 32 << 10, 100
 	commands := testenv.Size(800, 10_000)
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
@@ -376,6 +377,7 @@ func TestF5CompactedEntriesAreFree(t *testing.T) {
 // N3: a dead, isolated or slow follower costs little more memory than the limits allow, however much is written,
 // and delays no command. It catches up afterwards.
 func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
+	testenv.Slow(t)
 	const size, limit = 256 << 10, 4 << 20
 	commands := 700
 	if testenv.Brief() {

@@ -57,6 +57,7 @@ func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
 
 // The successor must agree before it hands leadership back.
 func TestPreferredLeaderIsRepaired(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
@@ -260,6 +261,7 @@ func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
 
 // Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
 func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for seed := range uint64(testenv.Repeats(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -12,12 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // A member that is being repaired gets its vote back, whatever else happens meanwhile.
 
 // Alone, either promotion would leave a cluster that the next failure stops.
 func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
@@ -123,6 +125,7 @@ func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
 
 // The sound leader needs more than ten election timeouts to send its snapshot to c.
 func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = 30*time.Second, 5 }))

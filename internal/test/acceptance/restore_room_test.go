@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // restoreRows has a restore a table of so many percent of a volume. It records the outcome, and reports whether the
@@ -86,6 +87,7 @@ func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
 
 // The leader appends pieces that the others cannot take, and cannot compact either.
 func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, percent := range []int{40, 100, 400} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
@@ -117,6 +119,7 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 // A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
 // snapshot, no node could lead.
 func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for percent, fits := range map[int]bool{20: true, 48: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
@@ -144,6 +147,7 @@ func durableBackup(t *testing.T, size int) []byte {
 
 // The pieces make the room short, and the state machine says that everything is durable.
 func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))

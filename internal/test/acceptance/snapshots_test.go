@@ -145,6 +145,7 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 // F7: writing or copying a snapshot takes seconds while clients write. No heartbeat is missed and no leader is
 // deposed. Clients wait only if the state machine blocks.
 func TestF7TakingASnapshotDelaysNoHeartbeat(t *testing.T) {
+	testenv.Slow(t)
 	takes := testenv.Size(3*time.Second, 10*time.Second)
 	checkInvariants(t, false)
 	for name, test := range sample(map[string]struct {

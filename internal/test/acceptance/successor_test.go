@@ -140,6 +140,7 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 }
 
 func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {

@@ -67,6 +67,7 @@ func startWithUnverifiedMember(t *testing.T, n int) *cluster {
 }
 
 func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, start := range sample(map[string]func(t *testing.T) *cluster{
 		"it learns that it differs": func(t *testing.T) *cluster {
@@ -120,6 +121,7 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 
 // b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
 func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, fault := range firstOf(1, []string{"differs", "unverified", "damaged"}) {
 		for how, change := range sample(map[string]raft.MemberChange{

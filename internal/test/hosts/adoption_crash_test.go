@@ -161,6 +161,7 @@ func TestAdoptionSurvivesACrashAtEveryOperation(t *testing.T) {
 }
 
 func TestAdoptionMayBeRepeatedAfterEachErrorOfTheDisk(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	old := vfs.NewMemory()
 	writeNode(t, old, "node", 6, 1000)

@@ -172,6 +172,7 @@ func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
 
 // A follower that applies nothing must not fill the log of its host, although its leader commits without it.
 func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const logBytes = 2 << 20
 	var gate vfs.Gate

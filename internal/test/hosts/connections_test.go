@@ -211,6 +211,7 @@ func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
 
 // Each caller needs 5 ms between two commands, as on a host whose processors are busy.
 func TestBusyHostSavesMessages(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const commands = 200
 	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {
@@ -253,6 +254,7 @@ func TestBusyHostSavesMessages(t *testing.T) {
 
 // Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
 func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {

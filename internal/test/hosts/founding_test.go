@@ -66,6 +66,7 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 }
 
 func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)

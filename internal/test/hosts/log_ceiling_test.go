@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/vfs"
 )
 
@@ -124,6 +125,7 @@ func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
 }
 
 func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 2, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
 		stuck := []raft.GroupID{2, 3, 4, 5, 6, 7, 8, 9}
@@ -139,6 +141,7 @@ func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
 
 // The replica can compact nothing until its log has reached what its state machine has kept.
 func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	states := map[raft.NodeID]*durableState{"a": {}, "b": {}, "c": {}}
 	o := smallLog(func(id raft.NodeID, group raft.GroupID) raft.StateMachine {
@@ -183,6 +186,7 @@ func (v *watchedVolume) Space(dir string) vfs.Space {
 
 // Thousands of them would otherwise leave no processor to the snapshots that they wait for.
 func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	volume := &watchedVolume{FS: vfs.NewMemory()}
 	o := smallLog(onlyGroupOneCompacts)

@@ -259,6 +259,7 @@ func (s summed) Checksum() (uint64, error) {
 }
 
 func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	var sums atomic.Int64
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
@@ -335,6 +336,7 @@ func TestHostBoundsItsElections(t *testing.T) {
 
 // Only a can campaign, and its new leaders cannot fall asleep.
 func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.foundIdle(manyGroups)
@@ -398,6 +400,7 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 }
 
 func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 4, options{configure: withLeases}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)

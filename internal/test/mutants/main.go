@@ -8,7 +8,7 @@
 // says why. The command fails if a mutant is not caught, is caught although it should survive,
 // matches no line or does not compile.
 //
-// With -quick only the default run of the tests counts, and it must catch nine mutants in ten.
+// With -quick the tests run only in their small sizes, and must catch nine mutants in ten.
 package main
 
 import (
@@ -41,7 +41,7 @@ func main() {
 	flag.StringVar(&o.only, "run", "", "only mutants whose name, scenario or file matches this `regexp`")
 	flag.UintVar(&o.sample, "sample", 0, "draw so many of them at random; 0: take all")
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "the seed of that draw")
-	flag.BoolVar(&o.isQuick, "quick", false, "try only the default run of the tests")
+	flag.BoolVar(&o.isQuick, "quick", false, "try only the small sizes of the tests")
 	flag.IntVar(&o.workers, "workers", 2, "how many are tried at the same time")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
