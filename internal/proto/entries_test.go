@@ -336,7 +336,7 @@ func manyTerms(n int) [][]byte {
 // A follower may miss very many terms with a single no-op each. Their memory stays proportional to the bytes
 // received.
 func TestW4EntriesOfManyTerms(t *testing.T) {
-	terms := testenv.Size(10_000, 100_000)
+	const terms = 100_000
 	raw := slices.Concat(manyTerms(terms)...)
 	require.Less(t, leastAllocated(func() {
 		e, err := ParseEntries(5, raw)
