@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -219,6 +220,7 @@ type osFile struct {
 	write vectorWrite
 
 	lookup quickLookup
+	spare  atomic.Pointer[fileCall]
 }
 
 func newOSFile(file *os.File) *osFile {

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
 
 // TestD13ShortWrites lets every call write at most 7 bytes, and signals
@@ -188,4 +190,30 @@ func TestD18LockOfAnotherProcess(t *testing.T) {
 	lock, err = disk.Lock(dir)
 	must(t, err)
 	must(t, lock.Close())
+}
+
+func TestConcurrentCallsOnOneFileKeepTheirArguments(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "file")
+	plain, err := os.Create(name)
+	require.NoError(t, err)
+	f := &osFile{File: plain}
+	want := []byte("each goroutine writes one of these bytes")
+	failures := make(chan error)
+	for i := range want {
+		go func() {
+			_, err := f.writeVector([][]byte{want[i : i+1]}, 0, int64(i))
+			failures <- errors.Join(err, f.syncContent())
+		}()
+	}
+	for range want {
+		require.NoError(t, <-failures)
+	}
+	require.NoError(t, f.Close())
+	n, err := f.writeVector([][]byte{want}, 0, 1)
+	require.ErrorIs(t, err, os.ErrClosed)
+	require.Zero(t, n)
+	require.ErrorIs(t, f.syncContent(), os.ErrClosed)
+	got, err := os.ReadFile(name)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
 }
