@@ -13,7 +13,6 @@ import (
 
 // The counts are those of all three nodes, with TCP and logs on the disk.
 func TestAllocationsOfALoneCaller(t *testing.T) {
-	testenv.Slow(t)
 	checkInvariants(t, false)
 	c := startLoopback(t, time.Second, func(config *raft.Config) *counting {
 		config.DiskStallLimit = time.Minute // a busy disk must not change the leader

@@ -211,7 +211,6 @@ func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
 
 // Each caller needs 5 ms between two commands, as on a host whose processors are busy.
 func TestBusyHostSavesMessages(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	const commands = 200
 	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {

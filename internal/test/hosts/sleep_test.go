@@ -336,7 +336,6 @@ func TestHostBoundsItsElections(t *testing.T) {
 
 // Only a can campaign, and its new leaders cannot fall asleep.
 func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.foundIdle(manyGroups)
