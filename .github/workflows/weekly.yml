@@ -9,13 +9,13 @@ permissions:
   contents: read
 
 jobs:
-  mutants:
+  check:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        target: [mutants, mutants-quick]
+        target: [mutants, mutants-quick, nested-race]
     steps:
       - uses: actions/checkout@v6
         with:

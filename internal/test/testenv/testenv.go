@@ -78,7 +78,7 @@ func Size[T any](small, full T) T {
 }
 
 // Repeats is Size for the seeds, rounds or groups of a slow test. The race detector gets a quarter of full, because
-// further repeats take the same paths, and the full run without it has them all.
+// the full run without it has them all.
 func Repeats[T int | uint64](small, full T) T {
 	if Race {
 		full = max(small, full/4)
