@@ -45,7 +45,7 @@ func (d *Driver) hash() uint64 {
 	fmt.Fprintln(h, d.core.hash(), d.applied, d.applying, max(d.applied, d.handedOut), d.unfinished, d.unfinishedBytes, len(d.replies),
 		len(d.appendReplies), d.rejected)
 	p := d.compaction
-	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.isAwaited, p.retryAt, p.reopenAt, p.fresh, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
+	fmt.Fprintln(h, p.capturing, p.writing, p.wanted, p.isAwaited, p.retryAt, p.reopenAt, p.fresh, p.isPartial, p.sessions, p.size, p.last, p.bytes, p.marks, len(p.waiters))
 	fmt.Fprintln(h, d.reconfiguration.words()...)
 	fmt.Fprintln(h, d.reconciler.catchUps, d.reconciler.searches, len(d.reconciler.waits))
 	fmt.Fprintln(h, d.reads.words()...)
@@ -464,6 +464,7 @@ var partsOfTheState = map[string]func(d *Driver, c *Core){
 	"isAwaited":          func(d *Driver, _ *Core) { d.compaction.isAwaited = true },
 	"snapshot retried":   func(d *Driver, _ *Core) { d.compaction.retryAt++ },
 	"snapshot reopened":  func(d *Driver, _ *Core) { d.compaction.reopenAt++ },
+	"isPartial":          func(d *Driver, _ *Core) { d.compaction.isPartial = true },
 	"fresh":              func(d *Driver, _ *Core) { d.compaction.fresh = !d.compaction.fresh },
 	"sessions":           func(d *Driver, _ *Core) { d.compaction.sessions = true },
 	"snapshot's size":    func(d *Driver, _ *Core) { d.compaction.size++ },

@@ -29,6 +29,7 @@ type compaction struct {
 
 	sessions  bool          // the last captured state has sessions
 	restoring proto.Index   // the snapshot that the state machine is restoring; 0: none
+	isPartial bool          // the state machine holds a part of a snapshot, from before the start
 	fresh     bool          // nothing was restored or applied since the start
 	size      uint64        // of the newest snapshot
 	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
@@ -104,7 +105,21 @@ const reopenAfter = 100 * time.Millisecond
 // covers.
 func (d *Driver) needsRestore() bool {
 	c := d.core
-	return d.applied < c.log.compacted.Index || d.compaction.fresh && d.applied < c.snapshot.Index
+	return d.applied < c.log.compacted.Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.snapshot.Index
+}
+
+// hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, or a
+// backup that is only being tried.
+func (d *Driver) hidesState() bool {
+	return d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore() || d.triesBackup()
+}
+
+// awaitSnapshot stops a node with a partial state and no snapshot, once a leader has sent it entries instead.
+func (d *Driver) awaitSnapshot() {
+	if c := d.core; d.compaction.isPartial && c.snapshot.Index == 0 && c.commitIndex > 0 {
+		_ = c.fail(fmt.Errorf("raft: the state machine of node %s holds a part of a snapshot that is lost, and the leader sends "+
+			"entries in its place: discard the state and the log of this member, and let it join again", c.settings.ID))
+	}
 }
 
 // needsCapture reports whether it is time for a snapshot.
@@ -379,8 +394,8 @@ func (p *compaction) indexWithinBytes(at appliedMark, bytes uint64) proto.Index 
 
 // handleRestored records that the state machine has restored a snapshot.
 func (d *Driver) handleRestored(e SnapshotRestored) {
-	d.applied, d.applying = e.ID.Index, false
 	p := &d.compaction
+	d.applied, d.applying, p.isPartial = e.ID.Index, false, false
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
 	p.marks, p.lastError, p.retryAt, d.budget.lacked = nil, "", 0, 0
 	d.noteFilesChanged()

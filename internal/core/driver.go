@@ -270,6 +270,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.advanceRoom(now)
 	d.advanceMembership(now)
 	d.advanceRestore(now)
+	d.awaitSnapshot()
 	d.advanceReads(now)
 	d.askForCommit(now)
 	d.advanceSurvey(now)
@@ -637,12 +638,13 @@ func (d *Driver) schedule(now time.Duration) {
 	}
 	switch {
 	case d.applying || d.compaction.reopenAt > 0:
-	case d.hidesState():
+	case d.triesBackup():
 		d.scheduleTrial(now)
 	case d.core.isInstalling() && d.core.hasRestoredSnapshot(): // the index in that state does not fit the old log
 	case d.needsRestore():
 		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
 		d.applying, d.work.Apply = true, &ApplyTask{Restore: d.core.snapshot}
+	case d.compaction.isPartial:
 	case d.scheduleChecksum(now):
 	case d.mayCapture() && d.needsCapture(now):
 		if d.applied <= d.core.log.durable { // otherwise wait for the disk, which does not take long

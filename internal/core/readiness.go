@@ -103,7 +103,7 @@ func (d *Driver) updateBacklog(now time.Duration) {
 
 // isRestoring reports whether a snapshot is arriving, or is replacing the log or the state, or a backup is being tried.
 func (d *Driver) isRestoring() bool {
-	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0 || d.isTrying
+	return d.core.incoming != nil || d.core.isInstalling() || d.compaction.restoring > 0 || d.compaction.isPartial || d.isTrying
 }
 
 // isCatchingUp reports whether the state machine may lack entries that were committed when this node started.

@@ -236,8 +236,8 @@ func (c *Core) renewKindReport() {
 	c.kinds = kindReport{common, c.configuration.Index}
 }
 
-// hidesState reports whether readers must wait, because the state machine may have a state that is only being tried.
-func (d *Driver) hidesState() bool {
+// triesBackup reports whether the state machine has a state that is only being tried, or is about to get one.
+func (d *Driver) triesBackup() bool {
 	return d.isTrying || d.restore != nil && d.restore.tryAt > 0 && !d.restore.isTried
 }
 

@@ -17,6 +17,9 @@ type RecoveredState struct {
 	// The last entry that a DurableStateMachine has applied. If the log of a new disk does not reach
 	// it, it is in Kept instead, see [Driver].
 	Applied, Kept proto.Index
+
+	// A DurableStateMachine has not finished a restore, so its state is of no use. Applied is 0 then.
+	IsPartial bool
 }
 
 // DamagedSnapshot is a snapshot that failed its check at the start.
@@ -36,7 +39,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 	if d.core.settings.DurableMachine {
 		c.commitTo(found.Applied) // a state machine is given only committed entries
-		d.applied = found.Applied
+		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.log.compacted.Index, c.snapshot.Index))}
 	}
 }
@@ -45,6 +48,9 @@ func (d *Driver) Resume(found RecoveredState) {
 func (d *Driver) ResumeAt(applied proto.Index) {
 	d.applied, d.compaction.last = applied, appliedMark{index: applied}
 }
+
+// HasPartialState reports whether the state machine can continue only from a snapshot.
+func (d *Driver) HasPartialState() bool { return d.compaction.isPartial }
 
 // RestoreFirst makes a DurableStateMachine begin with the newest snapshot, like any other.
 func (d *Driver) RestoreFirst() { d.compaction.fresh = true }

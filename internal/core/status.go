@@ -123,6 +123,8 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	}
 	if index := d.compaction.restoring; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
+	} else if d.compaction.isPartial {
+		s.Addf(proto.CauseRestoring, "the state machine holds a part of a snapshot, and waits for a whole one")
 	}
 	if reason := d.compaction.restoreError; reason != "" {
 		s.Addf(proto.CauseSnapshotFailed, "the state machine waits for its snapshot: %s", reason)

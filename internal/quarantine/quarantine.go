@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/crc32c"
+	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
 )
@@ -113,7 +114,7 @@ func moveFiles(fs vfs.FS, dir string, discardLog func() error) error {
 			return err
 		}
 		err := forEachFile(fs, from, func(name string) error {
-			if from == dir && !wal.Owns(name) {
+			if from == dir && !wal.Owns(name) || name == snapshot.RestoringName {
 				return nil
 			}
 			if err := fs.Rename(from+"/"+name, to+"/"+name); err != nil {

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/session"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
 )
 
@@ -37,6 +35,8 @@ type applier struct {
 	reached        proto.Index // the last entry that the state machine and the sessions reflect, unless midChange is set
 	lastCommand    proto.Index // that the state machine has got since the start or the last restore
 	midChange      bool        // a change of the state has begun and not ended
+
+	unsynced *unsyncedRestore // nil: none
 
 	mu      sync.Mutex        // guards waiting, which a node that stops claims too
 	waiting []core.WaitingRun // callers of the present task that are not answered yet, in order
@@ -322,58 +322,6 @@ func (a *applier) lastGathered() (last proto.Index) {
 	return last
 }
 
-// restore has the state machine restore a snapshot.
-func (a *applier) restore(id proto.EntryID) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
-		}
-	}()
-	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
-	if store.IsOpenFailure(err) {
-		a.replica.Post(core.RestoreFailed{Err: err})
-		return nil
-	}
-	if store.IsSuperseded(err) { // a newer one has replaced it
-		a.replica.Post(core.RestoreFailed{})
-		return nil
-	}
-	if err == nil {
-		a.midChange = true
-		err = errors.Join(a.restoreSessions(reader), a.restoreFrom(reader), reader.Close())
-	}
-	if err != nil {
-		if a.stopped.Load() {
-			return nil
-		}
-		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
-	}
-	a.reached, a.lastCommand, a.midChange = id.Index, 0, false
-	a.replica.Post(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
-	return nil
-}
-
-// restoreSessions replaces the sessions with those of a snapshot.
-func (a *applier) restoreSessions(reader *snapshot.Reader) error {
-	var m proto.SnapshotMetadata
-	if err := proto.UnmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
-		return err
-	}
-	table, err := session.Decode(m.Sessions)
-	if err == nil {
-		*a.sessions = *table
-	}
-	return err
-}
-
-func (a *applier) restoreFrom(reader *snapshot.Reader) error {
-	if proto.Index(reader.Info().Index) <= a.alreadyApplied {
-		return nil // the state must not go back
-	}
-	err := a.machine.Restore(a.ctx, reader, reader.DataSize())
-	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
-}
-
 // capture has the state machine capture its state, return its checksum, or only make it durable. That is not
 // enough once there has been a session, because only snapshots hold the sessions, and the log is
 // not compacted without them.
@@ -391,7 +339,7 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 		return nil
 	}
 	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
-		index, err := a.machine.Sync()
+		index, err := a.sync()
 		a.replica.Post(core.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
 		return nil
 	}

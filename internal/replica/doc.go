@@ -10,7 +10,7 @@
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
-//   - snapshots.go, backup.go: the jobs that write, send and receive the state.
+//   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
 //   - restore.go, trial.go: a backup replaces the state of the running cluster.
 //   - room.go: the jobs that measure and free the room on the disk.
 //   - share.go: what it borrows from the budgets of a host. sleep.go: what that tells a sleeper.

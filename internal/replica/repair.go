@@ -223,7 +223,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
 			return err
 		}
-		if found.Applied, err = r.machine.appliedAtStart(); err != nil {
+		if found.Applied, _, err = r.machine.keptState(fs, dir+store.SnapshotsDir); err != nil {
 			return err
 		}
 	}

@@ -150,6 +150,8 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
 func (r *Replica) resumeState(storage store.Storage, d *core.Driver) (err error) {
 	switch {
+	case d.HasPartialState():
+		r.sessions = session.New()
 	case r.survived > 0:
 		d.ResumeAt(r.survived)
 	case r.machine.isDurable():
@@ -177,12 +179,15 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	var found core.RecoveredState
 	var err error
 	if machine.isDurable() {
-		if found.Applied, err = machine.appliedAtStart(); err != nil {
+		if found.Applied, found.IsPartial, err = machine.keptState(snapshots.FS, snapshots.Dir); err != nil {
 			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
 		}
 	}
-	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.Applied, machine.isDurable()); err != nil {
+	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.Applied, machine.isDurable() && !found.IsPartial); err != nil {
 		return nil, err
+	}
+	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
+		return nil, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds a part of one: %w", id, lackOfSnapshot(snapshots))
 	}
 	if last := c.LastApplicable(); found.Applied > last {
 		if settings.ReturnsAs == 0 {
@@ -223,7 +228,7 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
 // snapshot the node cannot start if entries are compacted that the state machine has not made
 // durable.
-func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, applied proto.Index, isDurable bool) (uint64, error) {
+func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, applied proto.Index, keepsState bool) (uint64, error) {
 	v := c.View()
 	id, first := v.Header.From, v.First
 	newest, size, err := snapshots.Newest(ctx, first-1)
@@ -235,14 +240,21 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 		return size, c.Install(0, *newest)
 	case covered:
 		return size, nil
-	case isDurable && !v.KeepsSessions:
+	case keepsState && !v.KeepsSessions:
 		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, "+
 			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
 			"The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory",
 			id, applied, first-1)
 	default:
-		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "a snapshot is missing"}
 		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: "+
-			"its state machine would never see what came before: %w", id, first-1, missing)
+			"its state machine would never see what came before: %w", id, first-1, lackOfSnapshot(snapshots))
 	}
+}
+
+// lackOfSnapshot returns the damage that leaves a node without a snapshot.
+func lackOfSnapshot(snapshots *store.Snapshots) error {
+	if files := snapshots.Files.List(); len(files) > 0 && files[0].Err != nil {
+		return store.DiskError(files[0].Err)
+	}
+	return &proto.CorruptError{File: snapshots.Dir, Reason: "a snapshot is missing"}
 }

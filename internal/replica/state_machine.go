@@ -40,12 +40,6 @@ type MachineFuncs struct {
 
 func (m MachineFuncs) isDurable() bool { return m.Sync != nil }
 
-// appliedAtStart calls AppliedIndex while no applier runs. A panic becomes an error.
-func (m MachineFuncs) appliedAtStart() (_ proto.Index, err error) {
-	defer recoverMachinePanic(&err)
-	return m.AppliedIndex()
-}
-
 // NewMachineFuncs returns a state machine without extensions, whose whole state is a slice of bytes.
 func NewMachineFuncs(apply func([]byte) ([]byte, error), snapshot func() ([]byte, error), restore func([]byte) error) MachineFuncs {
 	m := MachineFuncs{Apply: apply}

@@ -156,12 +156,12 @@ func IsWritten(name string) bool {
 	return isWhole || isTemporary
 }
 
-// IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, or of the file of a
-// trial. A start needs no other file.
+// IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, of the file of a
+// trial, or of the record of a restore. A start needs no other file.
 func IsComplete(name string) bool {
 	_, isWhole := parseFile(name)
 	_, isCopy := parseCopy(name)
-	return isWhole || isCopy || name == trialName
+	return isWhole || isCopy || name == trialName || name == RestoringName
 }
 
 // Clean removes the leftovers of an interrupted process. Call it before anything is

@@ -26,7 +26,7 @@ var mayImport = map[string]string{
 	// These know bytes and integers, and nothing of Raft.
 	"backup":     "crc32c vfs",
 	"meter":      "prefetch",
-	"quarantine": "crc32c vfs wal",
+	"quarantine": "crc32c snapshot vfs wal",
 	"rpc":        "crc32c sockets wire",
 	"scrub":      "vfs",
 	"session":    "wire",

@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime/debug"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// How the applier restores a snapshot. A DurableStateMachine keeps whatever part it has restored, and its index says
+// nothing about that. So a file records the restore from before its first byte until a Sync has covered it. A start
+// that finds the file takes the state for unusable, and restores again.
+
+// restore has the state machine restore a snapshot.
+func (a *applier) restore(id proto.EntryID) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
+		}
+	}()
+	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
+	if store.IsSuperseded(err) { // a newer one has replaced it
+		a.replica.Post(core.RestoreFailed{})
+		return nil
+	}
+	if err == nil {
+		err = errors.Join(a.restoreFrom(reader), reader.Close())
+	}
+	switch {
+	case err == nil:
+		a.reached, a.lastCommand, a.midChange = id.Index, 0, false
+		a.replica.Post(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
+	case store.IsOpenFailure(err) && !a.midChange:
+		a.replica.Post(core.RestoreFailed{Err: err})
+	case !a.stopped.Load():
+		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
+	}
+	return nil
+}
+
+// restoreFrom replaces the sessions and the state with those of a snapshot.
+func (a *applier) restoreFrom(reader *snapshot.Reader) error {
+	index := proto.Index(reader.Info().Index)
+	isNewer := index > a.alreadyApplied // otherwise the state must not go back
+	if isNewer && a.machine.isDurable() {
+		if err := store.SnapshotsOf(a.storage).Files.BeginRestore(); err != nil {
+			return fmt.Errorf("the restore cannot be recorded: %w", err)
+		}
+	}
+	a.midChange = true
+	if err := a.restoreSessions(reader); err != nil || !isNewer {
+		return err
+	}
+	err := a.machine.Restore(a.ctx, reader, reader.DataSize())
+	err = cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
+	if err == nil && a.machine.isDurable() {
+		a.syncRestored(index)
+	}
+	return err
+}
+
+func (a *applier) restoreSessions(reader *snapshot.Reader) error {
+	var m proto.SnapshotMetadata
+	if err := proto.UnmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
+		return err
+	}
+	table, err := session.Decode(m.Sessions)
+	if err == nil {
+		*a.sessions = *table
+	}
+	return err
+}
+
+// unsyncedRestore is a complete restore whose record is still on the disk.
+type unsyncedRestore struct {
+	lastCommand proto.Index // in the restored state, or a later index
+}
+
+// syncRestored tries to make the state of the snapshot of an entry durable. If that fails, the record stays
+// until the Sync that precedes the next compaction.
+func (a *applier) syncRestored(index proto.Index) {
+	if applied, err := a.machine.AppliedIndex(); err == nil {
+		index = min(index, applied)
+	}
+	a.unsynced = &unsyncedRestore{index}
+	_, _ = a.sync()
+}
+
+// sync has the state machine make its state durable, and removes the record of a restore which that covers.
+func (a *applier) sync() (proto.Index, error) {
+	index, err := a.machine.Sync()
+	if err != nil || a.unsynced == nil || index < a.unsynced.lastCommand {
+		return index, err
+	}
+	if err := store.SnapshotsOf(a.storage).Files.EndRestore(); err != nil {
+		return 0, fmt.Errorf("the record of the last restore cannot be removed: %w", err)
+	}
+	a.unsynced = nil
+	return index, nil
+}
+
+// keptState returns what a DurableStateMachine has kept from an earlier process or disk. dir holds the snapshots.
+func (m MachineFuncs) keptState(fs vfs.FS, dir string) (applied proto.Index, isPartial bool, err error) {
+	defer recoverMachinePanic(&err)
+	if isPartial, err = snapshot.IsRestoring(fs, dir); err != nil {
+		return 0, false, err
+	}
+	applied, err = m.AppliedIndex() // even of a partial state, because a state machine may open its files here
+	if isPartial {
+		return 0, true, nil
+	}
+	return applied, false, err
+}
