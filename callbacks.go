@@ -6,13 +6,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/raft/raft/internal/guard"
 )
 
 // callbacks calls the proposers whose asynchronous commands failed. The applier calls those whose
 // commands were applied.
 type callbacks struct {
-	guard   func(call func()) // makes each call; nil: a panic ends the process
-	pending atomic.Int64      // calls that have not begun
+	fail    func(panicked error)
+	pending atomic.Int64 // calls that have not begun
 
 	mu      sync.Mutex // guards what follows
 	queue   []func()
@@ -76,11 +78,9 @@ func (c *callbacks) run() {
 }
 
 func (c *callbacks) call(f func()) {
-	if c.guard == nil {
-		f()
-		return
+	if err := guard.Do("a callback of ProposeAsync", f); err != nil {
+		c.fail(err)
 	}
-	c.guard(f)
 }
 
 // maxPendingCallbacks is how many callbacks may be pending before proposers are slowed down.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -84,7 +84,7 @@ func (h *hostedHome) open() (*Node, error) {
 	}
 	given := c.groupConfig(t.Peers())
 	config := given.clone()
-	sm, err := h.callOpen(&config)
+	sm, err := guard.Get("HostConfig.Open", func() (StateMachine, error) { return c.Open(t.Group, t.IsNew(), &config) })
 	if err != nil {
 		return nil, fmt.Errorf("raft: host %s cannot open group %d: %w", c.ID, t.Group, err)
 	}
@@ -95,49 +95,13 @@ func (h *hostedHome) open() (*Node, error) {
 	if sm == nil {
 		return nil, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, c.ID, t.Group)
 	}
-	n, err := newNode(&h.host.given, config, sm, h.host.transport, h, h.configure)
+	n, err := newNode(&h.host.given, config, sm, h.host.transport, h, t.Configure)
 	if err != nil {
 		return nil, err
 	}
 	n.log = n.log.With(zap.Uint64("group", uint64(t.Group)))
-	n.callbacks.guard = func(call func()) { h.guard("a callback of ProposeAsync", call) }
 	n.tuning.fields, n.scrubber = tunableOnHost, scrub.New(-1, config.ScrubRate) // the host makes the slow passes
 	return n, nil
-}
-
-// configure completes the settings of the replica.
-func (h *hostedHome) configure(s *replica.Settings) {
-	h.tenant.Configure(s)
-	if admit := s.Admit; admit != nil {
-		s.Admit = func(ctx context.Context, request proto.JoinRequest) error {
-			verdict := errors.New("Config.Admit panicked")
-			h.guard("Config.Admit", func() { verdict = admit(ctx, request) })
-			return verdict
-		}
-	}
-}
-
-// guard calls code of the application. A panic is logged, and stops this replica unless it is between two disks.
-// It goes no further, because the process serves other groups too.
-func (h *hostedHome) guard(callee string, call func()) {
-	defer func() {
-		if p := recover(); p != nil {
-			n := h.node
-			err := fmt.Errorf("raft: node %s: %s panicked: %v\n%s", n.config.ID, callee, p, debug.Stack())
-			n.log.Error("recover from a panic", zap.Error(err)) // the node may have stopped already
-			n.replica.Abort(err)
-		}
-	}()
-	call()
-}
-
-func (h *hostedHome) callOpen(config *Config) (sm StateMachine, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("HostConfig.Open panicked: %v\n%s", p, debug.Stack())
-		}
-	}()
-	return h.host.config.Open(h.tenant.Group, h.tenant.IsNew(), config)
 }
 
 // patience is how long the start of a host waits for a replica that gets no further.

@@ -39,7 +39,7 @@ func (c *Config) logOptions() wal.Options {
 func (h *ownHome) openStorage() (_ Storage, returning *proto.Ticket, err error) {
 	c, d := &h.node.config, h.directory()
 	if c.Storage != nil {
-		return c.Storage, nil, nil
+		return store.Guarded(c.Storage), nil, nil
 	}
 	if returning, err = replica.ResumeRepair(d, c.ID); err != nil {
 		return nil, nil, err

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/logging"
 	proto "github.com/raft/raft/internal/proto"
@@ -70,13 +71,14 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	h := &Host{
-		config: config, given: given, transport: transport, epoch: host.Epoch(time.Now(), config.HeartbeatInterval, config.ElectionTimeout), logQueue: lines,
+		config: config, given: given, epoch: host.Epoch(time.Now(), config.HeartbeatInterval, config.ElectionTimeout), logQueue: lines,
 		opened: make(chan struct{}), stopped: make(chan struct{}), done: make(chan struct{}),
 		hostWorkers: newHostWorkers(), homes: map[GroupID]*hostedHome{}, starts: map[*host.Tenant]*hostedHome{},
 	}
 	h.log = logger.WithOptions(withEvents(&h.events)).Named("raft").With(zap.String("node", string(config.ID)))
 	h.logLimit.Log = h.log
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	h.transport = guardTransport(transport, func(panicked error) { hostEnv{h}.Fail(fmt.Errorf("raft: host %s: %w", config.ID, panicked)) })
 	return h, nil
 }
 
@@ -218,7 +220,7 @@ func (h *Host) Stop(ctx context.Context) error {
 func (h *Host) Done() <-chan struct{} { return h.done }
 
 // Err returns why the host stopped. It returns nil while the host runs and after a clean stop. A host stops by itself
-// only if its log cannot be written, or has damage that is not that of one group.
+// only if its transport panics, or its log cannot be written or has damage that is not that of one group.
 func (h *Host) Err() error {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -231,6 +233,6 @@ type hostFailure struct{ error }
 // hostFailureIn returns the error of the host that has ended ctx, or nil if none has.
 func hostFailureIn(ctx context.Context) error {
 	var failure hostFailure
-	errors.As(context.Cause(ctx), &failure)
+	errors.As(guard.Error(context.Cause(ctx)), &failure)
 	return failure.error
 }

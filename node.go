@@ -86,6 +86,7 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 		return nil, err
 	}
 	home := new(ownHome)
+	transport = guardTransport(transport, func(panicked error) { home.node.replica.ReportPanic(panicked) })
 	n, err := newNode(&given, config, sm, transport, home, func(*replica.Settings) {})
 	home.node = n
 	return n, err
@@ -132,7 +133,7 @@ func newNode(given *Config, config Config, sm StateMachine, transport Transport,
 	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
 	configure(&settings)
 	n.replica = replica.New(settings, machine, n.loop)
-	n.loop.replica = n.replica
+	n.loop.replica, n.callbacks.fail = n.replica, n.replica.ReportPanic
 	n.pool.New = func() any { return n.replica.Inbox.NewWaiter() }
 	n.showStarting("the node is not running: Run has not been called")
 	n.log = logger.WithOptions(zap.WrapCore(home.wrapLog), withEvents(&n.events)).Named("raft").With(zap.String("node", string(config.ID)))

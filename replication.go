@@ -106,9 +106,9 @@ func awaitAlone(ctx context.Context, w *replica.Waiter) error {
 // log order, and failures may overtake them. With Config.ForwardAll, a member that does not lead
 // forwards the command, and successes arrive in any order.
 //
-// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If the
-// callback of an applied command exits its goroutine, as runtime.Goexit and t.FailNow do, the node
-// stops with an error that says so. On a [Host] a panic in done ends at most this node, and not the process.
+// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If done
+// panics, the node stops with an error that says so. So it does if the callback of an applied command exits its
+// goroutine, as runtime.Goexit and t.FailNow do.
 //
 // While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms,
 // unless a callback calls it. A callback should propose at most one command: if each proposes

@@ -1,5 +1,5 @@
 // Package logging connects a node to the logger of its user. A [Queue] protects the node from a logger
-// that blocks, a [GroupLimit] bounds the lines of a host, and [NewSlogCore] adapts a handler of log/slog.
+// that blocks or panics, a [GroupLimit] bounds the lines of a host, and [NewSlogCore] adapts a handler of log/slog.
 package logging
 
 import (
@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/raft/raft/internal/guard"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 )
 
 // Queue holds lines on their way to the user's logger. One goroutine writes them in order, and exists only
-// while there are any. So a blocked sink delays nothing but the log.
+// while there are any. So a blocked sink delays nothing but the log, and one that panics loses only that line.
 type Queue struct {
 	errorOutput zapcore.WriteSyncer // for lines that cannot be written; nil: none is ever written
 	written     atomic.Uint64       // counts lines
@@ -48,14 +50,21 @@ type queueCore struct {
 // NewQueue returns a logger that never blocks, and the queue that passes its lines to logger.
 func NewQueue(logger *zap.Logger) (*zap.Logger, *Queue) {
 	q := new(Queue)
-	if checked := logger.Check(zap.ErrorLevel, ""); checked != nil {
-		q.errorOutput = checked.ErrorOutput
-	}
+	guard.Survives(func() {
+		if checked := logger.Check(zap.ErrorLevel, ""); checked != nil {
+			q.errorOutput = checked.ErrorOutput
+		}
+	})
 	return logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core { return queueCore{core, q} })), q
 }
 
 func (c queueCore) With(fields []zapcore.Field) zapcore.Core {
-	return queueCore{c.Core.With(fields), c.lines}
+	guard.Survives(func() { c.Core = c.Core.With(fields) })
+	return c
+}
+
+func (c queueCore) Enabled(level zapcore.Level) (isEnabled bool) {
+	return guard.Survives(func() { isEnabled = c.Core.Enabled(level) }) && isEnabled
 }
 
 // Check tests only the level. Other filters of the user's logger, such as a sampler, apply when the line
@@ -79,7 +88,7 @@ func (c queueCore) Sync() error {
 	if !c.lines.Flush() {
 		return errors.New("raft: the logger takes no lines")
 	}
-	return c.Core.Sync()
+	return guard.Call("the logger", c.Core.Sync)
 }
 
 // add queues a line, or counts it as dropped if the queue is full.
@@ -130,10 +139,12 @@ func (q *Queue) write() {
 	for len(q.batch) > 0 || q.nextBatch() {
 		line := q.batch[0]
 		q.batch = q.batch[1:]
-		if checked := line.core.Check(line.entry, nil); checked != nil {
-			checked.ErrorOutput = q.errorOutput
-			checked.Write(line.fields...)
-		}
+		guard.Survives(func() {
+			if checked := line.core.Check(line.entry, nil); checked != nil {
+				checked.ErrorOutput = q.errorOutput
+				checked.Write(line.fields...)
+			}
+		})
 		q.written.Add(1)
 	}
 	ended = true

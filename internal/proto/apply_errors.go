@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/raft/raft/internal/guard"
 )
 
 // ApplyErrors is Config.ApplyErrors. An error of the state machine leaves its node as its own text, and the
@@ -27,8 +29,10 @@ func (known ApplyErrors) Problems() (problems []error) {
 			problems = append(problems, fmt.Errorf("ApplyErrors[%d] is nil", i))
 			continue
 		}
-		text := err.Error()
+		text := guard.Error(err).Error()
 		switch first, isTaken := seen[text]; {
+		case !ApplyErrors(nil).canExamine(err):
+			problems = append(problems, fmt.Errorf("ApplyErrors[%d], of type %T, has a method that panics", i, err))
 		case isTaken:
 			problems = append(problems, fmt.Errorf("ApplyErrors[%d] and [%d] have the same text %q: errors travel by their texts", first, i, text))
 		case len(text) > maxApplyErrorText:
@@ -52,8 +56,17 @@ func (known ApplyErrors) WrappedIn(err error) (texts []string) {
 	return texts
 }
 
-// KeptIn returns err, or a stand-in that matches its listed errors if an [ApplyError] would hide them.
+// canExamine reports whether the methods of err return from the calls that this library makes.
+func (known ApplyErrors) canExamine(err error) bool {
+	return guard.Survives(func() { _, _, _ = err.Error(), Unclassified(err), known.WrappedIn(err) })
+}
+
+// KeptIn returns err for an [ApplyError]. It returns a stand-in if a method of err panics, or if the ApplyError would
+// hide its listed errors.
 func (known ApplyErrors) KeptIn(err error) error {
+	if !known.canExamine(err) {
+		err = guard.Error(err)
+	}
 	if len(known) == 0 || Unclassified(err) != nil {
 		return err
 	}
@@ -71,8 +84,8 @@ func (known ApplyErrors) Rebuild(text string, wrapped []string) error {
 		err = known[i]
 	}
 	for _, listed := range known {
-		if slices.Contains(wrapped, listed.Error()) && !errors.Is(err, listed) {
-			err = WithSentinel(err, listed)
+		if slices.Contains(wrapped, listed.Error()) && !errors.Is(guard.Error(err), listed) {
+			err = WithSentinel(guard.Error(err), listed)
 		}
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -11,14 +12,13 @@ import (
 // command, which errors.Is must not mistake for the outcome of this one.
 func ContextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
-	switch {
-	case cause == err:
+	if cause == err {
 		return err
-	case proto.Unclassified(cause) == nil:
-		return fmt.Errorf("%w (%v)", err, cause)
-	default:
-		return fmt.Errorf("%w (%w)", err, cause)
 	}
+	if cause = guard.Error(cause); proto.Unclassified(cause) == nil {
+		return fmt.Errorf("%w (%v)", err, cause)
+	}
+	return fmt.Errorf("%w (%w)", err, cause)
 }
 
 // CancelledInQueue returns the error of a caller whose ctx ended before its command was in the log. The

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/raft/raft/internal/budget"
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -337,7 +339,11 @@ func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
 		return fmt.Errorf("%w: node %s takes in nobody who asks: set Config.Admit on all members, or add %s with AddVoter",
 			proto.ErrNotAccepted, r.ID(), ask.Member.ID)
 	}
-	if err := r.settings.Admit(ctx, ask); err != nil {
+	err := errors.New("Config.Admit panicked")
+	if panicked := guard.Do("Config.Admit", func() { err = guard.Error(r.settings.Admit(ctx, ask)) }); panicked != nil {
+		r.ReportPanic(panicked)
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %s may not join: %v", proto.ErrNotAccepted, ask.Member.ID, err)
 	}
 	return nil

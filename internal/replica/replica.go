@@ -139,7 +139,7 @@ type diskState struct {
 // New returns a replica without a disk. Start gives it one.
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
-		settings: settings, machine: machine, env: env,
+		settings: settings, machine: machine.guarded(), env: env,
 		last: proto.Status{ID: settings.Core.ID},
 	}
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)

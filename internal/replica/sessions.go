@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/store"
@@ -74,7 +75,8 @@ func (s *sessionStep) outcome(known proto.ApplyErrors) (proto.Result, error) {
 
 func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 	if r.Err != nil {
-		return &session.Reply{Response: r.Response, Refusal: r.Err.Error(), Wrapped: known.WrappedIn(r.Err), Refused: true}
+		err := guard.Error(r.Err)
+		return &session.Reply{Response: r.Response, Refusal: err.Error(), Wrapped: known.WrappedIn(err), Refused: true}
 	}
 	return &session.Reply{Response: r.Response}
 }

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/snapshot"
@@ -108,11 +109,10 @@ func (a *applier) sync() (proto.Index, error) {
 
 // keptState returns what a DurableStateMachine has kept from an earlier process or disk. dir holds the snapshots.
 func (m MachineFuncs) keptState(fs vfs.FS, dir string) (applied proto.Index, isPartial bool, err error) {
-	defer recoverMachinePanic(&err)
 	if isPartial, err = snapshot.IsRestoring(fs, dir); err != nil {
 		return 0, false, err
 	}
-	applied, err = m.AppliedIndex() // even of a partial state, because a state machine may open its files here
+	applied, err = guard.Get(theMachine, m.AppliedIndex) // even of a partial state, because a state machine may open its files here
 	if isPartial {
 		return 0, true, nil
 	}

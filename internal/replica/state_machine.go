@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -38,7 +39,36 @@ type MachineFuncs struct {
 	Errors proto.ApplyErrors
 }
 
+// theMachine is the callee in the errors of package guard.
+const theMachine = "the state machine"
+
 func (m MachineFuncs) isDurable() bool { return m.Sync != nil }
+
+// guarded returns the functions with errors that do not panic. The callers handle the panics of the functions
+// themselves, because these mean more than an error does.
+func (m MachineFuncs) guarded() MachineFuncs {
+	g := m
+	g.Capture, g.Checksum, g.AppliedIndex, g.Sync = guardError(m.Capture), guardError(m.Checksum), guardError(m.AppliedIndex), guardError(m.Sync)
+	g.Restore = func(ctx context.Context, state io.Reader, size int64) error {
+		return guard.Error(m.Restore(ctx, state, size))
+	}
+	if m.ApplyBatch != nil {
+		g.ApplyBatch = func(commands []Command, results []ApplyResult) error {
+			return guard.Error(m.ApplyBatch(commands, results))
+		}
+	}
+	return g
+}
+
+func guardError[T any](f func() (T, error)) func() (T, error) {
+	if f == nil {
+		return nil
+	}
+	return func() (T, error) {
+		value, err := f()
+		return value, guard.Error(err)
+	}
+}
 
 // NewMachineFuncs returns a state machine without extensions, whose whole state is a slice of bytes.
 func NewMachineFuncs(apply func([]byte) ([]byte, error), snapshot func() ([]byte, error), restore func([]byte) error) MachineFuncs {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"math"
 
 	"github.com/raft/raft/internal/core"
@@ -21,6 +22,13 @@ func (r *Replica) Fail(cause error) {
 
 // Abort has the next turn call Fail, if the replica serves a disk. Any goroutine may call it.
 func (r *Replica) Abort(cause error) { r.Post(core.NodeFailed{Err: cause}) }
+
+// ReportPanic logs a panic in the code of the application, and aborts. Any goroutine may call it.
+func (r *Replica) ReportPanic(panicked error) {
+	err := fmt.Errorf("raft: node %s: %w", r.ID(), panicked)
+	r.env.Warn("recover from a panic", err) // the node may have stopped already
+	r.Abort(err)
+}
 
 // Stop ends all waits, and makes all further calls fail. cause is nil if nothing went wrong.
 func (r *Replica) Stop(cause error) {

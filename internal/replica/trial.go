@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
@@ -42,9 +42,8 @@ func (a *applier) try(call *core.RestoreCall) error {
 	return nil
 }
 
-func (a *applier) keepOwnState() (trial *snapshot.Trial, err error) {
-	defer recoverMachinePanic(&err)
-	view, err := a.captureView()
+func (a *applier) keepOwnState() (*snapshot.Trial, error) {
+	view, err := guard.Get(theMachine, a.captureView)
 	if err != nil {
 		return nil, err
 	}
@@ -53,13 +52,12 @@ func (a *applier) keepOwnState() (trial *snapshot.Trial, err error) {
 
 // tryState has the state machine restore the state of a backup. It returns the index that a DurableStateMachine finds there.
 func (m MachineFuncs) tryState(ctx context.Context, call *core.RestoreCall) (applied proto.Index, err error) {
-	defer recoverMachinePanic(&err)
 	state, err := call.Source.Open()
 	if err == nil {
 		err = m.restoreWhole(ctx, state, call.Size)
 	}
 	if err == nil && m.isDurable() {
-		applied, err = m.AppliedIndex()
+		applied, err = guard.Get(theMachine, m.AppliedIndex)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("the state machine refuses its state: %w", err)
@@ -82,14 +80,13 @@ func (m MachineFuncs) undoTrial(ctx context.Context, trial *snapshot.Trial) erro
 		"If that persists, replace this member by a new one with an empty directory and state", err)
 }
 
-func (m MachineFuncs) restoreKept(ctx context.Context, trial *snapshot.Trial) (err error) {
-	defer recoverMachinePanic(&err)
+func (m MachineFuncs) restoreKept(ctx context.Context, trial *snapshot.Trial) error {
 	state, size, err := store.StateBefore(trial)
 	if err == nil {
 		err = m.restoreWhole(ctx, state, size)
 	}
 	if err == nil && m.isDurable() {
-		_, err = m.Sync()
+		_, err = guard.Get(theMachine, m.Sync)
 	}
 	return err
 }
@@ -110,7 +107,7 @@ func (m MachineFuncs) endInterruptedTrial(ctx context.Context, fs vfs.FS, dir st
 // restoreWhole restores a state. The state machine may have taken a failed read for the end.
 func (m MachineFuncs) restoreWhole(ctx context.Context, state io.Reader, size int64) error {
 	r := &watchedReader{Reader: state}
-	err := m.Restore(ctx, r, size)
+	err := guard.Call(theMachine, func() error { return m.Restore(ctx, r, size) })
 	return cmp.Or(r.err, err)
 }
 
@@ -126,10 +123,4 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 		r.err = cmp.Or(r.err, err)
 	}
 	return n, err
-}
-
-func recoverMachinePanic(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("the state machine panicked: %v\n%s", p, debug.Stack())
-	}
 }

@@ -2,12 +2,14 @@ package replica
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -175,16 +177,16 @@ func (r *Replica) send(request core.Request) {
 // Saved reports the result of [Env.Save]. A failed write stops the node and is never retried. One that
 // has found no room has not begun, and is repeated. Any goroutine may call it.
 func (r *Replica) Saved(err error) {
-	if unsaved, ok := err.(*store.UnsavedError); ok {
+	if err == nil {
+		r.Inbox.sendOfferedAck()
+		r.Post(core.SaveDone{})
+		return
+	}
+	if unsaved := (*store.UnsavedError)(nil); errors.As(err, &unsaved) {
 		r.Post(core.SaveRefused{Batch: unsaved.Batch})
 		return
 	}
-	if err != nil {
-		r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
-		return
-	}
-	r.Inbox.sendOfferedAck()
-	r.Post(core.SaveDone{})
+	r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
 }
 
 func saveError(id proto.NodeID, err error) error {
@@ -199,7 +201,7 @@ func (r *Replica) readEntries(read core.LogRead) {
 	}})
 }
 
-// Apply carries out a task of [Env.Apply]. If the state machine or a callback exits the goroutine, as
+// Apply carries out a task of [Env.Apply]. If the state machine or a callback panics, or exits the goroutine as
 // a failing assertion of a test does, the node stops, because nothing would apply the entries that
 // follow.
 func (r *Replica) Apply(task core.ApplyTask) {
@@ -208,16 +210,14 @@ func (r *Replica) Apply(task core.ApplyTask) {
 		if returned {
 			return
 		}
-		callee := "the state machine"
+		callee := theMachine
 		if r.applier.answering {
 			callee = "a callback of ProposeAsync"
 			r.answerRest()
 		}
 		fault := "ended the goroutine that it was called from"
-		if r.share != nil { // the process serves other groups too
-			if p := recover(); p != nil {
-				fault = fmt.Sprintf("panicked: %v\n%s", p, debug.Stack())
-			}
+		if p := recover(); p != nil {
+			fault = fmt.Sprintf("panicked: %v\n%s", p, debug.Stack())
 		}
 		r.Abort(fmt.Errorf("raft: node %s: %s %s", r.ID(), callee, fault))
 	}()
@@ -229,19 +229,16 @@ func (r *Replica) Apply(task core.ApplyTask) {
 
 func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
 
-// answerRest ends the remaining waits after a callback has exited its goroutine. Their entries are
+// answerRest ends the remaining waits after a callback has not returned. Their entries are
 // applied.
 func (r *Replica) answerRest() {
 	r.env.Run(Job{jobAnswer, func() core.Event {
 		defer func() {
-			if r.share != nil {
-				_ = recover() // the first failure stops the node
-			}
 			if len(r.applier.claimed) > 0 {
 				r.answerRest()
 			}
 		}()
-		r.applier.endClaimed()
+		guard.Survives(r.applier.endClaimed) // the first failure stops the node
 		return nil
 	}})
 }

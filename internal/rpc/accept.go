@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -46,7 +47,7 @@ func (t *Transport) discard(socket net.Conn) {
 func (t *Transport) accept(listener net.Listener, service *service) {
 	pause := 5 * time.Millisecond
 	for {
-		socket, err := listener.Accept()
+		socket, err := guard.Get("the listener", listener.Accept)
 		switch {
 		case t.ctx.Err() != nil:
 			if err == nil {

@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -26,7 +27,7 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 	}
 	if config != nil {
 		session := tls.Server(socket, config)
-		err := session.HandshakeContext(t.ctx)
+		err := shakeHands(t.ctx, session)
 		var notTLS tls.RecordHeaderError
 		if errors.As(err, &notTLS) {
 			err = errors.New("peer does not speak TLS, this node does")
@@ -133,7 +134,7 @@ func (t *Transport) sendHello(
 	}
 	if config != nil {
 		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
-		err := session.HandshakeContext(ctx)
+		err := shakeHands(ctx, session)
 		var notTLS tls.RecordHeaderError
 		if errors.As(err, &notTLS) {
 			err = errors.New("this node speaks TLS, the peer does not")
@@ -163,4 +164,9 @@ func (t *Transport) sendHello(
 		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
 	}
 	return secured, reader, welcome, nil
+}
+
+// shakeHands makes the TLS handshake, which calls the functions in the application's config.
+func shakeHands(ctx context.Context, session *tls.Conn) error {
+	return guard.Call("a function of the TLS config", func() error { return session.HandshakeContext(ctx) })
 }

@@ -8,6 +8,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/raft/raft/internal/guard"
 )
 
 // With mutual TLS the name in a certificate must be that of the node, so that no member can
@@ -28,7 +30,10 @@ func (o *Options) currentTLS() (*tls.Config, error) {
 	if o.TLS == nil {
 		return nil, nil
 	}
-	config := o.TLS()
+	var config *tls.Config
+	if err := guard.Do("the source of the TLS config", func() { config = o.TLS() }); err != nil {
+		return nil, err
+	}
 	if config == nil {
 		return nil, ErrNoTLSConfig
 	}

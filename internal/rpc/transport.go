@@ -20,6 +20,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -204,7 +205,7 @@ const listenerTimeout = time.Second
 func (t *Transport) closeListener(listener net.Listener) error {
 	ended := make(chan error, 1)
 	go func() {
-		err := listener.Close()
+		err := guard.Call("the listener", listener.Close)
 		t.accepting.Wait()
 		ended <- err
 	}()

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"runtime/debug"
 	"slices"
 	"sync/atomic"
 
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/snapshot"
 )
@@ -28,8 +27,7 @@ func (v StateView) Close() error { return nil }
 // the node continues, because the state machine itself is unchanged.
 func writeState(ctx context.Context, j proto.SnapshotJob, w io.Writer) (err error) {
 	defer func() { err = errors.Join(err, CloseView(j)) }()
-	defer recoverViewPanic(&err)
-	return cmp.Or(j.View.WriteTo(ctx, w), ctx.Err()) // a view may give up without an error
+	return cmp.Or(guard.Call(theView, func() error { return j.View.WriteTo(ctx, w) }), ctx.Err()) // a view may give up without an error
 }
 
 // countingWriter shows the progress of a snapshot, also within one large write.
@@ -52,25 +50,17 @@ func (c countingWriter) Write(p []byte) (written int, err error) {
 // checksumOfView is writeState for the checksum of the view.
 func checksumOfView(ctx context.Context, j proto.SnapshotJob) (sum uint64, err error) {
 	defer func() { err = errors.Join(err, CloseView(j)) }()
-	defer recoverViewPanic(&err)
 	if view, ok := j.View.(proto.ChecksumView); ok {
-		sum, err = view.Checksum(ctx)
+		sum, err = guard.Get(theView, func() (uint64, error) { return view.Checksum(ctx) })
 		return sum, cmp.Or(err, ctx.Err())
 	}
 	return 0, proto.ErrNoChecksum
 }
 
 // CloseView closes the view of a job. A panic becomes an error.
-func CloseView(j proto.SnapshotJob) (err error) {
-	defer recoverViewPanic(&err)
-	return j.View.Close()
-}
+func CloseView(j proto.SnapshotJob) error { return guard.Call(theView, j.View.Close) }
 
-func recoverViewPanic(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("the view of the state machine panicked: %v\n%s", p, debug.Stack())
-	}
-}
+const theView = "the view of the state machine"
 
 // copyToBackup is writeState for a backup.
 func copyToBackup(ctx context.Context, j proto.SnapshotJob) error {

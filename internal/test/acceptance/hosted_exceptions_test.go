@@ -13,6 +13,7 @@ var plainOnly = []string{
 	"TestApplyErrorsMustBeToldApartByText",
 	"TestAsynchronousCommandsAllocateLittle",
 	"TestBackupIsReadNoFurtherThanItsEnd",
+	"TestBrokenErrorIsNoApplyError",
 	"TestCS1InvalidPlacesAreRefused",
 	"TestF5CompactedEntriesAreFree",
 	"TestFailedWriteBackupLeavesNoBackup",
@@ -48,6 +49,7 @@ var plainOnly = []string{
 	"TestTransportThatHangsHoldsUpNothing",
 
 	// A host takes no Storage.
+	"TestBrokenStorageStopsTheNode",
 	"TestCompactedLogWithoutASnapshotIsRefused",
 	"TestCopyReplacesNoMemberThatIsDown",
 	"TestElectionTimerStartsWhenTheNodeListens",

@@ -12,22 +12,23 @@ import (
 // mayImport says which packages of this module each package may import. Names are relative to internal,
 // and "raft" is the root. docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped backup faultnet logging meter rpc scrub session sockets vfs wal wire workpool",
+	"raft":      "host replica procedure recovery store proto stepped backup faultnet guard logging meter rpc scrub session sockets vfs wal wire workpool",
 	"host":      "replica pulse store proto budget meter vfs wal wire",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",
-	"replica":   "procedure core store proto backup budget buffer meter prefetch quarantine session snapshot vfs wal wire",
+	"replica":   "procedure core store proto backup budget buffer guard meter prefetch quarantine session snapshot vfs wal wire",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
 	"core":      "proto crc32c prefetch quorum wire",
-	"store":     "proto backup snapshot vfs wal wire",
-	"proto":     "crc32c quorum session wire",
+	"store":     "proto backup guard snapshot vfs wal wire",
+	"proto":     "crc32c guard quorum session wire",
 
 	// These know bytes and integers, and nothing of Raft.
 	"backup":     "crc32c vfs",
+	"logging":    "guard",
 	"meter":      "prefetch",
 	"quarantine": "crc32c snapshot vfs wal",
-	"rpc":        "crc32c sockets wire",
+	"rpc":        "crc32c guard sockets wire",
 	"scrub":      "vfs",
 	"session":    "wire",
 	"sim":        "pagestyle",
