@@ -194,6 +194,7 @@ const (
 //	Interval      uint64
 //	Timeout       uint64
 //	CommonKind    uint64
+//	CommonVersion uint64
 type Heartbeat = proto.Heartbeat
 
 // HeartbeatResponse answers a Heartbeat.
@@ -212,6 +213,7 @@ type Heartbeat = proto.Heartbeat
 //	Timeout     uint64
 //	DiskFull    bool
 //	Room        uint64
+//	Version     uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

@@ -195,7 +195,7 @@ func (p *progress) numbers() []uint64 {
 		uint64(p.pace.at), uint64(p.pace.credit), p.pace.grown, proto.BoolToUint(p.paced), uint64(p.slow), uint64(p.penalty),
 		proto.BoolToUint(p.mayHaveRestarted),
 		proto.BoolToUint(p.probing), proto.BoolToUint(p.otherDisk), proto.BoolToUint(p.reading), proto.BoolToUint(p.granted), p.disk,
-		uint64(p.lastKind),
+		uint64(p.lastKind), uint64(p.version),
 		uint64(p.since), proto.BoolToUint(p.removed), uint64(p.removedAt), p.removalRound, proto.BoolToUint(p.knowsRemoval), p.asked,
 		p.answered, p.timed, uint64(p.timedAt), uint64(p.took), uint64(p.quiet))
 }

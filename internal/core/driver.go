@@ -247,6 +247,7 @@ func NewDriver(c *Core, settings DriverSettings) *Driver {
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		admission: admission{granted: math.MaxInt64},
 	}
+	c.version = digestOf(settings.Version)
 	d.holdsCalls = c.isAboutToLead(0) || d.isAboutToFound(0)
 	return d
 }

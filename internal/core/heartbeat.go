@@ -34,7 +34,7 @@ func (c *Core) sendHeartbeatsTo(now time.Duration, peers []*progress) {
 	if c.heartbeatDue = now + interval; c.host.Links != nil { // the leaders of a host share their writes to a socket
 		c.heartbeatDue -= now % interval
 	}
-	if c.renewKindReport(); len(peers) == 0 && len(c.peers) > 0 {
+	if c.renewSupportReport(); len(peers) == 0 && len(c.peers) > 0 {
 		return
 	}
 	c.beginRound(now)
@@ -66,6 +66,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 		p.removalRound = c.round
 	}
 	p.ask(now, c.round)
+	common := c.supported.of(c.configuration)
 	c.send(p.id, &proto.Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.Address, Contacts: p.contacts, Configuration: c.configuration.Index,
@@ -73,7 +74,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
 		Interval: uint64(c.settings.HeartbeatInterval), Timeout: uint64(c.settings.ElectionTimeout),
-		CommonKind: uint64(c.kinds.of(c.configuration)),
+		CommonKind: uint64(common.kind), CommonVersion: uint64(common.version),
 	}, promise{})
 }
 
@@ -83,6 +84,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond proto.Responder) {
 	response := &proto.HeartbeatResponse{Round: r.Round, Incarnation: c.settings.Incarnation, Address: c.settings.Address, LastKind: proto.LastKind}
 	response.Interval, response.Timeout = uint64(c.settings.HeartbeatInterval), uint64(c.settings.ElectionTimeout)
+	response.Version = uint64(c.version)
 	if !r.NoLease {
 		response.Quiet = uint64(c.settings.ElectionTimeout)
 	}
@@ -90,7 +92,7 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 		c.failover.noteHeartbeat(r)
 		c.leaderCommit.record(r.LeaderCommit)
 		c.leaderSeesOtherCluster = r.OtherCluster
-		c.kinds = kindReport{proto.EntryKind(min(r.CommonKind, uint64(proto.LastKind))), r.Configuration}
+		c.supported = supportReportIn(r)
 		c.recordDivergenceReport(r.From, r.DiffersAt)
 		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.last() {
@@ -175,7 +177,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		}
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
-		p.lastKind = response.LastKind
+		p.lastKind, p.version = response.LastKind, versionDigest(response.Version)
 		p.isHasty = response.Timeout < uint64(c.settings.ElectionTimeout)
 		if !p.removed {
 			c.recordDivergenceReport(p.id, response.DiffersAt)

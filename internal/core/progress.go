@@ -15,6 +15,7 @@ type progress struct {
 	disk     uint64          // Header.Disk of messages to it
 	contacts []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
 	lastKind proto.EntryKind // the last kind of entries that it says it understands; 0 for version 0.1.0
+	version  versionDigest   // that it says it runs
 
 	match   proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
 	next    proto.Index // the next entry to send; nextIndex in the thesis

@@ -70,7 +70,8 @@ type Core struct {
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
 	leaderCommit     leaderCommit
-	kinds            kindReport
+	version          versionDigest // of this node
+	supported        supportReport
 	resumption       resumption
 
 	leaderSeesOtherCluster bool // see [clusterSurvey]

@@ -176,17 +176,7 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	if err := c.checkMayChange(0); err != nil {
 		return err
 	}
-	for _, p := range c.peers {
-		switch {
-		case p.removed || p.disk == proto.AwaitedDisk || p.lastKind >= proto.EntryRestorePiece:
-		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
-			return errTooEarly
-		case c.reportedKind(p) < proto.EntryRestorePiece:
-			return fmt.Errorf("%w: member %s has not said that it can restore a backup: update it, start it, or remove it first",
-				proto.ErrUnsupported, p.id)
-		}
-	}
-	return nil
+	return c.checkSupport(now)
 }
 
 // checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
@@ -200,40 +190,6 @@ func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
 		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
 	}
 	return nil
-}
-
-// kindReport is what a leader has said about the kinds of entries that the members of a configuration understand.
-type kindReport struct {
-	common        proto.EntryKind
-	configuration proto.Index
-}
-
-// of returns Heartbeat.CommonKind.
-func (r kindReport) of(c proto.Configuration) proto.EntryKind {
-	if r.configuration != c.Index {
-		return 0
-	}
-	return r.common
-}
-
-// reportedKind returns the last kind of entries that a member has said it understands, to this leader or else to
-// an earlier one. So a member that is down does not keep a new leader from restoring.
-func (c *Core) reportedKind(p *progress) proto.EntryKind {
-	if p.answered > 0 || p.disk == proto.AnyFounder || c.configuration.Origins[p.id].Added > c.kinds.configuration {
-		return p.lastKind
-	}
-	return c.kinds.common
-}
-
-// renewKindReport makes the report for a round of heartbeats.
-func (c *Core) renewKindReport() {
-	common := proto.LastKind
-	for _, p := range c.peers {
-		if !p.removed && p.disk != proto.AwaitedDisk {
-			common = min(common, c.reportedKind(p))
-		}
-	}
-	c.kinds = kindReport{common, c.configuration.Index}
 }
 
 // triesBackup reports whether the state machine has a state that is only being tried, or is about to get one.
@@ -268,6 +224,12 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	}
 	switch {
 	case call.isWhole:
+		if err := c.checkSupport(now); err != nil { // an update may have begun meanwhile
+			if err != errTooEarly {
+				d.failRestore(call, err)
+			}
+			return
+		}
 		call.to = proto.RestoredID(max(c.log.last(), call.Last), c.currentTerm)
 		call.decision = d.proposeRestore(now, proto.Restore{From: call.began.Index, To: call.to})
 	case !call.reading && c.log.last() < min(d.applied, c.log.durable)+restoreWindow:

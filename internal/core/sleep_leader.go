@@ -30,7 +30,7 @@ type leaderSleep struct {
 type leaderNews struct {
 	term      proto.Term
 	last      proto.Index
-	kinds     kindReport
+	supported supportReport
 	readRound uint64
 }
 
@@ -68,11 +68,11 @@ func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
 		d.wakeLeader()
 		return false
 	}
-	if news := (leaderNews{c.currentTerm, c.log.last(), c.kinds, c.readRound}); news != s.news {
+	if news := (leaderNews{c.currentTerm, c.log.last(), c.supported, c.readRound}); news != s.news {
 		d.wakeLeader()
 		s.news, s.since, s.round, c.newsRound = news, now, c.round, c.round+1
 	}
-	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || c.kinds.configuration != c.configuration.Index {
+	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || c.supported.configuration != c.configuration.Index {
 		return false
 	}
 	if s.peers == nil {

@@ -188,6 +188,8 @@ type Heartbeat struct {
 	Interval, Timeout uint64
 	// CommonKind is the last kind of entries that the members of Configuration are known to understand, or 0.
 	CommonKind uint64
+	// CommonVersion is the HeartbeatResponse.Version that these members have in common, or 1 if they have none.
+	CommonVersion uint64
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -207,7 +209,7 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
 	c.address(&m.Cluster)
-	c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind)
+	c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -247,6 +249,8 @@ type HeartbeatResponse struct {
 	DiskFull bool
 	// Room is for how many bytes of commands it has room, at least 1. It is 0 if the responder knows no limit.
 	Room uint64
+	// Version is a digest of its ApplicationVersion, or 0 if that is empty. Releases up to 0.3.0 send 0.
+	Version uint64
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -259,14 +263,14 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	if !c.reading && !m.DiskFull && m.Room == 0 {
+	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
 		return
 	}
 	number(c, &m.Interval)
 	number(c, &m.Timeout)
 	c.flag(&m.DiskFull)
-	c.trailingNumbers(&m.Room)
+	c.trailingNumbers(&m.Room, &m.Version)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
