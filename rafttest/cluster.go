@@ -180,7 +180,7 @@ func (c *Cluster) Restart(i int) {
 	}
 	state, err := m.storage.Load()
 	c.check(i, err)
-	m.replica, err = openReplica(c.open, m.dir, i, c.ledger)
+	m.replica, err = openReplica(c.open, m.dir, false, i, c.ledger)
 	c.check(i, err)
 	node, err := c.newNode(i)
 	if err != nil {

@@ -83,7 +83,7 @@ func TestNearExtensionsAreNamed(t *testing.T) {
 
 func TestCommonNamesAloneAreNoExtension(t *testing.T) {
 	for _, m := range []raft.StateMachine{syncOfAFile{}, indexGetter{}} {
-		_, err := openMachine(returning(m), t.TempDir())
+		_, err := openMachine(returning(m), t.TempDir(), false)
 		require.NoError(t, err)
 	}
 }

@@ -22,7 +22,8 @@ type machine struct {
 	closed bool
 }
 
-func openMachine(open opener, dir string) (*machine, error) {
+// openMachine opens a machine. With isPartial its last restore was interrupted, so it need not know its index.
+func openMachine(open opener, dir string, isPartial bool) (*machine, error) {
 	if open == nil {
 		return nil, errors.New("open is nil")
 	}
@@ -35,7 +36,7 @@ func openMachine(open opener, dir string) (*machine, error) {
 	}
 	m := &machine{user: user, dir: dir}
 	if d := m.durable(); d != nil { // a node asks first, so a machine may load its state then
-		if m.opened, err = d.AppliedIndex(); err != nil {
+		if m.opened, err = d.AppliedIndex(); err != nil && !isPartial {
 			return nil, errors.Join(fmt.Errorf("AppliedIndex: %w", err), m.close())
 		}
 	}
@@ -102,6 +103,29 @@ func (m *machine) restore(snapshot []byte) error {
 		return streaming.RestoreFrom(context.Background(), bytes.NewReader(snapshot))
 	}
 	return m.user.Restore(snapshot)
+}
+
+var errInterrupted = errors.New("the restore was interrupted")
+
+// restorePart is restore for a node that stops after so many bytes of the snapshot. Only a streaming machine
+// notices that. Like a node, it ignores what the machine returns.
+func (m *machine) restorePart(snapshot []byte, length int) {
+	streaming, ok := m.user.(raft.StreamingStateMachine)
+	if !ok {
+		_ = m.user.Restore(snapshot)
+		return
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	_ = streaming.RestoreFrom(ctx, io.MultiReader(bytes.NewReader(snapshot[:length]), interruption(stop)))
+}
+
+// interruption is a reader that ends a context, and fails.
+type interruption context.CancelFunc
+
+func (stop interruption) Read([]byte) (int, error) {
+	stop()
+	return 0, errInterrupted
 }
 
 var errNoChecksum = errors.New("the state machine has no checksum")

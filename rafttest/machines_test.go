@@ -233,6 +233,50 @@ func (m *viewTable) RestoreFrom(_ context.Context, r io.Reader) error {
 	return errors.Join(err, m.table.Restore(data))
 }
 
+// streamTable is durable, and receives a snapshot in a scratch file. It knows no index while that exists.
+type streamTable struct{ fileTable }
+
+func streamed(m *table) (raft.StateMachine, error) {
+	_, err := onFile(m)
+	return streamTable{fileTable{m}}, err
+}
+
+func (m streamTable) scratch() string { return filepath.Join(m.dir, "scratch") }
+
+func (m streamTable) AppliedIndex() (raft.Index, error) {
+	if _, err := os.Stat(m.scratch()); err == nil {
+		return 0, errors.New("a restore is unfinished")
+	}
+	return m.Index, nil
+}
+
+func (m streamTable) CaptureSnapshot() (raft.SnapshotView, error) {
+	state, err := m.Snapshot()
+	return bytesView(state), err
+}
+
+func (m streamTable) RestoreFrom(_ context.Context, r io.Reader) error {
+	var data []byte
+	if m.bug == "keeps its scratch file" {
+		data, _ = os.ReadFile(m.scratch())
+	}
+	more, err := io.ReadAll(r)
+	data = append(data, more...)
+	if err = errors.Join(err, os.WriteFile(m.scratch(), data, 0o600)); err != nil {
+		return err
+	}
+	return errors.Join(m.Restore(data), os.Remove(m.scratch()))
+}
+
+type bytesView []byte
+
+func (v bytesView) WriteTo(_ context.Context, w io.Writer) error {
+	_, err := w.Write(v)
+	return err
+}
+
+func (bytesView) Close() error { return nil }
+
 type view struct {
 	table *table
 	mu    *sync.Mutex
@@ -251,5 +295,5 @@ func (v view) Close() error                             { return nil }
 
 var rightMachines = map[string]opener{
 	"plain": opens(plain, ""), "silent": opens(silent, ""), "on file": opens(onFile, ""), "viewed": opens(viewed, ""),
-	"journaled": opens(journaled, ""),
+	"journaled": opens(journaled, ""), "streamed": opens(streamed, ""),
 }

@@ -16,10 +16,13 @@ type replica struct {
 	busy   chan struct{} // a lock; a wait for a mutex would stop the clock of a bubble
 
 	applied func([]raft.Command, []raft.ApplyResult) // called under the lock after each batch; may be nil
+
+	// interrupts says whether a restore is to end early, and after how many bytes. It may be nil.
+	interrupts func(size int) (length int, ok bool)
 }
 
-func openReplica(open opener, dir string, member int, l *ledger) (*replica, error) {
-	m, err := openMachine(open, dir)
+func openReplica(open opener, dir string, isPartial bool, member int, l *ledger) (*replica, error) {
+	m, err := openMachine(open, dir, isPartial)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +65,12 @@ func (r *replica) Snapshot() ([]byte, error) {
 
 func (r *replica) Restore(snapshot []byte) error {
 	defer r.lock()()
+	if r.interrupts != nil {
+		if length, ok := r.interrupts(len(snapshot)); ok {
+			r.restorePart(snapshot, length)
+			return errInterrupted
+		}
+	}
 	return r.restore(snapshot)
 }
 

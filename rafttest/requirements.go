@@ -44,6 +44,9 @@ var requirements = []requirement{
 		"The machine applied or restored Before, synced, and was reopened during Between. It continued after its AppliedIndex."},
 	{name: restoreReplaces, check: checkReplacingFiles},
 	{name: nothingKept, check: checkLateUse},
+	{"an interrupted restore can be repeated", checkInterrupted,
+		"The restore of a snapshot of Before was interrupted, and a durable machine was reopened. " +
+			"It restored that snapshot again, or one that includes Between, and applied the rest."},
 }
 
 // handovers bounds the restores or crashes in a row, because opening a durable machine may be slow.
@@ -223,7 +226,7 @@ func checkDurable(r *trial) {
 	s = s.afterCrash(synced).advance(r.after)
 	if _, closes := s.user.(io.Closer); closes {
 		must("Close: ", s.close())
-		s = r.openAt(s.dir).resume(synced, indexAfter(s.next))
+		s = r.openAt(s.dir, false).resume(synced, indexAfter(s.next))
 	}
 	s.finish()
 }
@@ -240,7 +243,7 @@ func (s *subject) sync() raft.Index {
 func (s *subject) afterCrash(synced raft.Index) *subject {
 	dir, err := s.crash()
 	must("", err)
-	return s.trial.openAt(dir).resume(synced, indexAfter(s.next))
+	return s.trial.openAt(dir, false).resume(synced, indexAfter(s.next))
 }
 
 // resume makes a machine that was just opened continue after its index.

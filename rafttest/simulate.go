@@ -57,8 +57,8 @@ type Operation struct {
 }
 
 // Simulate tests a state machine in simulated runs of a cluster of three or five. Clients propose what command
-// draws, while the network, processes, disks and clocks fail, and members are replaced. Then the faults end. The
-// test fails if replies or checksums ever differ, if the machine stops a node, if the members do not catch up, or
+// draws, while the network, processes, disks and clocks fail, restores are interrupted, and members are replaced. Then the faults
+// end. The test fails if replies or checksums ever differ, if the machine stops a node, if the members do not catch up, or
 // if the Judge returns an error. It also fails if the machine refuses every command of all runs, or if none changes
 // its state.
 //

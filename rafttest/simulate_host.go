@@ -26,6 +26,8 @@ type host struct {
 	joins   bool        // it has lost a disk
 	lost    bool        // and stays down until its member is removed
 
+	isPartial bool // its last restore was interrupted
+
 	frozen, hung        bool
 	slowDisk, slowApply float64
 	inWrite             func() // a fault that waits for the next write
@@ -35,16 +37,17 @@ func (h *host) newDisk() {
 	_ = os.RemoveAll(h.dir) // only to save space: the test removes what is left
 	dir, err := os.MkdirTemp(h.root, "")
 	must("", err)
-	h.disk, h.dir = vfs.NewMemory(), dir
+	h.disk, h.dir, h.isPartial = vfs.NewMemory(), dir, false
 }
 
 func (h *host) start() {
 	if h.process != nil || h.lost {
 		return
 	}
-	r, err := openReplica(h.open, h.dir, h.number, h.ledger)
+	r, err := openReplica(h.open, h.dir, h.isPartial, h.number, h.ledger)
 	must("", err)
 	r.applied = func(commands []raft.Command, results []raft.ApplyResult) { h.record(r, commands, results) }
+	r.interrupts = h.interrupts
 	config := configOf(h.number, len(h.hosts), h.joins)
 	config.SnapshotEntries, config.TrailingEntries = 5+h.random.IntN(60), 1+h.random.IntN(10)
 	config.SegmentBytes, config.CompareInterval = 16<<10, -1
@@ -54,6 +57,15 @@ func (h *host) start() {
 	p.node, err = stepped.Start(convert(config, r.forNode()), p)
 	must(r.name+" does not start: ", err)
 	p.alarm = h.world.After(0, p.Wake)
+}
+
+// interrupts ends some restores early, while there are faults.
+func (h *host) interrupts(size int) (length int, ok bool) {
+	if h.isPartial = h.world.Now() < faultyTime && h.random.IntN(3) == 0; !h.isPartial {
+		return 0, false
+	}
+	h.world.Count("restores interrupted")
+	return h.random.IntN(size + 1), true
 }
 
 // crash ends the process. The mode says what the node's disk keeps of unsynced writes.
@@ -106,6 +118,11 @@ func (p *process) turn() {
 	deadline, err := p.node.Turn()
 	if errors.Is(err, vfs.ErrIO) {
 		p.crash(vfs.CrashKill, 0)
+		return
+	}
+	if errors.Is(err, errInterrupted) {
+		p.crash(vfs.CrashKill, 0)
+		p.world.After(p.upTo(time.Second), p.start)
 		return
 	}
 	must(p.replica.name+" has stopped: ", err)

@@ -19,7 +19,7 @@ var runs = flag.Uint64("runs", testenv.Size[uint64](1, 4), "how many runs of eac
 func TestASeedGivesTheSameRun(t *testing.T) {
 	t.Parallel()
 	counts, seed := map[string]int{}, uint64(0)
-	for _, name := range []string{"plain", "on file", "viewed"} {
+	for _, name := range []string{"plain", "on file", "viewed", "streamed"} {
 		for range *runs {
 			seed++
 			a, b := newRun(seed, t.TempDir(), rightMachines[name], draw), newRun(seed, t.TempDir(), rightMachines[name], draw)
@@ -31,13 +31,13 @@ func TestASeedGivesTheSameRun(t *testing.T) {
 			}
 		}
 	}
-	for _, what := range []string{"crashes", "members replaced", "messages lost", "messages cut off"} {
+	for _, what := range []string{"crashes", "restores interrupted", "members replaced", "messages lost", "messages cut off"} {
 		require.Positive(t, counts[what], what)
 	}
 }
 
 func TestTheReportedSeedReplaysAFailure(t *testing.T) {
-	wrong := []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close")}
+	wrong := []opener{opens(plain, "forgets"), opens(silent, "merges"), opens(onFile, "writes in Close"), opens(streamed, "keeps its scratch file")}
 	for i, open := range testenv.Size(wrong[:1], wrong) {
 		report := reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Lives: 100}) })
 		found := regexp.MustCompile(`Seed: (\d+)`).FindStringSubmatch(report)

@@ -33,6 +33,7 @@ const (
 //   - a snapshot does not change
 //   - restore replaces everything
 //   - the index of a durable machine survives crashes
+//   - an interrupted restore can be repeated
 //
 // A failure names the requirement, and prints the shortest failing sequence that was found as a test to paste. The
 // commands are the same each time. A slow machine gets fewer of them, because no new round begins after four

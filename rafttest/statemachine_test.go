@@ -124,6 +124,7 @@ func TestWrongMachinesAreCaught(t *testing.T) {
 		{onFile, "merges", "restore replaces", 4},
 		{onFile, "writes in Close", "the index of a durable", 1},
 		{onFile, "loses effects", "the index of a durable", 2},
+		{streamed, "keeps its scratch file", "an interrupted restore", 1},
 	} {
 		if covered[c.requirement] && !testenv.Full() {
 			continue

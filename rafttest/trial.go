@@ -92,11 +92,11 @@ type subject struct {
 func (r *trial) fresh() *subject {
 	dir, err := os.MkdirTemp(r.root, "")
 	must("", err)
-	return r.openAt(dir)
+	return r.openAt(dir, false)
 }
 
-func (r *trial) openAt(dir string) *subject {
-	m, err := openMachine(r.open, dir)
+func (r *trial) openAt(dir string, isPartial bool) *subject {
+	m, err := openMachine(r.open, dir, isPartial)
 	must("", err)
 	r.machines = append(r.machines, m)
 	return &subject{machine: m, trial: r}
