@@ -125,6 +125,7 @@ type Header = proto.Header
 //	Kind       ForwardKind
 //	Payload    []byte
 //	SenderTerm Term
+//	Stamp      []byte
 type ForwardRequest = proto.ForwardRequest
 
 // ForwardResponse answers a ForwardRequest.

@@ -58,6 +58,9 @@ func (p *admitMember) next(m *StepContext) Action {
 		return p.begin(m)
 	case admitRelaying:
 		_, err := m.answer(p.relay)
+		if r := m.Result.Response; isStale(r) {
+			return Finish{proto.Result{Term: r.Term, Response: r.Payload}, err}
+		}
 		return fail(err)
 	case admitAskingApplication:
 		if m.Result.Err != nil {
@@ -89,8 +92,8 @@ func (p *admitMember) begin(m *StepContext) Action {
 		p.state, p.relay = admitRelaying, m.Leader
 		header := m.headerTo(m.Leader)
 		header.Disk = 0
-		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload},
-			Timeout: 10 * m.ElectionTimeout}
+		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload, Stamp: p.request.Stamp},
+			Timeout: 10 * m.ElectionTimeout, IsRelayed: true}
 	default:
 		m.emit(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
 		return fail(&proto.NotLeaderError{})
@@ -136,11 +139,13 @@ func (p *admitMember) decide(m *StepContext) Action {
 	p.consent = consent{s.Generation, j.Disk}
 	isSameAddress, isNewDisk := s.Address == j.Member.Address, s.IsVacant || proto.DisksDiffer(s.Disk, j.Disk)
 	isGranted := isSameAddress && j.Member.Role >= s.Intended().Role
-	switch {
+	switch refusal := m.refuseIfStale(p.request, j.Member.ID); {
 	case isGranted && (s.IsMember() && s.Disk == j.Disk || s.IsVacant && s.Intent.Disk == j.Disk):
 		p.state = admitEnsuring
 		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(core.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
 		return p.stepDelegate(m)
+	case refusal != nil:
+		return refusal
 	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
 		return p.ensure(m)
 	case isSameAddress && s.Disk == proto.AnyFounder && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding

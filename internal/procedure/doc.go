@@ -9,6 +9,7 @@
 //   - found.go, found_attempt.go: waiting nodes found a cluster because a caller lists them.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these
 //     calls on the leader. forward.go: any call at the leader. forward_attempt.go: one that a session retries.
+//     stamp.go: how the leader recognizes a request that is late.
 //   - repair.go, after_repair.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
 //
 // # How a wiped member returns

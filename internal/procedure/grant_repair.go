@@ -55,6 +55,9 @@ func (p *grantRepair) Step(m *StepContext) Action {
 	}
 	switch p.state++; p.state {
 	case grantAskingApplication:
+		if refusal := m.refuseIfStale(p.request, id); refusal != nil {
+			return refusal
+		}
 		if p.generation = s.Generation; s.Intent.Stage != proto.StageMayRepair {
 			member := s.Intended()
 			return AskAdmit{proto.JoinRequest{Member: member, Current: &member, NewDisk: true}}

@@ -57,6 +57,7 @@ type memberCallOnLeader struct {
 	deadline   time.Duration // of the caller; 0: it has none
 	mayForward bool          // without Config.ForwardAll too
 	chosen     Procedure
+	began      proto.Index // the configuration at the first step
 }
 
 // NewLeaderCall returns the procedure of a call about members. A deadline of 0 means none.
@@ -65,17 +66,22 @@ func NewLeaderCall(kind proto.ForwardKind, c proto.MemberCall, deadline time.Dur
 }
 
 func (p *memberCallOnLeader) Step(m *StepContext) Action {
-	if p.chosen != nil {
-		return p.chosen.Step(m)
+	if p.chosen == nil {
+		p.chosen, p.began = p.choose(m), m.Configuration.Index
 	}
-	p.chosen = ForMemberCall(p.kind, p.call)
-	if (p.mayForward || m.ForwardsAll) && m.Role != proto.Leader && m.Leader != "" {
-		if p.deadline > 0 {
-			p.call.Timeout = max(1, p.deadline-m.Now)
-		}
-		p.chosen = &forwardCall{leader: m.Leader, kind: p.kind, payload: p.call.Marshal()}
+	next := p.chosen.Step(m)
+	m.countIfConfirmed(next, p.began, subjectsOf(p.kind, p.call))
+	return next
+}
+
+func (p *memberCallOnLeader) choose(m *StepContext) Procedure {
+	if !p.mayForward && !m.ForwardsAll || m.Role == proto.Leader || m.Leader == "" {
+		return ForMemberCall(p.kind, p.call)
 	}
-	return p.chosen.Step(m)
+	if p.deadline > 0 {
+		p.call.Timeout = max(1, p.deadline-m.Now)
+	}
+	return &forwardCall{leader: m.Leader, kind: p.kind, payload: p.call.Marshal()}
 }
 
 // forwardedMemberCall makes a call about members for another member.
@@ -95,12 +101,17 @@ func (p *forwardedMemberCall) Step(m *StepContext) Action {
 		return fail(err)
 	case !caller.IsMember() || p.request.Incarnation > 0 && proto.DisksDiffer(caller.Disk, p.request.Incarnation):
 		return fail(fmt.Errorf("%w: %s, which asks for a change", proto.ErrUnknownMember, p.request.From))
+	case m.Role != proto.Leader: // the call is never forwarded again
+		return fail(&proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress})
 	case c.Basis > 0 && m.Configuration.Index > c.Basis:
 		return fail(fmt.Errorf("%w: entry %d has changed the members since the call was sent", proto.ErrChangeInProgress, m.Configuration.Index))
 	case c.Timeout > 0:
 		m.Deadline = m.Now + min(c.Timeout, maxCallTime)
 	}
-	p.chosen = ForMemberCall(p.request.Kind, c)
+	if refusal := m.refuseIfStale(p.request, subjectsOf(p.request.Kind, c)...); refusal != nil {
+		return refusal
+	}
+	p.chosen = &memberCallOnLeader{kind: p.request.Kind, call: c}
 	return p.chosen.Step(m)
 }
 

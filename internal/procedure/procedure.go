@@ -51,6 +51,8 @@ type StepContext struct {
 	Now    time.Duration
 	Result ActionResult
 
+	Confirmations *Confirmations // shared by the procedures of a replica
+
 	// Ended is why the caller has stopped waiting, or the node has stopped; nil: neither. From then on
 	// every action fails, unless IsLasting is set.
 	Ended error
@@ -116,6 +118,8 @@ type (
 		Request *proto.ForwardRequest
 		Timeout time.Duration
 		Address string // where to call between two disks
+
+		IsRelayed bool // for another node, which sets the stamp and renews it
 	}
 	// AskAdmit calls Config.Admit.
 	AskAdmit struct{ Request proto.JoinRequest }

@@ -17,7 +17,7 @@ type MemberCall struct {
 	Timeout  time.Duration // until the caller's deadline; 0: it has none
 
 	// Basis is the commit index of a caller that may repeat the call. The leader refuses it if the members have
-	// changed since, so that an attempt that is late in the network undoes no later call. 0: none.
+	// changed since. It takes the place of ForwardRequest.Stamp if either end runs version 0.3.0. 0: none.
 	Basis Index
 }
 

@@ -522,6 +522,8 @@ type ForwardRequest struct {
 	Payload []byte
 
 	SenderTerm Term // with ForwardReadIndex: the sender's term after all its reads had begun; 0: not sent
+
+	Stamp []byte // of a call that changes the members or the leader, which refuses it if it is late; empty: not sent
 }
 
 func (m *ForwardRequest) fields(c *codec) {
@@ -530,6 +532,9 @@ func (m *ForwardRequest) fields(c *codec) {
 	c.bytes(&m.Payload)
 	c.headerTail(&m.Header)
 	number(c, &m.SenderTerm)
+	if c.reading || len(m.Stamp) > 0 {
+		c.bytes(&m.Stamp)
+	}
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -239,7 +239,7 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 // ifSet are the fields that are written only if they, or later ones, are set.
-var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version"}
+var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp"}
 
 // withAllFields sets the fields in ifSet, as a later release does that writes further ones.
 func withAllFields(m anyMessage) anyMessage {
@@ -249,6 +249,8 @@ func withAllFields(m anyMessage) anyMessage {
 			field.SetUint(1)
 		case field.Kind() == reflect.Bool:
 			field.SetBool(true)
+		case field.IsValid() && name == "Stamp":
+			field.SetBytes([]byte{1})
 		case field.IsValid():
 			field.Set(reflect.ValueOf([]string{"w"}))
 		}

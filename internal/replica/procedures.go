@@ -28,9 +28,10 @@ type Task struct {
 	isClaimed atomic.Bool // by its first step, or by a caller that cancels before that
 
 	// Owned by the turns.
-	serial    int    // of the action under way; results of earlier ones are dropped
-	abandon   func() // ends that action; nil: none is under way
-	isAChange bool   // that action may change something
+	action    procedure.Action // the last one that has begun
+	serial    int              // of the action under way; results of earlier ones are dropped
+	abandon   func()           // ends that action; nil: none is under way
+	isAChange bool             // that action may change something
 	isLasting bool
 	alarm     time.Duration // 0: none
 	deadline  time.Duration // 0: none
@@ -51,6 +52,8 @@ type tasks struct {
 	over    int           // how many of them have ended
 	alarm   time.Duration // none of them is due before
 	events  []core.Event  // that they have for the driver
+
+	confirmations procedure.Confirmations
 
 	onCall atomic.Pointer[func(procedure.ActionResult)] // ends a wait for a call; nil: there is none
 
@@ -147,9 +150,25 @@ func (r *Replica) deliver(now time.Duration, updates []taskEvent) {
 		case e.serial > 0 && e.serial == t.serial:
 			t.abandon()
 			t.abandon = nil
-			r.stepTask(now, t, e.ActionResult)
+			r.endAction(now, t, e.ActionResult)
 		}
 	}
+}
+
+// endAction steps a task with the outcome of its action. A call whose stamp was refused has changed nothing, and is
+// made again while its caller waits.
+func (r *Replica) endAction(now time.Duration, t *Task, outcome procedure.ActionResult) {
+	if call, isCall := t.action.(procedure.AskPeer); isCall {
+		if again, isDue := call.Restamped(outcome.Response); isDue {
+			if m := (procedure.StepContext{Ended: r.endCause(now, t)}); r.mustEnd(t, &m) {
+				r.stepTask(now, t, r.failAction(t, &m))
+			} else {
+				r.executeAction(t, again)
+			}
+			return
+		}
+	}
+	r.stepTask(now, t, outcome)
 }
 
 func (q *tasks) schedule(now time.Duration, t *Task) {
@@ -221,7 +240,7 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 			return
 		}
 		if !r.mustEnd(t, m) {
-			r.executeAction(t, next)
+			r.executeAction(t, m.Stamped(next))
 			r.tasks.schedule(now, t)
 			return
 		}
@@ -230,7 +249,7 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 }
 
 func (r *Replica) fillStepContext(m *procedure.StepContext, now time.Duration, t *Task, last procedure.ActionResult) {
-	*m = procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t)}
+	*m = procedure.StepContext{Settings: &r.settings.Procedures, Now: now, Result: last, Ended: r.endCause(now, t), Confirmations: &r.tasks.confirmations}
 	switch {
 	case r.state == stateServing:
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
@@ -286,6 +305,7 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 	if next == (procedure.KeepWaiting{}) || next == (procedure.Pause{}) {
 		return
 	}
+	t.action = next
 	serial := t.serial
 	report := func(o procedure.ActionResult) { _ = r.postToTask(taskEvent{t, serial, o}) }
 	if a, ok := next.(procedure.Await); ok {
