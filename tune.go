@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 	"slices"
@@ -78,22 +79,60 @@ func (t *tuning) adopt(wanted Config) (next Config, fixed []string) {
 	return next.withDefaults(), fixed
 }
 
-// isSameSetting compares two values of a field. It follows no pointer, because a Storage or a Logger is in use.
+// isSameSetting compares two values of a field. Maps and slices are compared by content, because Tune has cloned them.
 func isSameSetting(a, b reflect.Value) bool {
-	switch {
-	case a.Kind() == reflect.Func:
-		return closureOf(a) == closureOf(b)
-	case a.Comparable() && b.Comparable():
-		return a.Equal(b)
-	default:
+	switch a.Kind() {
+	case reflect.Map:
 		return reflect.DeepEqual(a.Interface(), b.Interface())
+	case reflect.Slice:
+		isSame := a.Len() == b.Len()
+		for i := 0; isSame && i < a.Len(); i++ {
+			isSame = isIdentical(a.Index(i), b.Index(i)) || reflect.DeepEqual(a.Index(i).Interface(), b.Index(i).Interface())
+		}
+		return isSame
+	default:
+		return isIdentical(a, b)
 	}
 }
 
-// closureOf identifies a function together with what it has captured. Value.Pointer is the same for all closures of
-// one function literal.
-func closureOf(f reflect.Value) unsafe.Pointer {
-	variable := reflect.New(f.Type())
-	variable.Elem().Set(f)
-	return *(*unsafe.Pointer)(variable.UnsafePointer())
+// isIdentical reports whether one value could be a copy of the other. Unlike ==, it works for any type, and holds
+// for NaN. It follows no reference, because a Storage or a Logger is in use.
+func isIdentical(a, b reflect.Value) bool {
+	a, b = asVariable(a), asVariable(b)
+	parts, part := 0, reflect.Value.Field
+	switch a.Kind() {
+	case reflect.String:
+		return a.String() == b.String()
+	case reflect.Interface:
+		if a.IsNil() || b.IsNil() {
+			return a.IsNil() == b.IsNil()
+		}
+		return a.Elem().Type() == b.Elem().Type() && isIdentical(a.Elem(), b.Elem())
+	case reflect.Struct:
+		parts = a.NumField()
+	case reflect.Array:
+		parts, part = a.Len(), reflect.Value.Index
+	default: // the bits of a function differ for each closure, unlike Value.Pointer
+		return bytes.Equal(bitsOf(a), bitsOf(b))
+	}
+	for i := range parts {
+		if !isIdentical(part(a, i), part(b, i)) {
+			return false
+		}
+	}
+	return true
+}
+
+// asVariable returns a value in a form that has an address and may be read, also if it is an unexported field.
+func asVariable(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
+	}
+	variable := reflect.New(v.Type()).Elem()
+	variable.Set(v)
+	return variable
+}
+
+func bitsOf(variable reflect.Value) []byte {
+	return unsafe.Slice((*byte)(variable.Addr().UnsafePointer()), variable.Type().Size())
 }
