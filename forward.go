@@ -77,10 +77,10 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 }
 
 // forward proposes at the leader, once, and waits until the entry is also applied on this node.
-func (n *Node) forward(ctx context.Context, leader NodeID, kind ForwardKind, data []byte, timeouts int) (Result, error) {
-	values := n.replica.WatchValues()
+func (n *Node) forward(ctx context.Context, leader NodeID, kind EntryKind, data []byte, timeouts int) (Result, error) {
+	values := n.replica.WatchValues(kind, data)
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	result, err := n.runProcedure(ctx, procedure.NewAttempt(leader, kind, bytes.Clone(data), timeouts))
+	result, err := n.runProcedure(ctx, procedure.NewAttempt(leader, forwardKinds[kind], bytes.Clone(data), timeouts))
 	result.Value = values.End(result.Index)
 	return result, err
 }
@@ -95,7 +95,7 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 		n.forwards.Add(-1)
 		return ErrOverloaded
 	}
-	values := n.replica.WatchValues()
+	values := n.replica.WatchValues(EntryCommand, command)
 	n.replica.Begin(context.Background(), procedure.NewForward(leader, ForwardPropose, command), func(result proto.Result, err error) {
 		n.forwards.Add(-1)
 		result.Value = values.End(result.Index)

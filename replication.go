@@ -49,7 +49,7 @@ func (n *Node) attempt(ctx context.Context, kind EntryKind, data []byte, timeout
 	}
 	var elsewhere *NotLeaderError // on the heap
 	if errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-		return n.forward(ctx, elsewhere.Leader, forwardKinds[kind], data, timeouts)
+		return n.forward(ctx, elsewhere.Leader, kind, data, timeouts)
 	}
 	return result, err
 }

@@ -143,7 +143,7 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 // proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
 // is in the log twice.
 func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (result Result, err error) {
-	values := n.replica.WatchValues()
+	values := n.replica.WatchValues(kind, data)
 	defer func() {
 		if value := values.End(result.Index); result.Value == nil { // an earlier attempt may have executed the command
 			result.Value = value

@@ -238,6 +238,6 @@ type Result struct {
 	// Value is ApplyResult.Value from the state machine of this node, also for a forwarded command. It is never
 	// encoded. It is nil unless this node executed the command during the call. So it is nil for a command that
 	// an earlier call executed in its session, and for one that reached this node inside a snapshot. A call that
-	// forwards or retries also loses it if 65,536 later commands have had values by the time it ends.
+	// is forwarded without a session also loses it if 65,536 later commands with the same bytes have had values by the time it ends.
 	Value any `json:"-" msgpack:"-"`
 }

@@ -215,7 +215,7 @@ func (a *applier) applyChunk() error {
 		return err
 	}
 	a.finishSessions()
-	a.values.add(a.commands, a.results)
+	a.values.add(a.commands, a.results, a.steps)
 	a.answering = true
 	a.answer()
 	a.answering = false

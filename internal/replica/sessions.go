@@ -19,8 +19,9 @@ import (
 type sessionStep struct {
 	proto.EntryID
 	session.Step
-	invalid error // why the entry cannot be read
-	value   any   // of the command, if this entry executes it
+	place   proto.SessionPlace // of a command
+	invalid error              // why the entry cannot be read
+	value   any                // of the command, if this entry executes it
 }
 
 // sessionStepOf passes an entry to a table, and returns the command in it.
@@ -38,7 +39,7 @@ func sessionStepOf(t *session.Table, entry proto.LogEntry) (step sessionStep, co
 		var c proto.SessionCommand
 		if step.invalid = c.Unmarshal(entry.Data); step.invalid == nil {
 			step.Step = t.Execute(at, session.Command{Session: uint64(c.Session), Sequence: c.Sequence, FirstAwaited: c.FirstAwaited})
-			command = c.Command
+			step.place, command = c.SessionPlace, c.Command
 		}
 	case proto.EntryCloseSession:
 		var c proto.SessionClosing

@@ -1,0 +1,70 @@
+package raft_test
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// valueMaker gives each command a new value, and knows which of them are still in memory.
+type valueMaker struct {
+	counting
+	mu   sync.Mutex
+	made []weak.Pointer[[64]byte]
+}
+
+func (m *valueMaker) ApplyBatch(_ []raft.Command, results []raft.ApplyResult) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := range results {
+		value := new([64]byte)
+		m.made, results[i].Value = append(m.made, weak.Make(value)), value
+	}
+}
+
+func (m *valueMaker) kept() (n int) {
+	runtime.GC()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.made {
+		if p.Value() != nil {
+			n++
+		}
+	}
+	return n
+}
+
+func TestWaitingCallKeepsNoValuesOfOthers(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, machine: func(raft.NodeID) raft.StateMachine { return new(valueMaker) }})
+		c.makeLeader("a")
+		waiting, other := c.session("b"), c.session("a")
+		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isCall := forwardedCallIn(message)
+			return raft.Verdict{Drop: isCall}
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go waiting.Propose(ctx, []byte("increment"))
+		c.proposeLater(ctx, "b", "own")
+		c.node("b").ProposeAsync([]byte("own too"), nil)
+		time.Sleep(heartbeat)
+		for range 10 {
+			c.propose("a", "increment")
+			for _, command := range []string{"increment", "own"} {
+				_, err := other.Propose(t.Context(), []byte(command))
+				require.NoError(t, err)
+			}
+		}
+		time.Sleep(2 * heartbeat)
+		require.Zero(t, c.members["b"].machine.(*valueMaker).kept())
+	})
+}
