@@ -21,6 +21,7 @@ type MembershipView struct {
 	Committed          proto.Configuration
 	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
 	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
+	FirstName          string       // see [proto.Learned]
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
 	KnowsNone bool
@@ -35,6 +36,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s := MembershipView{Counts: c.Counts(c.configuration), IsSettled: c.isConfigurationFinal(), NewLeader: d.addresses.newLeader.ID}
 	s.HasCommittedInTerm, s.Committed = c.committedInTerm(), c.ConfigurationAt(c.commitIndex)
 	s.WithholdsState, s.MayBeCopy = c.withholdsState(), c.claimedName() != ""
+	s.FirstName = c.learned.FirstName
 	s.Follows = c.hasLeaderContact && now < max(c.leaderContact, d.lastPulse())+c.settings.ElectionTimeout
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
 	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil

@@ -31,6 +31,7 @@ type DamagedSnapshot struct {
 // Resume makes a new driver continue with what its node has found.
 func (d *Driver) Resume(found RecoveredState) {
 	c := d.core
+	c.keepFirstName()
 	c.recordName()
 	c.partial, d.compaction.size, d.kept = found.Partial, found.SnapshotBytes, found.Kept
 	for _, snapshot := range found.Damaged {
@@ -41,6 +42,14 @@ func (d *Driver) Resume(found RecoveredState) {
 		c.commitTo(found.Applied) // a state machine is given only committed entries
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.log.compacted.Index, c.snapshot.Index))}
+	}
+}
+
+// keepFirstName records the cluster name that a disk is about to give up, if that is the first. The fingerprint is a
+// hash of the name at the founding, so Node.Found needs it to recognize its list.
+func (c *Core) keepFirstName() {
+	if l := &c.learned; l.FirstName == "" && l.LastUse.Cluster != c.settings.Cluster && !c.isNew() {
+		l.FirstName = l.LastUse.Cluster // recordName has it saved
 	}
 }
 

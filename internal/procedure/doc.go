@@ -7,6 +7,7 @@
 //   - procedure.go: steps and actions. step_names.go: the names of the steps, for the simulation.
 //   - join.go, join_pace.go, founding.go, invite.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
 //   - found.go, found_attempt.go: waiting nodes found a cluster because a caller lists them.
+//     found_name.go: a member recognizes that list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these
 //     calls on the leader. forward.go: any call at the leader. forward_attempt.go: one that a session retries.
 //     stamp.go: how the leader recognizes a request that is late.

@@ -21,6 +21,8 @@ type foundCluster struct {
 	giveUpAt    time.Duration // unless the caller has a deadline; 0 before the first step
 	mayHaveDone bool          // a commit was sent
 	lastError   error
+
+	nameSearch *nameSearch // nil while this node belongs to no cluster, or to that of the attempt
 }
 
 // NewFound returns the procedure of Node.Found. It takes members over.
@@ -40,10 +42,10 @@ func (p *foundCluster) Step(m *StepContext) Action {
 		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, m.Cluster, m.Group, p.members), m.Now+10*m.ElectionTimeout
 	}
 	switch own := m.Header.Fingerprint; {
-	case own == p.attempt.fingerprint && m.Commit > core.FoundingIndex:
-		return Finish{}
 	case own != p.attempt.fingerprint && own != [16]byte{}:
-		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, m.Self.ID))
+		return p.searchName(m)
+	case own == p.attempt.fingerprint && (m.Commit > core.FoundingIndex || !m.Counts):
+		return p.confirmMember(m)
 	case m.Ended != nil:
 		return p.giveUp(m.Ended)
 	case m.Header.From == "":
@@ -72,6 +74,40 @@ func (p *foundCluster) Step(m *StepContext) Action {
 		return p.giveUp(proto.ErrCannotFollow)
 	}
 	return m.pause(m.HeartbeatInterval / 2)
+}
+
+// searchName goes on with the fingerprint of this node's cluster if that was founded with the list, under another name.
+func (p *foundCluster) searchName(m *StepContext) Action {
+	if p.nameSearch == nil {
+		p.nameSearch, p.asked = newNameSearch(m, p.members), ""
+	}
+	next := p.nameSearch.Step(m)
+	if !isSuccess(next) {
+		return next
+	}
+	p.attempt.fingerprint, p.nameSearch = m.Header.Fingerprint, nil
+	return p.Step(m)
+}
+
+// confirmMember ends the call on a node that belongs to the cluster of the list. The node waits while a leader may be
+// adding it again, or may still take its removal back.
+func (p *foundCluster) confirmMember(m *StepContext) Action {
+	isKnown := m.Configuration.Index > 0 && m.IsSettled && (m.IsCurrent || !m.Follows)
+	switch {
+	case m.Counts:
+		return Finish{}
+	case isKnown && m.Configuration.Slot(m.Self.ID).ID == "":
+		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d lacks %s: have a member add it again",
+			proto.ErrRemoved, m.Configuration.Index, m.Self.ID))
+	case isKnown:
+		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d does not count the disk of %s: call EnsureMember on one of its members",
+			proto.ErrOtherDisk, m.Configuration.Index, m.Self.ID))
+	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt:
+		return fail(fmt.Errorf("%w: this cluster exists, and %s is no member yet: %w", proto.ErrNotAccepted, m.Self.ID, cmp.Or(m.Ended, proto.ErrCannotFollow)))
+	default:
+		p.asked = ""
+		return m.pause(m.HeartbeatInterval / 2)
+	}
 }
 
 // founderIn returns the answer to the last call.
@@ -124,8 +160,12 @@ func (p *foundCluster) call(m *StepContext) Action {
 	to, call := p.attempt.next()
 	m.emit(core.FoundersNamed{Members: append(slices.Clip(p.members), to)})
 	p.asked, p.mayHaveDone = to.ID, p.mayHaveDone || call.Step == proto.FoundCommit
+	return m.askFounder(to.ID, call)
+}
+
+func (m *StepContext) askFounder(id proto.NodeID, call proto.FoundCall) Action {
 	m.Alarm = m.Now + 2*m.ElectionTimeout // the timeout does not apply if the caller has a deadline
-	request := &proto.ForwardRequest{Header: m.headerTo(to.ID), Kind: proto.ForwardFound, Payload: call.Marshal()}
+	request := &proto.ForwardRequest{Header: m.headerTo(id), Kind: proto.ForwardFound, Payload: call.Marshal()}
 	return AskPeer{Request: request, Timeout: 2 * m.ElectionTimeout}
 }
 

@@ -1,6 +1,9 @@
 package raft
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // The payloads of the calls by which waiting nodes agree to found a cluster. docs/identity.md has the rules.
 
@@ -76,6 +79,8 @@ type Founder struct {
 	Consent Consent
 	IsBound bool      // a cluster of that list may exist, so the node consents to no other list
 	Cluster ClusterID // zero while the node waits
+
+	FirstName string // see [Learned]
 }
 
 func (f *Founder) fields(c *codec) {
@@ -84,6 +89,9 @@ func (f *Founder) fields(c *codec) {
 	c.flag(&f.IsBound)
 	c.fingerprint(&f.Cluster.Fingerprint)
 	number(c, &f.Cluster.Founding)
+	if c.optionalFields(); c.reading || f.FirstName != "" {
+		c.text(&f.FirstName, math.MaxInt)
+	}
 }
 
 // Marshal returns the payload of the answer.

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"math"
 	"slices"
 )
 
@@ -29,6 +30,9 @@ type Learned struct {
 	// Of a node that waits, see [Founder].
 	Consent Consent
 	IsBound bool
+
+	// FirstName is the first cluster name that this disk has given up; empty: none. The fingerprint may rest on it.
+	FirstName string
 }
 
 func (l *Learned) fields(c *codec) {
@@ -42,13 +46,17 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasConsent := c.reading || l.Consent != Consent{}
+	hasName := c.reading || l.FirstName != ""
+	hasConsent := hasName || l.Consent != Consent{}
 	if hasConsent || l.askedBefore != nil {
 		c.fingerprints(&l.askedBefore)
 	}
 	if hasConsent {
 		l.Consent.fields(c)
 		c.flag(&l.IsBound)
+	}
+	if hasName {
+		c.text(&l.FirstName, math.MaxInt)
 	}
 }
 
