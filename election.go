@@ -85,7 +85,7 @@ func (n *Node) publish(l Leadership) {
 
 // TransferLeadership hands leadership over to another voter. If to is empty, it prefers a voter that
 // can serve, then the highest Priority, then the longest log.
-// It returns once that voter leads (thesis §3.10). Proposals wait in their queue meanwhile.
+// It returns once that voter leads (thesis §3.10), or any other if to is empty. Proposals wait in their queue meanwhile.
 // Call it on the leader. If to is the leader itself, it does nothing.
 //
 // If this node can serve and the other voter cannot, the call first waits up to 8 election timeouts
@@ -95,13 +95,14 @@ func (n *Node) publish(l Leadership) {
 // over within an election timeout, and this node continues to lead. It also does if to is a learner,
 // has diverged or has returned with another disk, and while another handover is under way. If no
 // member has the id, the error is [ErrUnknownMember]. If ctx ends, its error is returned, and the
-// transfer continues.
+// transfer continues. The end of a job of [Node.WhileLeading] on this node does not end the call.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	if ctx.Err() != nil {
 		return replica.ContextError(ctx)
 	}
-	_, err := n.callLeader(ctx, ForwardTransfer, proto.NewMemberCall(Member{ID: to}))
-	return err
+	ctx, release := outlastJobs(ctx, n)
+	defer release()
+	return n.callLeader(ctx, ForwardTransfer, Member{ID: to})
 }
 
 // handOver transfers leadership before this node stops, if it leads and another voter can take

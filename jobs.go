@@ -42,7 +42,8 @@ type runningJob struct {
 
 // runJob runs a job, and returns once both the job and its context have ended.
 func (n *Node) runJob(ctx context.Context, term Term, job func(context.Context)) {
-	ctx, end := context.WithCancel(context.WithValue(ctx, termOf{n}, term))
+	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, termOf{n}, term))
+	end := func() { cancel(jobEnded{n}) }
 	running := &runningJob{term, end}
 	n.mu.Lock()
 	n.jobs[running] = true

@@ -68,8 +68,9 @@ const (
 // sooner than two election timeouts after its start, so that a cluster that knows it can reach it first.
 //
 // One caller is enough. Calls with equal lists, in any order, all return nil, also after the cluster has
-// changed or restarted. Of different lists that share a node at most one succeeds, and the others fail with
-// [ErrWrongCluster]. So does a list with a node of another cluster, or with another Config.Cluster.
+// changed, restarted or got another name. On a node whose log shows its removal the error is [ErrRemoved].
+// Of different lists that share a node at most one succeeds, and the others fail with [ErrWrongCluster]. So does
+// a list with a node of another cluster, or with a waiting node that has another Config.Cluster.
 //
 // Found tries until ctx ends. If ctx has no deadline, it gives up after 10 election timeouts with [ErrCannotFollow].
 // After an error any list may be tried, on the same storages. An [*OutcomeUnknownError] says that the cluster may
@@ -106,8 +107,7 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 // [Node.EnsureMember]. If the address differs, the error is [ErrMemberExists].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) AddVoter(ctx context.Context, member Member) error {
-	_, err := n.callLeader(ctx, ForwardAddVoter, proto.NewMemberCall(member))
-	return err
+	return n.callLeader(ctx, ForwardAddVoter, member)
 }
 
 // EnsureMember makes a node a member as given, whatever it is before: it adds the node, records its
@@ -145,8 +145,7 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // If a learner with this ID and address exists, AddLearner changes nothing, and returns nil or
 // [ErrOtherDisk] as AddVoter does. [Node.ChangeMembers] lists further errors.
 func (n *Node) AddLearner(ctx context.Context, member Member) error {
-	_, err := n.callLeader(ctx, ForwardAddLearner, proto.NewMemberCall(member))
-	return err
+	return n.callLeader(ctx, ForwardAddLearner, member)
 }
 
 // RemoveMember removes a member, and returns once the change is committed. A leader may remove
@@ -155,10 +154,15 @@ func (n *Node) AddLearner(ctx context.Context, member Member) error {
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 	_, err := n.runProcedure(ctx, procedure.NewRemoveMember(id, n.deadlineOf(ctx)))
-	if id == n.config.ID && n.config.ForwardAll && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
-		return nil // this node stopped before the answer arrived
+	if id == n.config.ID && n.wasRemovedDuring(err) {
+		return nil
 	}
 	return err
+}
+
+// wasRemovedDuring reports whether a forwarded call has no answer, and this node has stopped because it was removed.
+func (n *Node) wasRemovedDuring(err error) bool {
+	return n.config.ForwardAll && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved)
 }
 
 // ChangeMembers changes the membership, all changes or none. It returns the index of the resulting
@@ -190,17 +194,29 @@ func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
 // The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is
 // under way. Status then shows what became of it.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
-	return n.callLeader(ctx, ForwardChangeMembers, proto.MemberCall{Expected: expected, Changes: changes})
+	c := cloneCall(proto.MemberCall{Expected: expected, Changes: changes})
+	result, err := n.runProcedure(ctx, procedure.NewChangeMembers(c, n.deadlineOf(ctx)))
+	if c.Removes(n.config.ID) && n.wasRemovedDuring(err) {
+		if last := n.Status(); c.HoldsIn(proto.Configuration{Members: last.Members}) {
+			return last.ConfigurationIndex, nil
+		}
+	}
+	return result.Index, err
 }
 
-// callLeader makes a call about members on this node or, with ForwardAll, on the leader.
-func (n *Node) callLeader(ctx context.Context, kind ForwardKind, c proto.MemberCall) (Index, error) {
+// callLeader makes a call about a member on this node or, with ForwardAll, on the leader.
+func (n *Node) callLeader(ctx context.Context, kind ForwardKind, member Member) error {
+	_, err := n.runProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.deadlineOf(ctx)))
+	return err
+}
+
+// cloneCall returns a call that shares no memory with its caller.
+func cloneCall(c proto.MemberCall) proto.MemberCall {
 	c.Changes = slices.Clone(c.Changes)
 	for i := range c.Changes {
 		c.Changes[i].Member.Metadata = bytes.Clone(c.Changes[i].Member.Metadata)
 	}
-	result, err := n.runProcedure(ctx, procedure.NewLeaderCall(kind, c, n.deadlineOf(ctx)))
-	return result.Index, err
+	return c
 }
 
 // deadlineOf returns the deadline of ctx on the replica's clock, or 0 if it has none.

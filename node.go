@@ -225,6 +225,8 @@ func (n *Node) awaitStart(ctx context.Context) error {
 // an outcome fail with [*OutcomeUnknownError]. Stop may be called several times. If it is called
 // before Run, Run returns at once.
 func (n *Node) Stop(ctx context.Context) error {
+	ctx, release := outlastJobs(ctx, n)
+	defer release()
 	n.beginStop(ctx)
 	return awaitStop(ctx, n.done, "node", n.config.ID)
 }

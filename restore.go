@@ -24,11 +24,13 @@ import (
 // or [ErrUnsupported] until every member has said that it understands restores. Any other error is an
 // [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
 //
-// Restore does not interrupt a call of backup.Read.
+// Restore does not interrupt a call of backup.Read. The end of a job of [Node.WhileLeading] on this node does not end the call.
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, proto.NotRestoredError(replica.ContextError(ctx))
 	}
+	ctx, release := outlastJobs(ctx, n)
+	defer release()
 	checked := newOutcomes()
 	cancel := n.replica.CheckRestore(checked.send) // first, so that backup stays unread for another node
 	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {

@@ -137,7 +137,7 @@ type LeaveRequested struct{ Done }
 
 // handoverWaiter is a caller that waits for another leader.
 type handoverWaiter struct {
-	to    proto.NodeID
+	handoverRequested
 	until time.Duration
 	Done
 	leaves bool               // this node is about to stop, so it tries the next successor if one is gone
@@ -227,7 +227,7 @@ func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.Node
 
 func (d *Driver) beginTransfer(now time.Duration, e handoverRequested, done Done) {
 	d.step(now, e)
-	d.reconfiguration.handover = &handoverWaiter{to: e.to, until: now + 2*d.core.settings.ElectionTimeout, Done: done}
+	d.reconfiguration.handover = &handoverWaiter{handoverRequested: e, until: now + 2*d.core.settings.ElectionTimeout, Done: done}
 }
 
 // finishHandover ends the wait for another leader once there is one, or once this node continues to
@@ -239,7 +239,7 @@ func (d *Driver) finishHandover(now time.Duration) {
 	}
 	var err error
 	switch {
-	case c.leader == w.to:
+	case c.leader == w.to, !w.isNamed && c.role != proto.Leader && c.leader != "":
 	case c.role == proto.Leader && c.handover == nil:
 		next := c.peer(c.bestSuccessor(now))
 		if w.leaves && now < w.until && next != nil && next.id != w.to && c.penaltyOf(now, next) < penaltySilent {

@@ -15,6 +15,10 @@ type ObservationRequested struct {
 	ID   proto.NodeID
 	Goal ObservationGoal
 	Done
+
+	// Entry is 0, or a committed change of the caller. A member that has stored it needs no further round for
+	// DiskKnown. There may be none, because the change can make that member the next leader.
+	Entry proto.Index
 }
 
 // ObservationGoal is what the leader is to find out.
@@ -40,7 +44,10 @@ func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequ
 	case len(r.observations) == MaxQueuedChanges:
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for members", proto.ErrChangeInProgress, MaxQueuedChanges))
 	default:
-		r.observations = append(r.observations, observation{ObservationRequested: e, since: now, round: d.core.round, last: d.core.log.last()})
+		o := observation{ObservationRequested: e, since: now, round: d.core.round, last: d.core.log.last()}
+		if !d.finishObservation(now, o) {
+			r.observations = append(r.observations, o)
+		}
 		if e.ID == d.core.settings.ID {
 			d.core.sendHeartbeats(now)
 		}
@@ -68,6 +75,8 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 		return true, RemovedError(o.ID)
 	case o.Goal == DiskKnown && p.otherDisk:
 		return true, d.otherDiskError(p)
+	case o.Goal == DiskKnown && o.Entry > 0 && p.match >= o.Entry:
+		return true, nil
 	case o.Goal == DiskKnown:
 		isSilent := now >= o.since+timeout && !p.isNewAt(now-timeout, timeout) // the refusals of a new one do not count
 		return stillLeads && (p.contact > o.since || isSilent || p.disk == proto.AwaitedDisk), nil

@@ -11,7 +11,7 @@ import (
 // awaitDispensable asks a leader whether a member may give its disk up.
 func (r *rig) awaitDispensable(leader, id proto.NodeID) *decision {
 	o := new(decision)
-	r.do(leader, ObservationRequested{id, QuorumWithout, o.end(r.t)})
+	r.do(leader, ObservationRequested{ID: id, Goal: QuorumWithout, Done: o.end(r.t)})
 	return o
 }
 

@@ -345,7 +345,7 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.addsLearner("c"))
 	o := new(decision)
-	r.do("a", ObservationRequested{"c", DiskKnown, o.end(t)})
+	r.do("a", ObservationRequested{ID: "c", Goal: DiskKnown, Done: o.end(t)})
 	r.do("a", late)
 	require.NoError(t, o.err, "AddVoter would fail and remove the new member")
 	require.False(t, r.core("a").peer("c").otherDisk)

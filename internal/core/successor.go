@@ -126,13 +126,14 @@ func (c *Core) priorityOf(id proto.NodeID) uint8 {
 
 // preferBetter hands leadership over to an up-to-date voter without a penalty, if that is preferred
 // or this leader is far behind with applying. It tries that at most once in ten election timeouts, or two on a draining host.
+// A preference counts once the configuration is committed, so that the call which states it gets its result first.
 func (c *Core) preferBetter(now time.Duration) {
 	if c.IsDiverged() {
 		c.resignDiverged(now)
 		return
 	}
 	yields := c.penalty == penaltyUnready && now >= c.yieldAt
-	if !yields && (now < c.nextPreference() || !c.isOutranked()) || !c.mayResign() {
+	if !yields && (now < c.nextPreference() || !c.isConfigurationFinal() || !c.isOutranked()) || !c.mayResign() {
 		return
 	}
 	p := c.peer(c.bestSuccessor(now))

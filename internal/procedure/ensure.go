@@ -93,8 +93,10 @@ func (p *ensureMember) next(m *StepContext) Action {
 	case ensureAskingNewAddress, ensureAskingNewDisk:
 		return p.afterDisk(m)
 	case ensureUpdating:
-		p.hasChanged = true
-		return p.check(m)
+		if p.hasChanged = true; p.member.Address != "" && p.member.Address != p.original.Address { // it may have stored the entry at its old address
+			return p.check(m, 0)
+		}
+		return p.check(m, m.Result.Index)
 	case ensureRevertingAddress:
 		p.hasChanged = p.hasUpdated
 		return fail(fmt.Errorf("%w: %s still answers at %s, and another node at %s", proto.ErrOtherDisk, id, p.original.Address, p.member.Address))
@@ -105,7 +107,9 @@ func (p *ensureMember) next(m *StepContext) Action {
 		p.hasChanged = true
 		return p.await(m)
 	case ensureCheckingDisk:
-		if p.member.Role == proto.Voter || p.member.Role == 0 && !p.hasChanged {
+		s := m.Committed.Slot(id)
+		isVoter := m.IsSettled && s.IsMember() && s.Role == proto.Voter // it may lead by now
+		if !isVoter && (p.member.Role == proto.Voter || p.member.Role == 0 && !p.hasChanged) {
 			return p.await(m)
 		}
 	}
@@ -228,7 +232,7 @@ func (p *ensureMember) update(m *StepContext) Action {
 		next = s.Intent.WithRole(role, proto.FallbackRetry)
 	}
 	if next == s.Intent && proto.EqualMembers(updated, s.Member) {
-		return p.check(m)
+		return p.check(m, 0)
 	}
 	if p.member.Address != "" { // so the call would have added the member, if another had not
 		next = next.WithoutRemoval()
@@ -246,12 +250,15 @@ func (p *ensureMember) proposeUpdate(m *StepContext, state ensureState, member p
 	return m.change(e)
 }
 
-func (p *ensureMember) check(m *StepContext) Action {
+// check finds out whether the member counts. entry is that of [core.ObservationRequested].
+func (p *ensureMember) check(m *StepContext, entry proto.Index) Action {
 	if p.member.ID == m.Self.ID {
 		return Finish{}
 	}
 	p.state = ensureCheckingDisk
-	return observe(p.member.ID, core.DiskKnown)
+	return AskDriver{Event: func(done core.Done) core.Event {
+		return core.ObservationRequested{ID: p.member.ID, Goal: core.DiskKnown, Entry: entry, Done: done}
+	}}
 }
 
 func (p *ensureMember) afterOtherDisk(m *StepContext) Action {

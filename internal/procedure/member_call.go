@@ -200,34 +200,40 @@ func isSuccess(a Action) bool {
 	return isOver && end.Err == nil
 }
 
-// removeMember is RemoveMember. A leader that is removed may stop before its answer leaves, so a member that has
-// forwarded the call then checks the log.
-type removeMember struct {
+// changeMembers is ChangeMembers or RemoveMember. A leader that is removed may stop before its answer leaves, so a
+// member that has forwarded the call then checks the log.
+type changeMembers struct {
 	call         memberCallOnLeader
 	unknown      error // the outcome of the call, while the log is being confirmed
 	confirmation confirmRead
 }
 
-// NewRemoveMember returns the procedure of RemoveMember. A deadline of 0 means none.
-func NewRemoveMember(id proto.NodeID, deadline time.Duration) Procedure {
-	change := proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}
-	return &removeMember{call: memberCallOnLeader{kind: proto.ForwardChangeMembers,
-		call: proto.MemberCall{Changes: []proto.MemberChange{change}}, deadline: deadline}}
+// NewChangeMembers returns the procedure of ChangeMembers. A deadline of 0 means none.
+func NewChangeMembers(c proto.MemberCall, deadline time.Duration) Procedure {
+	return &changeMembers{call: memberCallOnLeader{kind: proto.ForwardChangeMembers, call: c, deadline: deadline}}
 }
 
-func (p *removeMember) Step(m *StepContext) Action {
-	id := p.call.call.Changes[0].Member.ID
+// NewRemoveMember returns the procedure of RemoveMember. A deadline of 0 means none.
+func NewRemoveMember(id proto.NodeID, deadline time.Duration) Procedure {
+	return NewChangeMembers(proto.MemberCall{Changes: []proto.MemberChange{{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}}}, deadline)
+}
+
+func (p *changeMembers) Step(m *StepContext) Action {
 	if p.unknown == nil {
 		next := p.call.Step(m)
 		end, _ := next.(Finish)
-		if f, _ := p.call.chosen.(*forwardCall); f == nil || f.leader != id || !errors.Is(end.Err, proto.ErrOutcomeUnknown) {
+		if f, _ := p.call.chosen.(*forwardCall); f == nil || !p.call.call.Removes(f.leader) || !errors.Is(end.Err, proto.ErrOutcomeUnknown) {
 			return next
 		}
 		p.unknown, m.Deadline = end.Err, m.Now+10*m.ElectionTimeout
 	}
 	next := p.confirmation.Step(m)
-	if _, isOver := next.(Finish); isOver && !(isSuccess(next) && m.IsSettled && m.Configuration.Slot(id).ID == "") {
+	switch _, isOver := next.(Finish); {
+	case !isOver:
+		return next
+	case isSuccess(next) && m.IsSettled && p.call.call.HoldsIn(m.Configuration):
+		return Finish{Result: proto.Result{Index: m.Configuration.Index}}
+	default:
 		return fail(p.unknown)
 	}
-	return next
 }

@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/wire"
@@ -33,6 +34,22 @@ func DecodeMemberCall(request *ForwardRequest) (c MemberCall, err error) {
 // NewMemberCall returns the call about one member.
 func NewMemberCall(member Member) MemberCall {
 	return MemberCall{Changes: []MemberChange{{Member: member}}}
+}
+
+// Removes reports whether one of the changes removes a member.
+func (c MemberCall) Removes(id NodeID) bool {
+	return slices.ContainsFunc(c.Changes, func(change MemberChange) bool { return change.Kind == ChangeRemove && change.Member.ID == id })
+}
+
+// HoldsIn reports whether a configuration shows all changes.
+func (c MemberCall) HoldsIn(configuration Configuration) bool {
+	return !slices.ContainsFunc(c.Changes, func(change MemberChange) bool {
+		s := configuration.Slot(change.Member.ID)
+		if change.Kind == ChangeRemove {
+			return s.ID != ""
+		}
+		return !s.IsMember() || !EqualMembers(s.Member, change.Member)
+	})
 }
 
 // Marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, "", basis].

@@ -138,12 +138,12 @@ func (r *Replica) stepTasks(now time.Duration) {
 	}
 }
 
+// deliver steps the tasks with their updates. Outcomes come before the ends of contexts, because one turn may both
+// complete a call and end the job that has made it.
 func (r *Replica) deliver(now time.Duration, updates []taskEvent) {
 	for _, e := range updates {
 		switch t := e.task; {
 		case t.isOver:
-		case e.serial < 0:
-			r.stepIfEnded(now, t)
 		case e.serial == 0 && t.isClaimed.CompareAndSwap(false, true):
 			r.tasks.running = append(r.tasks.running, t)
 			r.stepTask(now, t, procedure.ActionResult{})
@@ -151,6 +151,11 @@ func (r *Replica) deliver(now time.Duration, updates []taskEvent) {
 			t.abandon()
 			t.abandon = nil
 			r.endAction(now, t, e.ActionResult)
+		}
+	}
+	for _, e := range updates {
+		if e.serial < 0 {
+			r.stepIfEnded(now, e.task)
 		}
 	}
 }
