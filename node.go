@@ -66,6 +66,9 @@ type Node struct {
 	serving  bool  // the loop has begun
 	err      error // what Run returns
 	jobs     map[*runningJob]bool
+
+	restores      int           // calls of Restore that keep jobs from starting
+	restoresEnded chan struct{} // closed when the last of them ends; nil without any
 }
 
 // NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The

@@ -81,6 +81,9 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte) (*repli
 	if common := n.replica.LastCommonKind(); kind > common {
 		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
+	if job := n.jobIn(ctx); job != nil && job.mayMisread.Load() {
+		return nil, errMayMisread
+	}
 	w := n.pool.Get().(*replica.Waiter)
 	w.Term, w.ContextDone = n.boundTerm(ctx), ctx.Done()
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {

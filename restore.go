@@ -15,14 +15,15 @@ import (
 // the backup's. The members and the fingerprint stay, a new term begins, and all sessions end, also those in the backup.
 //
 // backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
-// with [ErrChangeInProgress]. The state machine of this node tries the new state, and gets its own back, while reads on
-// this node wait. Then the state goes through the log to all members, which switch to it together. Either all do or
-// none, whatever crashes. Commands that have waited are applied to the new state.
+// with [ErrChangeInProgress]. The jobs of [Node.WhileLeading] end, except one whose context is ctx. The state machine of
+// this node tries the new state, and gets its own back, while reads on this node wait. Then the state goes through the log
+// to all members, which switch to it together. Either all do or none, whatever crashes. Commands that have waited are
+// applied to the new state.
 //
 // An error that matches [ErrNotAccepted] says that the state has not changed. It also matches the cause:
 // [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state machine, that of ctx,
-// or [ErrUnsupported] until every member has said that it understands restores. Any other error is an
-// [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
+// or [ErrUnsupported] until every member has said that it understands restores and has this node's Config.ApplicationVersion.
+// Any other error is an [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
 //
 // Restore does not interrupt a call of backup.Read. The end of a job of [Node.WhileLeading] on this node does not end the call.
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
@@ -41,6 +42,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 		return 0, proto.NotRestoredError(err)
 	}
 	defer state.Close() // the next start removes what remains
+	defer n.interruptJobs(ctx)()
 	ended := newOutcomes()
 	cancel = n.replica.Restore(state, last.Index, ended.send)
 	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()

@@ -117,7 +117,7 @@ const (
 	CauseDiskFull       Cause = proto.CauseDiskFull       // its disk has no room for commands, or it leads and no majority has
 	CauseUncommitted    Cause = proto.CauseUncommitted    // entries of this leader wait for a majority
 	CauseUnapplied      Cause = proto.CauseUnapplied      // committed entries wait for the state machine
-	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot replaces its log or its state
+	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot replaces its log or its state, or it tries a backup
 	CauseSnapshotFailed Cause = proto.CauseSnapshotFailed // one could not be taken, stored or opened
 	CausePeerRefused    Cause = proto.CausePeerRefused    // a member is of another cluster, or has another disk
 	CauseStatesDiffer   Cause = proto.CauseStatesDiffer   // see Status.Comparison

@@ -121,6 +121,9 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	if c.isInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is taking the place of the log")
 	}
+	if d.isTrying {
+		s.Addf(proto.CauseRestoring, "the state machine is trying a backup")
+	}
 	if index := d.compaction.restoring; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
 	} else if d.compaction.isPartial {
