@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"reflect"
 
 	hashicorp "github.com/hashicorp/raft"
 
@@ -11,10 +12,12 @@ import (
 )
 
 // Adapt returns a state machine that runs fsm. Each entry has its index, its term and a copy of the command,
-// which fsm may keep. It has no extensions and no time. A BatchingFSM gets batches. No configuration reaches fsm.
+// which fsm may keep. It has no extensions and no time. A BatchingFSM gets batches of up to 64 entries, the
+// default of MaxAppendEntries. No configuration reaches fsm.
 //
 // A response that is an error reaches the proposer as a [*raft.ApplyError]. Any other response is Result.Value.
-// Only bytes reach other members and the memory of a session, so encode turns each such response, unless it
+// A nil pointer, or another nil whose type is an error, is a success: it is Result.Value, and is not encoded.
+// Only bytes reach other members and the memory of a session, so encode turns each other response, unless it
 // is nil, into Result.Response. encode must be deterministic. If encode is nil, Result.Response is empty.
 //
 // If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine] or [io.Closer], so does the result.
@@ -63,6 +66,9 @@ func (m *machine) ApplyBatch(commands []raft.Command, results []raft.ApplyResult
 
 func (m *machine) resultOf(response any) raft.ApplyResult {
 	if err, ok := response.(error); ok {
+		if isNil(err) {
+			return raft.ApplyResult{Value: response}
+		}
 		return raft.ApplyResult{Err: err}
 	}
 	result := raft.ApplyResult{Value: response}
@@ -70,6 +76,16 @@ func (m *machine) resultOf(response any) raft.ApplyResult {
 		result.Response = bytes.Clone(m.encode(response)) // it may be memory of the FSM, and the node keeps it
 	}
 	return result
+}
+
+// isNil reports whether err holds a nil value. Apply returns any, so a helper's nil *MyError arrives with its type.
+func isNil(err error) bool {
+	switch v := reflect.ValueOf(err); v.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Func, reflect.Chan:
+		return v.IsNil()
+	default:
+		return false
+	}
 }
 
 func (m *machine) CaptureSnapshot() (raft.SnapshotView, error) { return capture(m.fsm) }

@@ -10,11 +10,8 @@ import (
 	"github.com/raft/raft"
 )
 
-// A batch ends at either bound. A BatchingFSM may rely on the first, which is the default of MaxAppendEntries.
-const (
-	batchEntries = 64
-	batchBytes   = 4 << 20
-)
+// batchBytes bounds the entries that a replay holds in memory.
+const batchBytes = 4 << 20
 
 // replay brings fsm to the end of the history. No stored commit index is reliable, so every entry is applied.
 func (h *history) replay(ctx context.Context, fsm hashicorp.FSM) error {
