@@ -49,7 +49,8 @@ type Report struct {
 //
 // The error matches [ErrNoMajority] if too few voters are among the sources, and [raft.ErrCorrupt] if a source is
 // damaged or contradicts another. Leave such a source out. In both cases neither fsm nor w was used. After any
-// error what w has received is no backup. Import does not write to the stores.
+// error what w has received is no backup. A panic in fsm, in w or in a store is returned as an error. Import does
+// not write to the stores.
 func Import(ctx context.Context, w io.Writer, fsm hashicorp.FSM, sources []Source, options Options) (Report, error) {
 	winner, report, err := choose(ctx, sources, options)
 	if err == nil && (w == nil || fsm == nil) {
@@ -93,22 +94,25 @@ func choose(ctx context.Context, sources []Source, options Options) (*history, R
 	return winner, report, nil
 }
 
-// writeBackup streams a snapshot of fsm into a backup.
+// writeBackup streams a snapshot of fsm into a backup. The backup gets its end only after the last call of fsm.
 func writeBackup(ctx context.Context, w io.Writer, last raft.EntryID, fsm hashicorp.FSM) error {
-	view, err := capture(fsm)
-	if err != nil {
+	var view raft.SnapshotView
+	if err := guard(func() (err error) { view, err = capture(fsm); return err }); err != nil {
 		return fmt.Errorf("the FSM cannot take a snapshot: %w", err)
 	}
-	defer view.Close()
 	state, persisted := io.Pipe()
-	defer persisted.CloseWithError(io.ErrUnexpectedEOF) // if Persist panics
+	defer persisted.CloseWithError(io.ErrUnexpectedEOF) // if Persist exits the goroutine
 	written := make(chan error, 1)
 	go func() {
-		err := raft.WriteBackup(w, last, state)
-		state.CloseWithError(err)
-		written <- err
+		err := errors.New("the writer has exited its goroutine")
+		defer func() {
+			state.CloseWithError(err)
+			written <- err
+		}()
+		err = guard(func() error { return raft.WriteBackup(w, last, state) })
 	}()
-	if err = view.WriteTo(ctx, persisted); err != nil {
+	err := cmp.Or(guard(func() error { return view.WriteTo(ctx, persisted) }), guard(view.Close))
+	if err != nil {
 		err = fmt.Errorf("the FSM cannot persist its snapshot: %w", err) // a bare io.EOF would complete the backup
 	}
 	persisted.CloseWithError(err)

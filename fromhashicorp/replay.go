@@ -15,12 +15,13 @@ const batchBytes = 4 << 20
 
 // replay brings fsm to the end of the history. No stored commit index is reliable, so every entry is applied.
 func (h *history) replay(ctx context.Context, fsm hashicorp.FSM) error {
-	applied, err := h.prepare(ctx, fsm)
-	if err != nil {
+	var applied uint64
+	if err := guard(func() (err error) { applied, err = h.prepare(ctx, fsm); return err }); err != nil {
 		return err
 	}
 	for applied < h.last.index {
 		var batch []*hashicorp.Log
+		first := applied + 1
 		for size := 0; applied < h.last.index && len(batch) < batchEntries && size < batchBytes; applied++ {
 			entry, err := h.entry(applied + 1)
 			if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -30,8 +31,8 @@ func (h *history) replay(ctx context.Context, fsm hashicorp.FSM) error {
 				batch, size = append(batch, entry), size+len(entry.Data)+len(entry.Extensions)
 			}
 		}
-		if err := apply(fsm, batch, func(int, any) {}); err != nil {
-			return err
+		if err := guard(func() error { return apply(fsm, batch, func(int, any) {}) }); err != nil {
+			return fmt.Errorf("the FSM cannot apply entries %d to %d: %w", first, applied, err)
 		}
 	}
 	return nil

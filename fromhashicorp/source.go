@@ -47,14 +47,14 @@ func (s Source) damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: source %s: %w", raft.ErrCorrupt, s.ID, fmt.Errorf(format, args...))
 }
 
-// guard turns a panic into an error. The stores and their decoders panic on damaged bytes, and BoltDB reads
-// beyond the mapping of a truncated file.
-func guard(read func() error) (err error) {
+// guard turns a panic in the program's code or in a store into an error. The stores and their decoders panic on
+// damaged bytes, and BoltDB reads beyond the mapping of a truncated file.
+func guard(call func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v", cause)
 		}
 	}()
-	return read()
+	return call()
 }
