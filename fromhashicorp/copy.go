@@ -7,16 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
 	hashicorp "github.com/hashicorp/raft"
-	boltstore "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
-	"go.etcd.io/bbolt"
-
-	"github.com/raft/raft"
 )
 
 // OpenCopy copies the files of a stopped server, and opens the copies. It only reads the old files. The copies
@@ -24,6 +17,9 @@ import (
 //
 // log is the file of raft-boltdb, in version 1 or 2, or the directory of raft-wal. snapshots is the directory
 // that was passed to NewFileSnapshotStore, which has a subdirectory "snapshots".
+//
+// OpenCopy checks the log for damage that its store would hide. If the log may have lost its last entries, [Import]
+// warns of that, and does not count the server towards a majority. A torn last write is no such loss.
 //
 // The error matches [raft.ErrDataDirInUse] if the server runs on this machine, and [raft.ErrCorrupt] if the log
 // cannot be opened or the metadata of a snapshot cannot be read.
@@ -58,6 +54,9 @@ func (c *copied) open(log, snapshots string) error {
 		return err
 	}
 	defer lock.Close()
+	if err := guard(func() error { return c.checkBolt(lock) }); err != nil {
+		return err
+	}
 	if c.dir, err = os.MkdirTemp("", "fromhashicorp-"); err != nil {
 		return err
 	}
@@ -67,50 +66,9 @@ func (c *copied) open(log, snapshots string) error {
 	return c.openSnapshots(snapshots)
 }
 
-// lock opens the BoltDB file that both log stores have, for reading. That fails while a server holds it.
-func (c *copied) lock(database string) (db *bbolt.DB, err error) {
-	if _, err := os.Stat(database); err != nil { // BoltDB would create it
-		return nil, err
-	}
-	err = guard(func() error {
-		db, err = bbolt.Open(database, 0, &bbolt.Options{ReadOnly: true, Timeout: 100 * time.Millisecond})
-		return err
-	})
-	switch {
-	case errors.Is(err, bbolt.ErrTimeout):
-		return nil, fmt.Errorf("%w: %s is locked: stop the server", raft.ErrDataDirInUse, database)
-	case err != nil && !errors.Is(err, os.ErrPermission):
-		return nil, c.source.damaged("%s: %w", database, err)
-	}
-	return db, err
-}
-
-func (c *copied) openBolt(file string) error {
-	if err := copyFiles(c.dir, file); err != nil {
-		return err
-	}
-	return c.openLog(file, func() (logStore, error) { return boltstore.NewBoltStore(filepath.Join(c.dir, filepath.Base(file))) })
-}
-
-func (c *copied) openWAL(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	files := []string{filepath.Join(dir, metadb.FileName)}
-	for _, entry := range entries {
-		if filepath.Ext(entry.Name()) == ".wal" {
-			files = append(files, filepath.Join(dir, entry.Name()))
-		}
-	}
-	if err := copyFiles(c.dir, files...); err != nil {
-		return err
-	}
-	meta := new(metadb.BoltMetaDB) // the WAL does not close it
-	c.stores = append(c.stores, meta)
-	return c.openLog(dir, func() (logStore, error) {
-		return wal.Open(c.dir, wal.WithMetaStore(meta), wal.WithLogger(hclog.NewNullLogger()))
-	})
+// doubtf records a sign that the log has lost its last entries.
+func (c *copied) doubtf(format string, args ...any) {
+	c.source.doubts = append(c.source.doubts, fmt.Sprintf(format, args...))
 }
 
 type logStore interface {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	hashicorp "github.com/hashicorp/raft"
 
@@ -88,7 +89,12 @@ func (h *history) read(ctx context.Context) error {
 			return errors.Join(damage, err, fmt.Errorf("its log does not lead from an older snapshot to %s", p))
 		}
 	}
-	if h.last.index == 0 {
+	for _, remark := range h.remarks {
+		h.warnf("%s", remark)
+	}
+	if len(h.doubts) > 0 {
+		h.warnf("its log may have lost entries after %s, so it does not count as a voter: %s", h.last, strings.Join(h.doubts, "; "))
+	} else if h.last.index == 0 {
 		h.warnf("it is empty, and does not count as a voter")
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	hashicorp "github.com/hashicorp/raft"
 
@@ -28,10 +29,14 @@ type Report struct {
 	Source  hashicorp.ServerID // the source whose snapshot and log were replayed
 	Members []raft.Member      // the last members of the old cluster; non-voters are learners
 
+	// LastEntries has the last usable entry of each source, or zero for an empty one. Compare them with what the old
+	// servers have reported, because some losses leave no trace in the files.
+	LastEntries map[hashicorp.ServerID]raft.EntryID
+
 	// MayLoseWrites is set if the import succeeded only through Options.AllowLoss.
 	MayLoseWrites bool
 
-	// Warnings names the snapshots, entries and sources that were left out, for the operator.
+	// Warnings names the snapshots, entries and sources that were left out or do not count, for the operator.
 	Warnings []string
 }
 
@@ -79,15 +84,18 @@ func choose(ctx context.Context, sources []Source, options Options) (*history, R
 		return nil, Report{}, fmt.Errorf("%w: the most recent source, %s, has no configuration", raft.ErrNoData, winner.ID)
 	}
 	report := Report{Last: winner.last.entryID(), Source: winner.ID, Members: winner.configuration().members()}
+	report.LastEntries = map[hashicorp.ServerID]raft.EntryID{}
 	for _, other := range all {
 		if err := compareHistories(ctx, winner, other); err != nil {
 			return nil, Report{}, err
 		}
+		report.LastEntries[other.ID] = other.last.entryID()
 		report.Warnings = append(report.Warnings, other.warnings...)
 	}
 	if err := checkMajority(winner, all); err != nil {
 		if !options.AllowLoss {
-			return nil, Report{}, fmt.Errorf("%w: add the others, or set AllowLoss", err)
+			reasons := append([]string{"add the others, or set AllowLoss"}, report.Warnings...)
+			return nil, Report{}, fmt.Errorf("%w: %s", err, strings.Join(reasons, "; "))
 		}
 		report.MayLoseWrites, report.Warnings = true, append(report.Warnings, err.Error())
 	}

@@ -55,7 +55,7 @@ func (c configuration) requireMajority(all []*history, counts func(*history) boo
 // checkMajority returns an error unless every quorum that may have acknowledged a write includes one of the sources.
 func checkMajority(winner *history, all []*history) error {
 	// A wiped server that has bootstrapped again holds entry 1.
-	hasData := func(h *history) bool { return h.last.index > 1 || h.last == winner.last }
+	hasData := func(h *history) bool { return len(h.doubts) == 0 && (h.last.index > 1 || h.last == winner.last) }
 	if err := winner.configuration().requireMajority(all, hasData); err != nil {
 		return err
 	}

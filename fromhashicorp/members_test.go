@@ -4,6 +4,7 @@ import (
 	"io"
 	"testing"
 
+	hashicorp "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -49,6 +50,7 @@ func TestReportNamesTheLastMembers(t *testing.T) {
 	_, report := mustImport(t, new(ledger), sources(t, "b: 1/1{a}", "a: 1/1{a} 2/2{aB} 3/2")...)
 	require.Equal(t, fromhashicorp.Report{
 		Last: raft.EntryID{Index: 3, Term: 2}, Source: "a",
-		Members: []raft.Member{{ID: "a", Address: "a:1", Role: raft.Voter}, {ID: "b", Address: "b:1", Role: raft.Learner}},
+		LastEntries: map[hashicorp.ServerID]raft.EntryID{"a": {Index: 3, Term: 2}, "b": {Index: 1, Term: 1}},
+		Members:     []raft.Member{{ID: "a", Address: "a:1", Role: raft.Voter}, {ID: "b", Address: "b:1", Role: raft.Learner}},
 	}, report)
 }

@@ -3,6 +3,7 @@ package fromhashicorp
 import (
 	"fmt"
 	"runtime/debug"
+	"slices"
 
 	hashicorp "github.com/hashicorp/raft"
 
@@ -19,8 +20,15 @@ type Source struct {
 	// A bare FileSnapshotStore omits those with unreadable metadata, so use OpenCopy for its files.
 	Snapshots hashicorp.SnapshotStore
 
-	release func() error
+	// OpenCopy sets the rest.
+	release        func() error
+	doubts         []string     // the signs that Log has lost its last entries
+	remarks        []string     // other findings for the operator
+	damagedEntries []indexRange // which Log may return all the same
 }
+
+// indexRange is the entries from first on, and before end.
+type indexRange struct{ first, end uint64 }
 
 // Close removes the copies that [OpenCopy] made. It does nothing for another Source.
 func (s Source) Close() error {
@@ -35,6 +43,9 @@ func (s Source) entry(index uint64) (*hashicorp.Log, error) {
 	entry := new(hashicorp.Log)
 	if err := guard(func() error { return s.Log.GetLog(index, entry) }); err != nil {
 		return nil, s.damaged("cannot read entry %d: %w", index, err)
+	}
+	if slices.ContainsFunc(s.damagedEntries, func(r indexRange) bool { return r.first <= index && index < r.end }) {
+		return nil, s.damaged("cannot read entry %d: its batch is damaged", index)
 	}
 	if entry.Index != index || entry.Term == 0 {
 		return nil, s.damaged("entry %d claims index %d and term %d", index, entry.Index, entry.Term)
