@@ -57,6 +57,9 @@ func (c *copied) open(log, snapshots string) error {
 	if err := guard(func() error { return c.checkBolt(lock) }); err != nil {
 		return err
 	}
+	if err := c.remember(database); err != nil {
+		return err
+	}
 	if c.dir, err = os.MkdirTemp("", "fromhashicorp-"); err != nil {
 		return err
 	}

@@ -26,6 +26,9 @@ const (
 func (c *copied) openSnapshots(base string) error {
 	from := filepath.Join(base, snapshotsDir)
 	names, err := copySnapshots(filepath.Join(c.dir, snapshotsDir), from)
+	if err == nil && len(names) > 0 {
+		err = c.remember(from)
+	}
 	if err != nil {
 		return err
 	}

@@ -48,11 +48,13 @@ func readHistories(ctx context.Context, sources []Source) ([]*history, error) {
 	}
 	var all []*history
 	for i, s := range sources {
-		switch {
-		case s.ID == "" || s.Log == nil || s.Snapshots == nil:
+		if s.ID == "" || s.Log == nil || s.Snapshots == nil {
 			return nil, fmt.Errorf("source %d (%q) lacks its ID, Log or Snapshots", i, s.ID)
-		case slices.ContainsFunc(all, func(h *history) bool { return h.ID == s.ID }):
-			return nil, fmt.Errorf("two sources have the id %s", s.ID)
+		}
+		for _, earlier := range sources[:i] {
+			if err := checkDistinct(earlier, s); err != nil {
+				return nil, err
+			}
 		}
 		h := &history{Source: s}
 		if err := h.read(ctx); err != nil {

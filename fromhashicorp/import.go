@@ -42,6 +42,7 @@ type Report struct {
 
 // Import writes a backup of a cluster of hashicorp/raft to w. All servers must have stopped for good. Pass each
 // one that has its data. The stores have no cluster id, so the caller vouches that they belong together.
+// Two sources with the same files are refused.
 //
 // Import chooses the source with the highest last term, then the highest last index. It restores that source's
 // snapshot into fsm, applies the rest of its log, and writes a snapshot of fsm. Entries have their old index,

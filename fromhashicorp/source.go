@@ -22,6 +22,7 @@ type Source struct {
 
 	// OpenCopy sets the rest.
 	release        func() error
+	originals      []original
 	doubts         []string     // the signs that Log has lost its last entries
 	remarks        []string     // other findings for the operator
 	damagedEntries []indexRange // which Log may return all the same
