@@ -31,6 +31,10 @@ import (
 //	SnapshotIndex      Index    // the last entry that the newest snapshot covers; 0 if there is none
 //	ConfigurationIndex Index    // the last configuration in the log
 //	Members            []Member // the members in that configuration
+//
+//	// Departing is the node itself if Members lack it, and its removal is not known to be
+//	// committed. Such a node can be recovered. Otherwise it is nil.
+//	Departing *Member
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes
@@ -92,8 +96,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // The error matches [ErrDataDirInUse] if a node is running on the directory, [ErrNoData] if none
 // ever did. It is a [*CorruptError] if the directory is damaged. It matches [ErrInvalidChange] if
 // member is not the node of this directory, has a role other than [Voter] or zero, has a field that
-// no member may have, does not belong to the cluster, or has not got its log back after a repair.
-// After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
+// no member may have, was never added or knows that its removal is committed, or has not got its log
+// back after a repair. After any of these errors no file was changed. If every survivor is damaged, see [SalvageBackup].
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 	return recovery.RecoverDataDir(dataDir, member, randomOdd)
 }

@@ -16,6 +16,11 @@ type candidate struct {
 	*survivorView        // nil after an error
 }
 
+// compareLog returns a positive number if c has the more recent log.
+func (c candidate) compareLog(other candidate) int {
+	return cmp.Or(cmp.Compare(c.LastTerm, other.LastTerm), cmp.Compare(c.LastIndex, other.LastIndex))
+}
+
 // compareSurvivors inspects several directories, and says which to recover.
 func (t *tool) compareSurvivors() error {
 	var all []candidate
@@ -41,6 +46,11 @@ func (t *tool) compareSurvivors() error {
 	if err == nil && unread == nil { // a directory that is in use or misspelled may be the best
 		value["recover"] = best.Dir
 		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
+		for _, c := range all {
+			if c.survivorView != nil && c.Cluster == best.Cluster && c.compareLog(best) > 0 {
+				t.warnf(`%s has a later log than %s, but is no member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
+			}
+		}
 		if best.LacksSnapshot {
 			t.warnf("no snapshot in %s has the entries before %d. "+
 				"Unless the state machine keeps its own state, bring the snapshots back or leave it out.", best.Dir, best.FirstIndex)
@@ -52,7 +62,7 @@ func (t *tool) compareSurvivors() error {
 // bestSurvivor returns the member with the most recent log.
 func bestSurvivor(all []candidate) (candidate, error) {
 	members := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool {
-		return c.survivorView == nil || !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID })
+		return c.survivorView == nil || c.Departing == nil && !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID })
 	})
 	if len(members) == 0 {
 		return candidate{}, errors.New("none of these nodes is a member of a cluster, so none can be recovered")
@@ -62,8 +72,7 @@ func bestSurvivor(all []candidate) (candidate, error) {
 		if c.Cluster != best.Cluster {
 			return candidate{}, fmt.Errorf("%s and %s belong to different clusters, so their logs cannot be compared", best.Dir, c.Dir)
 		}
-		order := cmp.Or(cmp.Compare(c.LastTerm, best.LastTerm), cmp.Compare(c.LastIndex, best.LastIndex))
-		if order > 0 || order == 0 && best.LacksSnapshot {
+		if order := c.compareLog(best); order > 0 || order == 0 && best.LacksSnapshot {
 			best = c
 		}
 	}

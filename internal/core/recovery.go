@@ -33,6 +33,22 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	return nil
 }
 
+// Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.
+func (c *Core) Departing() *proto.Member {
+	if _, isMember := c.configuration.Member(c.settings.ID); isMember || c.removed {
+		return nil
+	}
+	var last *proto.Member
+	for known := range c.knownConfigurations {
+		if m, isMember := known.Member(c.settings.ID); isMember {
+			last = &m
+		} else if known.Index <= c.commitIndex {
+			last = nil
+		}
+	}
+	return last
+}
+
 // LastApplicable returns the last entry that a durable state machine can have applied. The entries of recoveries
 // are no commands, and must not hide that the entries at their indexes were lost.
 func (c *Core) LastApplicable() proto.Index {

@@ -25,6 +25,7 @@ type Survivor struct {
 	SnapshotIndex      proto.Index    `json:"snapshot_index"`
 	ConfigurationIndex proto.Index    `json:"configuration_index"`
 	Members            []proto.Member `json:"members"`
+	Departing          *proto.Member  `json:"departing,omitempty"`
 	diverged           bool
 }
 
@@ -33,6 +34,9 @@ func (s Survivor) String() string {
 	snapshot := fmt.Sprintf("its newest snapshot covers entry %d", s.SnapshotIndex)
 	if s.SnapshotIndex+1 < s.FirstIndex {
 		snapshot = fmt.Sprintf("there is no snapshot of the entries before %d: only a state machine that keeps its own state has them", s.FirstIndex)
+	}
+	if s.Departing != nil {
+		snapshot += "; its own removal is not known to be committed"
 	}
 	if s.diverged {
 		snapshot += "; its state differs from the majority's"
@@ -164,7 +168,7 @@ func survivorOf(c *core.Core) Survivor {
 	return Survivor{
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
-		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members,
+		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
 		diverged: c.IsDiverged(),
 	}
 }

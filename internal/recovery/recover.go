@@ -98,6 +98,9 @@ func drawFingerprint(draw func() uint64) (f [16]byte) {
 // soleMemberConfiguration returns the configuration in which the survivor is the only member.
 func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configuration, error) {
 	known, belongs := proto.Configuration{Members: s.Members}.Member(s.ID)
+	if s.Departing != nil {
+		known, belongs = *s.Departing, true
+	}
 	switch {
 	case member.ID != s.ID:
 		return proto.Configuration{}, fmt.Errorf("%w: this is the directory of node %q, not of %q", proto.ErrInvalidChange, s.ID, member.ID)
