@@ -26,7 +26,7 @@ import "github.com/raft/raft/internal/recovery"
 // The error matches
 //   - [ErrDataDirInUse] if the node or the host is running, and [ErrNoData] if no node has run on nodeDir;
 //   - [fs.ErrExist] if the host has a replica of the group, or hostDir is a node's;
-//   - [ErrInvalidChange] if the IDs differ, or the data has moved to another host or group;
+//   - [ErrInvalidChange] if the IDs differ, hostDir is the path of a group, or the data has moved to another host or group;
 //   - [ErrOtherDisk] if nodeDir is an older copy of a replica that the host has adopted and deleted, or if the host
 //     has deleted one and the node is a founder that has never had a leader;
 //   - [ErrChangeInProgress] if the node is in the middle of a repair, which it must finish first;

@@ -68,9 +68,12 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 // directory, so it may be a mount point. After an error it is as before. After a crash no node starts on it, until
 // RestoreBackup is called again.
 //
+// dataDir cannot be a group of a [Host]: restore elsewhere, and call [AdoptDataDir]. A missing directory with a path
+// such as data/groups/7 counts as a group, even if there is no host yet. For a plain node there, create it first.
+//
 // The error matches [ErrCorrupt] if the backup is damaged or cut off. It matches
 // [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
-// dataDir has files, and [ErrDataDirInUse] during another restore.
+// dataDir has files or is among the groups of a host, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
 	return recovery.RestoreDataDir(r, dataDir, member, randomOdd)
 }

@@ -57,6 +57,7 @@ must be outside it.`,
 Raft ADDRESS are those of the first member. Restore that one only: the others join it.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input.
 If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.
+For a group of a host, restore to a new directory outside its groups, and "adopt" that.
 For a cluster that runs, see "raftctl help replace-state".`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},

@@ -28,7 +28,7 @@ import (
 
 // AdoptDataDir is AdoptDir for directories of the operating system.
 func AdoptDataDir(hostDir, nodeDir string, group proto.GroupID, draw func() uint64) error {
-	to, err := vfs.Resolve(hostDir)
+	to, err := canonicalName(hostDir)
 	from, fromErr := existingDir(nodeDir)
 	if hostDir == "" || nodeDir == "" {
 		err = proto.WithSentinel(errors.New("a path is empty: want two directories"), proto.ErrConfig)
@@ -78,10 +78,10 @@ func checkAdoptionDirs(fs vfs.FS, hostDir, nodeDir string) error {
 	if hostDir == nodeDir {
 		return proto.WithSentinel(errors.New("both are the same directory: the host needs another one"), proto.ErrInvalidChange)
 	}
-	if p, err := locate(fs, nodeDir); err != nil || p.isHosted {
+	if p, err := locate(fs, nodeDir); (err != nil || p.isHosted) && !hasLogFiles(fs, nodeDir) {
 		return errSourceIsHosted
 	}
-	if p, err := locate(fs, hostDir); err != nil || p.isHosted {
+	if belongsToGroups(fs, hostDir) {
 		return proto.WithSentinel(errors.New("that is the path of a group: want the directory of the host itself"), proto.ErrInvalidChange)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"io"
 	iofs "io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -55,25 +56,54 @@ func canonicalName(dataDir string) (string, error) {
 	return host.GroupPath(hostDir, fmt.Sprint(group)), err
 }
 
-// locate returns the place that a path names. A directory that exists is a node's, even if its path looks like that of a group.
+// locate returns the place that a path names. A directory that exists outside a host is a node's, even if its path
+// looks like that of a group.
 func locate(fs vfs.FS, dir string) (place, error) {
 	own := place{fs: fs, dir: dir}
 	hostDir, group, hasGeneration, ok := host.SplitGroupPath(dir)
 	if !ok {
 		return own, nil
 	}
-	beside, _ := fs.List(hostDir) // the open reports errors
-	hasLog := slices.ContainsFunc(beside, wal.Owns)
-	if hasGeneration && hasLog {
+	hosted := place{fs: fs, dir: hostDir, isHosted: true, group: group}
+	switch {
+	case hasGeneration && hasLogFiles(fs, hostDir):
 		return own, fmt.Errorf("it has only a part of a host's replica: name the group as %s", host.GroupPath(hostDir, fmt.Sprint(group)))
-	}
-	if _, err := fs.List(dir); hasGeneration || !errors.Is(err, iofs.ErrNotExist) {
+	case hasGeneration:
 		return own, nil
-	}
-	if files, _ := host.LatestDir(fs, hostDir, group); !hasLog && files == "" {
+	case isMissing(fs, dir):
+		if files, _ := host.LatestDir(fs, hostDir, group); files == "" && !hasLogFiles(fs, hostDir) {
+			return own, nil
+		}
+	case !(place{fs: fs, dir: hostDir}).isHostDir():
 		return own, nil
+	case host.HasOwnLog(fs, dir):
+		return own, host.NodeDirError(dir)
 	}
-	return place{fs: fs, dir: hostDir, isHosted: true, group: group}, nil
+	return hosted, nil
+}
+
+func hasLogFiles(fs vfs.FS, dir string) bool {
+	names, _ := fs.List(dir) // the open reports errors
+	return slices.ContainsFunc(names, wal.Owns)
+}
+
+func isMissing(fs vfs.FS, dir string) bool {
+	_, err := fs.List(dir)
+	return errors.Is(err, iofs.ErrNotExist)
+}
+
+// belongsToGroups reports whether a directory lies among the groups of a host, which would never read a log there.
+// The missing path of a group does so even before its host exists.
+func belongsToGroups(fs vfs.FS, dir string) bool {
+	if _, _, _, isGroup := host.SplitGroupPath(dir); isGroup && isMissing(fs, dir) {
+		return true
+	}
+	for level := dir; path.Dir(level) != level; level = path.Dir(level) {
+		if above := path.Dir(level); level == host.GroupPath(above, "") && (place{fs: fs, dir: above}).isHostDir() {
+			return true
+		}
+	}
+	return false
 }
 
 // openStorage is the storage in a place, which is locked until Close or Abandon.
@@ -131,7 +161,7 @@ func hostDirError(dir string) error {
 	return proto.WithSentinel(fmt.Errorf("it is the directory of a host: name one of its groups, as %s", host.GroupPath(dir, "<number>")), wal.ErrShared)
 }
 
-// isHostDir reports whether a locked place is the directory of a host, and names no group.
+// isHostDir reports whether a place is the directory of a host, and names no group. It takes no lock.
 func (p place) isHostDir() bool {
 	storage, err := p.locked().openToRead()
 	if err == nil {

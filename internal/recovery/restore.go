@@ -116,8 +116,9 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 // RestoreDataDir is RestoreDir for a directory of the operating system.
 func RestoreDataDir(r io.Reader, dataDir string, member proto.Member, draw func() uint64) error {
 	dir, err := canonicalName(dataDir)
-	if p, _ := locate(vfs.OS(), dir); p.isHosted {
-		err = proto.WithSentinel(errors.New("it names a group of a host: restore to another directory, and adopt that"), iofs.ErrExist)
+	if err == nil && belongsToGroups(vfs.OSForReading(), dir) {
+		err = proto.WithSentinel(errors.New("the path is among the groups of a host: restore to another directory, and adopt that. "+
+			"If it is meant for a plain node, and no host is there, create the directory first"), iofs.ErrExist)
 	}
 	if err == nil {
 		err = RestoreDir(vfs.OS(), r, dir, member, draw)
