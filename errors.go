@@ -91,8 +91,9 @@ var ErrDiverged = proto.ErrDiverged
 // CorruptError is returned by Run when a file in the data directory is missing or does not hold
 // what was written to it. Something that this node has promised to keep may be lost, so the node
 // does not start, and leaves all files as they are. If the cluster still has a majority, remove the
-// member, then add it with Config.Join and an empty directory. The damaged data must not be used to
-// vote. With Config.Repair the node takes these steps by itself.
+// member, then add it with Config.Join and an empty directory. For a replica on a [Host], keep the
+// directory, and call [Host.Delete]. The damaged data must not be used to vote. With Config.Repair
+// the node takes these steps by itself.
 //
 // Its fields are:
 //
@@ -166,7 +167,8 @@ var (
 	// ErrOtherDisk is returned for a request to another disk than that of the receiver. Run returns
 	// it when a member learns that its cluster knows it with another disk. What the member promised
 	// with that disk is lost, so it does not count. Either give it that storage back, or remove the
-	// member, then add it with Config.Join and an empty storage.
+	// member, then add it with Config.Join and an empty storage. On a [Host], discard only that
+	// replica, with [Host.Delete].
 	ErrOtherDisk = proto.ErrOtherDisk
 
 	// ErrInvalidMessage is returned for bytes or fields that no correct peer sends.

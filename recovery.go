@@ -74,6 +74,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // Survivor.String reports that.
 //
 // On a host it recovers the one group that dataDir names, see [InspectSurvivor]. The other groups stay as they are.
+// The other hosts keep their directories, and discard only their replicas of that group, with [Host.Delete].
 //
 // An only voter can be recovered too, for example to give it a new address. It loses no entry, but its
 // learners are removed.

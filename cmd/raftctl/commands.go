@@ -42,8 +42,9 @@ addresses belong to different clusters.`,
 		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: inCluster((*tool).add),
 		summary: "add a member, change it, or replace its lost disk",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
-with Config.Join and an empty directory. The command may be repeated. To replace a disk
-it removes the member first: if it fails after that, start the node and repeat it.
+with Config.Join and no data. A host opens a new replica by itself, and keeps its other
+groups. The command may be repeated. To replace a disk it removes the member first: if
+it fails after that, start the node and repeat it.
 -priority 0 and -metadata "" clear those settings.`,
 		example: "add node4 10.0.0.4:7000 -learner",
 	},

@@ -23,8 +23,8 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
 checks it as a backup. What to do about damage:
   - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
-    move the directory away, start the node with Config.Join and "add" it.
-    On a host that still starts, keep the directory, and delete only that replica.
+    set a plain node's data aside, start it with Config.Join and "add" it. On a host,
+    keep the directory, delete only that replica with Host.Delete, and "add" it.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.`,
 		example: "verify node1.raft",
@@ -36,8 +36,8 @@ checks it as a backup. What to do about damage:
   1. Stop all remaining nodes, and copy their directories.
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
-  4. Start the others with empty directories and Config.Join, and "add" them.
-     On hosts, keep the directories, and delete only the replicas of this group.
+  4. Start other plain nodes with Config.Join and no data, and "add" them. On hosts, keep
+     the directories, delete only this group's replicas with Host.Delete, and "add" them.
 A directory that lacks its snapshot needs -force. That is right only for a state
 machine that keeps its own state.`,
 		example: "recover node1.raft node1",

@@ -41,7 +41,7 @@ func (t *tool) members(ctx context.Context) error {
 	}
 	switch nodes := t.usable(); {
 	case len(o.clusters) > 1:
-		return failf(exitUnhealthy, "%s. Keep one, and let the other nodes join it with empty directories", describeClusters(o.clusters))
+		return failf(exitUnhealthy, "%s. %s", describeClusters(o.clusters), health.KeepOneCluster)
 	case len(nodes) > 1 && health.HasStopped(nodes[len(nodes)-1].status):
 		return failf(exitUnhealthy, `all these nodes have stopped: start them or, if a majority is lost for good, see "raftctl help recover"`)
 	case !o.report.AllServe:

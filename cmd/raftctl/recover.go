@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft"
 )
 
-const addTheOthers = "Then add the others, from empty directories and with Config.Join."
+const addTheOthers = "Then add the others, with Config.Join and without their old data. On a host, discard only this group's replica, with Host.Delete."
 
 func (t *tool) recover(context.Context) error {
 	dir, id := t.args[0], raft.NodeID(t.args[1])
@@ -38,7 +38,7 @@ func (t *tool) recover(context.Context) error {
 	}
 	next := addTheOthers
 	if wholeDir(dir) != dir {
-		next = "Then stop and delete the replicas of this group on the other hosts, and add them again. Keep their directories, which hold other groups too."
+		next = "Then stop and delete the replicas of this group on the other hosts, with Host.Delete, and add them again. Keep their directories, which hold other groups too."
 	}
 	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, next)
 }

@@ -191,7 +191,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
 	if c.configuration.Index == 0 && !c.settings.Join {
-		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or with an empty storage to found another cluster",
+		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or "+proto.DiscardData+" to found another cluster",
 			c.settings.ID)
 	}
 	return nil

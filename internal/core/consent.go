@@ -89,7 +89,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or take another number",
 			proto.ErrOtherDisk, id, c.settings.Group)
 	case len(c.learned.KnownMembers) > 0:
-		return call, false, fmt.Errorf("%w: %s was called by a cluster that knows it with another disk: have that cluster replace the member, or empty the storage if it is gone for good",
+		return call, false, fmt.Errorf("%w: %s was called by a cluster that knows it with another disk: have that cluster replace the member, or, if that cluster is gone for good, "+proto.DiscardData,
 			proto.ErrOtherDisk, id)
 	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)

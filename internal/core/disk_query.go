@@ -132,7 +132,7 @@ func (d *Driver) handleDiskQuery(now time.Duration, r *proto.VoteRequest, respon
 		}
 	}
 	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
-		err = fmt.Errorf("%w: %s was started to found a cluster: start it with Join and an empty storage", proto.ErrOtherDisk, c.settings.ID)
+		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err != nil {
 		d.refuse(now, h.From, respond, err)

@@ -67,7 +67,7 @@ func (c *Core) ResumeDivergence(settings DriverSettings) error {
 }
 
 func (c *Core) divergedError() error {
-	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then replace the member by one with an empty storage and state; to have it compared again, start it without StopOnDivergence",
+	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then "+proto.DiscardData+" and its state, and add it again; to have it compared again, start it without StopOnDivergence",
 		proto.ErrDiverged, c.settings.ID, c.learned.Divergence.At)
 }
 

@@ -112,11 +112,11 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 // stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the
 // leader. The storage is an older copy of that disk.
 func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
-	advice := "remove the member, then add it with Join and an empty storage"
+	advice := "remove the member, " + proto.DiscardData + ", then add it with Join"
 	if c.settings.Repairs {
 		advice = "it asks to be repaired"
 	} else if c.settings.AsksToJoin {
-		advice = "start it with an empty storage, and it asks to be taken in"
+		advice = proto.DiscardData + " and start it again, and it asks to be taken in"
 	}
 	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
 		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))

@@ -72,7 +72,7 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.fail(err)
 	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
-		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: start it with Join and an empty storage, and replace the member",
+		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
 	if err != nil {
@@ -206,7 +206,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
 	case otherDisk && h.Disk == proto.AnyFounder && h.Founding == 0:
-		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or start %s with an empty storage and only itself in Peers",
+		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or stop %s, "+proto.DiscardData+", and start it with only itself in Peers",
 			proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
 	case otherDisk && h.Disk == proto.AnyFounder:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it",

@@ -105,7 +105,7 @@ func (s *clusterSurvey) finding() string {
 	if len(s.foreign) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster and let the other nodes join it with empty directories", s.foreign)
+	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster; for each node of the other, "+proto.DiscardData+" and let it join", s.foreign)
 }
 
 // Without returns a copy of ids that lacks id.

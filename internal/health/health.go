@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/quorum"
 )
 
@@ -66,8 +67,7 @@ func (t tally) withQuorum() Report {
 	switch full, failing := t.byCause[raft.CauseDiskFull], t.byCause[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
-		r.Advice = "Another cluster answers for " + list(t.foreign) +
-			". Keep one cluster and let the other nodes join it with empty directories, or correct Peers."
+		r.Advice = "Another cluster answers for " + list(t.foreign) + ". " + KeepOneCluster + ". Or correct Peers."
 	case t.isSplit:
 		r.Headline += ", and their states differ"
 		r.Advice = "No majority agrees. Find out why the state machine is not deterministic."
@@ -99,6 +99,9 @@ func (t tally) withQuorum() Report {
 	return r
 }
 
+// KeepOneCluster is the advice for nodes that have become two clusters.
+const KeepOneCluster = "Keep one cluster. For each node of the other, " + proto.DiscardData + " and let it join"
+
 const (
 	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
 	roomAdvice     = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
@@ -124,7 +127,7 @@ func (t tally) adviceForUnready() string {
 	var advice []string
 	if len(t.diverged) > 0 {
 		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. "+
-			"Find the cause, then replace its data with an empty directory.")
+			"Find the cause, then "+proto.DiscardData+" and its state, and add it again.")
 	}
 	if len(t.unreachable) > 0 {
 		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")

@@ -147,7 +147,7 @@ func (a *foundAttempt) afterRevoke(answer proto.Founder) (foundProgress, error) 
 }
 
 func boundError(held, first proto.NodeID) error {
-	return fmt.Errorf("%w: %s has consented to another list, whose first member %s has lost its storage since: repeat that call, or empty the storage of %s",
+	return fmt.Errorf("%w: %s has consented to another list, whose first member %s has lost its storage since: repeat that call, or stop %s and "+proto.DiscardData,
 		proto.ErrOtherDisk, held, first, held)
 }
 

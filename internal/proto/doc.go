@@ -12,6 +12,6 @@
 //   - Records on disk: storage.go, hard_state.go, learned.go, directory_copy.go, snapshot.go, backup.go,
 //     repair_ticket.go, cluster_record.go. The room for them: disk_room.go.
 //   - What callers pass and get: read_options.go, result.go, status.go, role.go, readiness.go.
-//   - Errors: errors.go, error_causes.go, and their codes on the wire in error_codes.go.
+//   - Errors: errors.go, error_causes.go, advice.go, and their codes on the wire in error_codes.go.
 //   - Shared by all: limits.go, sorted_keys.go.
 package raft

@@ -131,7 +131,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
 			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, "+
-				"and is taken for a copy: empty it and the state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
+				"and is taken for a copy: "+proto.DiscardData+" and its state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
 		known := r.inheritedRecord()
@@ -243,7 +243,7 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 	case keepsState && !v.KeepsSessions:
 		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, "+
 			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
-			"The data directory is intact. Give the state machine its data back, or replace this member by a new one with an empty directory",
+			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", and add it again",
 			id, applied, first-1)
 	default:
 		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: "+

@@ -77,7 +77,7 @@ func (m MachineFuncs) undoTrial(ctx context.Context, trial *snapshot.Trial) erro
 		err = errors.New(err.Error())
 	}
 	return fmt.Errorf("the state machine has tried a backup, and cannot get its own state back: %w. "+
-		"If that persists, replace this member by a new one with an empty directory and state", err)
+		"If that persists, replace this member: "+proto.DiscardData+" and its state, and add it again", err)
 }
 
 func (m MachineFuncs) restoreKept(ctx context.Context, trial *snapshot.Trial) error {

@@ -86,7 +86,7 @@ func (r *recovery) list() error {
 	}
 	if r.journal.hasMarker && len(r.files) == 0 {
 		return vfs.Corruptf(r.journal.path(markerName), 0, "it says that a log was begun here, and all its segments are missing: bring them back. "+
-			"If they are lost, leave this file, and go on as a new member with an empty directory")
+			"If they are lost, leave this file and keep the directory, whose snapshots may be the last copies. Go on as a new member in another one")
 	}
 	slices.Sort(r.files)
 	for i, number := range r.files[min(1, len(r.files)):] {

@@ -39,7 +39,7 @@ var mayImport = map[string]string{
 	// These are built on the public package.
 	"admin":          "raft backup health pagestyle",
 	"cmd/raftctl":    "raft backup health",
-	"health":         "raft quorum",
+	"health":         "raft proto quorum",
 	"rafttest":       "raft stepped proto sim vfs test/testenv",
 	"test/mutants":   "test/testenv",
 	"test/testhosts": "raft vfs",

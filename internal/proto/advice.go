@@ -1,0 +1,5 @@
+package raft
+
+// DiscardData is how every message advises to give up the data of a member. The member may be a replica on a host,
+// whose directory can hold the only copies of other groups. The writer of a message often cannot tell.
+const DiscardData = "discard its data (on a host only this group's replica, with Host.Delete)"
