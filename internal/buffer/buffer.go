@@ -1,19 +1,5 @@
-// Package buffer allocates byte slices without zeroing them.
+// Package buffer allocates byte slices that their callers fill.
 package buffer
 
-import (
-	"strings"
-	"unsafe"
-)
-
-// Uncleared returns an empty slice of that capacity. Its memory is not zeroed, which saves a pass over
-// large batches. The caller must not read bytes that it has not written.
-func Uncleared(capacity int) []byte {
-	if capacity == 0 {
-		return nil
-	}
-	var b strings.Builder // the only way to get such memory without linking to the runtime
-	b.Grow(capacity)
-	b.WriteByte(0) // a string without bytes points nowhere
-	return unsafe.Slice(unsafe.StringData(b.String()), capacity)[:0]
-}
+// Uncleared returns an empty slice of that capacity. The caller must not read bytes that it has not written.
+func Uncleared(capacity int) []byte { return make([]byte, 0, capacity) }
