@@ -8,6 +8,7 @@
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.
+//   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
 //   - pulses.go: the links on which idle groups sleep. roll.go: how they call a host that has returned. disk_watch.go: what they miss of the disk.
 //

@@ -86,6 +86,9 @@ type Env interface {
 // Open opens a directory, creates it if needed, and locks it until Close. The tenants that it holds
 // are opening, and the caller must start each of them, as [Env.Start] does.
 func Open(settings Settings, env Env) (*Host, error) {
+	if err := checkNoNodeDirs(settings.FS, settings.Dir); err != nil {
+		return nil, err
+	}
 	log, err := openLog(settings)
 	if err != nil {
 		return nil, err
@@ -120,7 +123,8 @@ func openLog(s Settings) (*wal.Shared, error) {
 	log, err := wal.OpenShared(s.FS, s.Dir, s.Log)
 	if errors.Is(err, wal.ErrNoLog) && len(orphans) > 0 {
 		return nil, &proto.CorruptError{File: s.Dir + groupsDir,
-			Reason: "the log of these groups is missing: bring it back. If it is lost, start the host with an empty directory"}
+			Reason: "the log of these groups is missing: bring it back. If it is lost, keep this directory, " +
+				"whose snapshots may be the last copies, and start the host in another one"}
 	}
 	return log, store.DiskError(err)
 }
