@@ -72,7 +72,7 @@ func (c *Core) postponeStop(now time.Duration) {
 // leader or candidate has sent it a request.
 func (c *Core) removedError() error {
 	if _, member := c.configuration.Member(c.settings.ID); member {
-		return fmt.Errorf("%w: node %s gave this storage up, because the cluster knows it with another storage or a longer log; remove the member, then add it with Join and an empty storage, or call RecoverCluster if nobody else has its data",
+		return fmt.Errorf("%w: node %s gave this storage up, because the cluster knows it with another storage or a longer log; call RecoverCluster if nobody else has its data; otherwise remove the member, "+proto.DiscardData+", then add it with Join",
 			proto.ErrOtherDisk, c.settings.ID)
 	}
 	return fmt.Errorf("%w: node %s is not in the configuration of entry %d; to have it added again, start it with Join",

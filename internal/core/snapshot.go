@@ -331,7 +331,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	}
 	if c.log.matches(s.Index, s.Term) {
 		if !IsSameFounding(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
-			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member and its storage, then add it with Join",
+			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
 				proto.ErrWrongCluster, c.settings.ID, s.Index))
 		}
 		c.commitTo(s.Index)

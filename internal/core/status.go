@@ -99,7 +99,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	}
 	switch _, member := c.configuration.Member(c.settings.ID); {
 	case c.configuration.Index == 0 && d.settings.Peers[c.settings.ID] != "" && len(d.MembershipView(now).Survivors) > 0:
-		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, start it with an empty storage",
+		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, "+proto.DiscardData+" and start it again",
 			d.MembershipView(now).Survivors)
 	case c.configuration.Index == 0 && d.settings.Peers[c.settings.ID] != "":
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")

@@ -1,0 +1,25 @@
+package conventions_test
+
+import (
+	"go/ast"
+	"go/token"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+var adviceToEmpty = regexp.MustCompile(`(?i)empty (data )?(director|storage|volume)|(empty|wipe|erase|delete|remove|move) (it and |that and )?(the|its|their) (data )?(director|storage|volume)`)
+
+// The texts of these packages may be about one replica, whose directory holds other groups too.
+func TestNoMessageAdvisesEmptyingADirectory(t *testing.T) {
+	for _, s := range sources(t, ".", "admin", "cmd/raftctl", "internal/core", "internal/health", "internal/host",
+		"internal/procedure", "internal/proto", "internal/quarantine", "internal/replica", "internal/snapshot", "internal/store", "internal/wal") {
+		ast.Inspect(s.File, func(node ast.Node) bool {
+			if text, ok := node.(*ast.BasicLit); ok && text.Kind == token.STRING {
+				assert.Empty(t, adviceToEmpty.FindString(text.Value), "%s: use proto.DiscardData", s.at(text))
+			}
+			return true
+		})
+	}
+}
