@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/buffer"
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/wire"
@@ -128,7 +127,7 @@ func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Cal
 	if len(command) >= LargeCommand {
 		alone = &batch{arrived: q.scheduler.Now(), large: true}
 		alone.Term = termOf(c)
-		alone.Body = buffer.Uncleared(wire.EntrySize(len(command)))
+		alone.Body = make([]byte, 0, wire.EntrySize(len(command)))
 		alone.add(kind, command, c)
 	}
 	q.mu.Lock()
@@ -276,7 +275,7 @@ func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	}
 	b := &batch{arrived: q.scheduler.Now()}
 	b.Term = term
-	b.Body = buffer.Uncleared(max(size, min(room, q.maxBatchBytes)/size*size))
+	b.Body = make([]byte, 0, max(size, min(room, q.maxBatchBytes)/size*size))
 	if b.Proposals = b.only[:0]; places > 1 {
 		b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))
 	}

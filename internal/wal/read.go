@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/buffer"
 	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/vfs"
 )
@@ -163,7 +162,7 @@ func (p fileRange) read(runs []Run) ([]Run, error) {
 
 // load returns the bytes of the range, unverified.
 func (p fileRange) load() ([]byte, error) {
-	bytes := buffer.Uncleared(int(p.length))[:p.length]
+	bytes := make([]byte, p.length)
 	return bytes, p.segment.readAt(bytes, p.offset)
 }
 

@@ -49,7 +49,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/buffer"
 	"github.com/raft/raft/internal/crc32c"
 )
 
@@ -171,11 +170,11 @@ func readBody(r *bufio.Reader, size int, gate *Gate) ([]byte, error) {
 	if size <= cap(gate.Scratch) {
 		body = gate.Scratch[:0:size]
 	} else {
-		body = buffer.Uncleared(min(size, eagerBytes))
+		body = make([]byte, 0, min(size, eagerBytes))
 	}
 	for len(body) < size {
 		if len(body) == cap(body) {
-			body = append(buffer.Uncleared(min(size, 2*cap(body))), body...)
+			body = append(make([]byte, 0, min(size, 2*cap(body))), body...)
 		}
 		piece := body[len(body):min(len(body)+pieceBytes, cap(body))]
 		if err := gate.extend(r, len(piece)); err != nil {

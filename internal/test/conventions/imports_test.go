@@ -16,7 +16,7 @@ var mayImport = map[string]string{
 	"host":      "replica pulse store proto budget meter vfs wal wire",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",
-	"replica":   "procedure core store proto backup budget buffer guard meter prefetch quarantine session snapshot vfs wal wire",
+	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
 	"core":      "proto crc32c prefetch quorum wire",
@@ -33,8 +33,8 @@ var mayImport = map[string]string{
 	"session":    "wire",
 	"sim":        "pagestyle",
 	"snapshot":   "crc32c vfs",
-	"wal":        "buffer crc32c vfs",
-	"wire":       "buffer crc32c",
+	"wal":        "crc32c vfs",
+	"wire":       "crc32c",
 
 	// These are built on the public package.
 	"admin":          "raft backup health pagestyle",
