@@ -30,7 +30,7 @@ func (n *node) propose(op *sim.Operation, ended func()) {
 		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
 			n.world.Count("commands forwarded")
 			p := procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command))
-			values := n.replica.WatchValues()
+			values := n.replica.WatchValues(proto.EntryCommand, []byte(op.Command))
 			n.runProcedure(p, clientTimeout, func(result proto.Result, err error) {
 				if value := values.End(result.Index); value != nil && value != result.Index {
 					n.judge.Failf("exact outcomes", "%q at %d has the value of entry %v", op.Command, result.Index, value)
