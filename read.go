@@ -55,7 +55,7 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 }
 
 // Read is [Node.ReadIndex] with options: for reads that may miss something, or must not rely on a
-// clock.
+// clock. At every level it waits while the state machine restores a snapshot or tries a backup.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	if ctx.Err() != nil {
 		return 0, replica.ContextError(ctx)

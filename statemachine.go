@@ -170,7 +170,8 @@ type StreamingStateMachine interface {
 
 	// RestoreFrom replaces the whole state by what a view has written. It must read up to io.EOF.
 	// An earlier error, such as that of ctx when the node stops, means that the state is
-	// incomplete, and must be returned.
+	// incomplete, and must be returned. The node then restores again, if need be after its next start,
+	// so RestoreFrom must also replace an incomplete state.
 	//
 	// It may wait until a view that is being written is closed, because the ctx of that view has
 	// ended. It must not wait for the node, which applies nothing meanwhile.
@@ -212,7 +213,7 @@ type ChecksumView interface {
 // disk, found by type assertion. Commands that it applied before a restart are not applied again.
 // It must make the effect of a command durable together with the index of the command, which it
 // learns by implementing [BatchStateMachine] or [TransactionalStateMachine]. The index is part of its
-// snapshots.
+// snapshots. A restore need not be atomic: the node repeats one that it has not seen become durable.
 //
 // Snapshots are taken only when a follower needs one, and by [Node.TakeSnapshot], until clients
 // open sessions. Sessions are kept in snapshots, so from then on these are taken as for any other
@@ -220,12 +221,12 @@ type ChecksumView interface {
 // known.
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command whose effect is present, or 0 if there is
-	// none. Run calls it once, and again after each repair, see Config.Repair. [Node.Restore] calls it
-	// while it tries a backup, for the index in that state.
+	// none. Run calls it first, and again after each restore and each repair, see Config.Repair. Its result
+	// is ignored after a restore that was interrupted.
 	AppliedIndex() (Index, error)
 
-	// Sync makes durable what was applied, and returns the index up to which everything is durable.
-	// The log is compacted up to that index.
+	// Sync makes durable what was applied or restored, and returns the index up to which everything is
+	// durable. The log is compacted up to that index.
 	Sync() (Index, error)
 }
 

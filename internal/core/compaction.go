@@ -118,7 +118,7 @@ func (d *Driver) hidesState() bool {
 func (d *Driver) awaitSnapshot() {
 	if c := d.core; d.compaction.isPartial && c.snapshot.Index == 0 && c.commitIndex > 0 {
 		_ = c.fail(fmt.Errorf("raft: the state machine of node %s holds a part of a snapshot that is lost, and the leader sends "+
-			"entries in its place: discard the state and the log of this member, and let it join again", c.settings.ID))
+			"entries in its place: discard its state, %s, and let it join again", c.settings.ID, proto.DiscardData))
 	}
 }
 
