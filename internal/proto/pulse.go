@@ -21,6 +21,7 @@ type Pulse struct {
 	Unasked uint64 // how many of its replicas may not have called the receiver since the link began
 	Notices []SleepNotice
 	Cluster string
+	Groups  []GroupID // some of the sender's groups that have the receiver as a member; each link lists all once
 }
 
 // PulseAnswer speaks for the followers on the receiver of a pulse.
@@ -89,6 +90,32 @@ func (p *Pulse) fields(c *codec) {
 	c.notices(&p.Notices)
 	c.optionalFields()
 	c.address(&p.Cluster)
+	if c.reading || len(p.Groups) > 0 {
+		c.groups(&p.Groups)
+	}
+}
+
+// MaxListedGroups bounds Pulse.Groups, for the same reason as MaxNotices.
+const MaxListedGroups = 1024
+
+func (c *codec) groups(all *[]GroupID) {
+	if !c.next() {
+		return
+	}
+	if !c.reading {
+		c.dst = wire.AppendArrayLen(c.dst, len(*all))
+		for _, group := range *all {
+			c.dst = wire.AppendUint(c.dst, uint64(group))
+		}
+		return
+	}
+	count := c.r.ArrayLen()
+	if count > MaxListedGroups {
+		c.r.Fail("too many groups")
+	}
+	for *all = nil; count > 0 && c.r.Err() == nil; count-- {
+		*all = append(*all, GroupID(c.r.Uint()))
+	}
 }
 
 // Marshal returns the payload of the request.

@@ -29,6 +29,9 @@ func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func())
 	r.Post(core.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
 }
 
+// GroupSeen tells a new replica that a peer has a replica of its group.
+func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: peer}) }
+
 // RoomChanged has the replica measure its room.
 func (r *Replica) RoomChanged() { r.Post(core.RoomChanged{}) }
 

@@ -88,6 +88,13 @@ func (s *Shared) Contents(key uint64) Contents {
 	return s.index.log(key).contents()
 }
 
+// LastIndex returns the index of Contents.Last, and copies nothing.
+func (s *Shared) LastIndex(key uint64) uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.index.log(key).last.Index
+}
+
 // LiveBytes returns the size of the kept entries of a key, and of all keys. A run counts with its whole
 // body and RunOverhead. Cleaning merges runs, and so may lower both numbers.
 func (s *Shared) LiveBytes(key uint64) (own, all int64) {

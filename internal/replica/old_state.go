@@ -1,0 +1,57 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// A new replica on a host may have to wait for its admission while the state machine still holds the state of an
+// earlier one. Package host decides when that is discarded.
+
+// HasState reports whether the state machine may keep something that its replica could not rebuild. Only a
+// DurableStateMachine does. dir is that of a new replica.
+func (m MachineFuncs) HasState(dir Directory) bool {
+	if !m.isDurable() {
+		return false
+	}
+	applied, isPartial, err := m.guarded().keptState(dir.FS, dir.Path+store.SnapshotsDir)
+	return applied > 0 || isPartial || err != nil
+}
+
+var errOldState = errors.New("the replica has not been admitted, and has no state yet")
+
+// Concealed returns a state machine with the same extensions that shows no state. It must get no task for which
+// [NeedsState] holds.
+func (m MachineFuncs) Concealed() MachineFuncs {
+	m.Capture = func() (proto.SnapshotView, error) { return nil, errOldState }
+	if m.Checksum != nil {
+		m.Checksum = func() (uint64, error) { return 0, errOldState }
+	}
+	if m.isDurable() {
+		m.AppliedIndex = func() (proto.Index, error) { return 0, nil }
+		m.Sync = m.AppliedIndex
+	}
+	return m
+}
+
+// NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
+// such a task only as a member of a group that has elected a leader. A founder writes entry 1 by itself.
+func NeedsState(task *core.ApplyTask) bool {
+	return task.Last > core.FoundingIndex || task.Restore != proto.EntryID{} || task.Trial != nil
+}
+
+// ReplaceMachine replaces the state machine by one with the same extensions. It may be called before Start, or in
+// place of [Replica.Apply] while no task has needed the state.
+func (r *Replica) ReplaceMachine(m MachineFuncs) error {
+	if m.isDurable() != r.machine.isDurable() || m.ChecksumSource() != r.machine.ChecksumSource() {
+		return errors.New("its state machines differ in their extensions")
+	}
+	m.Errors = r.machine.Errors // they are among the settings
+	if r.machine = m.guarded(); r.applier != nil {
+		r.applier.machine = r.machine
+	}
+	return nil
+}
