@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -82,26 +83,68 @@ func (h *hostedHome) open() (*Node, error) {
 	if err := t.CheckActive(); err != nil {
 		return nil, err
 	}
+	var sm StateMachine
+	var config Config
 	given := c.groupConfig(t.Peers())
-	config := given.clone()
-	sm, err := guard.Get("HostConfig.Open", func() (StateMachine, error) { return c.Open(t.Group, t.IsNew(), &config) })
+	h.askFounders(given.Peers)
+	machine, err := t.OpenMachine(func(isNew bool) (_ replica.MachineFuncs, err error) {
+		if sm, config, err = h.openMachine(isNew, given); err != nil {
+			return replica.MachineFuncs{}, err
+		}
+		return funcsOf(sm, config.ApplyErrors), nil
+	})
 	if err != nil {
-		return nil, fmt.Errorf("raft: host %s cannot open group %d: %w", c.ID, t.Group, err)
-	}
-	config = config.withDefaults()
-	if err := checkOpened(given, config); err != nil {
 		return nil, err
 	}
-	if sm == nil {
-		return nil, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, c.ID, t.Group)
-	}
 	n, err := newNode(&h.host.given, config, sm, h.host.transport, h, t.Configure)
+	if err == nil {
+		err = n.replica.ReplaceMachine(machine)
+	}
 	if err != nil {
 		return nil, err
 	}
 	n.log = n.log.With(zap.Uint64("group", uint64(t.Group)))
 	n.tuning.fields, n.scrubber = tunableOnHost, scrub.New(-1, config.ScrubRate) // the host makes the slow passes
 	return n, nil
+}
+
+// askFounders makes the calls of [host.Tenant.Questions].
+func (h *hostedHome) askFounders(peers map[NodeID]string) {
+	questions := h.tenant.Questions()
+	if len(questions) == 0 {
+		return
+	}
+	h.setPeers(maps.Clone(peers))
+	ctx, cancel := context.WithTimeout(h.host.ctx, h.host.config.HeartbeatInterval)
+	defer cancel()
+	var calls sync.WaitGroup
+	for _, request := range questions {
+		calls.Go(func() {
+			_, err := callPeer(ctx, h.host.transport, request.To, request)
+			h.tenant.NoteAnswer(err)
+		})
+	}
+	calls.Wait()
+}
+
+// openMachine calls HostConfig.Open, and checks the state machine and the settings that it leaves.
+func (h *hostedHome) openMachine(isNew bool, given Config) (StateMachine, Config, error) {
+	group, config := h.tenant.Group, given.clone()
+	sm, err := guard.Get("HostConfig.Open", func() (StateMachine, error) { return h.host.config.Open(group, isNew, &config) })
+	if err != nil {
+		return nil, config, fmt.Errorf("raft: host %s cannot open group %d: %w", given.ID, group, err)
+	}
+	config = config.withDefaults()
+	if err := checkOpened(given, config); err != nil {
+		return nil, config, err
+	}
+	if sm == nil {
+		return nil, config, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, given.ID, group)
+	}
+	if err := checkMachine(sm); err != nil {
+		return nil, config, fmt.Errorf("%w of node %q: %w", ErrConfig, given.ID, err)
+	}
+	return sm, config, nil
 }
 
 // patience is how long the start of a host waits for a replica that gets no further.
@@ -144,7 +187,9 @@ func (h *hostedHome) awaitCatchingUp() {
 	}
 }
 
-func (h *hostedHome) newRunner(l *loop) runner     { return newPooledRunner(l, &h.host.pool) }
+func (h *hostedHome) newRunner(l *loop) runner {
+	return newPooledRunner(l, &h.host.pool, h.tenant.Apply)
+}
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
 
 func (h *hostedHome) openStorage() (Storage, *proto.Ticket, error) {

@@ -28,8 +28,13 @@ type HostConfig struct {
 	// leader of its group calls. It may change config, except for Peers, Join and the host's own settings. An error
 	// refuses the replica, and reaches whoever asked for it.
 	//
-	// With isNew the host has no data of the replica. Open must then durably discard any state that an earlier
-	// replica of the group has left. Open may be called from several goroutines at once, for different groups.
+	// With isNew the replica begins empty. Open must then durably discard any state that an earlier replica of the group
+	// has left. The group may still count on that state, as when the host was started without its directory. So a new
+	// replica may first be opened without isNew, and a second time once the group has admitted it. The first state
+	// machine gets no command, and the replica keeps the config of the call before its start. If there is no state to
+	// open, Open may return an empty state machine, or an error that matches [io/fs.ErrNotExist].
+	//
+	// Open may be called from several goroutines at once, for different groups.
 	// It must not wait for a method of the host that concerns the same group.
 	Open func(group GroupID, isNew bool, config *Config) (StateMachine, error)
 

@@ -23,6 +23,9 @@ import (
 // Without peers it waits to be added, or for [Node.Found]. To move a replica here, Create is not needed: the leader's
 // [Node.AddVoter] opens it. If the group misses a replica that this host has lost, one without peers asks for that place.
 //
+// If a [DurableStateMachine] holds the state of an earlier replica, that stays until the group is founded or has admitted
+// this replica. HostConfig.Open then replaces the state machine, which may be after Create has returned.
+//
 // A host that has deleted a replica of the group never founds that group again, and no founder does with it.
 //
 // The error matches [ErrOverloaded] if the host has MaxGroups replicas, [ErrConfig] if peers are wrong, and [ErrStopped]

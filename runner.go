@@ -66,9 +66,9 @@ type pooledRunner struct {
 	ended     func()
 }
 
-func newPooledRunner(l *loop, pool *workpool.Pool) *pooledRunner {
+func newPooledRunner(l *loop, pool *workpool.Pool, apply func(replica.ApplyTask)) *pooledRunner {
 	r := &pooledRunner{loop: l}
-	r.turns.Pool, r.applier.runs.Pool, r.applier.loop = pool, pool, l
+	r.turns.Pool, r.applier.runs.Pool, r.applier.loop, r.applier.apply = pool, pool, l, apply
 	r.applier.runs.Start(&r.applier)
 	return r
 }
@@ -109,9 +109,10 @@ func (r *pooledRunner) endApplying()   {}
 
 // pooledApplier holds the one task that may be under way.
 type pooledApplier struct {
-	loop *loop
-	runs workpool.Task
-	task replica.ApplyTask
+	loop  *loop
+	apply func(replica.ApplyTask)
+	runs  workpool.Task
+	task  replica.ApplyTask
 }
 
 // Run carries out the task.
@@ -124,6 +125,6 @@ func (a *pooledApplier) Run() (goesOn bool) {
 	}()
 	task := a.task
 	a.task = replica.ApplyTask{} // first, because the next one may come before Apply returns
-	a.loop.replica.Apply(task)
+	a.apply(task)
 	return true
 }

@@ -270,7 +270,7 @@ func (h *Host) announce(peer proto.NodeID, p *peerAddresses) {
 	for _, t := range others {
 		if h.serving(t.Group) == t {
 			t.replica.AddressInUse(peer, p.current)
-		} else {
+		} else if hasEnded, _ := t.Ended(); !hasEnded {
 			p.isAnnounced = false
 		}
 	}

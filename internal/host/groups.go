@@ -17,7 +17,7 @@ func (h *Host) Create(group proto.GroupID, peers map[proto.NodeID]string) (*Tena
 	t, isNew, err := h.create(group, peers)
 	h.mu.Unlock()
 	if isNew {
-		h.env.Start(t)
+		h.start(t)
 	}
 	return t, err
 }
@@ -39,7 +39,7 @@ func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Te
 		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and so never founds it again: take another number", proto.ErrOtherDisk, h.settings.ID, group)
 	}
 	l.peers, l.replacesLostDisk = maps.Clone(peers), false
-	return h.add(group, l), true, nil
+	return h.add(group, l, byCreate), true, nil
 }
 
 // checkRoomFor returns the label of a group whose tenant is stopped or missing, or why no replica of it may begin.
@@ -62,11 +62,21 @@ func (h *Host) drainingError(group proto.GroupID) error {
 }
 
 // add replaces the tenant of a group by one that is opening. mu is held.
-func (h *Host) add(group proto.GroupID, l label) *Tenant {
-	t := h.newTenant(group, l, true)
-	t.isAddition = h.isUnexpected(group)
+func (h *Host) add(group proto.GroupID, l label, o origin) *Tenant {
+	t := h.newTenant(group, l, o)
+	t.isAddition, t.replaced = h.isUnexpected(group), h.tenants[group]
 	h.tenants[group] = t
 	return t
+}
+
+// start starts a tenant that was just added. No lock is held.
+func (h *Host) start(t *Tenant) {
+	if t.replaced != nil {
+		t.standIn()
+		t.replaced.withdraw()
+		t.replaced = nil
+	}
+	h.env.Start(t)
 }
 
 // Delete removes the replica of a group, which must have ended, and may block for long. It first makes a tombstone
@@ -80,6 +90,7 @@ func (h *Host) Delete(group proto.GroupID) error {
 	err = t.writeLabel(tombstone, true)
 	isDeleted := err == nil
 	if isDeleted {
+		t.withdraw()
 		err = vfs.RemoveAll(h.settings.FS, t.directory.Path) // the next start removes what remains
 	}
 	h.mu.Lock()

@@ -43,6 +43,10 @@ type Host struct {
 	hasPeers     bool
 	listensUntil time.Duration                   // see hasListened
 	missed       map[proto.GroupID]time.Duration // until when a leader is taken to count on a replica that is not here
+
+	heldBy     map[proto.GroupID][]proto.NodeID // the peers that have listed a group whose replica is missing here
+	outdated   map[proto.GroupID]identity       // see markOf
+	outdatedBy string                           // the proof
 }
 
 // Settings are the parts of HostConfig that a host needs.
@@ -96,6 +100,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	h := &Host{
 		settings: settings, env: env, log: log, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
+		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "a leader has proved that in an earlier run",
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
 			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},
@@ -110,6 +115,9 @@ func Open(settings Settings, env Env) (*Host, error) {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
 	h.openedAt = env.Now()
+	for _, t := range h.Tenants() {
+		t.standIn()
+	}
 	return h, nil
 }
 
@@ -150,7 +158,10 @@ func (h *Host) load() error {
 			return err
 		}
 		if l.hasReplica() {
-			h.tenants[proto.GroupID(key)] = h.newTenant(proto.GroupID(key), l, false)
+			h.tenants[proto.GroupID(key)] = h.newTenant(proto.GroupID(key), l, byStart)
+		}
+		if l.outdated != (identity{}) {
+			h.outdated[proto.GroupID(key)] = l.outdated
 		}
 	}
 	if owner == nil {
@@ -234,6 +245,7 @@ func (h *Host) RefuseNew(reason error) {
 func (h *Host) Close() error {
 	h.writer.lock()
 	defer h.writer.unlock()
+	h.writeLabels()
 	h.writer.closed = proto.StoppedError(h.settings.ID, nil)
 	return store.DiskError(h.log.Close())
 }

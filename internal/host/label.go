@@ -10,9 +10,11 @@ import (
 // label is what the log keeps about a group beside its hard state. It is written no later than the first state of a
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
-//	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation]
+//	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation,
+//	 has old state, outdated incarnation, outdated fingerprint]
 //
-// The last two are those of an adoption, and are left out if there was none.
+// The token and the incarnation are those of an adoption. The last three fields are left out if they are zero, and then
+// so are those two.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
 	state      labelState
@@ -25,6 +27,9 @@ type label struct {
 	peers            map[proto.NodeID]string // whom it asks until it is a member
 
 	adoption adoption
+
+	hasOldState bool     // the application has yet to discard the state of an earlier replica
+	outdated    identity // of the replica that the host had when it found its log to be an older copy
 }
 
 // labelState says what has become of a group's last replica. The numbers are part of the format.
@@ -36,11 +41,13 @@ const (
 	labelAdopting labelState = 3 // the inactive copy of an adoption
 )
 
-const labelFields, adoptionFields = 5, 2
+const labelFields, adoptionFields, findingFields = 5, 2, 3
 
 func (l label) encode() []byte {
 	fields := labelFields
-	if l.adoption != (adoption{}) {
+	if l.hasOldState || l.outdated != (identity{}) {
+		fields += adoptionFields + findingFields
+	} else if l.adoption != (adoption{}) {
 		fields += adoptionFields
 	}
 	b := wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, fields), l.generation), uint64(l.state))
@@ -50,6 +57,9 @@ func (l label) encode() []byte {
 	}
 	if fields > labelFields {
 		b = wire.AppendUint(wire.AppendUint(b, l.adoption.token), l.adoption.disk)
+	}
+	if fields > labelFields+adoptionFields {
+		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.disk), l.outdated.fingerprint[:])
 	}
 	return b
 }
@@ -72,6 +82,12 @@ func decodeLabel(data []byte) (l label, err error) {
 	}
 	if fields >= labelFields+adoptionFields {
 		l.adoption, fields = adoption{token: r.Uint(), disk: r.Uint()}, fields-adoptionFields
+	}
+	if fields >= labelFields+findingFields {
+		l.hasOldState, l.outdated.disk, fields = r.Bool(), r.Uint(), fields-findingFields
+		if fingerprint := r.Bytes(); copy(l.outdated.fingerprint[:], fingerprint) != len(l.outdated.fingerprint) {
+			r.Fail("its fingerprint is too short")
+		}
 	}
 	switch r.Skip(fields - labelFields); {
 	case r.Err() != nil:

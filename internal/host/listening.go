@@ -42,7 +42,7 @@ func (h *Host) noteRefused(request proto.PeerRequest) {
 	if _, isCall := request.(*proto.ForwardRequest); isCall || !proto.ShowsElection(header) {
 		return
 	}
-	if t := h.tenants[proto.GroupID(header.Group)]; t != nil && t.state == opening && t.isAsked || len(h.log.Label(header.Group)) == 0 {
+	if t := h.tenants[proto.GroupID(header.Group)]; t != nil && t.state == opening && t.isAsked() || len(h.log.Label(header.Group)) == 0 {
 		h.listenFor(patientTimeouts)
 	}
 }

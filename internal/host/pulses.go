@@ -76,6 +76,7 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 	h.advanceRolls(now, e.Returned, state)
 	for i := range e.Calls {
 		e.Calls[i].Address, e.Calls[i].Cluster, e.Calls[i].Unasked = h.settings.Address, h.settings.Cluster, h.unasked(e.Calls[i])
+		e.Calls[i].Groups = h.unlisted(e.Calls[i])
 	}
 	p.mu.Unlock()
 	for _, c := range e.Calls {
@@ -128,6 +129,9 @@ func (h *Host) sendPulse(c pulse.Call) {
 			}
 			if r := p.rolls[c.To]; r != nil {
 				r.window = int64(min(max(1, answer.Window), uint64(h.settings.MaxGroups)))
+				if c.Link == h.Budgets.Host.Load().Links.To(c.To).ID { // another link may lead to another run of the peer
+					r.noteListed(c.Groups)
+				}
 			}
 		})
 	})
@@ -154,6 +158,9 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 		received.Unasked = 0
 	case h.Budgets.Host.Load().Links.To(from).ID == 0:
 		h.suggestAddress(from, received.Address)
+	}
+	if received.Cluster == h.settings.Cluster {
+		h.noteGroupsOn(from, received.Groups)
 	}
 	var answer proto.PulseAnswer
 	h.withLinks(func(p *pulses, now time.Duration) {
@@ -203,12 +210,17 @@ func (h *Host) SetDraining(isDraining bool) {
 // IsDraining reports what was last set.
 func (h *Host) IsDraining() bool { return h.Budgets.Host.Load().IsDraining }
 
-// SetMembers records who belongs to the replica's group. The members of all groups get pulses, except those of group 0,
-// which may be plain nodes. The slice must not change afterwards.
+// SetMembers records who belongs to the replica's group. The members of all groups get pulses, except those of a
+// running replica of group 0, which may be plain nodes. The slice must not change afterwards.
 func (t *Tenant) SetMembers(members []proto.NodeID) {
 	if t.Group == 0 {
-		return
+		members = nil
 	}
+	t.pulseTo(members)
+}
+
+// pulseTo replaces the hosts that get pulses for the sake of this tenant.
+func (t *Tenant) pulseTo(members []proto.NodeID) {
 	h, p := t.host, &t.host.pulses
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -18,7 +18,8 @@ import (
 type roll struct {
 	began, movedAt time.Duration
 	waiting        []proto.GroupID
-	window         int64 // how many the peer takes at a time
+	unlisted       []proto.GroupID // that no answered pulse has listed
+	window         int64           // how many the peer takes at a time
 	open           *atomic.Int64
 }
 
@@ -31,7 +32,7 @@ const (
 func (h *Host) advanceRolls(now time.Duration, returned []proto.NodeID, state *replica.HostState) {
 	rolls := h.pulses.rolls
 	for _, peer := range returned {
-		next := &roll{began: now, movedAt: now, waiting: h.groups(), window: 1, open: new(atomic.Int64)}
+		next := &roll{began: now, movedAt: now, waiting: h.groups(), unlisted: h.groupsWith(peer), window: 1, open: new(atomic.Int64)}
 		if last := rolls[peer]; last != nil {
 			next.open = last.open
 		}
@@ -67,14 +68,14 @@ func (h *Host) advanceRoll(now time.Duration, peer proto.NodeID, r *roll) {
 	}
 }
 
-func (r *roll) left() uint64 { return uint64(len(r.waiting)) + uint64(r.open.Load()) }
+func (r *roll) left() uint64 { return uint64(len(r.waiting)+len(r.unlisted)) + uint64(r.open.Load()) }
 
 // isResuming reports whether the replica of a group is starting with its host.
 func (h *Host) isResuming(group proto.GroupID) bool {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	t := h.tenants[group]
-	return t != nil && t.state == opening && !t.isAsked
+	return t != nil && t.state == opening && !t.isAsked()
 }
 
 // unasked returns Pulse.Unasked. The lock of the pulses is held.
@@ -86,6 +87,21 @@ func (h *Host) unasked(c pulse.Call) uint64 {
 		return r.left()
 	}
 	return 0
+}
+
+// unlisted returns Pulse.Groups. The lock of the pulses is held.
+func (h *Host) unlisted(c pulse.Call) []proto.GroupID {
+	if r := h.pulses.rolls[c.To]; r != nil && c.Link != 0 {
+		return r.unlisted[:min(len(r.unlisted), proto.MaxListedGroups)]
+	}
+	return nil
+}
+
+// noteListed records that the peer has answered a pulse with these groups.
+func (r *roll) noteListed(groups []proto.GroupID) {
+	if n := len(groups); n <= len(r.unlisted) && slices.Equal(groups, r.unlisted[:n]) {
+		r.unlisted = r.unlisted[n:]
+	}
 }
 
 // noteMissed records that a leader may count on a replica which the host lacks. mu is held.
@@ -121,7 +137,7 @@ func (h *Host) hasRegainedGroupWith(peer proto.NodeID) bool {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for _, t := range h.tenants {
-		if t.isAsked && t.label.replacesLostDisk && t.state == serving && t.replica.KnowsLeader() && slices.Contains(t.members, peer) {
+		if t.isAsked() && t.label.replacesLostDisk && t.state == serving && t.replica.KnowsLeader() && slices.Contains(t.members, peer) {
 			return true
 		}
 	}

@@ -14,8 +14,12 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 		return
 	}
 	group := proto.GroupID(proto.HeaderOf(request).Group)
+	beat, isBeat := request.(*proto.Heartbeat)
+	if isBeat {
+		h.checkAcknowledged(beat)
+	}
 	if t := h.serving(group); t != nil {
-		if beat, ok := request.(*proto.Heartbeat); ok {
+		if isBeat {
 			h.noteLeaderAt(beat.From, beat.LeaderAddress)
 		}
 		t.replica.Receive(request, respond)
@@ -33,14 +37,16 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	}
 	isNew := err == nil && t.state == opening
 	if isNew {
-		t.held = heldRequest{request, respond}
+		if t.held = (heldRequest{request, respond}); addsNewcomer(request) {
+			t.origin = byAddition
+		}
 	}
 	h.mu.Unlock()
 	switch {
 	case err != nil:
 		respond(nil, err)
 	case isNew:
-		h.env.Start(t)
+		h.start(t)
 	default:
 		t.replica.Receive(request, respond)
 	}
@@ -92,7 +98,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 	if l.replacesLostDisk {
 		l.peers = map[proto.NodeID]string{call.from: call.address}
 	}
-	return h.add(group, l), nil
+	return h.add(group, l, byCall), nil
 }
 
 // invitation is a request by which a leader shows that this host is a member of its group, or is to become one.
@@ -117,6 +123,16 @@ func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool)
 	default:
 		return invitation{}, false
 	}
+}
+
+// addsNewcomer reports whether an invitation comes from a leader that has neither a member nor a vacancy with the receiver's id.
+func addsNewcomer(request proto.PeerRequest) bool {
+	question, isQuestion := request.(*proto.VoteRequest)
+	if !isQuestion || question.Added > 0 || question.Members == nil {
+		return false
+	}
+	_, isListed := proto.FindDisk(*question.Members, question.To)
+	return !isListed
 }
 
 // absentError refuses a request for a group without a replica. Whatever incarnation the sender knows is not here. A

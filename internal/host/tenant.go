@@ -2,6 +2,8 @@ package host
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -16,25 +18,32 @@ import (
 // Tenant is one run of a group's replica on a host. Its env calls these methods, in this order:
 //
 //	CheckActive   first, and nothing but End after an error
-//	IsNew, Peers  to have the application open it
+//	Peers         for its settings
+//	Questions     and NoteAnswer for each
+//	OpenMachine   to have the application open it
 //	Configure     to make the replica
 //	OpenStorage   for each of its disks, and CloseStorage after it
 //	Listen        once the replica takes requests
+//	Apply         for each task of the applier
 //	End           once all its work has ended, or if it cannot begin
 type Tenant struct {
 	// Immutable.
 	Group      proto.GroupID
 	host       *Host
-	label      label
 	directory  replica.Directory
-	isAsked    bool // a caller or a leader has asked for this run
+	origin     origin
 	isAddition bool // the replica has begun with this run, and [Host.isUnexpected] held for its group then
+
+	label    label    // immutable but for hasOldState, which belongs to whoever opens the state machine
+	reopen   OpenFunc // nil unless the replica runs with an old state
+	replaced *Tenant  // the stopped one of its group, until the start
 
 	// Guarded by the host's mu.
 	state   tenantState
 	replica *replica.Replica // immutable once it serves
 	held    heldRequest      // that has opened it
 	err     error            // why it has ended
+	denials int              // other founders that know nothing of the group
 
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state
@@ -59,19 +68,22 @@ type heldRequest struct {
 	respond proto.Responder
 }
 
-func (h *Host) newTenant(group proto.GroupID, l label, isAsked bool) *Tenant {
-	t := &Tenant{Group: group, host: h, label: l, isAsked: isAsked, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
+func (h *Host) newTenant(group proto.GroupID, l label, o origin) *Tenant {
+	t := &Tenant{Group: group, host: h, label: l, origin: o, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
 	t.directory = replica.Directory{
 		FS: vfs.Lazy(h.settings.FS, h.settings.Dir), Path: h.settings.Dir + groupsDir + "/" + dirName(group, l.generation),
 		LastState:  func() []byte { return h.log.Contents(t.key()).State },
-		DiscardLog: func() error { return t.writeLabel(l, true) },
+		DiscardLog: func() error { return t.writeLabel(t.label, true) },
 	}
 	return t
 }
 
 func (t *Tenant) key() uint64 { return uint64(t.Group) }
 
-// IsNew reports whether the replica has no data here, so that any state of the application belongs to an earlier one.
+// isAsked reports whether a caller or a leader has asked for this run.
+func (t *Tenant) isAsked() bool { return t.origin != byStart }
+
+// IsNew reports whether the replica has no data here.
 func (t *Tenant) IsNew() bool {
 	l, _ := t.host.label(t.Group) // it was read before
 	return !l.hasReplica()
@@ -79,7 +91,7 @@ func (t *Tenant) IsNew() bool {
 
 // mayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.
 func (t *Tenant) mayResumeAddition() bool {
-	return !t.isAsked && t.label.generation == 1 && !t.label.replacesLostDisk
+	return !t.isAsked() && t.label.generation == 1 && !t.label.replacesLostDisk
 }
 
 // Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved
@@ -98,7 +110,7 @@ func (t *Tenant) Peers() map[proto.NodeID]string {
 // isSettled reports whether the replica starts with its host, and has been a member. During a repair only the ticket
 // shows that.
 func (t *Tenant) isSettled() bool {
-	if t.isAsked {
+	if t.isAsked() {
 		return false
 	}
 	state, err := t.storage().Load()
@@ -146,7 +158,7 @@ func (t *Tenant) OpenStorage() (storage *store.HostedStorage, returning *proto.T
 		returning, err = replica.ResumeRepair(t.directory, t.host.settings.ID)
 	}
 	if err == nil {
-		err = t.Damage()
+		err = cmp.Or(t.checkCurrent(), t.Damage())
 	}
 	if err != nil {
 		return nil, nil, err
@@ -170,6 +182,8 @@ func (t *Tenant) Listen(r *replica.Replica) {
 	held := t.held
 	if t.held = (heldRequest{}); t.state == opening {
 		t.state, t.replica = serving, r
+		t.abortIfOutdated() // since OpenStorage
+		t.passOnHolders()
 	}
 	h.mu.Unlock()
 	if held.request != nil {
@@ -178,11 +192,17 @@ func (t *Tenant) Listen(r *replica.Replica) {
 }
 
 // End records that the replica has stopped, or could not begin. err is nil after a clean stop. A tenant that has
-// left nothing on the disk is forgotten.
+// left nothing on the disk is forgotten. It may block.
 func (t *Tenant) End(err error) {
 	h := t.host
-	t.UpdatePeers(nil)
-	t.SetMembers(nil)
+	if errors.Is(err, proto.ErrOlderCopy) {
+		h.flushLabels()
+	}
+	if errors.Is(err, proto.ErrRemoved) {
+		t.withdraw()
+	} else {
+		t.standIn()
+	}
 	h.mu.Lock()
 	held := t.held
 	t.state, t.held, t.err = stopped, heldRequest{}, err
@@ -218,6 +238,9 @@ const forwardedCallBytes = 8 << 10
 // memory, and [Tenant.EndForwarded] must follow.
 func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 	group := proto.GroupID(request.Group)
+	if isQuestion(request) {
+		return nil, h.answerQuestion(group)
+	}
 	t := h.serving(group)
 	if t == nil {
 		h.mu.Lock()

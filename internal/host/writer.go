@@ -33,6 +33,7 @@ type writer struct {
 	mu          sync.Mutex // guards what follows, and isQueued of each save
 	queue       []*save    // in the order of their arrival
 	queuedBytes int
+	labels      map[proto.GroupID]*labelWrite
 }
 
 // maxWriteBytes bounds the entries of one write, so that a vote does not wait long. One save is always taken.
@@ -49,7 +50,7 @@ type save struct {
 	isQueued bool
 }
 
-func (w *writer) init()   { w.turn = make(chan struct{}, 1) }
+func (w *writer) init()   { w.turn, w.labels = make(chan struct{}, 1), map[proto.GroupID]*labelWrite{} }
 func (w *writer) lock()   { w.turn <- struct{}{} }
 func (w *writer) unlock() { <-w.turn }
 
@@ -94,13 +95,6 @@ func (t *Tenant) Save(batch proto.SaveBatch) (err error) {
 	if t.AwaitSave(); err == nil {
 		t.unsavedLabel = nil
 	}
-	return err
-}
-
-// writeLabel durably replaces the label of the group, and with discardsLog also removes its state and its entries.
-func (t *Tenant) writeLabel(l label, discardsLog bool) (err error) {
-	t.enqueue(proto.SaveBatch{}, wal.Change{Key: t.key(), Clear: discardsLog, Label: l.encode()}, func(result error) { err = result })
-	t.AwaitSave()
 	return err
 }
 
@@ -167,32 +161,50 @@ func (h *Host) Syncs() *meter.Histogram { return &h.writer.syncs }
 // writeOnce is Write for the holder of the turn.
 func (h *Host) writeOnce() bool {
 	w := &h.writer
-	if w.takeSaves(); len(w.taken) == 0 && (w.closed != nil || !h.log.NeedsCleaning()) {
-		return false
+	w.takeSaves() // first, so that no save overtakes a label
+	if hadLabels := h.writeLabels(); len(w.taken) == 0 && (hadLabels || w.closed != nil || !h.log.NeedsCleaning()) {
+		return hadLabels
 	}
-	if w.closed == nil {
-		began := h.env.Now()
-		w.phase.Add(1)
-		if err := h.log.Append(w.changes); err != nil {
-			w.closed = fmt.Errorf("raft: host %s cannot write to its log: %w", h.settings.ID, store.DiskError(err))
-			h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
-		}
-		w.phase.Add(1)
-		w.syncs.Time(h.env.Now()-began, 1)
-		h.publishLogBytes()
-	}
+	h.appendChanges(w.changes)
 	h.noteSaves(len(w.taken))
 	for i, s := range w.taken {
 		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
 		s.batch, s.change = proto.SaveBatch{}, wal.Change{}
 		if errors.Is(w.changes[i].Err, wal.ErrNoRoom) {
-			w.shortUntil.Store(int64(h.env.Now() + h.settings.ElectionTimeout))
+			h.noteNoRoom()
 		}
 		done(err)
 	}
 	clear(w.changes)
 	clear(w.taken)
 	return true
+}
+
+// appendChanges makes one write, unless the writer is closed. Only the holder of the turn calls it.
+func (h *Host) appendChanges(changes []wal.Change) {
+	w := &h.writer
+	if w.closed != nil {
+		return
+	}
+	began := h.env.Now()
+	w.phase.Add(1)
+	if err := h.log.Append(changes); err != nil {
+		h.failLog(err)
+	}
+	w.phase.Add(1)
+	w.syncs.Time(h.env.Now()-began, 1)
+	h.publishLogBytes()
+}
+
+// failLog closes the writer, and stops the host. Only the holder of the turn calls it.
+func (h *Host) failLog(err error) {
+	w := &h.writer
+	w.closed = fmt.Errorf("raft: host %s cannot write to its log: %w", h.settings.ID, store.DiskError(err))
+	h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
+}
+
+func (h *Host) noteNoRoom() {
+	h.writer.shortUntil.Store(int64(h.env.Now() + h.settings.ElectionTimeout))
 }
 
 // hasRefusedWrite reports whether a save waits for room. Its replica repeats it within about half an election timeout.

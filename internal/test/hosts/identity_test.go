@@ -417,7 +417,7 @@ func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
 
 		require.ErrorIs(t, f.deliver("a", beat(func(*raft.Heartbeat) {})), raft.ErrOtherDisk)
 		require.NoError(t, f.deliver("a", vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.Group = true, proto.WhichDisk, 2 })))
-		require.Equal(t, []opening{{1, true}, {2, true}}, f.opened("a"))
+		require.Equal(t, []opening{{1, false}, {2, false}}, f.opened("a"), "neither request admits the replica")
 	})
 }
 

@@ -1,0 +1,134 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	iofs "io/fs"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+)
+
+// A host without a replica of a group may only have been started without its directory. The application then still has
+// the state, and the group still counts on it. So a new replica first opens that state as it is, which also yields its
+// settings, and does not use it. The application discards it once the group has admitted the replica. The label records that
+// this is due, so a crash cannot make the old state pass for the new one's.
+
+// OpenFunc calls HostConfig.Open.
+type OpenFunc func(isNew bool) (replica.MachineFuncs, error)
+
+// origin says what has started the run of a tenant.
+type origin uint8
+
+const (
+	byStart    origin = iota // of the host
+	byCreate                 // the application
+	byCall                   // a leader that counts on an earlier replica
+	byAddition               // a leader that adds the host, and counts on no earlier replica
+)
+
+// OpenMachine has the application open the state machine, and returns what the replica is to start with. It may block,
+// and may call open twice. [Tenant.Apply] may call it once more.
+func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
+	isNew := t.IsNew()
+	if !isNew && !t.label.hasOldState {
+		return open(false)
+	}
+	if !isNew || !t.isUncounted() {
+		switch m, err := open(false); {
+		case errors.Is(err, iofs.ErrNotExist):
+		case isNew && t.origin == byCreate && (err != nil || !m.HasState(t.directory)): // the caller may keep the state machine that it finds
+		case err != nil:
+			return m, err
+		default:
+			t.label.hasOldState, t.reopen = true, open
+			return m.Concealed(), nil
+		}
+	}
+	t.label.hasOldState = false
+	return open(true)
+}
+
+// isUncounted reports whether a new replica's group is known to count on no earlier one of this host. A sole founder has
+// nobody to ask, and founds its group unless that calls.
+func (t *Tenant) isUncounted() bool {
+	h := t.host
+	if t.origin != byCreate {
+		return t.origin == byAddition
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	others := len(t.label.peers) - 1
+	return t.isFounder() && h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others && (others > 0 || t.isAddition)
+}
+
+// isFounder reports whether Create has begun a replica that may found its group.
+func (t *Tenant) isFounder() bool {
+	_, isListed := t.label.peers[t.host.settings.ID]
+	return isListed && t.origin == byCreate && !t.label.exists && t.IsNew()
+}
+
+// Questions returns the calls that ask the other founders whether they know the group. If none does, nothing is at stake,
+// and the application need not open the state machine twice. The calls are optional, and go to the addresses in Peers.
+func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
+	if !t.isFounder() {
+		return nil
+	}
+	for _, peer := range proto.SortedKeys(t.label.peers) {
+		if id := t.host.settings.ID; peer != id {
+			calls = append(calls, &proto.ForwardRequest{
+				Header: proto.Header{Group: t.key(), From: id, To: peer}, Kind: proto.ForwardFound, Payload: proto.FoundCall{Step: proto.FoundAsk}.Marshal(),
+			})
+		}
+	}
+	return calls
+}
+
+// NoteAnswer records the outcome of one of the Questions.
+func (t *Tenant) NoteAnswer(err error) {
+	if errors.Is(err, proto.ErrOtherDisk) {
+		t.host.mu.Lock()
+		defer t.host.mu.Unlock()
+		t.denials++
+	}
+}
+
+// isQuestion reports whether a call is one of the Questions. The calls of Node.Found name the incarnation of their sender.
+func isQuestion(call *proto.ForwardRequest) bool {
+	return call.Kind == proto.ForwardFound && call.Incarnation == 0
+}
+
+// answerQuestion says whether the host knows a group, whatever its replica does. Both answers are errors, because a host of
+// version 0.3.0 without a replica refuses every call with ErrOtherDisk.
+func (h *Host) answerQuestion(group proto.GroupID) error {
+	if l, _ := h.label(group); l.exists || h.log.LastIndex(uint64(group)) > 0 { // Open has checked the labels
+		return fmt.Errorf("%w: host %s knows that group %d exists or has existed", proto.ErrNotAccepted, h.settings.ID, group)
+	}
+	return h.absentError(group)
+}
+
+// Apply is [replica.Replica.Apply]. Before the first task that needs the state, it has the old one discarded.
+func (t *Tenant) Apply(task replica.ApplyTask) {
+	if t.reopen == nil || !replica.NeedsState(&task) || t.discardOldState() {
+		t.replica.Apply(task)
+	}
+}
+
+// discardOldState gives the replica an empty state machine. If that fails, it stops the replica and reports false.
+func (t *Tenant) discardOldState() bool {
+	err := errors.New("HostConfig.Open ended the goroutine that it was called from")
+	defer func() {
+		if err != nil { // as text, because a repair would not help
+			t.replica.Abort(fmt.Errorf("raft: host %s cannot discard the old state of group %d: %s", t.host.settings.ID, t.Group, err.Error()))
+		}
+	}()
+	var m replica.MachineFuncs
+	if m, err = t.reopen(true); err != nil {
+		return false
+	}
+	t.label.hasOldState = false
+	if err = t.writeLabel(t.label, false); err == nil {
+		t.reopen, err = nil, t.replica.ReplaceMachine(m)
+	}
+	return err == nil
+}

@@ -1,0 +1,24 @@
+package host
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+func TestLabelsAreReadWholeOrRefused(t *testing.T) {
+	plain := label{generation: 2, state: labelLive, peers: map[proto.NodeID]string{"a": "a:1"}}
+	adopted, waiting, outdated := plain, plain, plain
+	adopted.adoption, waiting.hasOldState, outdated.outdated = adoption{3, 5}, true, identity{7, [16]byte{9}}
+	for _, l := range []label{plain, adopted, waiting, outdated} {
+		read, err := decodeLabel(l.encode())
+		require.NoError(t, err)
+		require.Equal(t, l, read)
+		for n := range l.encode() {
+			_, err := decodeLabel(l.encode()[:n])
+			require.Error(t, err)
+		}
+	}
+}

@@ -1,0 +1,71 @@
+package host
+
+import (
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A founder that has lost its disk relies on the calls of its group, and a replica that is opening or has stopped makes
+// none. Its host stands in for it. It sends pulses to the members that the log names, and the first pulses of each link
+// list the groups that have the receiver as a member. A new replica of a listed group has then met its cluster.
+
+// standIn takes the members and their addresses from the log, until the replica states them itself.
+func (t *Tenant) standIn() {
+	s, last := t.host.stored(t.Group)
+	var c proto.Configuration
+	for _, entry := range s.Configurations {
+		if entry.Index <= last && !s.Removed {
+			c, _ = proto.DecodeConfiguration(entry.Index, entry.Data) // the start of the replica reports an error
+		}
+	}
+	addresses := map[proto.NodeID]string{}
+	for _, m := range slices.Concat(c.Members, c.Vacancies) {
+		if c.Slot(m.ID).ID != "" {
+			addresses[m.ID] = m.Address
+		}
+	}
+	t.UpdatePeers(addresses)
+	t.pulseTo(proto.SortedKeys(addresses))
+}
+
+// withdraw ends the pulses and drops the addresses of a tenant.
+func (t *Tenant) withdraw() {
+	t.UpdatePeers(nil)
+	t.pulseTo(nil)
+}
+
+// groupsWith returns the groups that have elected a leader, and have a peer as a member. The lock of the pulses is held.
+func (h *Host) groupsWith(peer proto.NodeID) (groups []proto.GroupID) {
+	for _, t := range h.Tenants() {
+		if slices.Contains(t.members, peer) && h.log.LastIndex(t.key()) > 1 { // founders write entry 1 by themselves
+			groups = append(groups, t.Group)
+		}
+	}
+	return groups
+}
+
+// noteGroupsOn records that a peer counts this host as a member of groups.
+func (h *Host) noteGroupsOn(peer proto.NodeID, groups []proto.GroupID) {
+	for _, group := range groups {
+		if h.log.LastIndex(uint64(group)) > 0 {
+			continue
+		}
+		h.mu.Lock()
+		known := h.heldBy[group]
+		if t := h.tenants[group]; t != nil && t.state == serving {
+			t.replica.GroupSeen(peer)
+		} else if !slices.Contains(known, peer) && len(known) < proto.MaxContacts && (known != nil || len(h.heldBy) < h.settings.MaxGroups) {
+			h.heldBy[group] = append(known, peer)
+		}
+		h.mu.Unlock()
+	}
+}
+
+// passOnHolders tells a replica which peers have listed its group. The host's mu is held.
+func (t *Tenant) passOnHolders() {
+	for _, peer := range t.host.heldBy[t.Group] {
+		t.replica.GroupSeen(peer)
+	}
+	delete(t.host.heldBy, t.Group)
+}

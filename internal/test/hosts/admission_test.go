@@ -1,0 +1,389 @@
+package hosts_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"runtime"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// ledger is a DurableStateMachine. It outlives its host, as a database on another volume does.
+type ledger struct {
+	mu    sync.Mutex
+	state struct {
+		Index    raft.Index
+		Commands []string
+	}
+}
+
+func (l *ledger) Apply([]byte) ([]byte, error) { panic("ApplyBatch takes its place") }
+
+func (l *ledger) ApplyBatch(commands []raft.Command, _ []raft.ApplyResult) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range commands {
+		l.state.Index, l.state.Commands = c.Index, append(l.state.Commands, string(c.Data))
+	}
+}
+
+func (l *ledger) Snapshot() ([]byte, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return json.Marshal(l.state)
+}
+
+func (l *ledger) Restore(snapshot []byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return json.Unmarshal(snapshot, &l.state)
+}
+
+func (l *ledger) AppliedIndex() (raft.Index, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.state.Index, nil
+}
+
+func (l *ledger) Sync() (raft.Index, error) { return l.AppliedIndex() }
+
+func (l *ledger) seen() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.state.Commands)
+}
+
+// ledgers is a fleet whose state machines are ledgers.
+type ledgers struct {
+	*fleet
+	configure func(*raft.HostConfig)
+	onOpen    func(id raft.NodeID, isNew bool, config *raft.Config) error // is called first, and may refuse
+
+	mu   sync.Mutex
+	kept map[string]*ledger // by host and group
+}
+
+// withLedgers runs a test with hosts that have started. Their logs are short.
+func withLedgers(t *testing.T, hosts int, configure func(*raft.HostConfig), test func(*testing.T, *ledgers)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		l := &ledgers{configure: configure, kept: map[string]*ledger{}}
+		l.fleet = newFleet(t, hosts, options{configure: func(c *raft.HostConfig) {
+			c.SnapshotEntries, c.TrailingEntries, c.Open = 2, 1, l.open
+			if l.configure != nil {
+				l.configure(c)
+			}
+		}})
+		l.start(l.ids...)
+		test(t, l)
+	})
+}
+
+func (l *ledgers) open(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
+	l.mu.Lock()
+	onOpen := l.onOpen
+	l.mu.Unlock()
+	if onOpen != nil {
+		if err := onOpen(config.ID, isNew, config); err != nil {
+			return nil, err
+		}
+	}
+	if isNew {
+		l.put(config.ID, group, nil)
+	}
+	return l.of(config.ID, group), nil
+}
+
+func (l *ledgers) setOnOpen(onOpen func(raft.NodeID, bool, *raft.Config) error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.onOpen = onOpen
+}
+
+func (l *ledgers) put(id raft.NodeID, group raft.GroupID, state *ledger) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.kept[fmt.Sprint(id, group)] = state
+}
+
+func (l *ledgers) of(id raft.NodeID, group raft.GroupID) *ledger {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	key := fmt.Sprint(id, group)
+	if l.kept[key] == nil {
+		l.kept[key] = new(ledger)
+	}
+	return l.kept[key]
+}
+
+var written = []string{"1", "2", "3", "4", "5"}
+
+// begin founds a group, and waits until the founders have applied the commands in written.
+func (l *ledgers) begin(group raft.GroupID, founders ...raft.NodeID) {
+	l.t.Helper()
+	for _, id := range founders {
+		l.create(id, group, founders...)
+	}
+	for _, command := range written {
+		l.propose(group, command)
+	}
+	l.await(group, written, founders...)
+}
+
+func (l *ledgers) await(group raft.GroupID, commands []string, ids ...raft.NodeID) {
+	l.t.Helper()
+	for _, id := range ids {
+		l.eventually(fmt.Sprint(id, " has ", commands), func() bool {
+			return l.has(id, group) && l.node(id, group).Status().Readiness(raft.ReadyOptions{}).Err() == nil && slices.Equal(l.of(id, group).seen(), commands)
+		})
+	}
+}
+
+// swapDisk restarts a host on another disk, and returns the one that it had.
+func (f *fleet) swapDisk(id raft.NodeID, next *vfs.Memory) (last *vfs.Memory) {
+	f.t.Helper()
+	f.stop(id)
+	last, f.machines[id].disk = f.machines[id].disk, next
+	f.start(id)
+	return last
+}
+
+// foreignLedger returns a state that no log of a test leads to.
+func foreignLedger() *ledger {
+	l := new(ledger)
+	l.ApplyBatch([]raft.Command{{Index: 3, Data: []byte("foreign")}}, nil)
+	return l
+}
+
+func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
+	t.Parallel()
+	refuses := func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
+	}
+	for name, test := range map[string]struct {
+		configure func(*raft.HostConfig)
+		isCutOff  bool
+		meanwhile func(*ledgers)
+	}{
+		"without Admit":          {meanwhile: func(*ledgers) {}},
+		"Admit refuses":          {configure: refuses, meanwhile: func(*ledgers) {}},
+		"Create with founders":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...); l.network.Heal() }},
+		"Create without peers":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1); l.network.Heal() }},
+		"Create while cut off":   {configure: admitAll, isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
+		"Create as sole founder": {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, "c"); l.network.Heal() }},
+		"AddVoter fails": {isCutOff: true, meanwhile: func(l *ledgers) {
+			l.network.Heal()
+			require.ErrorIs(l.t, l.leading(1).AddVoter(l.context(), member("c")), raft.ErrOtherDisk)
+		}},
+		"Create at once": {meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
+		"restart": {meanwhile: func(l *ledgers) {
+			time.Sleep(convergeTime)
+			l.crash("c")
+			l.start("c")
+			require.NoError(l.t, l.node("c", 1).Err())
+		}},
+		"Delete and Create": {meanwhile: func(l *ledgers) {
+			time.Sleep(convergeTime)
+			l.remove("c", 1)
+			l.create("c", 1, abc...)
+		}},
+		"TakeSnapshot": {meanwhile: func(l *ledgers) {
+			time.Sleep(convergeTime)
+			_, _ = l.node("c", 1).TakeSnapshot(l.context())
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 3, test.configure, func(t *testing.T, l *ledgers) {
+				l.begin(1, abc...)
+				l.makeLeader(1, "a")
+				if test.isCutOff {
+					l.network.Isolate("c")
+				}
+				unmounted := l.swapDisk("c", vfs.NewMemory())
+				test.meanwhile(l)
+				time.Sleep(convergeTime)
+				require.True(t, l.has("c", 1))
+				require.Equal(t, written, l.of("c", 1).seen())
+
+				l.swapDisk("c", unmounted)
+				l.network.Heal()
+				l.propose(1, "6")
+				l.await(1, append(slices.Clip(written), "6"), abc...)
+			})
+		})
+	}
+}
+
+func TestAdmittedReplicaBeginsWithoutTheOldState(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"called", "created"} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+				l.begin(1, abc...)
+				l.makeLeader(1, "a")
+				l.network.Isolate("c")
+				l.put("c", 1, foreignLedger())
+				l.wipe("c")
+				var created *raft.Node
+				if name == "created" {
+					created = l.create("c", 1, abc...)
+				}
+				l.network.Heal()
+				l.await(1, written, "c")
+				if created != nil {
+					require.Same(t, created, l.node("c", 1))
+				}
+
+				l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+					if isNew {
+						return errors.New("the state is discarded a second time")
+					}
+					return nil
+				})
+				l.crash("c")
+				l.start("c")
+				l.propose(1, "6")
+				l.await(1, append(slices.Clip(written), "6"), abc...)
+			})
+		})
+	}
+}
+
+// No command follows the founding, so a read waits for no call of the state machine.
+func TestFounderDiscardsTheOldStateBeforeItServesARead(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
+		l.put("a", 1, foreignLedger())
+		n := l.create("a", 1, "a")
+		require.NotEmpty(t, l.of("a", 1).seen())
+		_, err := n.ReadIndex(l.context())
+		require.NoError(t, err)
+		require.Empty(t, l.of("a", 1).seen())
+	})
+}
+
+func TestInterruptedDiscardIsRepeated(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func() error{
+		"error":  func() error { return errors.New("interrupted") },
+		"panic":  func() error { panic("interrupted") },
+		"Goexit": func() error { runtime.Goexit(); return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+				l.begin(1, abc...)
+				l.put("c", 1, foreignLedger())
+				l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+					if isNew {
+						return fail()
+					}
+					return nil
+				})
+				l.wipe("c")
+				l.eventually("the replica has stopped", func() bool { return l.has("c", 1) && l.node("c", 1).Err() != nil })
+				require.ErrorContains(t, l.node("c", 1).Err(), "cannot discard the old state")
+				l.crash("c")
+				l.setOnOpen(nil)
+				l.start("c")
+				l.await(1, written, "c")
+			})
+		})
+	}
+}
+
+func TestAdmitSeesTheSettingsOfOpen(t *testing.T) {
+	t.Parallel()
+	checksToken := func(c *raft.HostConfig) {
+		c.Admit = func(_ context.Context, r raft.JoinRequest) error {
+			if string(r.Member.Metadata) != "token" {
+				return errors.New("no token")
+			}
+			return nil
+		}
+	}
+	withLedgers(t, 3, checksToken, func(_ *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.setOnOpen(func(_ raft.NodeID, _ bool, c *raft.Config) error {
+			c.Metadata = []byte("token")
+			return nil
+		})
+		l.wipe("c")
+		l.await(1, written, "c")
+	})
+}
+
+func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
+	t.Parallel()
+	needsIsNew := func(failure error) func(raft.NodeID, bool, *raft.Config) error {
+		return func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+			if isNew {
+				return nil
+			}
+			return failure
+		}
+	}
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.setOnOpen(needsIsNew(errors.New("no such table")))
+		l.begin(1, abc...)
+
+		l.setOnOpen(needsIsNew(errors.New("the database is locked")))
+		l.wipe("c")
+		time.Sleep(convergeTime)
+		require.Equal(t, written, l.of("c", 1).seen(), "a leader's call is no reason to discard a state that cannot be opened")
+
+		l.put("c", 1, nil)
+		l.setOnOpen(needsIsNew(fmt.Errorf("open the database: %w", fs.ErrNotExist)))
+		l.await(1, written, "c")
+	})
+}
+
+func TestStateOutlivesCreateAfterTheOtherFoundersHaveLeft(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 4, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, "a", "c")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), member("d")))
+		require.NoError(t, l.makeLeader(1, "d").RemoveMember(l.context(), "a"))
+		l.remove("a", 1)
+		l.stop("d")
+		l.wipe("c")
+		l.create("c", 1, "a", "c")
+		require.Equal(t, written, l.of("c", 1).seen())
+	})
+}
+
+func TestFoundersThatAllRunOpenOnce(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.network.Delay("", "", time.Millisecond, time.Millisecond)
+		var callers sync.WaitGroup
+		for _, id := range abc {
+			callers.Go(func() { _, _ = f.host(id).Create(t.Context(), 1, peers(abc...)) })
+		}
+		callers.Wait()
+		f.propose(1, "first")
+		for _, id := range abc {
+			require.Equal(t, []opening{{1, true}}, f.opened(id))
+		}
+	})
+}
+
+func TestCreateReturnsWithTheLastStateMachineIfNothingIsAtStake(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
+		l.create("a", 1, "a")
+		held := l.of("a", 1)
+		l.propose(1, "1")
+		require.Equal(t, []string{"1"}, held.seen())
+	})
+}

@@ -1,0 +1,207 @@
+package hosts_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// rollBack has c acknowledge a command in each of the groups 1 and 2, and stops it on a disk that lacks both. Only a has
+// the one of group 2. That host is down, and so is b. d leads group 1.
+func (f *fleet) rollBack() {
+	f.t.Helper()
+	f.found(2)
+	for _, id := range []raft.NodeID{"d", "e"} {
+		require.NoError(f.t, f.leading(1).AddVoter(f.context(), member(id)))
+	}
+	f.makeLeader(1, "d")
+	require.NoError(f.t, f.leading(1).RemoveMember(f.context(), "a"))
+	require.NoError(f.t, f.leading(1).RemoveMember(f.context(), "b"))
+	f.makeLeader(2, "a")
+	time.Sleep(electionTimeout)
+	f.crash("b")
+	older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
+	f.propose(1, "second")
+	f.propose(2, "second")
+	f.awaitEqual(1, "c", "d", "e")
+	time.Sleep(heartbeat)
+	f.crash("a", "c")
+	f.machines["c"].disk = older
+}
+
+func (f *fleet) awaitOutdated(id raft.NodeID, group raft.GroupID) {
+	f.t.Helper()
+	f.eventually("the replica has stopped", func() bool { return f.has(id, group) && f.node(id, group).Err() != nil })
+	<-f.node(id, group).Done()
+	require.ErrorIs(f.t, f.node(id, group).Err(), raft.ErrOtherDisk)
+	require.ErrorContains(f.t, f.node(id, group).Err(), "older copy")
+}
+
+// requireNothingLost starts b and then a. Group 2 must wait for a.
+func (f *fleet) requireNothingLost() {
+	f.t.Helper()
+	f.start("b")
+	time.Sleep(convergeTime / 2)
+	require.Empty(f.t, f.leaderNow(2))
+	f.start("a")
+	require.Equal(f.t, []string{"first", "second"}, f.awaitEqual(2, "a", "b"))
+}
+
+func TestOlderCopyTakesPartInNoGroup(t *testing.T) {
+	t.Parallel()
+	for name, then := range map[string]func(*fleet){
+		"at once":       func(*fleet) {},
+		"after a crash": func(f *fleet) { f.crash("c", "d", "e"); f.start("c") },
+		"after Create": func(f *fleet) {
+			_, err := f.host("c").Create(f.context(), 2, peers(abc...))
+			require.ErrorIs(f.t, err, raft.ErrOtherDisk)
+			f.crash("c", "d", "e")
+			f.start("c")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+				f.rollBack()
+				f.start("c")
+				f.awaitOutdated("c", 1)
+				f.awaitOutdated("c", 2)
+				then(f)
+				f.requireNothingLost()
+
+				require.NoError(t, f.host("c").Delete(f.context(), 2))
+				require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+				f.awaitEqual(2, abc...)
+				f.crash("c")
+				f.start("c")
+				f.propose(2, "third")
+				f.awaitEqual(2, abc...)
+			})
+		})
+	}
+}
+
+func TestOlderCopyIsFoundAndHeldWhileReplicasDoNotRun(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, options{}, func(_ *testing.T, f *fleet) {
+		f.rollBack()
+		f.options.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if id == "c" && group == 1 {
+				return nil, errors.New("its database is locked")
+			} else if id == "c" {
+				time.Sleep(5 * electionTimeout)
+			}
+			return r, nil
+		}
+		f.start("c")
+		f.awaitOutdated("c", 2)
+		f.requireNothingLost()
+	})
+}
+
+func TestOlderCopyIsRepairedInAllGroups(t *testing.T) {
+	t.Parallel()
+	repairs := func(c *raft.HostConfig) {
+		admitAll(c)
+		c.Repair = true
+	}
+	inBubble(t, 5, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.rollBack()
+		f.start("c")
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(1, "c", "d", "e"))
+		f.requireNothingLost()
+		f.awaitEqual(2, abc...)
+		time.Sleep(convergeTime)
+		require.Equal(t, "a:voter b:voter c:voter ", f.roles(2))
+		require.EqualValues(t, 1, f.node("c", 1).Status().Repairs, "the proof from group 2 is about the disk before")
+		f.crash("c")
+		f.start("c")
+		time.Sleep(convergeTime)
+		require.Zero(t, f.node("c", 1).Status().Repairs+f.node("c", 2).Status().Repairs)
+		require.NoError(t, f.host("c").Overview(raft.ReadyOptions{}).Readiness.Err())
+	})
+}
+
+func TestRecoveryMakesAReplicaOfAnOlderCopyRunAgain(t *testing.T) {
+	t.Parallel()
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		s.start(abc...)
+		s.found(1)
+		s.makeLeader(1, "a")
+		s.create("c", 2, "c")
+		s.propose(2, "only here")
+		older := filepath.Join(s.root, "older")
+		s.stop("c")
+		require.NoError(t, os.CopyFS(older, os.DirFS(s.hostDir("c"))))
+		s.start("c")
+		s.propose(1, "second")
+		s.awaitEqual(1, abc...)
+		s.stop("c")
+		require.NoError(t, os.RemoveAll(s.hostDir("c")))
+		require.NoError(t, os.Rename(older, s.hostDir("c")))
+		s.start("c")
+		s.awaitOutdated("c", 2)
+
+		s.stop("c")
+		_, err := raft.RecoverCluster(s.groupPath("c", 2), member("c"))
+		require.NoError(t, err)
+		s.start("c")
+		require.Equal(t, []string{"only here"}, s.awaitEqual(2, "c"))
+		s.awaitOutdated("c", 1)
+	})
+}
+
+func TestHeartbeatsThatProveNothingStopNoReplica(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		sent := f.archiveRequestsTo("c")
+		f.propose(1, "second")
+		time.Sleep(2 * heartbeat)
+		var genuine raft.Heartbeat
+		for _, request := range sent.all() {
+			if beat, ok := request.(*raft.Heartbeat); ok && beat.Group == 1 {
+				genuine = *beat
+			}
+		}
+		require.NoError(t, f.node("c", 1).Stop(f.context()))
+		genuine.Match += 100
+		for _, change := range []func(*raft.Heartbeat){
+			func(r *raft.Heartbeat) { r.Term-- },
+			func(r *raft.Heartbeat) { r.Disk += 2 },
+			func(r *raft.Heartbeat) { r.Disk = 0 },
+			func(r *raft.Heartbeat) { r.Fingerprint[0]++ },
+			func(r *raft.Heartbeat) { r.To = "b" },
+			func(r *raft.Heartbeat) { r.Group = 3 },
+		} {
+			beat := genuine
+			change(&beat)
+			require.Error(t, f.deliver("c", &beat))
+		}
+		f.makeLeader(2, "c")
+
+		require.Error(t, f.deliver("c", &genuine))
+		f.awaitOutdated("c", 2)
+	})
+}
+
+func TestStateAheadOfItsLogStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.begin(2, abc...)
+		l.stop("c")
+		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
+		l.start("c")
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, l.node("c", 1).Err(), "has applied entry 1000")
+		l.makeLeader(2, "c")
+	})
+}
