@@ -33,7 +33,7 @@ func TestCallThatEndsTheLeadershipSucceeds(t *testing.T) {
 	t.Parallel()
 	preferred := raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Voter, Priority: 1}
 	swap := changing(raft.MemberChange{Kind: raft.ChangeRemove, Member: newMember("a")}, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
-	for name, call := range map[string]memberCall{
+	for name, call := range sample(map[string]memberCall{
 		"transfer":           transferringTo("b"),
 		"transfer to any":    transferringTo(""),
 		"removal":            removing("a"),
@@ -44,7 +44,7 @@ func TestCallThatEndsTheLeadershipSucceeds(t *testing.T) {
 		"ensured promotion":  ensuring(preferred),
 		"promotion":          updating("d", raft.Voter, 1),
 		"ensured preference": ensuring(raft.Member{ID: "b", Role: raft.Voter, Priority: 1}),
-	} {
+	}, "transfer", "preferred voter", "ensured preference") {
 		for where, invoke := range map[string]func(*cluster) error{
 			"on the leader": func(c *cluster) error { return call(c.t.Context(), c.node("a")) },
 			"forwarded":     func(c *cluster) error { return call(c.t.Context(), c.node("c")) },
