@@ -203,6 +203,8 @@ func (h *Host) finish(err error) {
 // directory. If ctx ends first, Stop returns its error, and the host continues to stop. Stop may be called several
 // times, and before Start.
 func (h *Host) Stop(ctx context.Context) error {
+	ctx, release := h.outlastJobs(ctx)
+	defer release()
 	h.mu.Lock()
 	select {
 	case <-h.stopped:

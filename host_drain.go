@@ -17,6 +17,8 @@ import (
 // The error matches [ErrTransferFailed] if the remaining groups find no successor for 10 election timeouts, such as those
 // with one voter. After that error, or if ctx ends, the host continues to drain.
 func (h *Host) Drain(ctx context.Context, on bool) error {
+	ctx, release := h.outlastJobs(ctx)
+	defer release()
 	if err := h.awaitOpened(ctx); err != nil {
 		return err
 	}

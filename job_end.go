@@ -36,3 +36,12 @@ func outlastJobs(ctx context.Context, nodes ...*Node) (_ context.Context, releas
 	limited, stopTimer := context.WithDeadline(lasting, deadline)
 	return limited, func() { stop(); stopTimer(); cancel(nil) }
 }
+
+// outlastJobs is the function of that name for all replicas of the host.
+func (h *Host) outlastJobs(ctx context.Context) (_ context.Context, release func()) {
+	var nodes []*Node
+	for _, n := range h.Nodes() {
+		nodes = append(nodes, n)
+	}
+	return outlastJobs(ctx, nodes...)
+}

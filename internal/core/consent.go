@@ -62,7 +62,7 @@ func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respo
 }
 
 func (c *Core) founder() proto.Founder {
-	return proto.Founder{Disk: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound,
+	return proto.Founder{Disk: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound, FirstName: c.learned.FirstName,
 		Cluster: proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}}
 }
 

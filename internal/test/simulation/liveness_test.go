@@ -176,13 +176,18 @@ func (s *simulation) minority() (away []*node) {
 	}
 	for _, n := range s.nodes {
 		more := append(slices.Clip(away), n)
-		stay := func(other *node) bool { return !other.lost && !slices.Contains(more, other) }
+		stay := func(other *node) bool { return !other.lost && !other.hasMissedFounding() && !slices.Contains(more, other) }
 		if s.mayBelong(n) && !slices.ContainsFunc(s.possibleConfigurations(), func(one proto.Configuration) bool { return !s.isQuorum(one, stay) }) &&
 			s.canElect(stay) {
 			away = more
 		}
 	}
 	return away
+}
+
+// hasMissedFounding reports whether a founder has no log. If it has Join, it counts only once a leader has admitted it.
+func (n *node) hasMissedFounding() bool {
+	return n.number < n.settings.nodes && n.driver != nil && n.driver.Configuration().Index == 0
 }
 
 // canElect reports whether the nodes that satisfy is can elect one of them, with their current logs. A quorum in
