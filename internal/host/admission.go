@@ -36,8 +36,8 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	}
 	if !isNew || !t.isUncounted() {
 		switch m, err := open(false); {
-		case errors.Is(err, iofs.ErrNotExist):
-		case isNew && t.origin == byCreate && (err != nil || !m.HasState(t.directory)): // the caller may keep the state machine that it finds
+		case err != nil && (isNew || errors.Is(err, iofs.ErrNotExist)): // an application may refuse to open a state that it lacks
+		case isNew && t.origin == byCreate && !m.HasState(t.directory): // the caller may keep the state machine that it finds
 		case err != nil:
 			return m, err
 		default:
@@ -50,7 +50,7 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 }
 
 // isUncounted reports whether a new replica's group is known to count on no earlier one of this host. A sole founder has
-// nobody to ask, and founds its group unless that calls.
+// nobody to ask, and goes by the word of the application unless its group has called.
 func (t *Tenant) isUncounted() bool {
 	h := t.host
 	if t.origin != byCreate {
@@ -59,7 +59,7 @@ func (t *Tenant) isUncounted() bool {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	others := len(t.label.peers) - 1
-	return t.isFounder() && h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others && (others > 0 || t.isAddition)
+	return t.isFounder() && h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others
 }
 
 // isFounder reports whether Create has begun a replica that may found its group.

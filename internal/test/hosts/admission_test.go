@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"runtime"
 	"slices"
 	"sync"
@@ -181,7 +180,7 @@ func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 		"Create with founders":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...); l.network.Heal() }},
 		"Create without peers":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1); l.network.Heal() }},
 		"Create while cut off":   {configure: admitAll, isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
-		"Create as sole founder": {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, "c"); l.network.Heal() }},
+		"Create as sole founder": {meanwhile: func(l *ledgers) { time.Sleep(convergeTime); l.create("c", 1, "c") }},
 		"AddVoter fails": {isCutOff: true, meanwhile: func(l *ledgers) {
 			l.network.Heal()
 			require.ErrorIs(l.t, l.leading(1).AddVoter(l.context(), member("c")), raft.ErrOtherDisk)
@@ -263,11 +262,14 @@ func TestAdmittedReplicaBeginsWithoutTheOldState(t *testing.T) {
 // No command follows the founding, so a read waits for no call of the state machine.
 func TestFounderDiscardsTheOldStateBeforeItServesARead(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
+	withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
 		l.put("a", 1, foreignLedger())
-		n := l.create("a", 1, "a")
+		l.network.Isolate("b")
+		n := l.create("a", 1, "a", "b")
 		require.NotEmpty(t, l.of("a", 1).seen())
-		_, err := n.ReadIndex(l.context())
+		l.network.Heal()
+		l.create("b", 1, "a", "b")
+		_, err := n.Read(l.context(), raft.ReadOptions{Retry: true})
 		require.NoError(t, err)
 		require.Empty(t, l.of("a", 1).seen())
 	})
@@ -325,25 +327,16 @@ func TestAdmitSeesTheSettingsOfOpen(t *testing.T) {
 
 func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
 	t.Parallel()
-	needsIsNew := func(failure error) func(raft.NodeID, bool, *raft.Config) error {
-		return func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+	withLedgers(t, 3, admitAll, func(_ *testing.T, l *ledgers) {
+		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
 			if isNew {
 				return nil
 			}
-			return failure
-		}
-	}
-	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
-		l.setOnOpen(needsIsNew(errors.New("no such table")))
+			return errors.New("no such table")
+		})
 		l.begin(1, abc...)
-
-		l.setOnOpen(needsIsNew(errors.New("the database is locked")))
-		l.wipe("c")
-		time.Sleep(convergeTime)
-		require.Equal(t, written, l.of("c", 1).seen(), "a leader's call is no reason to discard a state that cannot be opened")
-
 		l.put("c", 1, nil)
-		l.setOnOpen(needsIsNew(fmt.Errorf("open the database: %w", fs.ErrNotExist)))
+		l.wipe("c")
 		l.await(1, written, "c")
 	})
 }

@@ -176,7 +176,9 @@ func (s *simulation) minority() (away []*node) {
 	}
 	for _, n := range s.nodes {
 		more := append(slices.Clip(away), n)
-		stay := func(other *node) bool { return !other.lost && !other.hasMissedFounding() && !slices.Contains(more, other) }
+		stay := func(other *node) bool {
+			return !other.lost && !other.hasMissedFounding() && !slices.Contains(more, other)
+		}
 		if s.mayBelong(n) && !slices.ContainsFunc(s.possibleConfigurations(), func(one proto.Configuration) bool { return !s.isQuorum(one, stay) }) &&
 			s.canElect(stay) {
 			away = more
