@@ -48,6 +48,7 @@ func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
 	if !c.mayLead() {
+		c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
 		if c.removed && c.ending == nil && !c.settings.Join {
 			_ = c.fail(c.removedError())
 			return
@@ -94,6 +95,21 @@ func (c *Core) campaign(now time.Duration) {
 	case proto.Candidate:
 		c.info("ask for pre-votes", "", "the election of term %d was not won", c.currentTerm)
 	}
+	c.becomePreCandidate(now)
+	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
+}
+
+// campaignInstead starts a pre-election on a node that would not campaign by itself, and has refused a candidate for
+// its log. The candidate takes this node for a voter, so it may be unable to win without it. This node asks the voters
+// of its own configuration, does not count itself, and hands over once it has committed an entry (§4.2.2).
+//
+// On a host it needs no place, because the candidate has one.
+func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
+	isOtherDisk := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
+	if c.role != proto.Follower || c.mayLead() || isOtherDisk || c.ending != nil || c.diskHangs(now, c.settings.ElectionTimeout) {
+		return
+	}
+	c.info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
 	c.becomePreCandidate(now)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
@@ -156,7 +172,8 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalHasLeader: this node leads, or has heard from a leader within an election timeout (§4.2.3).
 //   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
 //   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
-//   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1).
+//   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1). So this node has to
+//     campaign, see [Core.campaignInstead].
 //   - RefusalVoted also breaks a tie after the leader's process has ended, when both nodes campaign without
 //     waiting for a timeout and this one is the better candidate, see [Core.yieldToEarlyCandidate].
 //
@@ -182,6 +199,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	}
 	if c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.refuseVote(r, respond, proto.RefusalLongerLog)
+		c.campaignInstead(now, r.From)
 		return
 	}
 	if r.Early && !c.yieldToEarlyCandidate(now, r) {

@@ -25,6 +25,7 @@ const (
 	onlyRemovedStop  = "only a removed member stops"
 	coreInvariant    = "the core's own invariants"
 	noNodeFails      = "no node has to stop"
+	majorityElects   = "a connected majority can elect"
 )
 
 // violation is a property that does not hold, and why.
@@ -58,7 +59,7 @@ func oneLeaderInATerm(w *world, node int) *violation {
 	}
 	if other := w.past.leader(c.currentTerm); other != noLeader && other != w.members[node].diskNumber() {
 		return violationOf(electionSafety, "%s leads term %d, which %s has led, maybe with another disk", exploredIDs[node], c.currentTerm,
-			exploredIDs[other%3])
+			exploredIDs[other%exploredNodes])
 	}
 	return nil
 }
@@ -144,7 +145,16 @@ func (m *exploredNode) mayBeAlone() bool {
 // as long as that entry exists. A node knows the last committed one and all later ones.
 func configurationsFollowTheLog(w *world, node int) *violation {
 	m := w.members[node]
-	known := m.core().configurationEntries()
+	if m.followsLog {
+		return nil
+	}
+	b := m.checkConfigurations()
+	m.followsLog = b == nil
+	return b
+}
+
+func (m *exploredNode) checkConfigurations() *violation {
+	node, known := m.self(), m.core().configurationEntries()
 	for i, e := range slices.Backward(m.log) {
 		if !e.configures {
 			continue

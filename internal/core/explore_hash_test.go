@@ -14,8 +14,8 @@ import (
 // with its nodes renamed, in each of the six ways, and the least of these hashes
 // stands for all six worlds.
 
-// renamings are the permutations of the three nodes.
-var renamings = [6][3]uint64{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
+// renamings are the permutations of the three nodes that may be founders.
+var renamings = [6][exploredNodes]uint64{{0, 1, 2, 3}, {0, 2, 1, 3}, {1, 0, 2, 3}, {1, 2, 0, 3}, {2, 0, 1, 3}, {2, 1, 0, 3}}
 
 // sums are the hashes of a part of a world, one for each renaming. Those of a
 // whole are the sums of those of its parts, so that the order of the parts does
@@ -96,7 +96,7 @@ func diskWord(disk uint64) uint64 {
 	case disk == proto.AnyFounder:
 		return 1
 	default:
-		return 2 + (disk-1)/3
+		return 2 + (disk-1)/exploredNodes
 	}
 }
 

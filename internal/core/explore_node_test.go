@@ -26,8 +26,11 @@ const (
 	never    = 1000 * time.Hour
 )
 
-// exploredIDs are the names of the three nodes. A node's number is its place here.
-var exploredIDs = [3]proto.NodeID{"a", "b", "c"}
+// exploredIDs are the names of the nodes. A node's number is its place here. The last one founds nothing, and runs only
+// in scopes in which it joins.
+var exploredIDs = [exploredNodes]proto.NodeID{"a", "b", "c", "d"}
+
+const exploredNodes = 4
 
 func numberOf(id proto.NodeID) int { return int(id[0] - 'a') }
 
@@ -37,22 +40,24 @@ type exploredNode struct {
 	driver  *Driver
 	storage *exploredDisk    // what is durable
 	saving  *proto.SaveBatch // the write under way
-	removed bool             // it has stopped because it was removed
+	removed bool             // it has stopped because it was removed, or is not in the scope
 	sums    sums
 	choices []choice // its possible actions, except the arrival of messages
 
 	log, disk []entrySum // of the process and of the storage
 	reactions map[choice]*reaction
+
+	followsLog bool // it has passed [configurationsFollowTheLog], which depends on no other node
 }
 
 func (m *exploredNode) core() *Core { return m.driver.core }
 
 func (m *exploredNode) self() int { return numberOf(m.core().settings.ID) }
 
-func (m *exploredNode) diskNumber() int { return int(m.storage.hardState.Incarnation) - 1 } // three more with each disk
+func (m *exploredNode) diskNumber() int { return int(m.storage.hardState.Incarnation) - 1 } // exploredNodes more with each disk
 
 // isSecond reports whether a disk has taken the place of a lost one.
-func isSecond(disk uint64) bool { return disk > 3 && disk <= 6 }
+func isSecond(disk uint64) bool { return disk > exploredNodes && disk <= 2*exploredNodes }
 
 func (m *exploredNode) durableTerm() proto.Term { return m.storage.hardState.Term }
 
@@ -153,7 +158,7 @@ func (x *explorer) step(m *exploredNode, c choice) (r *reaction) {
 	p := &process{driver: m.driver.clone(), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
 	events, batches := x.prepare(p, c)
 	x.advance(p, events, batches)
-	if c.actionKind == timedOut && !x.preVotes && p.driver.core.role == proto.PreCandidate {
+	if !x.preVotes && p.driver.core.role == proto.PreCandidate {
 		x.advance(p, grantedPreVotes(p.driver.core), nil)
 	}
 	after := x.intern(p)
@@ -179,7 +184,7 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 	case crashed:
 		x.reboot(p)
 	case wiped:
-		p.storage = x.blank(numberOf(raftCore.settings.ID), raftCore.settings.Incarnation+3)
+		p.storage = x.blank(numberOf(raftCore.settings.ID), raftCore.settings.Incarnation+exploredNodes)
 		x.reboot(p)
 	case timedOut:
 		raftCore.electionDeadline = stepTime
@@ -197,10 +202,7 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 		b.Proposals = []Proposal{{End: len(b.Body), Caller: callerFunc(func(proto.Result, error) {})}}
 		return nil, []*CommandBatch{b}
 	case reconfigured:
-		changes := x.changes
-		if c.number > 0 {
-			changes = x.second
-		}
+		changes := x.allChanges()[c.number]
 		if next, err := raftCore.plannedChange(0, changes, nil); err == nil {
 			return []Event{configurationProposed{x.withDisks(next, changes)}}, nil
 		}
@@ -210,13 +212,13 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 	return nil, nil
 }
 
-// withDisks names the disks of the members that a change adds, as the leader would query them. These members have
-// returned with their second disk.
+// withDisks names the disks of the members that a change adds, as the leader would query them. Where disks are lost,
+// these members have returned with their second one.
 func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberChange) proto.Configuration {
 	next.Origins = maps.Clone(next.Origins)
 	for _, change := range changes {
-		if x.wipes > 0 && change.Kind == proto.ChangeAdd {
-			next.Origins[change.Member.ID] = proto.Origin{Disk: uint64(numberOf(change.Member.ID)) + 4}
+		if !x.ignoresDisks() && change.Kind == proto.ChangeAdd {
+			next.Origins[change.Member.ID] = proto.Origin{Disk: uint64(numberOf(change.Member.ID) + 1 + x.wipes*exploredNodes)}
 		}
 	}
 	return next
@@ -258,8 +260,18 @@ func (d *exploredDisk) after(batch proto.SaveBatch) *exploredDisk {
 	return &exploredDisk{s, state.HardState, state.Commit, proto.RunsOf(storedEntries(s))}
 }
 
-// reboot starts a process on the durable state. In scopes that only change the members, nodes report no
-// incarnation, because disks do not matter there.
+// allChanges returns the changes of a scope, in their order.
+func (s scope) allChanges() [3][]proto.MemberChange {
+	return [3][]proto.MemberChange{s.changes, s.second, s.third}
+}
+
+// hasFourNodes reports whether the last node runs.
+func (s scope) hasFourNodes() bool { return strings.Contains(s.joining, "d") }
+
+// ignoresDisks reports whether nodes state no incarnation. That is so where three of them only change the members.
+func (s scope) ignoresDisks() bool { return len(s.changes) > 0 && s.wipes == 0 && !s.hasFourNodes() }
+
+// reboot starts a process on the durable state.
 func (x *explorer) reboot(p *process) {
 	state, err := p.storage.Load()
 	if err != nil {
@@ -271,7 +283,7 @@ func (x *explorer) reboot(p *process) {
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
 	}
-	if len(x.changes) > 0 && x.wipes == 0 {
+	if x.ignoresDisks() {
 		settings.Incarnation = 0
 	}
 	raftCore, err := New(settings, state, 1, stepTime)
@@ -508,7 +520,7 @@ func (x *explorer) choicesOf(m *exploredNode) []choice {
 	for n := range x.commands {
 		add(commanded, int32(n)+1)
 	}
-	for n, changes := range [][]proto.MemberChange{x.changes, x.second} {
+	for n, changes := range x.allChanges() {
 		if len(changes) > 0 {
 			add(reconfigured, int32(n))
 		}
@@ -567,21 +579,22 @@ func (x *explorer) founded(self int) *exploredNode {
 	p := &process{storage: x.blank(self, uint64(self)+1)}
 	x.reboot(p)
 	x.advance(p, nil, nil)
+	p.removed = self == exploredNodes-1 && !x.hasFourNodes()
 	return x.intern(p)
 }
 
 // blank returns the storage of a node at its first start. A node that is not a founding member already has the
-// fingerprint of the cluster. So has a wiped node in a scope that changes the members. If no disk is lost and no
-// member changes, the first entry names all disks.
+// fingerprint of the cluster. So has a wiped node in a scope that changes the members. If disks matter and none
+// is lost, the first entry names them all.
 func (x *explorer) blank(self int, disk uint64) *exploredDisk {
 	peers := map[proto.NodeID]string{}
-	for _, id := range exploredIDs {
+	for _, id := range exploredIDs[:exploredNodes-1] {
 		if !strings.Contains(x.joining, string(id)) {
 			peers[id] = "address " + string(id)
 		}
 	}
 	batch := Bootstrap(exploredIDs[self], "", 0, peers, disk)
-	if x.wipes+len(x.changes) == 0 {
+	if x.wipes == 0 && !x.ignoresDisks() {
 		nameFounders(&batch, func(id proto.NodeID) uint64 { return uint64(numberOf(id)) + 1 })
 	}
 	if peers[exploredIDs[self]] == "" || isSecond(disk) && len(x.changes) > 0 {

@@ -83,6 +83,13 @@ func waitsForCommit(_ *explorer, p *process) {
 	}
 }
 
+// onlyVotersCampaign is a node that never campaigns in the place of a candidate.
+func onlyVotersCampaign(_ *explorer, p *process) {
+	if c := p.driver.core; c.role == proto.PreCandidate && !c.mayLead() {
+		c.becomeFollower(stepTime, c.currentTerm, "")
+	}
+}
+
 // The explorer finds each fault quickly, and shows the steps that lead to it. Some cases skip the properties that
 // would fail at once, to test that the explorer finds the consequences.
 func TestExplorationFindsFaults(t *testing.T) {
@@ -103,6 +110,8 @@ func TestExplorationFindsFaults(t *testing.T) {
 		{"a joint phase without the voters before", countsNewVotersOnly, scopes[10], nil, leaderComplete},
 		{"members that count with any disk", forgetsDisks, scopes[11], []string{noNodeFails}, leaderComplete},
 		{"members that wait for a commit", waitsForCommit, scopes[6], nil, membersFollowLog},
+		{"a learner that only refuses", onlyVotersCampaign, scopes[13], nil, majorityElects},
+		{"a removed member that only refuses", onlyVotersCampaign, scopes[17], nil, majorityElects},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			if !testenv.Full() && (f.want == leaderComplete || f.want == electionSafety || f.want == noNodeFails) {
@@ -110,6 +119,9 @@ func TestExplorationFindsFaults(t *testing.T) {
 			}
 			x := newExplorer(f.scope)
 			x.fault, x.skip = f.fault, f.skip
+			if f.want == majorityElects {
+				x.trials = newElectionTrials(f.scope, f.fault)
+			}
 			x.explore(50_000, t.Logf)
 			require.NotNil(t, x.found, "%s is not found", f.name)
 			t.Logf("after %d steps: %s", x.found.depth, x.counterexample(x.found))

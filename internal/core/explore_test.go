@@ -15,7 +15,7 @@ import (
 )
 
 var exploreStates = flag.Int("explore.states", 0,
-	"how many distinct states TestExploration visits in each scope; 0: 1,000, or 25,000 in the full run, or 10,000 with the race detector")
+	"how many distinct states TestExploration visits in each scope of three nodes, and a fifth of it with four; 0: 1,000, or 25,000 in the full run, or 10,000 with the race detector")
 
 func statesToExplore() int {
 	switch {
@@ -30,8 +30,8 @@ func statesToExplore() int {
 	}
 }
 
-// explorer visits, breadth first, every world that three nodes can reach from a first one, within the bounds of
-// its scope. The nodes are real drivers around real cores, with their durable state. A world is three nodes, the
+// explorer visits, breadth first, every world that three or four nodes can reach from a first one, within the bounds of
+// its scope. The nodes are real drivers around real cores, with their durable state. A world is the nodes, the
 // messages that were sent, and the history that the properties need. A node is a function of its state and an
 // action, so each of its steps is made once, and found by its hash in every other world.
 //
@@ -63,16 +63,17 @@ func statesToExplore() int {
 // which goes far deeper; one scope has them as messages like all others.
 //
 // The state machines apply and the logs are read at once, and a message has one
-// entry at most. Safety is explored, not progress.
+// entry at most. Of progress only one thing is explored: that a leader can be elected, see [electionTrials].
 //
 // Lost disks. In some scopes a node loses its disk, and the next process starts at once with an empty one. That
 // happens only after the log names the old disk and all nodes know of the cluster, because no algorithm can be
 // safe earlier. In these scopes nodes report their disks as usual.
 //
-// Members. In some scopes a leader may be asked, once, to change them. Future members already know the fingerprint
-// of the cluster, and no node reports its incarnation. A node that considers itself removed takes no more steps.
+// Members. In some scopes a leader may be asked, up to three times, to change them. Future members already know the
+// fingerprint of the cluster. A node that considers itself removed takes no more steps.
 type explorer struct {
 	scope
+	trials *electionTrials // nil: elections are not tried
 
 	// For tests of the explorer.
 	fault   fault
@@ -112,11 +113,12 @@ type scope struct {
 	joining string               // the nodes that are not founding members and wait to be added
 	changes []proto.MemberChange // that a leader may be asked to make, once, together
 	second  []proto.MemberChange // that it may be asked to make after these
+	third   []proto.MemberChange // likewise
 }
 
 // world is a state of the cluster.
 type world struct {
-	members  [3]*exploredNode
+	members  [exploredNodes]*exploredNode
 	messages []int32 // sorted; worlds share them
 	past     *past
 	sums     sums  // of all of it
@@ -267,6 +269,12 @@ func (x *explorer) visit(w world, from trail) {
 	w.number = int32(len(x.trails))
 	x.trails = append(x.trails, from)
 	x.next = append(x.next, w)
+	if x.trials == nil {
+		return
+	}
+	if b := x.trials.check(&w); b != nil {
+		x.found = &finding{violation: b, trail: from}
+	}
 }
 
 // after returns the world after a step of one node, the zero world if it is the
@@ -388,10 +396,11 @@ func (w *world) record(node int, c choice) {
 }
 
 func (p *past) sum() sums {
-	words := []uint64{uint64(p.commanded), uint64(p.changed), uint64(p.crashes), uint64(len(p.leaders)), uint64(len(p.committed)), uint64(p.wiped)}
+	words := append(make([]uint64, 0, 64),
+		uint64(p.commanded), uint64(p.changed), uint64(p.crashes), uint64(len(p.leaders)), uint64(len(p.committed)), uint64(p.wiped))
 	for term, leader := range p.leaders {
 		if leader != noLeader {
-			words = append(words, uint64(term), numberWord(leader%3), uint64(leader/3))
+			words = append(words, uint64(term), numberWord(leader%exploredNodes), uint64(leader/exploredNodes))
 		}
 	}
 	for _, e := range p.lost {
@@ -428,10 +437,13 @@ func (x *explorer) start() world {
 }
 
 // perform runs one line of a script, such as "write a", "append a b", which delivers such a message, or "lose
-// vote", which drops all messages of a kind.
+// vote", which drops all messages of a kind. For "settle abc" see [explorer.settle].
 func (x *explorer) perform(w world, words []string) world {
 	if words[0] == "lose" {
 		return x.lose(w, words[1])
+	}
+	if words[0] == "settle" {
+		return x.settle(w, words[1])
 	}
 	node := numberOf(proto.NodeID(words[len(words)-1]))
 	var choices []choice
@@ -457,6 +469,35 @@ func (x *explorer) perform(w world, words []string) world {
 		}
 	}
 	panic(fmt.Sprintf("%v does nothing in\n%s", words, x.show(&w)))
+}
+
+// settle ends the writes of some nodes and delivers each message to them once, until none is left. Messages to other
+// nodes are lost.
+func (x *explorer) settle(w world, ids string) world {
+	take := func(node int, c choice) {
+		next, b := x.after(&w, node, c)
+		if b != nil {
+			panic(fmt.Sprintf("settle %s: %s in\n%s", ids, b.why, x.show(&w)))
+		}
+		if next.past != nil {
+			w = next
+		}
+	}
+	for {
+		for node, id := range exploredIDs {
+			for strings.Contains(ids, string(id)) && w.members[node].saving != nil {
+				take(node, choice{actionKind: wroteDisk})
+			}
+		}
+		if len(w.messages) == 0 {
+			return w
+		}
+		l := x.messages[w.messages[0]]
+		w.messages = w.messages[1:]
+		if w.sums.replace(&l.sums, &sums{}); strings.Contains(ids, string(exploredIDs[l.to])) {
+			take(l.to, choice{delivered, l.number})
+		}
+	}
 }
 
 // lose takes all messages of a kind out of a world.
@@ -508,9 +549,8 @@ func (l *envelope) kind() string {
 
 // counterexample describes the steps from the first world to a violation.
 func (x *explorer) counterexample(f *finding) string {
-	steps := []trail{f.trail}
-	for l := f.trail; x.trails[l.from].from >= 0; {
-		l = x.trails[l.from]
+	var steps []trail
+	for l := f.trail; l.from >= 0; l = x.trails[l.from] {
 		steps = append(steps, l)
 	}
 	w := x.first
@@ -644,6 +684,18 @@ var scopes = []scope{
 	{name: "a founding member loses its disk", script: twoHaveIt, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1},
 	{name: "a member is replaced", script: replaced, commands: 1, terms: 4, crashes: 1, window: 2, wipes: 1,
 		changes: []proto.MemberChange{removes("b")}, second: adds("b")},
+
+	// In these a change has reached no other node, and the next leader is elected without it.
+	{name: "a promotion is interrupted", script: interrupted, terms: 4, crashes: 1, window: 1, joining: "d",
+		changes: learns("d"), second: becomes("d", proto.Voter)},
+	{name: "a promotion is interrupted, with pre-votes", script: learnerIsAhead, preVotes: true, terms: 4, crashes: 1,
+		window: 1, joining: "d", changes: learns("d"), second: becomes("d", proto.Voter)},
+	{name: "a demotion is interrupted", script: interruptedAmongFour, terms: 4, crashes: 1, window: 1, joining: "d",
+		changes: adds("d"), second: becomes("d", proto.Learner)},
+	{name: "a removal is interrupted", script: interruptedAmongFour, terms: 4, crashes: 1, window: 1, joining: "d",
+		changes: adds("d"), second: []proto.MemberChange{removes("d")}},
+	{name: "an addition is interrupted", script: addedAgain, terms: 4, crashes: 1, window: 1, joining: "d",
+		changes: learns("d"), second: []proto.MemberChange{removes("d")}, third: adds("d")},
 }
 
 // adds returns the change that adds a voter.
@@ -651,7 +703,39 @@ func adds(id proto.NodeID) []proto.MemberChange {
 	return []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.Member{ID: id, Address: "address " + string(id), Role: proto.Voter}}}
 }
 
+// learns returns the change that adds a learner.
+func learns(id proto.NodeID) []proto.MemberChange {
+	changes := adds(id)
+	changes[0].Member.Role = proto.Learner
+	return changes
+}
+
+// becomes returns the change that gives a member another role.
+func becomes(id proto.NodeID, role proto.MemberRole) []proto.MemberChange {
+	changes := adds(id)
+	changes[0].Kind, changes[0].Member.Role = proto.ChangeUpdate, role
+	return changes
+}
+
 const (
+	// firstChange has a make the first change, and all nodes learn that it is committed.
+	firstChange = `timeout a; write a; vote a b; write b; voted b a; settle abc; change a; settle abcd`
+	// lastChangeIsLost leaves a change on the disk of a alone. b leads the next term, and has sent nothing yet.
+	lastChangeIsLost = `change a; write a; crash a; lose append; timeout b; write b; vote b c; write c; voted c b; write b;
+		lose vote; lose heartbeat`
+	// interrupted does that to the second change.
+	interrupted = firstChange + `; ` + lastChangeIsLost
+	// interruptedAmongFour is the same for four voters.
+	interruptedAmongFour = firstChange + `; change a; write a; crash a; lose append; timeout b; write b; vote b c; write c; vote b d; write d;
+		voted c b; voted d b; write b; lose vote; lose heartbeat`
+	// learnerIsAhead is interrupted with pre-votes, after which the first entry of b reaches only d.
+	learnerIsAhead = `timeout a; settle abc; change a; settle abcd; change a; write a; crash a; lose append;
+		timeout b; vote b c; voted c b; write b; vote b c; write c; voted c b; write b; append b d; write d;
+		lose vote; lose voted; lose heartbeat`
+	// addedAgain has a add the learner d, remove it unnoticed, and add it as a voter. That is interrupted. b sends its
+	// log to d, so that d learns of its removal.
+	addedAgain = firstChange + `; change a; settle abc; ` + lastChangeIsLost + `;
+		append b d; write d; appended d b; append b d; write d; appended d b`
 	// newLeader makes a the leader of term 2, with its first entry on its disk.
 	newLeader = `timeout a; write a; vote a b; write b; vote a c; write c;
 		voted b a; write a; lose vote`
@@ -715,10 +799,17 @@ func TestExploration(t *testing.T) {
 			t.Logf("%d commands, %d crashes, terms up to %d, %d entries under way to a follower, pre-votes %v", s.commands, s.crashes,
 				s.terms, s.window, s.preVotes)
 			x := newExplorer(s)
-			x.explore(statesToExplore(), t.Logf)
+			x.trials = newElectionTrials(s, nil)
+			states := statesToExplore()
+			if s.hasFourNodes() { // these begin a few steps before what they are about
+				states /= 5
+			}
+			x.explore(states, t.Logf)
 			if x.found != nil {
 				require.Fail(t, "a property is broken", "after %d steps: %s", x.found.depth, x.counterexample(x.found))
 			}
+			t.Logf("%d connected majorities have elected a leader, %d times one that is no voter in its log", x.trials.won, x.trials.wonByOthers)
+			require.Positive(t, x.trials.won)
 			steps, commit, replaced := x.coverage()
 			t.Logf("highest commit index %d; of the distinct steps of a node %d replaced entries", commit, replaced)
 			for h, n := range steps {

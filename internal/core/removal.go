@@ -22,10 +22,10 @@ func (c *Core) forgetRemoved(now time.Duration) {
 }
 
 // depart handles the end of the leadership of a node that is not a voter. The node stops if it is
-// not a member either.
+// not a member either, unless it waits to be added.
 func (c *Core) depart() {
 	c.departure = 0
-	if _, member := c.configuration.Member(c.settings.ID); member {
+	if _, member := c.configuration.Member(c.settings.ID); member || !c.belonged {
 		return
 	}
 	c.endRemoved(fmt.Errorf("%w: node %s led its own removal, entry %d", proto.ErrRemoved, c.settings.ID, c.configuration.Index))
