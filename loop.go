@@ -70,7 +70,10 @@ func (l *loop) releaseDisk() (isIntact bool) {
 	l.workers.Wait()
 	l.home.awaitSave()
 	l.hasWorkers, l.senders = false, nil
-	return l.replica.Release()
+	l.closingViews.Wait()
+	l.workers.Go(func() { isIntact = l.replica.Release() }) // it may call the state machine, which may exit its goroutine
+	l.workers.Wait()
+	return isIntact
 }
 
 func (l *loop) CloseDisk() bool {

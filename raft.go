@@ -49,7 +49,8 @@
 //   - Every call ends: with its context, with the loss of leadership, or with the node.
 //   - A node that cannot keep its promises stops. The first failed write ends [Node.Run] with that
 //     error. Damaged data is refused with a [*CorruptError] and not changed, unless Config.Repair
-//     lets the cluster replace it.
+//     lets the cluster replace it. A running node first saves the state of its state machine in a
+//     snapshot, and goes on with that if it may have the last copy.
 //
 // This holds if nodes fail only by stopping, and if a node returns with everything that its disk
 // has synced. Never start a node with less. Safety does not depend on clocks, except for reads with

@@ -130,6 +130,8 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return false
 	case !d.core.knowsConfigurationAt(d.applied): // wait until more is applied
 		return false
+	case d.isRescueDue(now):
+		return true
 	case isAmidRestore: // a snapshot would soon be obsolete
 		isNeeded := p.isWanted() || d.isCompactionUrgent() && p.last.index < limit
 		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.snapshot.Index && d.core.knowsConfigurationAt(limit)
@@ -150,7 +152,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 // may wait for it: a follower needs one, or the replica has used up its part of the host's log.
 func (d *Driver) pausesSnapshots(now time.Duration) bool {
 	retryAt := d.compaction.retryAt
-	if retryAt > 0 && (d.compaction.isAwaited || d.exceedsLogShare()) {
+	if retryAt > 0 && (d.compaction.isAwaited || len(d.rescue.reads) > 0 || d.exceedsLogShare()) {
 		retryAt -= max(0, snapshotRetryDelay-4*d.core.settings.ElectionTimeout)
 	}
 	return now < retryAt
@@ -187,7 +189,9 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 	if len(p.backups) > 0 {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
+	d.rescue.isWriting = d.isRescueDue(now)
 	task.SyncOnly = d.core.settings.DurableMachine && (!p.isWanted() || d.syncsForRoom(now)) && len(p.waiters) == 0 && task.Backup == nil
+	task.SyncOnly = task.SyncOnly && !d.rescue.isWriting
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
@@ -257,7 +261,10 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 	}
 	d.budget.lacked = e.Lacked
 	d.noteFilesChanged()
-	if e.Superseded { // a leader has sent a newer one meanwhile
+	if d.rescue.isWriting && (e.Err == nil || e.Superseded && e.Newest.Index >= e.ID.Index) {
+		defer d.handleRescued(now, e.ID.Index)
+	}
+	if e.Superseded { // a leader has sent a newer one meanwhile, or a rescue has found this one intact
 		d.core.snapshotTaken(e.Newest)
 		d.endSnapshotWaitsUpTo(e.Newest.Index)
 		return

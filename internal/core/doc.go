@@ -30,6 +30,7 @@
 //     leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state.
 //   - restore.go, restore_call.go, restore_support.go: a backup replaces the state of the running cluster.
+//   - rescue.go: a snapshot takes the place of damaged files.
 //   - peer_timeouts.go, tuning.go: settings that differ between members, or change.
 //   - room.go, room_admission.go, room_budget.go, room_refusal.go: what a node takes, removes and refuses when its disk is nearly full.
 //   - allowance.go, shared_connections.go: what a replica may use of its host.

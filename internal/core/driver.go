@@ -56,6 +56,7 @@ type Driver struct {
 	backlog         backlog
 	survey          clusterSurvey
 	compaction      compaction
+	rescue          rescue
 	budget          budget
 	admission       admission
 	comparison      comparison
@@ -157,6 +158,7 @@ type Work struct {
 	Rebuild           *RebuildJob
 	Piece             *RestoreCall // whose next piece is to be read
 	Room              RoomWork
+	DamagedReads      []Event // for followers; this leader is to hand over because of them, see [ReadDamaged]
 	Requests          []Request
 	Notices           []proto.RoutedNotice
 	Replies           []reply
@@ -268,6 +270,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 		d.propose(now, b)
 	}
 	d.advanceAdmission(now)
+	d.advanceRescue(now)
 	d.advanceRoom(now)
 	d.advanceMembership(now)
 	d.advanceRestore(now)
@@ -433,7 +436,9 @@ func (d *Driver) handle(now time.Duration, event Event) {
 		d.handleSaveRefused(e.Batch)
 	case PartialRemoved:
 	case ScrubDone:
-		d.damage = e.Damage
+		d.handleScrubDone(e)
+	case ReadDamaged:
+		d.handleReadDamaged(now, e)
 	case JoinAsked:
 		d.handleJoinAsked(e)
 	case AddressInUse:

@@ -111,6 +111,7 @@ func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	}
 	c.info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
 	c.becomePreCandidate(now)
+	c.postponeStop(now)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 

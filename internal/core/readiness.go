@@ -149,6 +149,8 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now):
 		return penaltySlow
+	case d.rescue.upTo > 0 && c.role != proto.Leader: // so that its leader does not count on this copy
+		return penaltySlow
 	case c.host.IsDraining && c.settings.Group == 0: // its leader may get no pulses
 		return penaltySlow
 	default:

@@ -120,7 +120,7 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 // until it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
 // returning from a repair itself.
 type ResignDamaged struct {
-	Read     core.Event // the failed read, which ends the use of the disk unless it is obsolete
+	Read     core.Event // the failed read
 	attempts int
 	state    resignState
 }
@@ -152,7 +152,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
 	case p.attempts == 10:
-		m.emit(p.Read)
+		m.emit(core.ReadDamaged{Read: p.Read, IsFinal: true})
 		return Finish{}
 	default:
 		p.state, p.attempts = resignPausing, p.attempts+1

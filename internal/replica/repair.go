@@ -76,7 +76,6 @@ func (r *Replica) ScrubSnapshots(pace vfs.Pace) error { return r.snapshots.Scrub
 // ReportFinding reports the result of a scrub of the present disk. Any goroutine may call it.
 func (r *Replica) ReportFinding(err error) {
 	switch {
-	case !r.settings.Core.Repairs:
 	case store.IsDamage(err):
 		r.Post(core.ScrubDone{Damage: err})
 	case err == nil || store.IsOfOlderSnapshot(err):
@@ -92,14 +91,19 @@ func (r *Replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error 
 	return nil
 }
 
-// unlessDamaged returns the result of a read for a follower. If the read has found damage that is to be
-// repaired, it returns nil, and the node first tries to hand over.
-func (r *Replica) unlessDamaged(read core.Event, err error) core.Event {
-	if !r.settings.Core.Repairs || !store.IsDamage(err) {
-		return read
+// readResult returns the event for a read for a follower.
+func readResult(read core.Event, err error) core.Event {
+	if store.IsDamage(err) {
+		return core.ReadDamaged{Read: read}
 	}
-	r.beginOwn(&procedure.ResignDamaged{Read: read})
-	return nil
+	return read
+}
+
+// resignDamaged has a leader hand over, because reads for followers have found damage that is to be repaired.
+func (r *Replica) resignDamaged(reads []core.Event) {
+	for _, read := range reads {
+		r.beginOwn(&procedure.ResignDamaged{Read: read})
+	}
 }
 
 // beginReplacement begins the way from a damaged disk to a new one.
@@ -271,6 +275,7 @@ type repairState struct {
 	replacement          *Task                     // nil unless it is between two disks
 	leaderContacts       []procedure.LeaderContact // see [procedure.StepContext]
 	stopApplier          func()                    // of the last disk
+	savesState           bool                      // when that disk is released, see [Replica.mustSaveState]
 	directoryLock        io.Closer                 // owned by the jobs between two disks
 	lastDisk             uint64                    // the incarnation by which leaders call this node; 0: not known
 	lastCluster          proto.ClusterID

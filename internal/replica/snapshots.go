@@ -28,7 +28,7 @@ func (r *Replica) executeSnapshotWork(w *core.Work) {
 	for _, read := range w.SnapshotReads {
 		r.env.Run(Job{JobRead, func() core.Event {
 			chunk := r.snapshots.Read(r.jobs, read)
-			return r.unlessDamaged(core.ChunkRead(chunk), chunk.Err)
+			return readResult(core.ChunkRead(chunk), chunk.Err)
 		}})
 	}
 	q := &r.receiving

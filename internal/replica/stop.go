@@ -34,7 +34,9 @@ func (r *Replica) ReportPanic(panicked error) {
 func (r *Replica) Stop(cause error) {
 	wasServing := r.state == stateServing
 	if wasServing {
-		r.applier.stop()
+		if r.savesState = r.mustSaveState(cause); !r.savesState { // half a task would leave a state that belongs to no entry
+			r.applier.stop()
+		}
 	} else if r.stopApplier != nil {
 		r.stopApplier()
 	}
@@ -67,7 +69,7 @@ func (r *Replica) leaveDisk(damage error) {
 	r.env.PublishLeadership(Leadership{Term: last.Term})
 	r.state = stateBetweenDisks
 	if wasServing {
-		r.stopApplier = r.applier.stop
+		r.stopApplier, r.savesState = r.applier.stop, r.mustSaveState(damage)
 		if v, s := r.driver.View(), r.driver.MembershipView(r.env.Now()); v.Commit > core.FoundingIndex {
 			r.lastCluster = proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: s.Committed.Founding}
 		}
@@ -107,7 +109,7 @@ func (r *Replica) endWork(cause error) {
 	r.returnShare()
 }
 
-// Release drops a disk that was served, and may block. It reports whether the state machine can continue with
+// Release drops a disk that was served, and may block. It saves the state first if the files are damaged. It reports whether the state machine can continue with
 // another disk, which it cannot if it was interrupted in the middle of a change.
 func (r *Replica) Release() (isIntact bool) {
 	if err := r.receiving.receiver.Close(); err != nil {
@@ -115,7 +117,12 @@ func (r *Replica) Release() (isIntact bool) {
 	}
 	r.survived, isIntact = r.applier.reached, !r.applier.midChange
 	r.keepDivergence(r.core)
-	r.diskState = diskState{} // users may keep a stopped Node, which must not keep the log's entries
+	defer func() { r.diskState = diskState{} }() // users may keep a stopped Node, which must not keep the log's entries
+	if r.savesState && isIntact {
+		if err := r.saveState(); err != nil {
+			r.env.Warn("could not save the state beside its damaged files", err)
+		}
+	}
 	return isIntact
 }
 

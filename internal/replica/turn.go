@@ -137,7 +137,7 @@ func (r *Replica) execute(w *core.Work, v *core.View) error {
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
-	if v.Damage != nil {
+	if r.resignDamaged(w.DamagedReads); v.Damage != nil {
 		r.requestRepair()
 	}
 	if v.WatchedTerm != r.watched {
@@ -197,7 +197,7 @@ func saveError(id proto.NodeID, err error) error {
 func (r *Replica) readEntries(read core.LogRead) {
 	r.env.Run(Job{JobRead, func() core.Event {
 		entries, err := r.storage.Entries(read.First, read.Last, read.MaxBytes)
-		return r.unlessDamaged(core.EntriesRead{LogRead: read, Entries: entries, Err: err}, err)
+		return readResult(core.EntriesRead{LogRead: read, Entries: entries, Err: err}, err)
 	}})
 }
 

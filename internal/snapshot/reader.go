@@ -78,11 +78,12 @@ func (s *Store) Verify(ctx context.Context, id ID) error {
 
 // Scrub is Verify for a file at rest, see [vfs.ForScrub]. A snapshot that newer ones have replaced
 // is no error. One that has vanished otherwise is damaged.
-func (s *Store) Scrub(id ID, pace vfs.Pace) error {
+func (s *Store) Scrub(id ID, pace vfs.Pace) (err error) {
 	s.naming.Lock() // so that the file is not pruned in between
 	info, replaced := s.find(id)
 	raw, err := s.Raw(id)
 	s.naming.Unlock()
+	defer func() { s.recordDamage(info, err) }()
 	switch {
 	case replaced != nil, info.Foreign: // the recovery of a cluster leaves foreign ones
 		return nil

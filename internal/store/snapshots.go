@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,6 +165,7 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Err = copyToBackup(ctx, job)
 		return e
 	}
+	_ = s.check(ctx, FileID(e.ID)) // a snapshot of the same entry is replaced if this finds it damaged
 	w, err := s.create(job.Metadata)
 	if err != nil {
 		e.Err = errors.Join(err, CloseView(job))
@@ -185,6 +187,11 @@ func (s *Snapshots) Write(ctx context.Context, job proto.SnapshotJob) (e proto.W
 		e.Superseded, e.Newest = true, s.newestIntact()
 	}
 	return e
+}
+
+// check reads a snapshot at full speed, if the store has it. A file that has vanished counts as damaged.
+func (s *Snapshots) check(ctx context.Context, id snapshot.ID) error {
+	return s.Files.Scrub(id, func(int) error { return ctx.Err() })
 }
 
 // WrittenBytes returns how much the views of the state machine have written into snapshots so far.
@@ -233,6 +240,9 @@ func FileID(id proto.EntryID) snapshot.ID {
 func (s *Snapshots) Read(ctx context.Context, r proto.SnapshotRead) proto.ReadResult {
 	e := proto.ReadResult{SnapshotRead: r}
 	raw, err := s.claim(ctx, r)
+	if IsSuperseded(err) { // unless it has vanished
+		err = cmp.Or(s.check(ctx, FileID(r.ID)), err)
+	}
 	if err != nil {
 		e.Err, e.Unopened = DiskError(err), IsOpenFailure(err)
 		return e

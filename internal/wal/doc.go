@@ -33,6 +33,9 @@
 // segment in three steps: its header is written and synced, it is renamed and the directory is synced, and
 // the previous segment is sealed. So every segment has a header, and every sealed segment has a successor.
 //
+// Once a read or a scrub has found the active segment of a [Log] damaged, the next Append begins another one. So
+// compaction can remove the damage. Such a file is not recycled.
+//
 // The files of up to two removed segments are recycled as spares, because a sync is faster on space that
 // was written before. For the same reason, the write of a batch may include zeros for later batches to
 // overwrite. This happens in files not known to have been written: a new one, or the last one after a

@@ -44,7 +44,7 @@ func readRanges(ranges []fileRange) (runs []Run, err error) {
 	defer unlockFiles(ranges)
 	for _, p := range ranges {
 		if runs, err = p.read(runs); err != nil {
-			return nil, err
+			return nil, p.segment.noteDamage(err)
 		}
 	}
 	return runs, nil

@@ -32,7 +32,7 @@ func (j *journal) removeAll() {
 		s, keeps := j.removals[0], len(j.recycled) < maxRecycled
 		j.mu.Unlock()
 
-		err := j.removeOne(s, keeps && s.size == j.options.SegmentBytes)
+		err := j.removeOne(s, keeps && !s.isDamaged.Load() && s.size == j.options.SegmentBytes)
 
 		j.mu.Lock()
 		if err != nil {

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	iofs "io/fs"
 	"slices"
@@ -13,11 +14,12 @@ import (
 // be called from any goroutine, and blocks no other call.
 func (l *Log) Scrub(pace vfs.Pace) error { return l.scrub(&batchReader{records: new(records)}, pace) }
 
-// scrub checks the segments in order.
+// scrub checks the segments in order. It goes on after damage, so that the active one is marked too.
 func (j *journal) scrub(r *batchReader, pace vfs.Pace) error {
 	j.mu.RLock()
 	segments := slices.Clone(j.segments)
 	j.mu.RUnlock()
+	var first error
 	for _, s := range segments {
 		filled, isSealed := j.extent(s)
 		if filled == 0 {
@@ -27,11 +29,11 @@ func (j *journal) scrub(r *batchReader, pace vfs.Pace) error {
 		if still, _ := j.extent(s); still == 0 && errors.As(err, new(*CorruptError)) {
 			continue // it was removed meanwhile, and another segment may have its file
 		}
-		if err != nil {
-			return err
+		if first = cmp.Or(first, s.noteDamage(err)); err != nil && !s.isDamaged.Load() {
+			break
 		}
 	}
-	return nil
+	return first
 }
 
 // extent returns where the batches of a segment end, or 0 if it was removed. Its seal is known to be

@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/vfs"
 )
@@ -18,6 +19,8 @@ type segment struct {
 	// written is the offset up to which the file is known to have been written before.
 	// The appending goroutine owns it.
 	written int64
+
+	isDamaged atomic.Bool // a read or a scrub has found that
 
 	// use is held for reading while the file is read, and for writing while it is
 	// closed.
@@ -43,17 +46,11 @@ func (j *journal) createMarker() error {
 // once the active one is half full, because a file to recycle may have become free by then.
 func (j *journal) makeRoom(size int64) error {
 	if old, end := j.active(), j.position; end+size+sealBytes+j.reserve+j.elections > old.size {
-		if err := old.checkName(); err != nil {
-			return err
-		}
-		err := j.addSegment(old.number+1, size)
+		err := j.switchSegment(size)
 		if errors.Is(err, ErrNoRoom) && end+size+sealBytes <= old.size {
 			return nil // the batch uses the reserve
 		}
 		if err != nil {
-			return err
-		}
-		if err := j.seal(old, end); err != nil {
 			return err
 		}
 	}
@@ -61,6 +58,26 @@ func (j *journal) makeRoom(size int64) error {
 		j.startSpare()
 	}
 	return nil
+}
+
+// switchSegment ends the active segment, and begins one with room for a batch of size bytes.
+func (j *journal) switchSegment(size int64) error {
+	old, end := j.active(), j.position
+	if err := old.checkName(); err != nil {
+		return err
+	}
+	if err := j.addSegment(old.number+1, size); err != nil {
+		return err
+	}
+	return j.seal(old, end)
+}
+
+// noteDamage marks the segment if err is a *CorruptError, and returns err.
+func (s *segment) noteDamage(err error) error {
+	if errors.As(err, new(*CorruptError)) {
+		s.isDamaged.Store(true)
+	}
+	return err
 }
 
 // checkName returns an error if the next Open would not find the file of a segment, or not all of it.

@@ -116,6 +116,9 @@ func (l *Log) Append(b Batch) error {
 	if err := l.appendError(); err != nil {
 		return err
 	}
+	if err := l.leaveDamagedSegment(); err != nil {
+		return l.fail(err)
+	}
 	r := &l.records
 	if err := l.index.prepare(r, &b); err != nil || r.empty() {
 		return err
@@ -136,6 +139,22 @@ func (l *Log) Append(b Batch) error {
 		l.removeCompacted()
 	}
 	return nil
+}
+
+// leaveDamagedSegment ends the active segment if it is damaged. Open would refuse it, and compaction removes only the
+// segments before the active one. Without room for another file the next Append tries again.
+func (l *Log) leaveDamagedSegment() error {
+	if !l.active().isDamaged.Load() {
+		return nil
+	}
+	err := l.switchSegment(0)
+	if err == nil {
+		l.removeCompacted()
+	}
+	if errors.Is(err, ErrNoRoom) {
+		return nil
+	}
+	return err
 }
 
 // removeCompacted removes the segments whose entries are all compacted.
