@@ -13,12 +13,13 @@ import (
 
 // rescue is the damage that a driver knows of, and how far it is in getting rid of it.
 type rescue struct {
-	upTo      proto.Index // the last entry that a damaged file may hold; 0: no damage is known
-	hasBegun  bool        // the damaged files are to be dropped
-	isWriting bool        // the last captured state is for the rescue
-	isSaved   bool        // a snapshot has been taken since the last finding
-	reads     []Event     // for followers, which have met the damage and wait for that snapshot
-	droppedBy uint64      // the change whose write removes the last damaged file
+	upTo      proto.Index   // the last entry that a damaged file may hold; 0: no damage is known
+	hasBegun  bool          // the damaged files are to be dropped
+	isWriting bool          // the last captured state is for the rescue
+	isSaved   bool          // a snapshot has been taken since the last finding
+	reads     []Event       // for followers, which have met the damage and wait for that snapshot
+	readAt    time.Duration // when the last of them did
+	droppedBy uint64        // the change whose write removes the last damaged file
 }
 
 // ReadDamaged reports that a read for a follower has found damage.
@@ -37,7 +38,7 @@ func (d *Driver) handleScrubDone(e ScrubDone) {
 	}
 	if e.Damage != nil {
 		d.noteDamage()
-	} else if !d.rescue.hasBegun {
+	} else if !d.rescue.hasBegun && len(d.rescue.reads) == 0 {
 		d.rescue.upTo = 0
 	}
 }
@@ -50,15 +51,27 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	d.advanceRescue(now)
 	canRescue := c.role == proto.Leader && !c.withholdsState() && d.stateCovers(e.Read)
 	switch {
-	case canRescue && r.hasBegun:
-		r.reads = append(r.reads, e.Read)
-	case c.settings.Repairs && !e.IsFinal:
+	case c.settings.Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
 		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
-	case canRescue && !c.othersAreMajority(now):
-		d.beginRescue("a follower needs the damaged data, and the majority needs this node")
-		r.reads = append(r.reads, e.Read)
+	case canRescue:
+		r.reads, r.readAt = append(r.reads, e.Read), now
 	default:
 		d.step(now, e.Read)
+	}
+}
+
+// decideDamagedReads stops a leader whose reads have failed, once a majority without it has answered since. An earlier
+// answer may be that of a voter which has just failed.
+func (d *Driver) decideDamagedReads(now time.Duration) {
+	c, r := d.core, &d.rescue
+	switch {
+	case c.role != proto.Leader || c.withholdsState() || c.othersAreMajority(now, now-r.readAt):
+		for _, read := range r.reads {
+			d.step(now, read)
+		}
+		r.reads = nil
+	case !c.othersAreMajority(now, c.settings.ElectionTimeout):
+		d.beginRescue("a follower needs the damaged data, and the majority needs this node")
 	}
 }
 
@@ -69,9 +82,9 @@ func (d *Driver) stateCovers(read Event) bool {
 	return !isOfLog || entries.First <= limit || !isAmidRestore && entries.First <= d.handedOut
 }
 
-// othersAreMajority reports whether the voters that answer this leader are a majority without it.
-func (c *Core) othersAreMajority(now time.Duration) bool {
-	silent := c.silentVoters(now, c.settings.ElectionTimeout, c.configuration)
+// othersAreMajority reports whether the voters that have answered this leader within a time are a majority without it.
+func (c *Core) othersAreMajority(now, within time.Duration) bool {
+	silent := c.silentVoters(now, within, c.configuration)
 	return hasMajorityWithout(c.configuration, append(silent, c.settings.ID), 0)
 }
 
@@ -79,14 +92,18 @@ func (c *Core) othersAreMajority(now time.Duration) bool {
 // penalty, so the leader makes a good copy if none is left. A state that may be wrong is no better than a damaged log.
 func (d *Driver) advanceRescue(now time.Duration) {
 	c := d.core
-	if d.rescue.upTo == 0 || d.rescue.hasBegun || c.withholdsState() {
+	if d.rescue.upTo == 0 || d.rescue.hasBegun {
 		return
 	}
 	switch {
+	case c.withholdsState():
 	case c.isInEveryMajority():
 		d.beginRescue("no majority is possible without this node")
 	case c.role == proto.Leader && !c.hasSoundVoter(now):
 		d.beginRescue("no other voter is known to have a good copy")
+	}
+	if len(d.rescue.reads) > 0 && !d.rescue.hasBegun {
+		d.decideDamagedReads(now)
 	}
 }
 

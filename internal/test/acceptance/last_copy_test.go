@@ -101,7 +101,7 @@ func TestReadForANewMemberRescuesTheLastCopy(t *testing.T) {
 	}
 }
 
-// The only other voter with the entries is down, so no other node can lead.
+// The only other voter with the entries has failed a moment ago, so no other node can lead.
 func TestLeaderRescuesWhatItsOnlyFollowerLacks(t *testing.T) {
 	t.Parallel()
 	for _, repairs := range []bool{false, true} {
