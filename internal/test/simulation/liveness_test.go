@@ -192,16 +192,19 @@ func (n *node) hasMissedFounding() bool {
 	return n.number < n.settings.nodes && n.driver != nil && n.driver.Configuration().Index == 0
 }
 
-// canElect reports whether the nodes that satisfy is can elect one of them, with their current logs. A quorum in
-// each configuration is not enough. The node with the longest log may not be a voter in its own configuration yet,
-// while every other candidate needs its vote.
+// canElect reports whether the nodes that satisfy is can elect one of them, with their current logs. A node that
+// is no voter in its own configuration campaigns once it has refused a candidate for its log.
 func (s *simulation) canElect(is func(*node) bool) bool {
 	return slices.ContainsFunc(s.nodes, func(n *node) bool {
 		if n.driver == nil || !is(n) {
 			return false
 		}
 		c := n.driver
-		return c.MayLead() && s.isQuorum(c.Configuration(), func(other *node) bool {
+		refuses := func(other *node) bool {
+			return other.driver != nil && is(other) && other.driver.MayLead() && other.driver.Configuration().IsVoter(n.id) &&
+				other.driver.Configuration().Disk(n.id) == n.durable.Incarnation && c.IsAheadOf(*other.driver)
+		}
+		return (c.MayLead() || slices.ContainsFunc(s.nodes, refuses)) && s.isQuorum(c.Configuration(), func(other *node) bool {
 			return other.driver != nil && is(other) && !other.driver.IsAheadOf(*c)
 		})
 	})
