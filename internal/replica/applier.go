@@ -343,6 +343,9 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 		a.replica.Post(core.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
 		return nil
 	}
+	if a.unsynced != nil && !task.ForChecksum { // with sessions no other Sync would ever end the record of a restore
+		_, _ = a.sync()
+	}
 	view, err := a.captureView()
 	a.replica.Post(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
 	return nil

@@ -85,7 +85,7 @@ type unsyncedRestore struct {
 }
 
 // syncRestored tries to make the state of the snapshot of an entry durable. If that fails, the record stays
-// until the Sync that precedes the next compaction.
+// until a Sync succeeds before a later compaction or snapshot.
 func (a *applier) syncRestored(index proto.Index) {
 	if applied, err := a.machine.AppliedIndex(); err == nil {
 		index = min(index, applied)

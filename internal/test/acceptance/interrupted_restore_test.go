@@ -151,6 +151,26 @@ func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 	}
 }
 
+// With sessions the log is compacted by snapshots, which need no Sync.
+func TestRecordOfARestoreEndsInAClusterWithSessions(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := leaveBehind(t, withShortLog(directories(t)))
+		c.session("a")
+		m.with(func(m *durableMachine) { m.syncErr = errMachine })
+		c.start("c")
+		c.awaitEqual()
+		time.Sleep(electionTimeout)
+		require.True(t, c.recordsRestore("c"))
+
+		m.with(func(m *durableMachine) { m.syncErr = nil })
+		c.propose("a", "next")
+		c.awaitEqual()
+		c.takeSnapshot("c")
+		require.False(t, c.recordsRestore("c"))
+	})
+}
+
 func TestNoReadSucceedsAmidARestore(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
