@@ -18,6 +18,22 @@ type brokenListener struct{ net.Listener }
 
 func (brokenListener) Accept() (net.Conn, error) { panic("a bug") }
 
+// brokenConn panics in Read and Write. It cannot be the key of a map.
+type brokenConn struct {
+	net.Conn
+	_ func()
+}
+
+func (brokenConn) Read([]byte) (int, error)  { panic("a bug") }
+func (brokenConn) Write([]byte) (int, error) { panic("a bug") }
+
+type listenerOfBroken struct{ net.Listener }
+
+func (l listenerOfBroken) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return &brokenConn{Conn: conn}, err
+}
+
 func TestPanicInAnOptionOfTCPFailsOnlyItsConnection(t *testing.T) {
 	t.Parallel()
 	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { panic("a bug") }
@@ -27,6 +43,19 @@ func TestPanicInAnOptionOfTCPFailsOnlyItsConnection(t *testing.T) {
 		},
 		"listener": func(network *testenv.PipeNetwork) (_, _ TCPOption) {
 			return WithoutCertificateNames(), WithListener(brokenListener{network.Listen("elsewhere")})
+		},
+		"no connection": func(*testenv.PipeNetwork) (_, _ TCPOption) {
+			return WithDialer(func(context.Context, string) (conn net.Conn, err error) { return conn, err }), WithoutCertificateNames()
+		},
+		"dialed connection": func(network *testenv.PipeNetwork) (_, _ TCPOption) {
+			return WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := network.Dialer("a")(ctx, address)
+				return brokenConn{Conn: conn}, err
+			}), WithoutCertificateNames()
+		},
+		"accepted connection": func(network *testenv.PipeNetwork) (_, _ TCPOption) {
+			listener := listenerOfBroken{network.Listen("elsewhere")}
+			return WithDialer(func(ctx context.Context, _ string) (net.Conn, error) { return network.Dialer("a")(ctx, "elsewhere") }), WithListener(listener)
 		},
 		"current config": func(*testenv.PipeNetwork) (_, _ TCPOption) {
 			return WithTLS(new(tls.Config)), WithCurrentTLS(func() *tls.Config { panic("a bug") })

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -47,7 +46,7 @@ func (t *Transport) discard(socket net.Conn) {
 func (t *Transport) accept(listener net.Listener, service *service) {
 	pause := 5 * time.Millisecond
 	for {
-		socket, err := guard.Get("the listener", listener.Accept)
+		socket, err := openSocket("the listener", listener.Accept)
 		switch {
 		case t.ctx.Err() != nil:
 			if err == nil {
@@ -55,7 +54,7 @@ func (t *Transport) accept(listener net.Listener, service *service) {
 			}
 			return
 		case err != nil:
-			t.report("", "cannot accept connections, will try again", zap.Stringer("address", listener.Addr()), zap.Error(err))
+			t.report("", "cannot accept connections, will try again", zap.Stringer("address", printableAddress(listener.Addr)), zap.Error(err))
 			select {
 			case <-time.After(pause):
 			case <-t.ctx.Done():

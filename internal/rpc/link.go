@@ -12,7 +12,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -192,7 +191,7 @@ func (l *link) close(reason error) {
 func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint64) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 	defer cancel()
-	socket, err := guard.Get("the dialer", func() (net.Conn, error) { return t.options.Dial(ctx, address) })
+	socket, err := openSocket("the dialer", func() (net.Conn, error) { return t.options.Dial(ctx, address) })
 	if err != nil {
 		return nil, err
 	}
