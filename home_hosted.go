@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -85,12 +86,14 @@ func (h *hostedHome) open() (*Node, error) {
 	}
 	var sm StateMachine
 	var config Config
+	var admit latestAdmit
 	given := c.groupConfig(t.Peers())
 	h.askFounders(given.Peers)
 	machine, err := t.OpenMachine(func(isNew bool) (_ replica.MachineFuncs, err error) {
 		if sm, config, err = h.openMachine(isNew, given); err != nil {
 			return replica.MachineFuncs{}, err
 		}
+		admit.follow(&config)
 		return funcsOf(sm, config.ApplyErrors), nil
 	})
 	if err != nil {
@@ -106,6 +109,20 @@ func (h *hostedHome) open() (*Node, error) {
 	n.log = n.log.With(zap.Uint64("group", uint64(t.Group)))
 	n.tuning.fields, n.scrubber = tunableOnHost, scrub.New(-1, config.ScrubRate) // the host makes the slow passes
 	return n, nil
+}
+
+// latestAdmit is the Config.Admit of the last call of HostConfig.Open that has left one. That of an earlier call may read
+// a state machine which is out of use.
+type latestAdmit struct {
+	admit atomic.Pointer[func(context.Context, JoinRequest) error]
+}
+
+// follow takes the Admit of a config, and leaves one there that follows later calls too.
+func (l *latestAdmit) follow(config *Config) {
+	if admit := config.Admit; admit != nil {
+		l.admit.Store(&admit)
+		config.Admit = func(ctx context.Context, request JoinRequest) error { return (*l.admit.Load())(ctx, request) }
+	}
 }
 
 // askFounders makes the calls of [host.Tenant.Questions].

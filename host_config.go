@@ -31,8 +31,9 @@ type HostConfig struct {
 	// With isNew the replica begins empty. Open must then durably discard any state that an earlier replica of the group
 	// has left. The group may still count on that state, as when the host was started without its directory. So a new
 	// replica may first be opened without isNew, and a second time once the group has admitted it. The first state
-	// machine gets no command, and the replica keeps the config of the call before its start. If there is no state to
-	// open, Open may return an empty state machine, or an error. The call with isNew follows an error at once.
+	// machine gets no command, and the replica keeps the config of the call before its start, except that a later
+	// Admit replaces an earlier one. If there is no state to open, Open may return an empty state machine, or an error.
+	// The call with isNew follows an error at once.
 	//
 	// Open may be called from several goroutines at once, for different groups.
 	// It must not wait for a method of the host that concerns the same group.
