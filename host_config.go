@@ -33,7 +33,8 @@ type HostConfig struct {
 	// replica may first be opened without isNew, and a second time once the group has admitted it. The first state
 	// machine gets no command, and the replica keeps the config of the call before its start, except that a later
 	// Admit replaces an earlier one. If there is no state to open, Open may return an empty state machine, or an error.
-	// The call with isNew follows an error at once.
+	// The call with isNew follows an error at once, unless that is a timeout, or one of the operating system that does
+	// not match [io/fs.ErrNotExist].
 	//
 	// Open may be called from several goroutines at once, for different groups.
 	// It must not wait for a method of the host that concerns the same group.

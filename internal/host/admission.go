@@ -36,7 +36,7 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	}
 	if !isNew || !t.isUncounted() {
 		switch m, err := open(false); {
-		case err != nil && (isNew || errors.Is(err, iofs.ErrNotExist)): // an application may refuse to open a state that it lacks
+		case errors.Is(err, iofs.ErrNotExist), err != nil && isNew && !isOfSystem(err): // an application may refuse to open a state that it lacks
 		case isNew && t.origin == byCreate && !m.HasState(t.directory): // the caller may keep the state machine that it finds
 		case err != nil:
 			return m, err
@@ -47,6 +47,13 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	}
 	t.label.hasOldState = false
 	return open(true)
+}
+
+// isOfSystem reports whether an error comes from the operating system or from a deadline, as for a lock that is held or
+// a lack of descriptors. The state may then be there.
+func isOfSystem(err error) bool {
+	var cause interface{ Timeout() bool }
+	return errors.As(err, &cause)
 }
 
 // isUncounted reports whether a new replica's group is known to count on no earlier one of this host. A sole founder has
