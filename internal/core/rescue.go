@@ -185,6 +185,11 @@ func (d *Driver) IsDamaged() bool {
 	return d.rescue.upTo > 0 || d.rescue.droppedBy > d.core.durableChange
 }
 
+// MayGiveUpDisk reports whether the log records a leader's consent to a repair of this node. That leader had a good copy.
+func (d *Driver) MayGiveUpDisk() bool {
+	return d.core.configuration.Intents[d.core.settings.ID].Stage == proto.StageMayRepair
+}
+
 // HasState reports whether the state machine holds a state of the cluster, and is not about to get another one.
 func (d *Driver) HasState() bool { return !d.hidesState() }
 

@@ -17,12 +17,12 @@ func (r *Replica) mustSaveState(cause error) bool {
 	switch d := r.driver; {
 	case !d.HasState():
 		return false
-	case cause == nil:
-		return d.IsDamaged()
-	case errors.Is(cause, d.View().Damage): // a leader has checked its own copy, and has agreed to the repair
+	case errors.Is(cause, proto.ErrOlderCopy), d.MayGiveUpDisk():
+		return false
+	case cause != nil && errors.Is(cause, d.View().Damage): // a leader has checked its own copy, and has agreed to the repair
 		return false
 	default:
-		return store.IsDamage(cause) && !errors.Is(cause, proto.ErrOlderCopy)
+		return d.IsDamaged() || store.IsDamage(cause)
 	}
 }
 

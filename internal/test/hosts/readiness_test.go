@@ -152,15 +152,25 @@ func TestReplicaBetweenTwoDisksIsNotJoining(t *testing.T) {
 		c.ScrubInterval, c.LogCacheBytes = -1, 1
 		c.Admit = func(context.Context, raft.JoinRequest) error { return raft.ErrNotAccepted }
 	}
-	inBubble(t, 4, options{configure: noScrubs}, func(t *testing.T, f *fleet) {
+	slowly := func(_ raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		r.before = func(command []byte) {
+			if string(command) == "slow" {
+				time.Sleep(electionTimeout)
+			}
+		}
+		return r, nil
+	}
+	inBubble(t, 4, options{configure: noScrubs, open: slowly}, func(t *testing.T, f *fleet) {
 		time.Sleep(convergeTime)
 		f.found(1)
-		f.create("c", 2, "c")
-		f.propose(2, "the victim")
-		f.propose(2, "later")
+		n := f.create("c", 2, "c")
+		f.propose(2, "first")
 		f.awaitReady("c")
-		f.flip("c", ".wal", "the victim")
-		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d")))
+		for _, command := range []string{"slow", "the victim", "later"} {
+			n.ProposeAsync([]byte(command), nil)
+			time.Sleep(heartbeat / 2)
+		}
+		f.flip("c", ".wal", "the victim") // before it is applied, so no snapshot can take its place
 		f.eventually("c leaves its disk", func() bool { return slices.Contains(f.node("c", 2).Status().Causes, raft.CauseRepairing) })
 		require.ErrorContains(t, f.unready("c"), "node: group 2")
 	})
