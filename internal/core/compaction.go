@@ -406,6 +406,10 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
 	p.marks, p.lastError, p.retryAt, d.budget.lacked = nil, "", 0, 0
 	d.noteFilesChanged()
+	if e.SyncErr != nil {
+		p.lastError = proto.ErrorText(e.SyncErr)
+		d.core.warn("cannot make restored state durable", "", "%s", p.lastError)
+	}
 	d.withholdIfSuspect(e.ID.Index)
 	d.endReplacedWaits(e.ID.Index) // the log may still have them
 }

@@ -226,8 +226,9 @@ type (
 	}
 	// SnapshotRestored reports that the state machine has restored a snapshot.
 	SnapshotRestored struct {
-		ID   proto.EntryID
-		Size uint64
+		ID      proto.EntryID
+		Size    uint64
+		SyncErr error // why a DurableStateMachine has not made it durable
 	}
 	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
 	PartialRemoved struct{}

@@ -36,8 +36,12 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 	}
 	switch {
 	case err == nil:
+		restored := core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
+		if a.machine.isDurable() && id.Index > a.alreadyApplied {
+			restored.SyncErr = a.syncRestored(id.Index)
+		}
 		a.reached, a.lastCommand, a.midChange = id.Index, 0, false
-		a.replica.Post(core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)})
+		a.replica.Post(restored)
 	case store.IsOpenFailure(err) && !a.midChange:
 		a.replica.Post(core.RestoreFailed{Err: err})
 	case !a.stopped.Load():
@@ -60,11 +64,7 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 		return err
 	}
 	err := a.machine.Restore(a.ctx, reader, reader.DataSize())
-	err = cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
-	if err == nil && a.machine.isDurable() {
-		a.syncRestored(index)
-	}
-	return err
+	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
 }
 
 func (a *applier) restoreSessions(reader *snapshot.Reader) error {
@@ -86,12 +86,13 @@ type unsyncedRestore struct {
 
 // syncRestored tries to make the state of the snapshot of an entry durable. If that fails, the record stays
 // until a Sync succeeds before a later compaction or snapshot.
-func (a *applier) syncRestored(index proto.Index) {
+func (a *applier) syncRestored(index proto.Index) error {
 	if applied, err := a.machine.AppliedIndex(); err == nil {
 		index = min(index, applied)
 	}
 	a.unsynced = &unsyncedRestore{index}
-	_, _ = a.sync()
+	_, err := a.sync()
+	return err
 }
 
 // sync has the state machine make its state durable, and removes the record of a restore which that covers.

@@ -225,3 +225,16 @@ func TestPartialStateGetsNoEntries(t *testing.T) {
 		require.Empty(t, m.applied)
 	})
 }
+
+func TestFailedSyncOfARestoreIsShown(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := leaveBehind(t, withShortLog(directories(t)))
+		c.takeSnapshot("a")
+		m.with(func(m *durableMachine) { m.syncErr = errMachine })
+		c.start("c")
+		c.awaitEqual()
+		time.Sleep(electionTimeout)
+		require.Contains(t, c.status("c").Reason, errMachine.Error())
+	})
+}
