@@ -48,6 +48,9 @@ func (p *foundCluster) Step(m *StepContext) Action {
 		return p.confirmMember(m)
 	case m.Ended != nil:
 		return p.giveUp(m.Ended)
+	case m.Header.From == "" && (p.hasDeadline || m.Now < p.giveUpAt): // the next disk shows what this node belongs to
+		p.asked = ""
+		return m.pause(m.HeartbeatInterval / 2)
 	case m.Header.From == "":
 		return p.giveUp(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
 	case p.asked == "":
