@@ -15,7 +15,7 @@ import (
 // the backup's. The members and the fingerprint stay, a new term begins, and all sessions end, also those in the backup.
 //
 // backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
-// with [ErrChangeInProgress]. The jobs of [Node.WhileLeading] end, except one whose context is ctx. The state machine of
+// with [ErrChangeInProgress]. The jobs of [Node.WhileLeading] end, except one that makes this call. The state machine of
 // this node tries the new state, and gets its own back, while reads on this node wait. Then the state goes through the log
 // to all members, which switch to it together. Either all do or none, whatever crashes. Commands that have waited are
 // applied to the new state.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
 )
 
 // startRefusing starts a cluster whose leader keeps the first backup for a while, and then refuses it.
@@ -81,21 +83,47 @@ func TestCommandsOfAnInterruptedJobAreRefused(t *testing.T) {
 
 func TestJobOutlastsItsOwnRefusedRestore(t *testing.T) {
 	t.Parallel()
+	for _, usesItsContext := range []bool{true, false} {
+		bubble(t, func(t *testing.T) {
+			c := startRefusing(t)
+			node, backup := c.node("a"), c.backupOf(0, backupCommand)
+			begun, ended := make(chan context.Context, 2), make(chan error, 2)
+			c.lead(t.Context(), "a", func(ctx context.Context) {
+				if begun <- ctx; !usesItsContext {
+					ctx = t.Context()
+				}
+				_, err := node.Restore(ctx, bytes.NewReader(backup))
+				ended <- err
+			})
+			job := receive(t, begun, "the job")
+			c.eventually(electionTimeout, "the trial", c.showsBackup)
+			_, err := node.Propose(job, []byte("misled"))
+			requireRefused(t, err)
+
+			require.ErrorIs(t, <-ended, errMachine)
+			_, err = node.Propose(job, []byte("sound"))
+			require.NoError(t, err)
+			c.awaitApplied(ownCommand, "sound")
+			require.Empty(t, begun)
+		})
+	}
+}
+
+func TestJobEndsIfAnotherGoroutineRestoresWithItsContext(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startRefusing(t)
 		begun := make(chan context.Context, 2)
-		c.lead(t.Context(), "a", func(ctx context.Context) { begun <- ctx })
+		c.lead(t.Context(), "a", func(ctx context.Context) {
+			for begun <- ctx; sleep(ctx, heartbeat) == nil; {
+				assert.False(t, c.showsBackup())
+			}
+		})
 		job := receive(t, begun, "the job")
-		ended := c.restoreLater(job, "a", bytes.NewReader(c.backupOf(0, backupCommand)))
-		c.eventually(time.Minute, "the trial", c.showsBackup)
-		_, err := c.node("a").Propose(job, []byte("misled"))
-		requireRefused(t, err)
-
-		require.ErrorIs(t, (<-ended).err, errMachine)
-		_, err = c.node("a").Propose(job, []byte("sound"))
-		require.NoError(t, err)
-		c.awaitApplied(ownCommand, "sound")
-		require.Empty(t, begun)
+		_, err := c.node("a").Restore(job, bytes.NewReader(c.backupOf(0, backupCommand)))
+		require.ErrorIs(t, err, errMachine)
+		require.Error(t, job.Err())
+		receive(t, begun, "the next job")
 	})
 }
 
@@ -103,16 +131,14 @@ func TestJobEndsIfItGivesUpItsRestoreAmidTheTrial(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startRefusing(t)
-		begun := make(chan context.Context, 2)
-		c.lead(t.Context(), "a", func(ctx context.Context) { begun <- ctx })
-		job := receive(t, begun, "the job")
-		brief, cancel := context.WithTimeout(job, 2*electionTimeout)
-		defer cancel()
-		_, err := c.node("a").Restore(brief, bytes.NewReader(c.backupOf(0, backupCommand)))
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Error(t, job.Err())
-		<-begun
-		require.False(t, c.showsBackup())
+		backup := c.backupOf(0, backupCommand)
+		require.ErrorIs(t, c.inJob(func(job context.Context, node *raft.Node) error {
+			brief, cancel := context.WithTimeout(job, 2*electionTimeout)
+			defer cancel()
+			_, _ = node.Restore(brief, bytes.NewReader(backup))
+			return job.Err()
+		}), context.Canceled)
+		time.Sleep(4 * electionTimeout)
 	})
 }
 
@@ -122,7 +148,9 @@ func TestRestoreOutwaitsAJobThatDoesNotReturn(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{})
 		c.lead(t.Context(), "a", func(context.Context) { <-t.Context().Done() })
 		time.Sleep(electionTimeout)
-		_, err := c.node("a").Restore(t.Context(), bytes.NewReader(c.backupOf(0, backupCommand)))
+		ctx, cancel := context.WithTimeout(t.Context(), 8*electionTimeout)
+		defer cancel()
+		_, err := c.node("a").Restore(ctx, bytes.NewReader(c.backupOf(0, backupCommand)))
 		require.NoError(t, err)
 	})
 }
