@@ -35,6 +35,10 @@ import (
 //	// Departing is the node itself if Members lack it, and its removal is not known to be
 //	// committed. Such a node can be recovered. Otherwise it is nil.
 //	Departing *Member
+//
+//	// OlderCopy says that the host of a replica has found its directory to be an older copy. The log
+//	// may lack entries that the replica has acknowledged.
+//	OlderCopy bool
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes

@@ -63,6 +63,9 @@ func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {
 		{"Node", s.ID}, {"Cluster", value.Cluster}, {"Term", s.Term}, {"Last term", s.LastTerm}, {"Last index", s.LastIndex},
 		{"Commit index", s.CommitIndex}, {"First index", s.FirstIndex}, {"Snapshot index", s.SnapshotIndex},
 	}, memberRows(s.Members)...)
+	if s.OlderCopy {
+		t.warnf("its host has found its directory to be an older copy. The log may lack acknowledged entries.")
+	}
 	if value.LacksSnapshot {
 		t.warnf("no snapshot has the entries before %d. Only a state machine that keeps its own state can start.", s.FirstIndex)
 	}

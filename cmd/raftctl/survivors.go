@@ -51,6 +51,9 @@ func (t *tool) compareSurvivors() error {
 				t.warnf(`%s has a later log than %s, but is no member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
 			}
 		}
+		if best.OlderCopy {
+			t.warnf("the host of %s has found its directory to be an older copy. The log may lack acknowledged entries.", best.Dir)
+		}
 		if best.LacksSnapshot {
 			t.warnf("no snapshot in %s has the entries before %d. "+
 				"Unless the state machine keeps its own state, bring the snapshots back or leave it out.", best.Dir, best.FirstIndex)

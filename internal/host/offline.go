@@ -56,6 +56,12 @@ func (o *Offline) CheckReplica() error {
 // Damage returns an error if entries of the replica are damaged.
 func (o *Offline) Damage() error { return store.DiskError(o.log.Damage(uint64(o.group))) }
 
+// IsOutdated reports whether the host has given the replica up, because its directory is an older copy.
+func (o *Offline) IsOutdated() bool {
+	var s proto.HardState
+	return proto.UnmarshalHardState(&s, o.log.Contents(uint64(o.group)).State) == nil && o.label.outdated.covers(s)
+}
+
 // Dir returns the directory with the replica's files other than the log. It may be missing.
 func (o *Offline) Dir() string { return o.dir + groupsDir + "/" + dirName(o.group, o.label.generation) }
 

@@ -10,7 +10,8 @@ import (
 // writes, and any of them may have forgotten a vote or an entry. The host then marks all as outdated, and to each that
 // is damage. It looks for the proof itself, because the replica that a leader calls may not run.
 //
-// A state machine that is ahead of its log proves nothing about the log, because it may be another replica's.
+// A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
+// leader nothing else shows that the log has gone back.
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
 type identity struct {
@@ -49,6 +50,17 @@ func (h *Host) checkAcknowledged(beat *proto.Heartbeat) {
 	defer h.mu.Unlock()
 	if !h.outdated[group].covers(s) { // otherwise it is no news, and the replicas that have begun since are sound
 		h.markOutdated(fmt.Sprintf("in group %d it has acknowledged entry %d to %s, and its log ends at %d", group, beat.Match, beat.From, last))
+	}
+}
+
+// reportOlderCopy marks all replicas as outdated, because the start of this one has found that the log lacks entries.
+func (t *Tenant) reportOlderCopy(finding error) {
+	h := t.host
+	s, _ := h.stored(t.Group)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.outdated[t.Group].disk != s.Incarnation { // otherwise it is no news, even if the replica was recovered since
+		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))
 	}
 }
 

@@ -26,6 +26,7 @@ type Survivor struct {
 	ConfigurationIndex proto.Index    `json:"configuration_index"`
 	Members            []proto.Member `json:"members"`
 	Departing          *proto.Member  `json:"departing,omitempty"`
+	OlderCopy          bool           `json:"older_copy,omitempty"`
 	diverged           bool
 }
 
@@ -37,6 +38,9 @@ func (s Survivor) String() string {
 	}
 	if s.Departing != nil {
 		snapshot += "; its own removal is not known to be committed"
+	}
+	if s.OlderCopy {
+		snapshot += "; its host has found its directory to be an older copy, so it may lack acknowledged entries"
 	}
 	if s.diverged {
 		snapshot += "; its state differs from the majority's"
@@ -133,7 +137,9 @@ func (p place) inspect(more ...Inspection) (survivor Survivor, dir string, err e
 			return Survivor{}, "", err
 		}
 	}
-	return survivorOf(c), storage.dir, nil
+	survivor = survivorOf(c)
+	survivor.OlderCopy = storage.isOlderCopy
+	return survivor, storage.dir, nil
 }
 
 // survivingCore returns the core with which the node of a storage would start.

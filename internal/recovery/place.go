@@ -112,6 +112,8 @@ type openStorage struct {
 	closer
 	dir    string // has the files other than the log
 	damage error  // of its entries; a node's log does not open with any
+
+	isOlderCopy bool // as its host has found
 }
 
 type closer interface {
@@ -154,7 +156,7 @@ func (p place) open(options wal.Options) (*openStorage, error) {
 	if err := replica.CheckReplica(); err != nil {
 		return nil, errors.Join(err, replica.Abandon())
 	}
-	return &openStorage{Storage: replica.Storage(), closer: replica, dir: replica.Dir(), damage: replica.Damage()}, nil
+	return &openStorage{Storage: replica.Storage(), closer: replica, dir: replica.Dir(), damage: replica.Damage(), isOlderCopy: replica.IsOutdated()}, nil
 }
 
 func hostDirError(dir string) error {

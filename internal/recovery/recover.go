@@ -39,6 +39,7 @@ func RecoverDir(fs vfs.FS, dir string, member proto.Member, draw func() uint64) 
 	if survivor, err = recoverStorage(storage, member, draw); err != nil {
 		return Survivor{}, errors.Join(err, storage.Abandon())
 	}
+	survivor.OlderCopy = storage.isOlderCopy
 	return survivor, storage.Close()
 }
 

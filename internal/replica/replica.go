@@ -92,6 +92,8 @@ type Settings struct {
 	SendNotices func([]proto.RoutedNotice)
 	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced.
 	SetMembers func([]proto.NodeID)
+	// ReportOlderCopy is set with Budgets. A start calls it if the log lacks entries that the state machine has applied.
+	ReportOlderCopy func(finding error)
 }
 
 type replicaState uint8

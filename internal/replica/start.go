@@ -42,6 +42,9 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	snapshots := store.SnapshotsOf(storage)
 	d, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
+	if errors.Is(err, proto.ErrOlderCopy) && r.settings.ReportOlderCopy != nil {
+		r.settings.ReportOlderCopy(err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -192,16 +192,53 @@ func TestHeartbeatsThatProveNothingStopNoReplica(t *testing.T) {
 	})
 }
 
-func TestStateAheadOfItsLogStopsOnlyItsReplica(t *testing.T) {
+// No leader of group 1 is left that would notice.
+func TestStateAheadOfItsLogShowsAnOlderCopy(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.begin(2, abc...)
-		l.stop("c")
-		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
-		l.start("c")
+	kept := map[raft.NodeID]*ledger{"a": {}, "b": {}, "c": {}, "d": {}, "e": {}}
+	firstIsDurable := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			return kept[id], nil
+		}
+		return r, nil
+	}
+	inBubble(t, 5, options{open: firstIsDurable}, func(t *testing.T, f *fleet) {
+		f.rollBack()
+		f.crash("d", "e")
+		f.start("c", "b")
+		f.awaitOutdated("c", 2)
 		time.Sleep(convergeTime)
-		require.ErrorContains(t, l.node("c", 1).Err(), "has applied entry 1000")
-		l.makeLeader(2, "c")
+		f.start("a")
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(2, "a", "b"))
+	})
+}
+
+func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
+	t.Parallel()
+	inTempSite(t, options{}, func(t *testing.T, s *site) {
+		s.start(abc...)
+		s.found(2)
+		s.makeLeader(1, "a")
+		older := filepath.Join(s.root, "older")
+		s.stop("c")
+		require.NoError(t, os.CopyFS(older, os.DirFS(s.hostDir("c"))))
+		s.start("c")
+		s.propose(1, "second")
+		s.awaitEqual(1, abc...)
+		s.stop("c")
+		require.NoError(t, errors.Join(os.RemoveAll(s.hostDir("c")), os.Rename(older, s.hostDir("c"))))
+		s.start("c")
+		s.awaitOutdated("c", 2)
+		s.stop("c")
+
+		found, err := raft.VerifyDataDir(s.groupPath("c", 2))
+		require.NoError(t, err)
+		require.Contains(t, found.String(), "older copy")
+		found, err = raft.RecoverCluster(s.groupPath("c", 2), member("c"))
+		require.NoError(t, err)
+		require.True(t, found.OlderCopy)
+		found, err = raft.InspectSurvivor(s.groupPath("c", 2))
+		require.NoError(t, err)
+		require.False(t, found.OlderCopy)
 	})
 }
