@@ -80,6 +80,7 @@ func (n *node) diverge() {
 
 func (m *stateMachine) sum() uint64 {
 	n, h := m.node, fnv.New64a()
+	m.checkUsable("computes a checksum")
 	if at := n.replica.Probe().Reached(); m.wrong {
 		n.finding()
 		n.divergence.wrong[at] = append(n.divergence.wrong[at], n.id)

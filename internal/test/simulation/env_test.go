@@ -160,10 +160,15 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 	})
 }
 
+// runTask runs the applier's task until it ends or pauses.
 func (n *node) runTask() {
 	defer n.beginWork()()
-	n.task, n.running = nil, n.task
-	n.replica.Apply(*n.running)
+	if n.running = n.task; n.takesSteps(n.task) {
+		n.stepTask()
+	} else {
+		n.task = nil
+		n.replica.Apply(*n.running)
+	}
 	n.running = nil
 }
 

@@ -166,6 +166,9 @@ func (m *hostMachine) crash(mode vfs.CrashMode, seed uint64) {
 }
 
 func (m *hostMachine) cutWorkShort() {
+	for _, n := range m.replicas {
+		n.cutTaskShort()
+	}
 	switch n := pick(m.random, m.replicas...); {
 	case m.disk.Crashed():
 	case m.isWriting && m.random.IntN(4) > 0:

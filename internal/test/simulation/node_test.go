@@ -32,7 +32,7 @@ type node struct {
 	repairState
 	dependencyFaults
 	tenancy
-	kept []byte // by a state machine that keeps its own state
+	kept *machineSnapshot // by a state machine that keeps its own state
 
 	frozen    bool
 	hung      bool    // the disk hangs
@@ -49,8 +49,9 @@ type node struct {
 	machine           *stateMachine
 	saving            *proto.SaveBatch
 	hungWrite         func()          // the write that waits for a hung disk
-	task              *core.ApplyTask // that the applier has not begun
-	running           *core.ApplyTask // that it carries out
+	task              *core.ApplyTask // that the applier has not ended
+	stepped           *steppedTask    // that task, once it has begun to take steps
+	running           *core.ApplyTask // that it carries out at this moment
 	restores          int             // how many such tasks have restored a snapshot
 	jobs              []*replica.Job  // that have not begun
 	durable           proto.HardState
@@ -84,7 +85,7 @@ func (n *node) crash(mode vfs.CrashMode, seed uint64) {
 		return
 	}
 	n.lastWriteUnknown = n.lastWriteUnknown || n.driver != nil && n.saving != nil
-	n.cutTrialShort()
+	n.cutTaskShort()
 	if n.driver != nil && n.saving != nil && n.random.IntN(4) > 0 {
 		n.disk.FailAfter(n.disk.Operations() + 2 + int(n.random.ExpFloat64())) // mostly before the sync
 		_ = n.storage.Save(*n.saving)                                          // the process is gone before the result

@@ -129,7 +129,9 @@ func (e env) BeginDisk() {
 	n.chunk, n.peers = proto.Entries{}, map[proto.NodeID]*peerStream{}
 	r.Probe().WatchApplier(n.applierTime, n.checkSessions)
 	n.countStart()
-	n.checkOwnState("starts")
+	if m := n.machine; m.tried != nil && !m.isPartial {
+		m.checkUsable("starts")
+	}
 	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1, Text: n.name})
 	n.world.Count("starts")
 	_ = n.scrub() // what a crash leaves must not count as damage
@@ -164,7 +166,7 @@ func (n *node) releaseDisk() {
 	} else if n.saving != nil {
 		n.written()
 	}
-	if n.task != nil {
+	for n.task != nil {
 		n.runTask()
 	}
 	n.runJobs()
@@ -185,7 +187,8 @@ func (n *node) endDisk() {
 		p.stream.Close()
 	}
 	n.driver, n.storage, n.peers = nil, nil, nil
-	n.saving, n.hungWrite, n.task, n.jobs = nil, nil, nil, nil
+	n.saving, n.hungWrite, n.jobs = nil, nil, nil
+	n.dropTask()
 	n.traceState()
 }
 

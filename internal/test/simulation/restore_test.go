@@ -197,28 +197,13 @@ func (o operator) disturbRestore(n *node) {
 	})
 }
 
-// cutTrialShort ends the process at a random point of a trial, if one is due.
-func (n *node) cutTrialShort() {
-	if n.task == nil || n.task.Trial == nil {
-		return
-	}
-	if n.random.IntN(3) == 0 {
-		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(20))
-	} else {
-		n.machine.endsInTrial = true
-	}
-	if n.runTask(); n.machine.tried != nil && n.settings.durable {
-		n.world.Count("durable states that a crash left in a trial")
-	}
-}
-
 // restoreForeign restores the state of a backup, for a trial or for good.
 func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	n, foreign := m.node, state.Foreign
-	m.store, m.index, m.wrong, m.tried = sim.NewStore(), state.Index, false, foreign
+	m.store, m.index, m.wrong, m.tried, m.isPartial = sim.NewStore(), state.Index, false, foreign, false
 	m.store.Apply(foreign.Command)
-	if n.running == nil || n.running.Trial != nil {
-		if n.kept, _ = m.Snapshot(); foreign.IsRefused && n.running != nil {
+	if n.running.Trial != nil {
+		if foreign.IsRefused {
 			return errRefusedState
 		}
 		return nil
@@ -232,14 +217,6 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	if err := n.oracle.Apply(n.number, len(before), sim.Applied{Index: at, Command: foreign.Command}); err != nil {
 		n.judge.Failf("the clients' view", "%v", err)
 	}
-	n.kept, _ = m.Snapshot()
 	n.world.Count("backups that replaced a state")
 	return nil
-}
-
-// checkOwnState requires that the state machine does not have a state that was only to be tried.
-func (n *node) checkOwnState(what string) {
-	if tried := n.machine.tried; tried != nil {
-		n.judge.Failf("a state on trial is not used", "%s %s with that of %q", n.id, what, tried.Command)
-	}
 }

@@ -19,12 +19,13 @@ type stateMachine struct {
 	recent []string    // commands
 	wrong  bool        // see [injector.Diverge]
 
-	tried       *foreignState // the state is that of a backup on trial; nil: it is the node's own
-	endsInTrial bool          // the process ends before the machine has its own state again
+	tried     *foreignState // the state is that of a backup on trial; nil: it is the node's own
+	isPartial bool          // a restore has begun, and has not stored its rows
+	hasEnded  bool          // its process has, in the middle of a task
 }
 
 func (m *stateMachine) ApplyBatch(commands []replica.Command, results []replica.ApplyResult) {
-	m.node.checkOwnState("applies a command")
+	m.checkUsable("applies a command")
 	for i, c := range commands {
 		command := string(c.Data)
 		if err := m.node.oracle.Apply(m.node.number, m.n, sim.Applied{Index: uint64(c.Index), Command: command}); err != nil {
@@ -55,10 +56,30 @@ type machineSnapshot struct {
 	Index   proto.Index   // of the last command
 	Wrong   bool          `json:",omitempty"`
 	Foreign *foreignState `json:",omitempty"`
+
+	isPartial bool // only in what a durable machine keeps
+}
+
+// state returns a copy of the present state.
+func (m *stateMachine) state() *machineSnapshot {
+	return &machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, m.tried, m.isPartial}
+}
+
+// load replaces the state. One that is fit for use must be that of its commands.
+func (m *stateMachine) load(state *machineSnapshot) {
+	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), slices.Clone(state.Recent), state.Index
+	m.wrong, m.tried, m.isPartial = state.Wrong, state.Foreign, state.isPartial
+	if m.isPartial || m.tried != nil {
+		return
+	}
+	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
+		m.node.judge.Failf("the clients' view", "%v", err)
+	}
 }
 
 func (m *stateMachine) Snapshot() ([]byte, error) {
-	return json.Marshal(machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, m.tried})
+	m.checkUsable("takes a snapshot")
+	return json.Marshal(m.state())
 }
 
 func (m *stateMachine) Restore(snapshot []byte) error {
@@ -69,15 +90,7 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 	if state.Foreign != nil {
 		return m.restoreForeign(state)
 	}
-	if m.endsInTrial {
-		return errMachine
-	}
-	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), state.Recent, state.Index
-	m.wrong, m.tried = state.Wrong, nil
-	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
-		m.node.judge.Failf("the clients' view", "%v", err)
-	}
-	m.node.kept = snapshot
+	m.load(&state)
 	m.node.world.Count("snapshots restored")
 	return nil
 }
@@ -88,32 +101,42 @@ func (m *stateMachine) AppliedIndex() (proto.Index, error) { return m.index, nil
 // Sync makes durable what was applied.
 func (m *stateMachine) Sync() (proto.Index, error) {
 	m.node.world.Count("state machines synced")
-	var err error
-	m.node.kept, err = m.Snapshot()
-	return m.index, err
+	m.node.kept = m.state()
+	return m.index, nil
 }
 
 // resume returns the functions that the machine has in this run. A durable machine continues with its saved state.
 func (m *stateMachine) resume() replica.MachineFuncs {
-	funcs := m.withFaults(m.Funcs())
-	if !m.node.settings.durable {
+	n, funcs := m.node, m.inSteps(m.withFaults(m.Funcs()))
+	if !n.settings.durable {
 		funcs.AppliedIndex, funcs.Sync = nil, nil
-	} else if kept := m.node.kept; kept != nil {
-		if err := m.Restore(kept); err != nil {
-			panic(err)
-		}
-		m.node.world.Count("state machines resumed")
+	} else if n.kept != nil {
+		m.load(n.kept)
+		m.countResumed()
 	}
 	return funcs
 }
 
+// countResumed counts the kind of state that a durable machine finds at its start.
+func (m *stateMachine) countResumed() {
+	w := m.node.world
+	switch w.Count("state machines resumed"); {
+	case m.isPartial && m.index == 0:
+		w.Count("partial states resumed without an index")
+	case m.isPartial:
+		w.Count("partial states resumed with an index")
+	case m.tried != nil:
+		w.Count("durable states that a crash left in a trial")
+	}
+}
+
 // keepState saves the state of a durable machine whose process ends. A power cut may lose what was not synced.
 func (n *node) keepState(powerCut bool) {
-	if n.replica == nil || !n.settings.durable || powerCut && n.random.IntN(2) == 0 {
-		return
-	}
-	var err error
-	if n.kept, err = n.machine.Snapshot(); err != nil {
-		panic(err)
+	switch {
+	case n.replica == nil || !n.settings.durable:
+	case !powerCut || n.random.IntN(2) == 0:
+		n.kept = n.machine.state()
+	case n.kept != nil && n.kept.isPartial && !n.machine.isPartial:
+		n.world.Count("restores that a power cut made partial again")
 	}
 }
