@@ -26,6 +26,7 @@ type simulation struct {
 	judge      *sim.Judge
 	oracle     *sim.Oracle
 	plan       sim.Plan
+	faults     sim.Machines // carries out the faults that are aimed at this cluster
 	nodes      []*node
 	peers      map[proto.NodeID]string // Config.Peers of the founding members
 	listeners  map[string]*node        // by the address at which they listen
@@ -89,7 +90,7 @@ var goodLink = sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecon
 // newCluster returns the machines of a cluster.
 func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 	s := newEmptyCluster(w, name, settings)
-	s.network = w.NewNetwork(s.settings.nodes+spareNodes, goodLink)
+	s.network, s.faults = w.NewNetwork(s.settings.nodes+spareNodes, goodLink), injector{s}
 	for i := range s.settings.nodes + spareNodes {
 		id := proto.NodeID('a' + rune(i))
 		founds := i < s.settings.nodes

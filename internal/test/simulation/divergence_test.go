@@ -105,18 +105,16 @@ func (n *node) version() string {
 	return ""
 }
 
-// stoppedOverDivergence has a supervisor start the process again, which must refuse.
-func (n *node) stoppedOverDivergence() {
-	n.finding().stopped = true
-	n.world.Count("nodes that stopped over divergence")
-	n.world.After(heartbeatInterval, n.start)
-}
-
-// refusedOverDivergence has an operator start the process without StopOnDivergence.
-func (n *node) refusedOverDivergence() {
-	f := n.finding()
-	f.stopped, f.tolerated = false, true
-	n.world.Count("starts refused over divergence")
+// failOverDivergence has a supervisor start a node again that has stopped over divergence. That start must be refused.
+// An operator then starts it without StopOnDivergence.
+func (n *node) failOverDivergence() {
+	if f := n.finding(); n.driver != nil {
+		f.stopped = true
+		n.world.Count("nodes that stopped over divergence")
+	} else {
+		f.stopped, f.tolerated = false, true
+		n.world.Count("starts refused over divergence")
+	}
 	n.world.After(heartbeatInterval, n.start)
 }
 
@@ -275,7 +273,10 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 		})
 	}
 	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(2) == 0 { // few faults last long enough
-		healthy[s.random.IntN(len(healthy))].diverge()
+		n := healthy[s.random.IntN(len(healthy))]
+		if n.diverge(); n.host != nil && isWrong(n) {
+			s.commitsSoon(stop) // a sleeping group compares only after an entry
+		}
 	}
 	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {
 		return nil

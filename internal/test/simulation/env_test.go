@@ -183,6 +183,9 @@ func (n *node) runJob(j *replica.Job) {
 	n.jobs = slices.DeleteFunc(n.jobs, func(other *replica.Job) bool { return other == j })
 	wasReceiving := n.replica.Probe().IsReceiving()
 	result := j.Do()
+	if j.Kind == replica.JobWriteView || j.Kind == replica.JobCloseView {
+		n.machine.hasView = false
+	}
 	switch e := result.(type) {
 	case core.EntriesRead:
 		n.world.Count("reads for followers")

@@ -93,8 +93,10 @@ func (n *node) hasNothingToCompact() bool {
 	return commit == compacted || n.settings.durable && n.replica.Probe().Reached() == commit && n.machine.index <= compacted
 }
 
+// isWritingSnapshot reports whether the node writes a snapshot that needs a slot. That of a restore comes from the log
+// and not from a view, and needs none.
 func (n *node) isWritingSnapshot() bool {
-	if !slices.ContainsFunc(n.jobs, func(j *replica.Job) bool { return j.Kind == replica.JobWriteView }) {
+	if !n.machine.hasView || !slices.ContainsFunc(n.jobs, func(j *replica.Job) bool { return j.Kind == replica.JobWriteView }) {
 		return false
 	}
 	_, isSnapshot := n.driver.CapturedSnapshot()
@@ -119,7 +121,8 @@ func (m *hostMachine) checkFiles() {
 	for _, key := range log.Keys() {
 		live += int64(wal.RunOverhead + len(log.Label(key)) + len(log.Contents(key).State))
 	}
-	if files, most := log.FileBytes(), 3*live+8*m.settings.segmentBytes; files > most && m.settings.volumeBytes == 0 && m.failure == nil {
+	files, most := log.FileBytes(), 3*live+8*m.settings.segmentBytes
+	if files > most && m.settings.volumeBytes == 0 && m.failure == nil && files-m.offlineBytes() > most {
 		m.judge.Failf("bounded files", "the log of %s takes %d bytes for %d live ones, more than %d", m.id, files, live, most)
 	}
 	for _, n := range m.replicas {

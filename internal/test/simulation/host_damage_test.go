@@ -53,8 +53,8 @@ func segmentsIn(files map[string][]byte) []string {
 // Corrupt flips a bit in an entry or in the newest snapshot of one group.
 func (h hostInjector) Corrupt(i int, seed uint64) {
 	m, random := h.machines[i], rand.New(rand.NewPCG(seed, 3))
-	n := pick(random, m.replicas...)
-	if !m.isUsable() || n.driver == nil || n.isUnsound() || n.ticket != nil || !n.hasBegun() || !n.mayLose(n, true) {
+	n := h.pickGroup(random).nodes[i]
+	if n.host == nil || !m.isUsable() || n.driver == nil || n.isUnsound() || n.ticket != nil || !n.hasBegun() || !n.mayLose(n, true) {
 		return
 	}
 	files, bit := m.disk.Files(), byte(1)<<random.IntN(8)

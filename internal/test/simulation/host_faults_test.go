@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"path"
@@ -19,6 +20,7 @@ var hostFaults = []sim.FaultKind{
 	sim.Wipe, sim.Move, sim.Corrupt, sim.BadMachine, sim.BadStart, sim.Transfer,
 	sim.CrashAtOperation, sim.BadWrite, sim.FullDisk, sim.CorruptRecords, sim.RefuseOpen, sim.BlockApply, sim.Flood,
 	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica, sim.Adopt, sim.Drain,
+	sim.Diverge, sim.Restore, sim.LoseMajority, sim.SlowOpen,
 }
 
 // drawHostPlan draws the faults of a run. Most runs found their groups in peace, so that there is something to lose.
@@ -35,7 +37,15 @@ func (r *hostRun) drawHostPlan(random *rand.Rand) sim.Plan {
 }
 
 // hostInjector implements [sim.Machines] for hosts. It ignores faults once their phase has ended.
-type hostInjector struct{ *hostRun }
+type hostInjector struct {
+	*hostRun
+	target *simulation // of the faults that hit one group; nil: any
+}
+
+// pickGroup returns the group that a fault hits.
+func (h hostInjector) pickGroup(random *rand.Rand) *simulation {
+	return cmp.Or(h.target, pick(random, h.groups...))
+}
 
 // hosted returns the injector of a group without plain nodes. What it does to a node's process, it does to the whole host.
 func (h hostInjector) hosted() injector { return injector{h.groups[1]} }
@@ -47,7 +57,8 @@ func (h hostInjector) FailSync(i int, seed uint64) {
 	}
 }
 func (h hostInjector) Clock(i int) *sim.Clock     { return h.machines[i].clock }
-func (h hostInjector) Leader() int                { return injector{pick(h.random, h.groups...)}.Leader() }
+func (h hostInjector) Leader() int                { return injector{h.pickGroup(h.random)}.Leader() }
+func (h hostInjector) Diverge(i int)              { injector{h.pickGroup(h.random)}.Diverge(i) }
 func (h hostInjector) SlowDisk(i int, by float64) { h.machines[i].slowDisk = h.hosted().unlessOver(by) }
 func (h hostInjector) HangDisk(i int, hung bool)  { h.machines[i].hung = hung && !h.faultsOver }
 
@@ -114,10 +125,8 @@ func (h hostInjector) FailDependency(f sim.Fault) (end func()) {
 
 // The plans of hosts have none of these.
 
-func (hostInjector) LoseMajority(int)    { panic("not a fault of hosts") }
 func (hostInjector) MoveAll()            { panic("not a fault of hosts") }
 func (hostInjector) Misdirect(int, bool) { panic("not a fault of hosts") }
-func (hostInjector) Diverge(int)         { panic("not a fault of hosts") }
 func (hostInjector) Backup(int)          { panic("not a fault of hosts") }
 
 // Operate begins a fault that only hosts have, or has an operator do something.
@@ -142,6 +151,11 @@ func (h hostInjector) Operate(f sim.Fault) {
 	case sim.RefuseOpen:
 		m.refusesOpen = true
 		h.world.After(f.For, func() { m.refusesOpen = false })
+	case sim.SlowOpen:
+		if m.opensFrom = h.world.Now() + f.For; random.IntN(2) == 0 {
+			h.Kill(f.Node)
+			h.Start(f.Node)
+		}
 	case sim.BlockApply:
 		n.isBlocked = true
 		h.world.After(f.For, func() { n.isBlocked = n.isBlocked && h.faultsOver })

@@ -23,7 +23,11 @@ func (r *hostRun) checkHostLiveness() error {
 			return err
 		}
 	}
-	if err := pick(r.random, r.groups...).readAll(r.hasFailed); err != nil {
+	g := pick(r.random, r.groups...)
+	if err := g.awaitRestores(false, r.hasFailed); err != nil {
+		return err
+	}
+	if err := g.readAll(r.hasFailed); err != nil {
 		return err
 	}
 	if r.random.IntN(3) == 0 {
@@ -33,6 +37,9 @@ func (r *hostRun) checkHostLiveness() error {
 		if err := r.checkComplete(); err != nil {
 			return err
 		}
+	}
+	if err := g.awaitNaming(r.hasFailed); err != nil {
+		return err
 	}
 	for _, m := range r.machines {
 		if err := m.checkMeters(); err != nil {
@@ -97,7 +104,7 @@ func (r *hostRun) endFaults() {
 		}
 	}
 	for _, m := range r.machines {
-		m.hung, m.slowDisk, m.inWrite = false, 0, nil
+		m.hung, m.slowDisk, m.inWrite, m.opensFrom = false, 0, nil, 0
 		if m.shared != nil && m.maxGroups < len(r.groups) {
 			m.stop(nil)
 		}

@@ -15,7 +15,9 @@ import (
 // Operators create, stop, move and delete replicas. They never give up more replicas than a group can spare.
 
 // hasBegun reports whether a leader of the group has committed an entry.
-func (s *simulation) hasBegun() bool { return s.committed() > core.FoundingIndex }
+func (s *simulation) hasBegun() bool {
+	return s.committed() > core.FoundingIndex || len(s.members.recovered) > 0
+}
 
 // tend looks after all replicas, again and again.
 func (r *hostRun) tend() {
@@ -154,8 +156,15 @@ func (n *node) delete() {
 	} else if n.settings.volumeBytes == 0 && n.random.IntN(2) == 0 { // a full disk may refuse it before any operation
 		n.raceWithDeletion()
 	}
+	n.deleteReplica()
+}
+
+// deleteReplica calls Delete, and reports whether that has succeeded.
+func (n *node) deleteReplica() bool {
+	m := n.host
 	n.isDeleting, n.lastWriteUnknown = true, true
-	switch err := m.shared.Delete(n.group); {
+	err := m.shared.Delete(n.group)
+	switch {
 	case err == nil:
 		n.recordDeletion()
 		m.note("replicas deleted", n.name)
@@ -167,6 +176,7 @@ func (n *node) delete() {
 		n.judge.Failf("documented errors", "Delete on %s returns %v", n.id, err)
 	}
 	n.reload()
+	return err == nil
 }
 
 // raceWithDeletion calls Create and Delete in the middle of the next file operation, as another goroutine may.
@@ -229,16 +239,23 @@ func (o operator) moveReplica() {
 			o.remove("members removed", m.ID)
 		}
 	}
+	if !o.addReplica(removeOne) {
+		removeOne()
+	}
+}
+
+// addReplica adds a voter on a host that is no member, and calls then on success. It reports whether there is such a host.
+func (o operator) addReplica(then func()) bool {
 	others := slices.DeleteFunc(slices.Clone(o.nodes), func(n *node) bool { return o.mayBelong(n) || n.isUnsound() })
 	if len(others) == 0 {
-		removeOne()
-		return
+		return false
 	}
 	m := o.member(pick(o.random, others...).id, proto.Voter)
 	p := procedure.NewLeaderCall(proto.ForwardAddVoter, proto.NewMemberCall(m), 0)
 	o.call(o.leader, p, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, func(index proto.Index, err error) {
 		if o.counting("voters added")(index, err); err == nil {
-			o.world.After(0, removeOne)
+			o.world.After(0, then)
 		}
 	})
+	return true
 }

@@ -34,8 +34,10 @@ type hostMachine struct {
 	slowDisk    float64
 	inWrite     func() // a fault that waits for the next write, or nil
 	refusesOpen bool
+	opensFrom   time.Duration // Open does not return before
 
-	largestBatch int // of the entries in one request to it, in bytes
+	offlineFiles []string // of the log, which a recovery has made
+	largestBatch int      // of the entries in one request to it, in bytes
 
 	// The process; shared is nil if none runs.
 	process     int // counts the starts
@@ -143,10 +145,6 @@ func (m *hostMachine) start() {
 	m.later(0, m.watchRoom)
 }
 
-func (m *hostMachine) drawCrashMode() vfs.CrashMode {
-	return pick(m.random, vfs.CrashKill, vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter)
-}
-
 // crash ends the process, and the machine too unless the mode is CrashKill. The work under way stops at a random point.
 func (m *hostMachine) crash(mode vfs.CrashMode, seed uint64) {
 	if m.shared != nil {
@@ -237,7 +235,7 @@ func (e hostEnv) Start(t *host.Tenant) {
 	if n.tenant = t; !m.faultsOver && m.random.IntN(8) == 0 {
 		most = electionTimeout
 	}
-	m.later(m.upTo(most), n.openTenant)
+	m.later(m.upTo(most), func() { n.openTenant(t, false) })
 }
 
 // Fail stops the host before any replica turns again.

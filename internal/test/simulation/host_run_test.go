@@ -103,7 +103,7 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	s.cluster, s.allJoin, s.repairs, s.exceedsDrift = clusterName, true, true, true
 	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
 	s.rushes = r.sizes.isBusy
-	s.largest, s.removeDeadAfter, s.checksums = 0, 0, 0
+	s.largest, s.removeDeadAfter = 0, 0
 	return s
 }
 
@@ -128,7 +128,7 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 	name := fmt.Sprintf("group %d: ", group)
 	random := r.world.Random(name + "settings")
 	g := newEmptyCluster(r.world, name, r.drawGroupSettings(random))
-	g.seed, g.network = r.seed, r.network
+	g.seed, g.network, g.faults = r.seed, r.network, hostInjector{r, g}
 	founders := random.Perm(len(r.machines))[:g.settings.nodes]
 	for _, m := range r.machines {
 		n := &node{
@@ -156,6 +156,7 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 // insertEmptyDisk gives the machine a new disk.
 func (m *hostMachine) insertEmptyDisk() {
 	m.setDisk(vfs.NewMemory())
+	m.offlineFiles = nil
 	m.disk.KeepAfterFailedSync(m.random.IntN(2) == 0)
 	m.disk.SetCapacity(m.settings.volumeBytes)
 }
@@ -177,7 +178,7 @@ func (r *hostRun) run() error {
 			}
 		}
 	})
-	r.world.Inject(r.plan, r.network, hostInjector{r})
+	r.world.Inject(r.plan, r.network, hostInjector{hostRun: r})
 	if r.world.RunUntil(r.settings.faultPhase, r.hasFailed); !r.hasFailed() {
 		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() {
 			return err

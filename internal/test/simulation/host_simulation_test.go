@@ -30,9 +30,7 @@ func TestHostSimulation(t *testing.T) {
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {
 	for i, g := range wholeHosts.check(t, seed, total).hosts.groups {
-		if *historiesFlag != "" {
-			g.writeHistory(t, fmt.Sprintf("hosts-%d-group-%d", seed, groupIDs[i]))
-		}
+		g.writeHistory(t, fmt.Sprintf("hosts-%d-group-%d", seed, groupIDs[i]))
 	}
 }
 

@@ -52,8 +52,16 @@ func (s *simulation) sleeps() bool {
 	return leader != nil && !slices.ContainsFunc(s.membersOf(leader), func(n *node) bool { return !n.isAsleep() })
 }
 
+// hasDivergedMember reports whether a state is wrong, or was found to differ.
+func (s *simulation) hasDivergedMember() bool {
+	return slices.ContainsFunc(s.healthyMembers(), func(n *node) bool { return n.driver != nil && (n.machine.wrong || n.driver.IsDiverged()) })
+}
+
 // checkSleep requires that a healthy group falls asleep, and that it replaces a lost leader without any caller.
 func (r *hostRun) checkSleep(g *simulation) error {
+	if g.hasDivergedMember() {
+		return nil // which stays awake
+	}
 	if !r.within(40, g.sleeps) {
 		return fmt.Errorf("an idle group does not sleep: %s", g)
 	}

@@ -40,16 +40,28 @@ type tenancy struct {
 
 var errNotOpened = errors.New("the application refuses")
 
-// openTenant does what HostConfig.Open does, and runs the replica.
-func (n *node) openTenant() {
+// openTenant does what HostConfig.Open does, which may take long or refuse, and runs the replica.
+func (n *node) openTenant(t *host.Tenant, isLate bool) {
+	switch m := n.host; {
+	case n.tenant != t || n.replica != nil: // an operator has not waited
+	case n.world.Now() < m.opensFrom:
+		m.later(m.upTo(heartbeatInterval), func() { n.openTenant(t, true) })
+	case m.refusesOpen && !n.faultsOver:
+		n.world.Count("replicas that Open refused")
+		n.refuseTenant(errNotOpened)
+	default:
+		if isLate {
+			n.world.Count("replicas that were slow to open")
+		}
+		n.runTenant()
+	}
+}
+
+// runTenant opens the state machine, and runs the replica.
+func (n *node) runTenant() {
 	t := n.tenant
 	if err := t.CheckActive(); err != nil {
 		n.judge.Failf("an adoption can be repeated", "%v", err)
-	}
-	if n.host.refusesOpen && !n.faultsOver {
-		n.world.Count("replicas that Open refused")
-		n.refuseTenant(errNotOpened)
-		return
 	}
 	if t.IsNew() {
 		n.kept = nil
@@ -84,6 +96,8 @@ func (n *node) endTenancy() {
 // failHosted handles the error with which a replica has stopped. [hostRun.tend] starts it again.
 func (n *node) failHosted(cause error) {
 	switch {
+	case errors.Is(cause, proto.ErrDiverged):
+		n.failOverDivergence()
 	case errors.Is(cause, proto.ErrRemoved):
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():

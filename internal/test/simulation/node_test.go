@@ -118,6 +118,17 @@ func (n *node) crash(mode vfs.CrashMode, seed uint64) {
 	n.end()
 }
 
+func (s *simulation) drawCrashMode() vfs.CrashMode {
+	return pick(s.random, vfs.CrashKill, vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter)
+}
+
+// setDisk replaces the disk of the machine.
+func (n *node) setDisk(disk *vfs.Memory) {
+	if n.disk = disk; n.host != nil {
+		n.host.setDisk(disk)
+	}
+}
+
 // countLoss counts what a power cut did to the disk, by comparing it with the disk before.
 func (n *node) countLoss(before *vfs.Memory) {
 	is := func(mode vfs.CrashMode) bool {

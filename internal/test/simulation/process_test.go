@@ -227,10 +227,8 @@ func (n *node) fail(cause error) {
 	}
 	isRestarted := n.faultsOver && errors.Is(cause, vfs.ErrIO) // a late result of a write that failed during the faults
 	switch {
-	case errors.Is(cause, proto.ErrDiverged) && n.driver == nil:
-		n.refusedOverDivergence()
 	case errors.Is(cause, proto.ErrDiverged):
-		n.stoppedOverDivergence()
+		n.failOverDivergence()
 	case errors.Is(cause, proto.ErrRemoved):
 		n.leave()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():

@@ -19,6 +19,8 @@ import (
 type historyState struct {
 	kept   []proto.Index // for each recovery or restore, the last index that it kept
 	probes []*historyProbe
+
+	isRewritten bool // commands were lost, or a restore has changed all registers, so the clients' history is not linearizable
 }
 
 // draw returns the random numbers of the next recovery or restore. They never give two histories the same
@@ -70,18 +72,42 @@ func (m injector) LoseMajority(i int) {
 	for _, other := range m.nodes {
 		other.kill()
 	}
+	if n.recoverDir("data") {
+		m.beginHistory(n)
+	}
+}
+
+// recoverDir recovers the data of a node that is down, and reports whether it has. The machine may crash meanwhile. The
+// operator then looks whether the fingerprint has changed, and otherwise tries again.
+func (n *node) recoverDir(dir string) bool {
 	n.disk.Inject(nil)
 	n.freeDisk() // a recovery copies the snapshot
-	switch _, err := recovery.RecoverDir(n.disk, "data", proto.Member{ID: n.id}, n.history.draw(n)); {
-	case errors.Is(err, proto.ErrInvalidChange) || errors.Is(err, proto.ErrNoData):
-		m.world.Count("recoveries refused")
-		return
-	case err != nil:
-		m.judge.Failf("recovery", "%s cannot be recovered: %v", n.id, err)
-		return
+	attempt := func() error {
+		_, err := recovery.RecoverDir(n.disk, dir, proto.Member{ID: n.id}, n.history.draw(n))
+		return err
 	}
-	m.world.Count("recoveries")
-	m.beginHistory(n)
+	before, _ := recovery.InspectDir(n.disk, dir) // the attempt fails too
+	if n.random.IntN(3) == 0 {
+		n.disk.FailAfter(n.disk.Operations() + 1 + n.random.IntN(30))
+	}
+	err := attempt()
+	isCutShort := n.disk.Crashed()
+	if n.setDisk(n.disk.CrashClone(n.drawCrashMode(), n.random.Uint64())); isCutShort {
+		n.world.Count("recoveries cut short")
+		var after recovery.Survivor
+		if after, err = recovery.InspectDir(n.disk, dir); err == nil && after.Fingerprint == before.Fingerprint {
+			err = attempt()
+		}
+	}
+	switch {
+	case errors.Is(err, proto.ErrInvalidChange) || errors.Is(err, proto.ErrNoData):
+		n.world.Count("recoveries refused")
+	case err != nil:
+		n.judge.Failf("recovery", "%s cannot be recovered: %v", n.id, err)
+	default:
+		n.world.Count("recoveries")
+	}
+	return err == nil
 }
 
 // planRestores has some backups restored later: once, twice, or after a recovery.
@@ -141,6 +167,7 @@ func (s *simulation) beginHistory(n *node) {
 			other.inUse, other.lost = false, false
 		}
 	}
+	n.failing = failingNone
 	n.start()
 	if n.driver != nil {
 		s.recordLoss(n)
@@ -162,6 +189,7 @@ func (s *simulation) recordLoss(n *node) {
 	s.members.committedIndex, s.members.added = index, map[proto.NodeID]proto.Index{}
 	clear(s.members.acked)
 	for _, op := range s.oracle.Lose(kept) {
+		s.history.isRewritten = true
 		s.world.Count("acknowledged commands that were lost")
 		s.scheduleResolve(op)
 	}

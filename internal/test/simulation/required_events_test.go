@@ -41,6 +41,7 @@ var requiredEvents = []string{
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
 	"disks filled", "disk is full", "disk has room", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
+	"reads amid a restore",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -57,6 +58,8 @@ var requiredRareEvents = []string{
 	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
 	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused", "durable states that a crash left in a trial",
 	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
+	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
+	"restores that met a read error", "recoveries cut short",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.
@@ -74,6 +77,9 @@ var requiredHostEvents = []string{
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
 	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed", "plain nodes beside hosts", "hosts inspected",
 	"invitations sent to founders", "drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
+	"comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
+	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed", "reads amid a restore",
+	"replicas that were slow to open",
 }
 
 // requiredRareHostEvents must all occur within a thousand.
@@ -86,4 +92,8 @@ var requiredRareHostEvents = []string{
 	"leaders that fell asleep without a member", "replicas refused over a drain", "sleeping leaders that crashed", "sleeping leaders that froze",
 	"sleeping leaders that stopped", "sleeping leaders that heard nothing", "sleeping leaders that were not heard", "sleeping leaders that were drained",
 	"turns in a shortage of room",
+	"nodes that stopped over divergence", "restores after the faults", "restores unknown", "restores given up", "states that a trial refused",
+	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
+	"restores that met a read error", "durable states that a crash left in a trial",
+	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
 }

@@ -162,6 +162,7 @@ func (o operator) disturbRestore(n *node) {
 	restore := func() proto.Restore { return n.driver.Configuration().Restore }
 	isCommitted := func() bool { return n.driver.Configuration().Index <= n.driver.Commit() }
 	stages := []func() bool{
+		func() bool { return n.machine.tried != nil },
 		func() bool { return n.task != nil && n.task.Trial != nil },
 		func() bool { return restore().IsUnderWay() && n.driver.Last() > restore().From },
 		func() bool { return restore().IsDecided() },
@@ -192,7 +193,7 @@ func (o operator) disturbRestore(n *node) {
 			return isOver
 		}
 		o.world.Count("restores that were disturbed")
-		o.world.Inject(sim.Plan{fault}, o.network, injector{o.simulation})
+		o.world.Inject(sim.Plan{fault}, o.network, o.faults)
 		return true
 	})
 }
@@ -217,6 +218,7 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	if err := n.oracle.Apply(n.number, len(before), sim.Applied{Index: at, Command: foreign.Command}); err != nil {
 		n.judge.Failf("the clients' view", "%v", err)
 	}
+	n.history.isRewritten = true
 	n.world.Count("backups that replaced a state")
 	return nil
 }

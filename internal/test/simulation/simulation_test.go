@@ -137,14 +137,14 @@ func simulate(t *testing.T, seed uint64, total *totals) {
 		}
 		total.add(founding.simulation)
 	}
-	if *historiesFlag == "" || s.world.Counts()["acknowledged commands that were lost"]+s.world.Counts()["backups that replaced a state"] > 0 {
-		return // a history with lost commands is not linearizable, and a restore concerns more than one register
-	}
 	s.writeHistory(t, fmt.Sprint(seed))
 }
 
-// writeHistory writes what the clients saw into the directory of -sim.histories.
+// writeHistory writes what the clients saw into the directory of -sim.histories, if there is one.
 func (s *simulation) writeHistory(t *testing.T, name string) {
+	if *historiesFlag == "" || s.history.isRewritten {
+		return
+	}
 	file, err := os.Create(filepath.Join(*historiesFlag, name+".jsonl"))
 	if err == nil {
 		err = s.oracle.WriteHistory(file)

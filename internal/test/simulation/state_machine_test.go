@@ -21,6 +21,7 @@ type stateMachine struct {
 
 	tried     *foreignState // the state is that of a backup on trial; nil: it is the node's own
 	isPartial bool          // a restore has begun, and has not stored its rows
+	hasView   bool          // a capture has returned one, which is not written or closed yet
 	hasEnded  bool          // its process has, in the middle of a task
 }
 
@@ -79,6 +80,7 @@ func (m *stateMachine) load(state *machineSnapshot) {
 
 func (m *stateMachine) Snapshot() ([]byte, error) {
 	m.checkUsable("takes a snapshot")
+	m.hasView = m.node.running.Capture != nil
 	return json.Marshal(m.state())
 }
 

@@ -1,0 +1,94 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/host"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// An operator recovers one group on a stopped host, deletes its replicas on the others, and adds these hosts again.
+// The other groups go on, and their judges notice if the recovery has touched them.
+
+// LoseMajority recovers the replica of one group on a machine.
+func (h hostInjector) LoseMajority(i int) {
+	g := h.pickGroup(h.random)
+	n, m := g.nodes[i], h.machines[i]
+	isPlain := func(n *node) bool { return n.host == nil }
+	if h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.isUnsound() || n.last <= core.FoundingIndex {
+		return
+	}
+	m.crash(vfs.CrashKill, 0)
+	before := m.disk.Files()
+	if !n.recoverDir(host.GroupPath(hostDir, fmt.Sprint(n.group))) {
+		return
+	}
+	isOld := func(name string) bool { return before[name] != nil }
+	m.offlineFiles = append(m.offlineFiles, slices.DeleteFunc(segmentsIn(m.disk.Files()), isOld)...)
+	for _, other := range g.nodes {
+		if other != n {
+			other.discardReplica()
+		}
+		other.lost = false
+	}
+	n.lastWriteUnknown, n.failing = true, failingNone
+	m.start()
+	if n.tenant != nil {
+		n.runTenant()
+	}
+	if n.driver == nil {
+		n.judge.Failf("recovery", "the recovered replica on %s does not start", n.id)
+		return
+	}
+	g.recordLoss(n)
+	g.growTo(max(2, g.settings.nodes), h.random)
+}
+
+// offlineBytes returns what is left of the files that recoveries have added to the log. These have the shipped size, and
+// not the tiny one of the run.
+func (m *hostMachine) offlineBytes() (size int64) {
+	for name, content := range m.disk.Files() {
+		if slices.Contains(m.offlineFiles, name) {
+			size += int64(len(content))
+		}
+	}
+	return size
+}
+
+// discardReplica has the host run on a working disk, and stops and deletes its replica of the group, if there is one.
+func (n *node) discardReplica() {
+	m := n.host
+	if !m.isUsable() {
+		m.crash(vfs.CrashKill, 0)
+		m.start()
+	}
+	m.disk.Inject(nil)
+	n.freeDisk()
+	if n.replica != nil {
+		n.stop()
+	} else if n.tenant != nil {
+		n.refuseTenant(errNotOpened)
+	}
+	if !m.isUsable() { // the last write has failed
+		n.discardReplica()
+	} else if m.shared.Tenant(n.group) != nil && !n.deleteReplica() {
+		n.judge.Failf("documented errors", "%s cannot delete its replica from a working disk", n.id)
+	}
+}
+
+// growTo has an operator add voters, one after another, while the faults last and the group has fewer members.
+func (s *simulation) growTo(members int, random *rand.Rand) {
+	s.world.After(s.nodes[0].upTo(electionTimeout), func() {
+		leader := s.leader()
+		if s.faultsOver || leader != nil && len(leader.driver.Configuration().Members) >= members {
+			return
+		}
+		if leader != nil && !s.changing() {
+			operator{s, leader, random}.addReplica(func() { s.world.Count("voters added after a recovery") })
+		}
+		s.growTo(members, random)
+	})
+}
