@@ -96,8 +96,8 @@ func (d *Driver) nextComparison() time.Duration {
 func (d *Driver) owesComparison() bool {
 	c := d.core
 	hasMissed := func(r followerRest) bool { return r.state == agreed && d.comparison.sums[r.id].Index < c.marked }
-	return d.comparison.source != NoChecksums && len(c.peers) > 0 &&
-		(c.marked != c.log.last() || c.recompare || c.hasNewState || slices.ContainsFunc(d.sleep.leading.peers, hasMissed))
+	isIncomplete := d.comparison.sums[c.settings.ID].Index < c.marked || slices.ContainsFunc(d.sleep.leading.peers, hasMissed)
+	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.last() || c.recompare || c.hasNewState || isIncomplete)
 }
 
 // advanceComparison does what is due by time.
