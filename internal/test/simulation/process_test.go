@@ -127,7 +127,11 @@ func (e env) BeginDisk() {
 	n.driver, n.hasConsent = &driver, false
 	n.driver.CheckEachStep(n.settings.verifies) // most runs leave this to the judge, which needs no copy for each step
 	n.chunk, n.peers = proto.Entries{}, map[proto.NodeID]*peerStream{}
-	r.Probe().WatchApplier(n.applierTime, n.checkSessions)
+	r.Probe().WatchApplier(n.applierTime, func(event core.Event) {
+		if n.replica == r { // see [node.dropTask]
+			n.checkSessions(event)
+		}
+	})
 	n.countStart()
 	if m := n.machine; m.tried != nil && !m.isPartial {
 		m.checkUsable("starts")
