@@ -82,6 +82,8 @@ const (
 	Adopt                                          // an operator moves a plain node into a host
 	Drain                                          // an operator drains a host for a while
 	SlowOpen                                       // the application takes long to open replicas
+	Unmount                                        // a host starts without its directory, and gets it back later
+	OlderCopy                                      // a host starts from an older copy of its directory
 	HostFaultKinds                                 // how many kinds there are with these
 )
 
@@ -93,7 +95,7 @@ var faultNames = [HostFaultKinds]string{
 	"add learner", "add voter", "ensure", "promote", "demote", "remove", "remove leader",
 	"joint change", "replace all", "leave one", "race", "transfer", "restore",
 	"crash at an operation", "bad write", "full disk", "rot in records", "refuse to open", "block apply", "flood",
-	"create", "stop replica", "recreate", "move replica", "adopt", "drain", "slow open",
+	"create", "stop replica", "recreate", "move replica", "adopt", "drain", "slow open", "unmount", "older copy",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }
@@ -183,6 +185,7 @@ var profiles = [HostFaultKinds]struct {
 	RefuseOpen: {1500 * time.Millisecond, 60}, BlockApply: {2 * time.Second, 60}, Flood: {300 * time.Millisecond, 60},
 	Create: {0, 150}, StopReplica: {0, 60}, Recreate: {500 * time.Millisecond, 120}, MoveReplica: {0, 200}, Adopt: {0, 300},
 	Drain: {time.Second, 40}, SlowOpen: {1500 * time.Millisecond, 40},
+	Unmount: {time.Second, 80}, OlderCopy: {500 * time.Millisecond, 120},
 }
 
 // DrawPlan draws the faults of n nodes until a time. Each run has only some kinds, each at a random strength. This

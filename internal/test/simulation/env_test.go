@@ -116,11 +116,14 @@ func (n *node) laterInProcess(after time.Duration, do func()) {
 	})
 }
 
+// slowAdmitTime is how long Admit may take amid the faults.
+const slowAdmitTime = 6 * electionTimeout
+
 // runInProcess runs a job that belongs to no disk. Admit and the check of all files may be slow.
 func (n *node) runInProcess(j replica.Job) {
 	most := 5 * time.Millisecond
 	if j.Kind != replica.JobBetweenDisks && !n.faultsOver && n.random.IntN(4) == 0 {
-		most = 6 * electionTimeout
+		most = slowAdmitTime
 		n.world.Count("slow answers of Admit or of a check of the files")
 	}
 	n.laterInProcess(n.upTo(most), func() {

@@ -27,19 +27,27 @@ func (h hostInjector) Wipe(i int, _ uint64) {
 // from a first start.
 func (m *hostMachine) mayWipe() bool {
 	return !m.faultsOver && !slices.ContainsFunc(m.replicas, func(n *node) bool {
-		isWitness := func(other *node) bool { return other != n && other.hasKnownGroup && n.simulation.peers[other.id] != "" }
+		isWitness := func(other *node) bool {
+			return other != n && other.hasKnownGroup && other.keepsDirectory() && n.simulation.peers[other.id] != ""
+		}
 		return !n.maySpare() || n.hasKnownGroup && !slices.ContainsFunc(n.nodes, isWitness)
 	})
 }
 
+// keepsDirectory reports whether the node's directory is only replaced if its groups can spare it.
+func (n *node) keepsDirectory() bool { return n.host == nil || n.host.olderCopy == nil }
+
 func (m *hostMachine) wipe() {
 	m.crash(vfs.CrashKill, 0)
 	for _, n := range m.replicas {
-		n.giveUp()
+		if n.giveUp(); n.durable.Incarnation > 0 {
+			n.formerDisks = append(n.formerDisks, n.durable.Incarnation)
+		}
 		n.repairState, n.tenancy = repairState{}, tenancy{host: m, group: n.group}
 		n.forgetDisk()
 	}
 	m.insertEmptyDisk()
+	m.endSilence()
 	m.note("hosts wiped", "")
 }
 

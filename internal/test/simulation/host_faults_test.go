@@ -20,7 +20,7 @@ var hostFaults = []sim.FaultKind{
 	sim.Wipe, sim.Move, sim.Corrupt, sim.BadMachine, sim.BadStart, sim.Transfer,
 	sim.CrashAtOperation, sim.BadWrite, sim.FullDisk, sim.CorruptRecords, sim.RefuseOpen, sim.BlockApply, sim.Flood,
 	sim.Create, sim.StopReplica, sim.Recreate, sim.MoveReplica, sim.Adopt, sim.Drain,
-	sim.Diverge, sim.Restore, sim.LoseMajority, sim.SlowOpen,
+	sim.Diverge, sim.Restore, sim.LoseMajority, sim.SlowOpen, sim.Unmount, sim.OlderCopy,
 }
 
 // drawHostPlan draws the faults of a run. Most runs found their groups in peace, so that there is something to lose.
@@ -133,7 +133,7 @@ func (hostInjector) Backup(int)          { panic("not a fault of hosts") }
 func (h hostInjector) Operate(f sim.Fault) {
 	m, random := h.machines[f.Node], rand.New(rand.NewPCG(f.Seed, 5))
 	n := pick(random, m.replicas...)
-	if h.faultsOver || !m.isUsable() {
+	if h.faultsOver || !m.isUsable() || m.olderCopy != nil {
 		return
 	}
 	switch f.Kind {
@@ -156,6 +156,10 @@ func (h hostInjector) Operate(f sim.Fault) {
 			h.Kill(f.Node)
 			h.Start(f.Node)
 		}
+	case sim.Unmount:
+		m.startWithoutDirectory(f.For, random)
+	case sim.OlderCopy:
+		m.copyDirectory(f.For)
 	case sim.BlockApply:
 		n.isBlocked = true
 		h.world.After(f.For, func() { n.isBlocked = n.isBlocked && h.faultsOver })

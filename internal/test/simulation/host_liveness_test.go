@@ -41,6 +41,7 @@ func (r *hostRun) checkHostLiveness() error {
 	if err := g.awaitNaming(r.hasFailed); err != nil {
 		return err
 	}
+	r.loseSoleFounder()
 	for _, m := range r.machines {
 		if err := m.checkMeters(); err != nil {
 			return err
@@ -92,6 +93,11 @@ func (m *hostMachine) checkMeters() error {
 
 func (r *hostRun) endFaults() {
 	r.faultsOver = true
+	for _, m := range r.machines {
+		if m.olderCopy != nil {
+			m.wipe()
+		}
+	}
 	r.network.Heal()
 	r.world.Log(sim.Line{Kind: "all faults end", Node: -1, Peer: -1})
 	for _, g := range r.groups {
@@ -143,7 +149,7 @@ func (s *simulation) awaitReturns(stop func() bool) error {
 			return true
 		}
 		slot := leader.driver.Configuration().Slot(n.id)
-		return slot.IsMember() && (n.driver == nil || slot.Disk != n.durable.Incarnation)
+		return slot.IsMember() && (n.driver == nil || n.isOutdated || slot.Disk != n.durable.Incarnation)
 	}
 	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, isMissing); {
 		if s.world.Now() > began+100*electionTimeout {

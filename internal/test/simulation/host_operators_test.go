@@ -96,7 +96,7 @@ func (n *node) startHosted() {
 // create does what raft.Host.Create does.
 func (n *node) create(peers map[proto.NodeID]string) {
 	m, before := n.host, n.tenant
-	if !m.isUsable() {
+	if !m.isUsable() || m.olderCopy != nil {
 		return
 	}
 	m.isInvited = true

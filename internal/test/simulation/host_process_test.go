@@ -36,6 +36,9 @@ type hostMachine struct {
 	refusesOpen bool
 	opensFrom   time.Duration // Open does not return before
 
+	lacksDirectory bool       // its own may come back
+	olderCopy      *olderCopy // nil unless it runs from one, and has not noticed
+
 	offlineFiles []string // of the log, which a recovery has made
 	largestBatch int      // of the entries in one request to it, in bytes
 

@@ -9,7 +9,6 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
 )
 
@@ -63,17 +62,14 @@ func (n *node) runTenant() {
 	if err := t.CheckActive(); err != nil {
 		n.judge.Failf("an adoption can be repeated", "%v", err)
 	}
-	if t.IsNew() {
-		n.kept = nil
-	}
 	n.process++
-	n.machine = &stateMachine{node: n, store: sim.NewStore()}
+	machine, _ := n.openMachine(t.IsNew())
 	s, peers := n.replicaSettings(), t.Peers()
 	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
 	s.Founders, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
 	t.Configure(&s)
 	e := tenantEnv{env{n}}
-	n.run(replica.New(s, n.machine.resume(), e), e)
+	n.run(replica.New(s, machine, e), e)
 }
 
 // refuseTenant ends a tenant that has no replica.
@@ -194,8 +190,8 @@ func (e tenantEnv) applyAfter(blocked time.Duration, task core.ApplyTask) {
 
 func (e tenantEnv) Log(line core.LogLine, shortage error) {
 	switch e.env.Log(line, shortage); {
-	case line.Action == "found cluster" && e.n.hasTombstone:
-		e.n.judge.Failf("a host with a tombstone founds nothing", "%s does", e.n.id)
+	case line.Action == "found cluster":
+		e.n.checkHostFounding()
 	case line.Action == "join cluster" && e.n.isHealing:
 		e.n.world.Count("wiped replicas that healed")
 	}

@@ -124,7 +124,7 @@ func (n *node) recordCommittedMembers(c *core.Probe) {
 // disk was lost, so it was never removed.
 func (s *simulation) recordReturn(id proto.NodeID, disk uint64) {
 	for _, n := range s.nodes {
-		if n.id == id && n.lost && n.driver != nil && n.driver.Settings().Incarnation == disk {
+		if n.id == id && n.lost && !n.isOutdated && n.driver != nil && n.driver.Settings().Incarnation == disk {
 			n.lost = false
 			s.judge.Exclude(n.number, false)
 		}

@@ -32,6 +32,7 @@ type node struct {
 	repairState
 	dependencyFaults
 	tenancy
+	admissionState
 	kept *machineSnapshot // by a state machine that keeps its own state
 
 	frozen    bool

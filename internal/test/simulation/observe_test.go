@@ -125,6 +125,7 @@ func (n *node) checkRequest(r core.Request) {
 	case *proto.ForwardRequest:
 		return
 	}
+	n.checkCurrent(r.Message)
 	n.judge.CheckDurable(n.number, "a request", uint64(r.Term), uint64(n.durable.Term), lastLogIndex, uint64(n.last))
 	if n.durable.VotedFor != n.id {
 		n.judge.Failf("nothing is promised before it is durable",
@@ -134,6 +135,9 @@ func (n *node) checkRequest(r core.Request) {
 
 // checkAnswer checks what an answer promises against the disk.
 func (n *node) checkAnswer(to proto.NodeID, response proto.PeerResponse) {
+	if _, isForward := response.(*proto.ForwardResponse); !isForward {
+		n.checkCurrent(response)
+	}
 	switch m := response.(type) {
 	case *proto.VoteResponse:
 		n.judge.CheckDurable(n.number, "a vote", uint64(m.Term), uint64(n.durable.Term), 0, 0)

@@ -64,13 +64,15 @@ func (s *simulation) awaitCalls(stop func() bool) error {
 
 // admit is Config.Admit. It refuses at random during the faults, and in some runs it refuses every non-member.
 func (n *node) admit(_ context.Context, r proto.JoinRequest) error {
-	if !n.faultsOver && n.random.IntN(5) == 0 || r.Current == nil && n.settings.onlyMembers {
+	joiner := n.nodes[n.numberOf(r.Member.ID)]
+	if !n.faultsOver && n.random.IntN(5) == 0 || r.Current == nil && n.settings.onlyMembers || n.world.Now() < joiner.refusedUntil {
 		n.world.Count("requests that Admit refused")
 		return errors.New("not in the inventory")
 	}
 	if r.Current == nil {
 		n.members.permit(r.Member.ID, n.world.Now(), proto.ErrRemoved)
 	}
+	joiner.wasAdmitted = true
 	n.world.Count("requests that Admit granted")
 	return nil
 }

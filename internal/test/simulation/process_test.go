@@ -221,6 +221,9 @@ func (n *node) exit() {
 // cause means that the node has found a broken invariant.
 func (n *node) fail(cause error) {
 	n.world.Log(sim.Line{Kind: "stop", Node: n.number, Peer: -1, Text: n.name + cause.Error()})
+	if n.host != nil {
+		n.host.noteOlderCopy(cause)
+	}
 	if n.replica.Probe().IsBetweenDisks() {
 		n.leaveDamagedDisk(cause)
 		return

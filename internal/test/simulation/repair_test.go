@@ -29,6 +29,7 @@ type repairState struct {
 
 	damage        *bitFlip      // nil if Corrupt has left none
 	ticket        *proto.Ticket // nil unless it is returning with a new disk
+	isOutdated    bool          // its host has started from an older copy with this disk
 	hasConsent    bool          // it could have kept working, and left its disk with a leader's consent
 	isInterrupted bool          // its state machine was interrupted when it left its disk
 	refusal       error         // the error that ended its last repair, or nil
@@ -109,7 +110,9 @@ func (n *node) hasFlip() bool {
 }
 
 // isDamaged reports whether the node may find a reason to give its disk up.
-func (n *node) isDamaged() bool { return n.damage != nil || n.snapshotCorrupted && n.settings.repairs }
+func (n *node) isDamaged() bool {
+	return n.damage != nil || n.isOutdated || n.snapshotCorrupted && n.settings.repairs
+}
 
 // isUnsound reports whether the disk is lost, or may be given up at any moment.
 func (n *node) isUnsound() bool {
@@ -203,7 +206,7 @@ func (n *node) beforeSettingAside() bool {
 // recordSetAside records that a node begins with a new disk.
 func (n *node) recordSetAside() {
 	n.world.Count("disks set aside")
-	n.damage, n.refusal = nil, nil
+	n.damage, n.refusal, n.isOutdated = nil, nil, false
 	n.markLost()
 	joins := n.joins
 	n.forgetDisk()

@@ -1,0 +1,142 @@
+package simulation
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// The state of a durable machine lies outside the host's directory. A host without its directory cannot tell whether that
+// is lost or only not mounted, so the state must stay until the group has admitted a new replica.
+
+// admissionState is what a node knows about its earlier replicas. It outlasts a wipe.
+type admissionState struct {
+	formerDisks  []uint64      // the incarnations that have left its host since the state was last discarded
+	refusedUntil time.Duration // until then Admit takes no new disk of it
+	wasAdmitted  bool          // Admit has taken one since its host started without its directory
+}
+
+// openMachine does what HostConfig.Open does.
+func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
+	if isNew {
+		n.checkDiscard()
+		n.kept, n.formerDisks = nil, nil
+	}
+	n.machine = &stateMachine{node: n, store: sim.NewStore()}
+	return n.machine.resume(), nil
+}
+
+// checkDiscard requires that the group does not count on the replica whose state is about to be discarded.
+func (n *node) checkDiscard() {
+	if n.kept == nil || n.kept.Index == 0 || n.hasTombstone {
+		return
+	}
+	if slices.ContainsFunc(n.formerDisks, n.isCountedAs) {
+		n.judge.Failf("nothing is destroyed before admission", "%s discards its state of entry %d, and entry %d counts on it: %v",
+			n.id, n.kept.Index, n.members.committedIndex, n.members.committed)
+	}
+	n.world.Count("old states discarded after an admission")
+}
+
+// isCountedAs reports whether the node is a member with an incarnation, in all configurations that are in force.
+func (n *node) isCountedAs(disk uint64) bool {
+	return !slices.ContainsFunc(append(n.inForce(), n.members.committed), func(one proto.Configuration) bool {
+		return !one.Slot(n.id).IsMember() || one.Slot(n.id).Disk != disk
+	})
+}
+
+// directoryImage is the directory of a host that is down, with what the simulation knows about its replicas.
+type directoryImage struct {
+	disk         *vfs.Memory
+	offlineFiles []string
+	replicas     []node // as in hostMachine.replicas
+}
+
+// image returns the directory as it would be if the process ended now.
+func (m *hostMachine) image() directoryImage {
+	image := directoryImage{disk: m.disk.CrashClone(vfs.CrashKill, 0), offlineFiles: slices.Clone(m.offlineFiles)}
+	for _, n := range m.replicas {
+		was := *n
+		if was.lastWriteUnknown = n.lastWriteUnknown || n.saving != nil; n.replica != nil && n.settings.durable {
+			was.kept = n.machine.state()
+		}
+		image.replicas = append(image.replicas, was)
+	}
+	return image
+}
+
+// mount gives an image to a host that was wiped. The judge still takes its replicas for lost.
+func (m *hostMachine) mount(image directoryImage) {
+	m.setDisk(image.disk)
+	m.offlineFiles = image.offlineFiles
+	m.replicas[0].freeDisk()
+	for i, was := range image.replicas {
+		n := m.replicas[i]
+		n.hasKnownGroup, n.hasTombstone, n.isDeleting = was.hasKnownGroup, was.hasTombstone, was.isDeleting
+		n.excessBytes, n.excessUpTo = was.excessBytes, was.excessUpTo
+		n.durable, n.last, n.lastWriteUnknown, n.compacted = was.durable, was.last, was.lastWriteUnknown, was.compacted
+	}
+}
+
+// isSettled reports whether all groups have begun, and no replica is damaged, or amid a repair or a deletion.
+func (m *hostMachine) isSettled() bool {
+	return m.count(func(n *node) bool { return !n.hasBegun() || n.isDamaged() || n.ticket != nil || n.isDeleting }) == 0
+}
+
+// startWithoutDirectory restarts a host with an empty directory, and gives it its own back after a time. Most groups
+// admit no new disk meanwhile.
+func (m *hostMachine) startWithoutDirectory(lasts time.Duration, random *rand.Rand) {
+	if m.lacksDirectory || !m.isSettled() || !m.mayWipe() {
+		return
+	}
+	m.crash(vfs.CrashKill, 0)
+	own := m.image()
+	m.wipe()
+	m.lacksDirectory = true
+	for _, n := range m.replicas {
+		if n.wasAdmitted = false; random.IntN(4) > 0 {
+			n.refusedUntil = m.settings.faultPhase
+		}
+	}
+	m.note("hosts started without their directory", "")
+	m.start()
+	m.world.After(lasts, func() { m.returnDirectory(own) })
+}
+
+// returnDirectory restarts a host with its own directory, once its groups can spare the other. A replica on which its
+// group still counts must run again. An operator deletes the others, because their states may be gone.
+func (m *hostMachine) returnDirectory(own directoryImage) {
+	switch {
+	case m.faultsOver: // it was a wipe
+		return
+	case !m.mayWipe():
+		m.world.After(heartbeatInterval, func() { m.returnDirectory(own) })
+		return
+	}
+	m.wipe()
+	m.mount(own)
+	m.lacksDirectory = false
+	var replaced []*node
+	for i, was := range own.replicas {
+		n, disk := m.replicas[i], was.durable.Incarnation
+		if was.lost || n.wasAdmitted || !slices.Contains(n.formerDisks, disk) || !n.isCountedAs(disk) {
+			replaced = append(replaced, n)
+			continue
+		}
+		n.lost, n.refusedUntil = false, m.world.Now()+slowAdmitTime+electionTimeout // a request may still be under way
+		n.judge.Exclude(n.number, false)
+		if m.world.Count("replicas that got their directory back"); n.kept != nil {
+			m.world.Count("durable states that outlasted a start without the directory")
+		}
+	}
+	m.note("directories that returned", "")
+	m.start()
+	for _, n := range replaced {
+		n.discardReplica()
+	}
+}

@@ -1,0 +1,51 @@
+package simulation
+
+import (
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/vfs"
+)
+
+// loseSoleFounder ends some runs. A group that one host has founded gets another voter. Then all hosts restart, the founder
+// without its disk, and its program repeats Create. The others can be reached, and are slow to open their replicas.
+func (r *hostRun) loseSoleFounder() {
+	at := slices.IndexFunc(r.groups[1:], func(g *simulation) bool { return len(g.peers) == 1 }) // group 0 may have plain nodes
+	if at < 0 || r.hasFailed() {
+		return
+	}
+	g := r.groups[1+at]
+	founder := g.nodes[slices.IndexFunc(g.nodes, func(n *node) bool { return g.peers[n.id] != "" })]
+	isSurvivor := func(n *node) bool {
+		return n != founder && n.driver != nil && n.last > 0 && n.driver.Configuration().IsVoter(n.id) && n.driver.Configuration().IsVoter(founder.id)
+	}
+	if leader := g.leader(); leader != nil && !slices.ContainsFunc(g.nodes, isSurvivor) {
+		operator{g, leader, r.random}.addReplica(func() {})
+	}
+	if !r.within(4, func() bool { return slices.ContainsFunc(g.nodes, isSurvivor) }) || r.hasFailed() {
+		return
+	}
+	r.world.RunUntil(r.world.Now()+heartbeatInterval, r.hasFailed) // until the survivor has written what it knows
+	founder.host.wipe()
+	r.sizes.hasPeers = true
+	opensFrom := r.world.Now() + founder.upTo(12*electionTimeout)
+	for _, m := range r.machines {
+		if m.crash(vfs.CrashKill, 0); m != founder.host {
+			m.opensFrom = opensFrom
+		}
+		m.start()
+	}
+	founder.create(map[proto.NodeID]string{founder.id: founder.address})
+	r.world.RunUntil(opensFrom+2*electionTimeout, r.hasFailed)
+	r.world.Count("sole founders wiped beside a slow Open")
+}
+
+// checkHostFounding is called when a replica founds its group.
+func (n *node) checkHostFounding() {
+	switch {
+	case n.hasTombstone:
+		n.judge.Failf("a host with a tombstone founds nothing", "%s does", n.id)
+	case len(n.simulation.peers) == 1 && n.hasBegun():
+		n.judge.Failf("a group is founded once", "%s founds it again, while the hosts of other members run", n.id)
+	}
+}

@@ -1,0 +1,122 @@
+package simulation
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A host starts from an older copy of its directory. Until it notices that, nothing can keep it from breaking its
+// promises, so the network drops all that it sends. Once it has noticed in one group, none of the copied replicas may
+// vote or acknowledge, even after a restart.
+
+// noticeTime is how long a host gets to notice an older copy. It cannot if its leaders have changed, and is then wiped.
+const noticeTime = 4 * electionTimeout
+
+// olderCopy is a start from an older copy, for as long as the host is not heard.
+type olderCopy struct {
+	mends     []func() // of its links
+	noticedIn int      // the last process that has noticed; 0: none
+}
+
+// copyDirectory copies the directory of a host, and its durable states. It starts the host from that copy after a time.
+func (m *hostMachine) copyDirectory(after time.Duration) {
+	if m.isSettled() {
+		image := m.image()
+		m.world.After(after, func() { m.startFromCopy(image) })
+	}
+}
+
+// startFromCopy restarts a host from an older copy, if that lacks entries and its groups can spare the host.
+func (m *hostMachine) startFromCopy(image directoryImage) {
+	if m.olderCopy != nil || !m.isSettled() || !m.hasOutgrown(image) || !m.mayWipe() {
+		return
+	}
+	m.wipe()
+	m.mount(image)
+	for i, n := range m.replicas {
+		n.kept, n.isOutdated = image.replicas[i].kept, n.durable.Incarnation > 0
+		n.formerDisks = nil
+	}
+	started := new(olderCopy)
+	for _, other := range m.machines {
+		started.mends = append(started.mends, m.network.Cut(m.number, other.number))
+	}
+	m.olderCopy = started
+	m.note("hosts started from an older copy", "")
+	m.start()
+	m.world.After(noticeTime, func() {
+		if m.olderCopy == started {
+			m.wipe()
+			m.start()
+		}
+	})
+}
+
+// hasOutgrown reports whether the host has the replicas of an image, and more entries. No replica of the image may be able
+// to commit alone.
+func (m *hostMachine) hasOutgrown(image directoryImage) (hasMore bool) {
+	if len(image.replicas) != len(m.replicas) {
+		return false
+	}
+	for i, n := range m.replicas {
+		was := &image.replicas[i]
+		was.driver = nil // so that the configurations are those on the disk
+		isAlone := func(one proto.Configuration) bool {
+			return n.isQuorum(one, func(other *node) bool { return other == n })
+		}
+		isSame := was.durable.Incarnation == n.durable.Incarnation && was.durable.Fingerprint == n.durable.Fingerprint && was.hasTombstone == n.hasTombstone
+		if !isSame || was.lastWriteUnknown || slices.ContainsFunc(was.configurations(), isAlone) {
+			return false
+		}
+		hasMore = hasMore || n.last > was.last
+	}
+	return hasMore
+}
+
+// noteOlderCopy lets the host be heard again if a replica has stopped over the older copy. The others get a turn first,
+// and the writer its time to record the finding.
+func (m *hostMachine) noteOlderCopy(cause error) {
+	started := m.olderCopy
+	if started == nil || started.noticedIn == m.process || !errors.Is(cause, proto.ErrOlderCopy) {
+		return
+	}
+	started.noticedIn = m.process
+	var await func()
+	await = func() {
+		switch isBusy := func(n *node) bool { return n.awake || n.frozen }; {
+		case m.olderCopy != started:
+		case !m.isUsable() || m.isWriting || m.count(isBusy) > 0:
+			m.later(time.Millisecond, await)
+		default:
+			m.endSilence()
+			m.note("older copies noticed", "")
+			if m.count(func(n *node) bool { return n.isOutdated && n.lost }) > 1 {
+				m.world.Count("older copies noticed that had several members")
+			}
+			if m.random.IntN(3) == 0 {
+				m.replicas[0].scheduleRestart()
+			}
+		}
+	}
+	m.later(0, await)
+}
+
+// endSilence mends the links of a host that has started from an older copy.
+func (m *hostMachine) endSilence() {
+	if m.olderCopy != nil {
+		for _, mend := range m.olderCopy.mends {
+			mend()
+		}
+	}
+	m.olderCopy = nil
+}
+
+// checkCurrent requires that a replica which promises something is not known to be from an older copy.
+func (n *node) checkCurrent(message any) {
+	if n.isOutdated && n.host.olderCopy == nil {
+		n.judge.Failf("a known older copy promises nothing", "%s sends a %T: %+v", n.id, message, message)
+	}
+}
