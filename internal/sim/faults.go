@@ -185,7 +185,7 @@ var profiles = [HostFaultKinds]struct {
 	RefuseOpen: {1500 * time.Millisecond, 60}, BlockApply: {2 * time.Second, 60}, Flood: {300 * time.Millisecond, 60},
 	Create: {0, 150}, StopReplica: {0, 60}, Recreate: {500 * time.Millisecond, 120}, MoveReplica: {0, 200}, Adopt: {0, 300},
 	Drain: {time.Second, 40}, SlowOpen: {1500 * time.Millisecond, 40},
-	Unmount: {time.Second, 80}, OlderCopy: {500 * time.Millisecond, 120},
+	Unmount: {time.Second, 80}, OlderCopy: {300 * time.Millisecond, 120},
 }
 
 // DrawPlan draws the faults of n nodes until a time. Each run has only some kinds, each at a random strength. This

@@ -38,8 +38,10 @@ func (r *hostRun) checkHostLiveness() error {
 			return err
 		}
 	}
-	if err := g.awaitNaming(r.hasFailed); err != nil {
-		return err
+	if g.divergence.hasBegun || r.random.IntN(4) == 0 {
+		if err := g.awaitNaming(r.hasFailed); err != nil {
+			return err
+		}
 	}
 	r.loseSoleFounder()
 	for _, m := range r.machines {

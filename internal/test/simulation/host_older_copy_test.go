@@ -29,9 +29,13 @@ func (m *hostMachine) copyDirectory(after time.Duration) {
 	}
 }
 
-// startFromCopy restarts a host from an older copy, if that lacks entries and its groups can spare the host.
+// startFromCopy restarts a host from an older copy, once that lacks entries and its groups can spare the host.
 func (m *hostMachine) startFromCopy(image directoryImage) {
-	if m.olderCopy != nil || !m.isSettled() || !m.hasOutgrown(image) || !m.mayWipe() {
+	switch {
+	case m.faultsOver:
+		return
+	case m.olderCopy != nil || !m.isSettled() || !m.hasOutgrown(image) || !m.mayWipe():
+		m.world.After(heartbeatInterval, func() { m.startFromCopy(image) })
 		return
 	}
 	m.wipe()
