@@ -53,17 +53,19 @@ func (n *node) stepTask() {
 	n.later(pause, n.runTask)
 }
 
-// disturbTask has a client read from a node whose task has paused, or ends the process for a while.
+// disturbTask has a client read from a node whose task has paused, or ends the process for a while. That is
+// likelier at the rare moments at which a durable machine has a backup on trial, or a restore that is not synced.
 func (n *node) disturbTask() {
-	machines := injector{n.simulation}
+	machines, m := injector{n.simulation}, n.machine
+	isUnsynced := n.kept != nil && n.kept.isPartial && !m.isPartial
 	switch p := n.random.IntN(24); {
 	case n.faultsOver:
 		return
 	case p == 0:
 		n.stop()
-	case p == 1:
+	case p == 1, p < 6 && n.settings.durable && m.tried != nil:
 		n.kill()
-	case p == 2:
+	case p == 2, p < 18 && isUnsynced:
 		machines.PowerCut(n.number, n.random.Uint64())
 	default:
 		command := fmt.Sprintf("%s.%d get k0", n.id, n.world.Events())

@@ -77,7 +77,7 @@ var requiredHostEvents = []string{
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",
 	"groups that committed beside a noisy one", "budgets found returned", "state machines resumed", "plain nodes beside hosts", "hosts inspected",
 	"invitations sent to founders", "drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
-	"comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
+	"comparisons that agreed", "states that diverged",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed", "reads amid a restore",
 	"replicas that were slow to open", "hosts started without their directory",
 }
@@ -92,7 +92,8 @@ var requiredRareHostEvents = []string{
 	"leaders that fell asleep without a member", "replicas refused over a drain", "sleeping leaders that crashed", "sleeping leaders that froze",
 	"sleeping leaders that stopped", "sleeping leaders that heard nothing", "sleeping leaders that were not heard", "sleeping leaders that were drained",
 	"turns in a shortage of room",
-	"nodes that stopped over divergence", "restores after the faults", "restores unknown", "restores given up", "states that a trial refused",
+	"diverged members named", "diverged members that all had to name", "nodes that stopped over divergence",
+	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
 	"restores that met a read error", "durable states that a crash left in a trial",
 	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
