@@ -145,22 +145,37 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 	if a.Request.Kind == proto.ForwardRepair {
 		n.repairAskedUntil = n.world.Now() + a.Timeout
 	}
-	to := n.find(peer)
+	n.callPeer(a.Request, a.Timeout, func(response *proto.ForwardResponse, err error) {
+		if n.process == process && n.replica != nil {
+			done(response, err)
+		}
+	})
+}
+
+// callPeer makes a call that no driver has asked for.
+func (n *node) callPeer(call *proto.ForwardRequest, timeout time.Duration, done func(*proto.ForwardResponse, error)) {
+	to := n.find(call.To)
 	arrive := func(b []byte, respond proto.Responder) {
 		request := mustDecode[proto.ForwardRequest](b)
 		if respond, isAdmitted := to.admitForwarded(request, respond); isAdmitted {
-			to.replica.Receive(request, to.forwardResponder(request, a.Timeout, respond))
+			to.replica.Receive(request, to.forwardResponder(request, timeout, respond))
 		}
 	}
-	n.carry(to, a.Request, a.Timeout, arrive, func(b []byte, err error) {
-		switch {
-		case n.process != process || n.replica == nil:
-		case err != nil:
+	n.carry(to, call, timeout, arrive, func(b []byte, err error) {
+		if err != nil {
 			done(nil, err)
-		default:
+		} else {
 			done(mustDecode[proto.ForwardResponse](b), nil)
 		}
 	})
+}
+
+// applyFunc returns the function that carries out the tasks of the process.
+func (n *node) applyFunc() func(core.ApplyTask) {
+	if n.host != nil {
+		return n.tenant.Apply
+	}
+	return n.replica.Apply
 }
 
 // runTask runs the applier's task until it ends or pauses.
@@ -170,7 +185,7 @@ func (n *node) runTask() {
 		n.stepTask()
 	} else {
 		n.task = nil
-		n.replica.Apply(*n.running)
+		n.applyFunc()(*n.running)
 	}
 	n.running = nil
 }

@@ -21,8 +21,11 @@ type admissionState struct {
 	wasAdmitted  bool          // Admit has taken one since its host started without its directory
 }
 
-// openMachine does what HostConfig.Open does.
+// openMachine does what HostConfig.Open does. The call for a replica that runs already may fail.
 func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
+	if n.replica != nil && n.random.IntN(16) == 0 { // also after the faults, because most admissions come that late
+		return replica.MachineFuncs{}, errNotOpened
+	}
 	if isNew {
 		n.checkDiscard()
 		n.kept, n.formerDisks = nil, nil

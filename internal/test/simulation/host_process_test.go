@@ -238,7 +238,7 @@ func (e hostEnv) Start(t *host.Tenant) {
 	if n.tenant = t; !m.faultsOver && m.random.IntN(8) == 0 {
 		most = electionTimeout
 	}
-	m.later(m.upTo(most), func() { n.openTenant(t, false) })
+	m.later(m.upTo(most), func() { n.askFounders(t) })
 }
 
 // Fail stops the host before any replica turns again.

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -39,6 +40,29 @@ type tenancy struct {
 
 var errNotOpened = errors.New("the application refuses")
 
+// askFounders makes the calls that precede Open, and then opens the tenant.
+func (n *node) askFounders(t *host.Tenant) {
+	m, process, questions := n.host, n.host.process, t.Questions()
+	if n.tenant != t || len(questions) == 0 {
+		n.openTenant(t, false)
+		return
+	}
+	n.updatePeers(t.Peers())
+	open := len(questions)
+	for _, request := range questions {
+		n.callPeer(request, heartbeatInterval, func(_ *proto.ForwardResponse, err error) {
+			if m.process != process || m.shared == nil {
+				return
+			}
+			t.NoteAnswer(err)
+			if open--; open == 0 {
+				n.world.Count("founders that asked before Open")
+				n.openTenant(t, false)
+			}
+		})
+	}
+}
+
 // openTenant does what HostConfig.Open does, which may take long or refuse, and runs the replica.
 func (n *node) openTenant(t *host.Tenant, isLate bool) {
 	switch m := n.host; {
@@ -63,7 +87,11 @@ func (n *node) runTenant() {
 		n.judge.Failf("an adoption can be repeated", "%v", err)
 	}
 	n.process++
-	machine, _ := n.openMachine(t.IsNew())
+	machine, err := t.OpenMachine(n.openMachine)
+	if err != nil {
+		n.judge.Failf("a replica starts", "%s: %v", n.id, err)
+		return
+	}
 	s, peers := n.replicaSettings(), t.Peers()
 	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
 	s.Founders, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
@@ -94,6 +122,8 @@ func (n *node) failHosted(cause error) {
 	switch {
 	case errors.Is(cause, proto.ErrDiverged):
 		n.failOverDivergence()
+	case strings.Contains(cause.Error(), errNotOpened.Error()):
+		n.world.Count("old states that Open did not discard")
 	case errors.Is(cause, proto.ErrRemoved):
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():

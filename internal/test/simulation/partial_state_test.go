@@ -37,10 +37,10 @@ func (n *node) takesSteps(task *core.ApplyTask) bool {
 // stepTask runs the applier's task up to its next pause.
 func (n *node) stepTask() {
 	if n.stepped == nil {
-		t, r, task := new(steppedTask), n.replica, *n.task
+		t, apply, task := new(steppedTask), n.applyFunc(), *n.task
 		t.resume, t.abandon = iter.Pull(func(pause func(struct{}) bool) {
 			t.pause = pause
-			r.Apply(task)
+			apply(task)
 		})
 		n.stepped = t
 	}

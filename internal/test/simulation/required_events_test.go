@@ -79,7 +79,7 @@ var requiredHostEvents = []string{
 	"invitations sent to founders", "drain", "links that ended", "links that returned", "sleepers that woke amid faults", "leaders that fell asleep with a lease",
 	"comparisons that agreed", "states that diverged",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed", "reads amid a restore",
-	"replicas that were slow to open", "hosts started without their directory",
+	"replicas that were slow to open", "hosts started without their directory", "founders that asked before Open",
 }
 
 // requiredRareHostEvents must all occur within a thousand.
@@ -98,5 +98,5 @@ var requiredRareHostEvents = []string{
 	"restores that met a read error", "durable states that a crash left in a trial",
 	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
-	"hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
+	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
 }
