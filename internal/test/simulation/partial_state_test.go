@@ -63,7 +63,7 @@ func (n *node) disturbTask() {
 		return
 	case p == 0:
 		n.stop()
-	case p == 1, p < 6 && n.settings.durable && m.tried != nil:
+	case p == 1, p < 10 && n.settings.durable && m.tried != nil:
 		n.kill()
 	case p == 2, p < 18 && isUnsynced:
 		machines.PowerCut(n.number, n.random.Uint64())

@@ -123,12 +123,12 @@ func (m *stateMachine) resume() replica.MachineFuncs {
 func (m *stateMachine) countResumed() {
 	w := m.node.world
 	switch w.Count("state machines resumed"); {
+	case m.tried != nil:
+		w.Count("durable states that a crash left in a trial")
 	case m.isPartial && m.index == 0:
 		w.Count("partial states resumed without an index")
 	case m.isPartial:
 		w.Count("partial states resumed with an index")
-	case m.tried != nil:
-		w.Count("durable states that a crash left in a trial")
 	}
 }
 
