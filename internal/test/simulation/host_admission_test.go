@@ -57,7 +57,8 @@ func (n *node) isCountedAs(disk uint64) bool {
 type directoryImage struct {
 	disk         *vfs.Memory
 	offlineFiles []string
-	replicas     []node // as in hostMachine.replicas
+	replicas     []node              // as in hostMachine.replicas
+	findings     []divergenceFinding // of each
 }
 
 // image returns the directory as it would be if the process ended now.
@@ -68,7 +69,7 @@ func (m *hostMachine) image() directoryImage {
 		if was.lastWriteUnknown = n.lastWriteUnknown || n.saving != nil; n.replica != nil && n.settings.durable {
 			was.kept = n.machine.state()
 		}
-		image.replicas = append(image.replicas, was)
+		image.replicas, image.findings = append(image.replicas, was), append(image.findings, *n.finding())
 	}
 	return image
 }
@@ -81,6 +82,7 @@ func (m *hostMachine) mount(image directoryImage) {
 	for i, was := range image.replicas {
 		n := m.replicas[i]
 		n.hasKnownGroup, n.hasTombstone, n.isDeleting = was.hasKnownGroup, was.hasTombstone, was.isDeleting
+		*n.finding() = image.findings[i]
 		n.excessBytes, n.excessUpTo = was.excessBytes, was.excessUpTo
 		n.durable, n.last, n.lastWriteUnknown, n.compacted = was.durable, was.last, was.lastWriteUnknown, was.compacted
 	}

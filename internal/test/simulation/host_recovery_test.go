@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/raft/raft/internal/core"
@@ -34,8 +33,16 @@ func (h hostInjector) LoseMajority(i int) {
 		}
 		other.lost = false
 	}
+	h.world.Poll(func() bool { // after the callers that these stops have answered, whose results belong to the old history
+		n.startRecovered()
+		return true
+	})
+}
+
+// startRecovered starts the host of a survivor, whose replica opens at once and begins a new history.
+func (n *node) startRecovered() {
 	n.lastWriteUnknown, n.failing = true, failingNone
-	m.start()
+	n.host.start()
 	if n.tenant != nil {
 		n.runTenant()
 	}
@@ -43,8 +50,8 @@ func (h hostInjector) LoseMajority(i int) {
 		n.judge.Failf("recovery", "the recovered replica on %s does not start", n.id)
 		return
 	}
-	g.recordLoss(n)
-	g.growTo(max(2, g.settings.nodes), h.random)
+	n.recordLoss(n)
+	n.growTo(max(2, n.settings.nodes))
 }
 
 // offlineBytes returns what is left of the files that recoveries have added to the log. These have the shipped size, and
@@ -80,15 +87,15 @@ func (n *node) discardReplica() {
 }
 
 // growTo has an operator add voters, one after another, while the faults last and the group has fewer members.
-func (s *simulation) growTo(members int, random *rand.Rand) {
+func (s *simulation) growTo(members int) {
 	s.world.After(s.nodes[0].upTo(electionTimeout), func() {
 		leader := s.leader()
 		if s.faultsOver || leader != nil && len(leader.driver.Configuration().Members) >= members {
 			return
 		}
 		if leader != nil && !s.changing() {
-			operator{s, leader, random}.addReplica(func() { s.world.Count("voters added after a recovery") })
+			operator{s, leader, s.random}.addReplica(func() { s.world.Count("voters added after a recovery") })
 		}
-		s.growTo(members, random)
+		s.growTo(members)
 	})
 }
