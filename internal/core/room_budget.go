@@ -215,7 +215,8 @@ func (d *Driver) spareBytes() uint64 {
 // for followers in contact, because they would need a snapshot otherwise.
 func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.Index) (proto.Index, proto.Index) {
 	switch c := d.core; {
-	case !c.room.isFull && d.logShare().IsLong: // a follower that lags by more than half of the log must not keep it long
+	case !c.room.isFull && d.logShare().IsLong, // a follower that lags by more than half of the log must not keep it long
+		c.withholdsState() && d.exceedsLogShare(): // nor must the entries that stand in for snapshots keep it full
 		return covered, max(keep, (c.log.firstKept()+covered)/2)
 	case !c.room.isFull:
 		return upTo, keep
