@@ -11,6 +11,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/vfs"
 	"github.com/raft/raft/internal/wal"
@@ -65,7 +66,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 	state, err := m.storage.Load()
 	m.settings.Core.Join = m.settings.Core.Join || state.HardState.Removed
 	for name := range m.disk.Files() {
-		if strings.HasSuffix(name, "before-trial") { // a start ends a trial first, because the state machine can be judged only then
+		// The state machine can be judged only once a trial has ended, and while no restore is unfinished.
+		if strings.HasSuffix(name, "before-trial") || strings.HasSuffix(name, snapshot.RestoringName) {
 			err = errors.Join(err, m.disk.Remove(name))
 		}
 	}
