@@ -54,7 +54,7 @@ func (s *simulation) sleeps() bool {
 
 // hasDivergedMember reports whether a state is wrong, or was found to differ.
 func (s *simulation) hasDivergedMember() bool {
-	return slices.ContainsFunc(s.healthyMembers(), func(n *node) bool { return n.driver != nil && (n.machine.wrong || n.driver.IsDiverged()) })
+	return slices.ContainsFunc(s.healthyMembers(), func(n *node) bool { return n.finding().differs || n.machine != nil && n.machine.wrong })
 }
 
 // checkSleep requires that a healthy group falls asleep, and that it replaces a lost leader without any caller.
