@@ -181,5 +181,7 @@ func (m *stateMachine) checkUsable(what string) {
 		n.judge.Failf("a partial state is not used", "%s %s after a part of a restore, at index %d", n.id, what, m.index)
 	case m.tried != nil:
 		n.judge.Failf("a state on trial is not used", "%s %s with that of %q", n.id, what, m.tried.Command)
+	case m.isUnchecked:
+		m.checkLoaded()
 	}
 }

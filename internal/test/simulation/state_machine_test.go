@@ -19,10 +19,11 @@ type stateMachine struct {
 	recent []string    // commands
 	wrong  bool        // see [injector.Diverge]
 
-	tried     *foreignState // the state is that of a backup on trial; nil: it is the node's own
-	isPartial bool          // a restore has begun, and has not stored its rows
-	hasView   bool          // a capture has returned one, which is not written or closed yet
-	hasEnded  bool          // its process has, in the middle of a task
+	tried       *foreignState // the state is that of a backup on trial; nil: it is the node's own
+	isPartial   bool          // a restore has begun, and has not stored its rows
+	isUnchecked bool          // see [stateMachine.checkLoaded]
+	hasView     bool          // a capture has returned one, which is not written or closed yet
+	hasEnded    bool          // its process has, in the middle of a task
 }
 
 func (m *stateMachine) ApplyBatch(commands []replica.Command, results []replica.ApplyResult) {
@@ -66,13 +67,17 @@ func (m *stateMachine) state() *machineSnapshot {
 	return &machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, m.tried, m.isPartial}
 }
 
-// load replaces the state. One that is fit for use must be that of its commands.
+// load replaces the state.
 func (m *stateMachine) load(state *machineSnapshot) {
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), slices.Clone(state.Recent), state.Index
 	m.wrong, m.tried, m.isPartial = state.Wrong, state.Foreign, state.isPartial
-	if m.isPartial || m.tried != nil {
-		return
-	}
+	m.isUnchecked = true
+}
+
+// checkLoaded requires that a loaded state is that of its commands. A resumed state is checked at its first use,
+// because one that only waits to be discarded may belong to a lost history.
+func (m *stateMachine) checkLoaded() {
+	m.isUnchecked = false
 	if err := m.node.oracle.Restored(m.node.number, m.n, m.store); err != nil {
 		m.node.judge.Failf("the clients' view", "%v", err)
 	}
@@ -93,6 +98,7 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 		return m.restoreForeign(state)
 	}
 	m.load(&state)
+	m.checkLoaded()
 	m.node.world.Count("snapshots restored")
 	return nil
 }
