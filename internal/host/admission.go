@@ -37,7 +37,7 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	if !isNew || !t.isUncounted() {
 		switch m, err := open(false); {
 		case errors.Is(err, iofs.ErrNotExist), err != nil && isNew && !isOfSystem(err): // an application may refuse to open a state that it lacks
-		case isNew && t.origin == byCreate && !m.HasState(t.directory): // the caller may keep the state machine that it finds
+		case isNew && t.origin != byCall && !m.HasState(t.directory): // the caller may keep the state machine that it finds
 		case err != nil:
 			return m, err
 		default:
@@ -56,17 +56,21 @@ func isOfSystem(err error) bool {
 	return errors.As(err, &cause)
 }
 
-// isUncounted reports whether a new replica's group is known to count on no earlier one of this host. A sole founder has
-// nobody to ask, and goes by the word of the application unless its group has called.
+// isUncounted reports whether a new replica's group is known to count on no earlier one of this host. Either all other
+// founders say so, or the host has listened for the group in vain. The question of a leader that adds the host is not
+// enough, because it may have been delayed since before the host became a member.
 func (t *Tenant) isUncounted() bool {
 	h := t.host
-	if t.origin != byCreate {
-		return t.origin == byAddition
-	}
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	others := len(t.label.peers) - 1
-	return t.isFounder() && h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others
+	switch others := len(t.label.peers) - 1; {
+	case h.missed[t.Group] != 0 || h.heldBy[t.Group] != nil:
+		return false
+	case t.isFounder() && others > 0:
+		return t.denials == others
+	default:
+		return t.isAddition && (t.isFounder() || t.origin == byAddition)
+	}
 }
 
 // isFounder reports whether Create has begun a replica that may found its group.

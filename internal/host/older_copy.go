@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -11,7 +12,8 @@ import (
 // is damage. It looks for the proof itself, because the replica that a leader calls may not run.
 //
 // A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
-// leader nothing else shows that the log has gone back.
+// leader nothing else shows that the log has gone back. That doubt spares a replica that is alone in its group: it
+// can mislead no other member, and none has a better copy.
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
 type identity struct {
@@ -49,24 +51,27 @@ func (h *Host) checkAcknowledged(beat *proto.Heartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.outdated[group].covers(s) { // otherwise it is no news, and the replicas that have begun since are sound
-		h.markOutdated(fmt.Sprintf("in group %d it has acknowledged entry %d to %s, and its log ends at %d", group, beat.Match, beat.From, last))
+		h.markOutdated(fmt.Sprintf("in group %d it has acknowledged entry %d to %s, and its log ends at %d", group, beat.Match, beat.From, last), proto.SortedKeys(h.tenants))
 	}
 }
 
-// reportOlderCopy marks all replicas as outdated, because the start of this one has found that the log lacks entries.
+// reportOlderCopy marks the replicas as outdated, because the start of this one has found that the log lacks entries.
 func (t *Tenant) reportOlderCopy(finding error) {
 	h := t.host
 	s, _ := h.stored(t.Group)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.outdated[t.Group].disk != s.Incarnation { // otherwise it is no news, even if the replica was recovered since
-		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))
+	if h.outdated[t.Group].disk == s.Incarnation { // it is no news, even if the replica was recovered since
+		return
+	}
+	groups := slices.DeleteFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool { return group != t.Group && h.isLone(group) })
+	if len(groups) > 1 { // its own mark records that the others have had theirs
+		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)), groups)
 	}
 }
 
-// markOutdated ends the use of all present replicas. The marks are written before any save that follows. mu is held.
-func (h *Host) markOutdated(proof string) {
-	groups := proto.SortedKeys(h.tenants)
+// markOutdated ends the use of the present replicas of some groups. The marks are written before any save that follows. mu is held.
+func (h *Host) markOutdated(proof string, groups []proto.GroupID) {
 	for _, group := range groups {
 		if s, _ := h.stored(group); s.Incarnation != 0 {
 			h.outdated[group] = identity{s.Incarnation, s.Fingerprint}
@@ -79,6 +84,15 @@ func (h *Host) markOutdated(proof string) {
 			t.abortIfOutdated()
 		}
 	}
+}
+
+// isLone reports whether no configuration in the log of a group has two members.
+func (h *Host) isLone(group proto.GroupID) bool {
+	s, _ := h.stored(group)
+	return !slices.ContainsFunc(s.Configurations, func(entry proto.ConfigurationEntry) bool {
+		c, err := proto.DecodeConfiguration(entry.Index, entry.Data)
+		return err != nil || len(c.Members)+len(c.Vacancies) > 1
+	})
 }
 
 // abortIfOutdated has an outdated replica stop, or ask for a repair. The host's mu is held.

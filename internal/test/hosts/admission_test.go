@@ -380,3 +380,18 @@ func TestCreateReturnsWithTheLastStateMachineIfNothingIsAtStake(t *testing.T) {
 		require.Equal(t, []string{"1"}, held.seen())
 	})
 }
+
+func TestStateOfASoleFounderOutlivesCreateAtTheStart(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, "c")
+		for _, id := range []raft.NodeID{"a", "b"} {
+			require.NoError(t, l.leading(1).AddVoter(l.context(), member(id)))
+		}
+		l.makeLeader(1, "a")
+		l.swapDisk("c", vfs.NewMemory())
+		l.create("c", 1, "c")
+		time.Sleep(convergeTime)
+		require.Equal(t, written, l.of("c", 1).seen())
+	})
+}

@@ -117,7 +117,7 @@ func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
 		for _, n := range nodes {
 			require.Same(t, f.node("a", 0), n)
 		}
-		require.Len(t, f.opened("a"), 1)
+		require.Equal(t, []opening{{0, false}, {0, true}}, f.opened("a"), "the host has just started, and cannot know that the group is new")
 		f.propose(0, "alone")
 	})
 }

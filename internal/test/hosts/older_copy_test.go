@@ -242,3 +242,17 @@ func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
 		require.False(t, found.OlderCopy)
 	})
 }
+
+func TestStateAheadOfItsLogSparesAReplicaThatIsAlone(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.begin(2, abc...)
+		l.begin(3, "c")
+		l.stop("c")
+		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
+		l.start("c")
+		l.awaitOutdated("c", 2)
+		l.propose(3, "6")
+	})
+}
