@@ -128,7 +128,8 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Core.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
-	s.Core.Group, s.Procedures.Group, s.ReportOlderCopy = t.Group, t.Group, t.reportOlderCopy
+	s.ReportOlderCopy = t.reportOlderCopy
+	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.Group != 0 && t.IsNew() { // the host ignores the calls for a stopped replica, and group 0 may have plain nodes
 		s.Procedures.HostHasListened = t.host.hasListened
