@@ -137,7 +137,11 @@ func TestExploredNodesOfEqualHashActAlike(t *testing.T) {
 	for _, s := range scopes[:testenv.Size(2, len(scopes))] {
 		x := newExplorer(s)
 		x.twins = map[*exploredNode]*exploredNode{}
-		x.explore(testenv.Size(5000, 20_000), func(string, ...any) {})
+		states := testenv.Size(5000, 20_000)
+		if s.hasFourNodes() { // the same number of worlds holds fewer states of each node
+			states *= 3
+		}
+		x.explore(states, func(string, ...any) {})
 		compared := 0
 		for m, twin := range x.twins {
 			for c, r := range m.reactions {
