@@ -9,13 +9,15 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Such a node has no header, so it cannot call another.
+// Such a node has no header, so it cannot call another. It waits for its next disk as long as for any member.
 func TestFoundIsRefusedBetweenTwoDisks(t *testing.T) {
 	settings := &Settings{
 		Self: proto.Member{ID: "b", Address: "b:1"}, Join: true, ElectionTimeout: time.Second,
 		CheckAddress: func(string, []string) error { return nil },
 	}
-	next := NewFound([]proto.Member{{ID: "a", Address: "a:1"}, settings.Self}, false).Step(&StepContext{Settings: settings})
+	found := NewFound([]proto.Member{{ID: "a", Address: "a:1"}, settings.Self}, false)
+	require.IsType(t, Pause{}, found.Step(&StepContext{Settings: settings}))
+	next := found.Step(&StepContext{Settings: settings, Now: 10 * settings.ElectionTimeout})
 	require.IsType(t, Finish{}, next)
 	require.ErrorIs(t, next.(Finish).Err, proto.ErrNotAccepted)
 	require.ErrorContains(t, next.(Finish).Err, "repairs")

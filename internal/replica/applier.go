@@ -99,7 +99,7 @@ func (a *applier) claimAll() []core.WaitingRun { return a.claim(math.MaxUint64) 
 func (a *applier) run(task *core.ApplyTask) error {
 	switch {
 	case task.Restore != proto.EntryID{}:
-		return a.restore(task.Restore)
+		return a.restore(task.Restore, task.Replaces)
 	case task.Trial != nil:
 		return a.try(task.Trial)
 	case task.Capture != nil:
@@ -132,6 +132,7 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 		}
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
+		a.syncFirstCommands()
 		a.replica.postApplied(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil

@@ -20,7 +20,7 @@ import (
 // that finds the file takes the state for unusable, and restores again.
 
 // restore has the state machine restore a snapshot.
-func (a *applier) restore(id proto.EntryID) (err error) {
+func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
@@ -38,7 +38,8 @@ func (a *applier) restore(id proto.EntryID) (err error) {
 	case err == nil:
 		restored := core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
 		if a.machine.isDurable() && id.Index > a.alreadyApplied {
-			restored.SyncErr = a.syncRestored(id.Index)
+			a.unsynced = &unsyncedRestore{replaces: replaces}
+			_, restored.SyncErr = a.sync()
 		}
 		a.reached, a.lastCommand, a.midChange = id.Index, 0, false
 		a.replica.Post(restored)
@@ -79,26 +80,26 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 	return err
 }
 
-// unsyncedRestore is a complete restore whose record is still on the disk.
+// unsyncedRestore is a complete restore whose record is still on the disk. A Sync may lag, so only an index that the
+// earlier state did not have shows that it covers the restore. AppliedIndex cannot help: it may load the state anew.
 type unsyncedRestore struct {
-	lastCommand proto.Index // in the restored state, or a later index
+	replaces    proto.Index // what was applied before
+	hasCommands bool        // commands have followed the restore
 }
 
-// syncRestored tries to make the state of the snapshot of an entry durable. If that fails, the record stays
-// until a Sync succeeds before a later compaction or snapshot.
-func (a *applier) syncRestored(index proto.Index) error {
-	if applied, err := a.machine.AppliedIndex(); err == nil {
-		index = min(index, applied)
+// syncFirstCommands ends the record of a restore that has not raised the index, once commands have. Otherwise the
+// record stays until a Sync succeeds before a compaction or a snapshot.
+func (a *applier) syncFirstCommands() {
+	if u := a.unsynced; u != nil && !u.hasCommands && a.lastCommand > 0 {
+		u.hasCommands = true
+		_, _ = a.sync() // the next one reports a lasting error
 	}
-	a.unsynced = &unsyncedRestore{index}
-	_, err := a.sync()
-	return err
 }
 
 // sync has the state machine make its state durable, and removes the record of a restore which that covers.
 func (a *applier) sync() (proto.Index, error) {
 	index, err := a.machine.Sync()
-	if err != nil || a.unsynced == nil || index < a.unsynced.lastCommand {
+	if err != nil || a.unsynced == nil || index <= a.unsynced.replaces {
 		return index, err
 	}
 	if err := store.SnapshotsOf(a.storage).Files.EndRestore(); err != nil {

@@ -22,6 +22,12 @@ type piecemeal struct {
 	indexLast bool        // otherwise the index is the first row
 	stalls    atomic.Bool // a restore waits in the middle until its context ends
 	isStalled atomic.Bool
+	asked     atomic.Int32 // calls of AppliedIndex
+}
+
+func (m *piecemeal) AppliedIndex() (raft.Index, error) {
+	m.asked.Add(1)
+	return m.durableMachine.AppliedIndex()
 }
 
 func (m *piecemeal) CaptureSnapshot() (raft.SnapshotView, error) {
@@ -236,5 +242,40 @@ func TestFailedSyncOfARestoreIsShown(t *testing.T) {
 		c.awaitEqual()
 		time.Sleep(electionTimeout)
 		require.Contains(t, c.status("c").Reason, errMachine.Error())
+	})
+}
+
+// A state machine may load its state in AppliedIndex, so a second call would undo the restore.
+func TestRestoreDoesNotAskForTheIndexAgain(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := leaveBehind(t, withShortLog(directories(t)))
+		m.asked.Store(0)
+		c.start("c")
+		c.awaitEqual()
+		require.EqualValues(t, 1, m.asked.Load())
+	})
+}
+
+// The snapshot has no command that the state lacks, so Sync cannot show that it covers the restore.
+func TestFirstCommandEndsTheRecordOfAnEqualState(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		options := withShortLog(directories(t))
+		options.machine = durableMachines(nil).machine
+		c := startFilled(t, 3, options)
+		c.stop("c")
+		time.Sleep(4 * electionTimeout)
+		for range 10 {
+			c.makeLeader("b")
+			c.makeLeader("a")
+		}
+		time.Sleep(4 * electionTimeout) // a new leader keeps its log for c at first
+		c.takeSnapshot("a")
+		c.start("c")
+		c.eventually(time.Minute, "the restore", func() bool { return c.status("c").AppliedIndex == c.status("a").AppliedIndex })
+		require.True(t, c.recordsRestore("c"))
+		c.propose("a", "first")
+		c.eventually(time.Minute, "the end of the record", func() bool { return !c.recordsRestore("c") })
 	})
 }
