@@ -207,7 +207,7 @@ func (e tenantEnv) Apply(task core.ApplyTask) { e.applyAfter(0, task) }
 
 func (e tenantEnv) applyAfter(blocked time.Duration, task core.ApplyTask) {
 	n := e.n
-	if task.Capture != nil {
+	if task.Capture != nil && !task.Capture.ForChecksum { // a checksum may follow while the last snapshot is written
 		n.hasHungInCapture = blocked >= 8*electionTimeout
 	}
 	if !n.isBlocked {
