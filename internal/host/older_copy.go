@@ -86,10 +86,10 @@ func (h *Host) markOutdated(proof string, groups []proto.GroupID) {
 	}
 }
 
-// isLone reports whether no configuration in the log of a group has two members.
+// isLone reports whether the log of a group has configurations, and none with two members.
 func (h *Host) isLone(group proto.GroupID) bool {
 	s, _ := h.stored(group)
-	return !slices.ContainsFunc(s.Configurations, func(entry proto.ConfigurationEntry) bool {
+	return len(s.Configurations) > 0 && !slices.ContainsFunc(s.Configurations, func(entry proto.ConfigurationEntry) bool {
 		c, err := proto.DecodeConfiguration(entry.Index, entry.Data)
 		return err != nil || len(c.Members)+len(c.Vacancies) > 1
 	})

@@ -105,6 +105,26 @@ func TestOlderCopyIsFoundAndHeldWhileReplicasDoNotRun(t *testing.T) {
 	})
 }
 
+// A replica that has not run has recorded nothing itself, and after the crash no leader is left that would notice.
+func TestOlderCopyIsRememberedForReplicasThatDidNotRun(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, options{}, func(_ *testing.T, f *fleet) {
+		f.rollBack()
+		f.options.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if id == "c" && group == 2 {
+				return nil, errors.New("its database is locked")
+			}
+			return r, nil
+		}
+		f.start("c")
+		f.awaitOutdated("c", 1)
+		f.crash("c", "d", "e")
+		f.options.open = nil
+		f.start("c")
+		f.requireNothingLost()
+	})
+}
+
 func TestOlderCopyIsRepairedInAllGroups(t *testing.T) {
 	t.Parallel()
 	repairs := func(c *raft.HostConfig) {
@@ -240,6 +260,19 @@ func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
 		found, err = raft.InspectSurvivor(s.groupPath("c", 2))
 		require.NoError(t, err)
 		require.False(t, found.OlderCopy)
+	})
+}
+
+// The copy was made while the replica waited to be added, so its log does not show that it has peers.
+func TestStateAheadOfItsLogGivesUpAReplicaWithAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.create("c", 2)
+		l.stop("c")
+		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
+		l.start("c")
+		l.awaitOutdated("c", 2)
 	})
 }
 
