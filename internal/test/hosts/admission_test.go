@@ -283,7 +283,11 @@ func TestInterruptedDiscardIsRepeated(t *testing.T) {
 		"Goexit": func() error { runtime.Goexit(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+			keepsLog := func(c *raft.HostConfig) { // a snapshot would replace the old state in any case
+				admitAll(c)
+				c.SnapshotEntries = 1000
+			}
+			withLedgers(t, 3, keepsLog, func(t *testing.T, l *ledgers) {
 				l.begin(1, abc...)
 				l.put("c", 1, foreignLedger())
 				l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
