@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -93,8 +94,15 @@ func (e env) Log(note core.LogLine, _ error) {
 	n.world.Log(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})
 }
 
-func (e env) Warn(action string, _ error)             { e.n.world.Count(action) }
 func (e env) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+
+// Warn counts a warning. No simulated code panics on purpose, so a replica must not have recovered from that.
+func (e env) Warn(action string, err error) {
+	if strings.Contains(err.Error(), "panicked") {
+		e.n.judge.Failf("nothing panics", "%s: %s: %v", e.n.id, action, err)
+	}
+	e.n.world.Count(action)
+}
 
 // later calls do after a delay, unless the process has ended or left its disk by then.
 func (n *node) later(after time.Duration, do func()) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	iofs "io/fs"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -154,28 +155,32 @@ func (m *hostMachine) corruptRecords(random *rand.Rand) {
 	m.world.After(m.upTo(electionTimeout), m.start)
 }
 
-// tryBadStart starts a host on a copy of the disk, with another ID or without its log.
+// tryBadStart starts a host on a copy of the disk, with another ID, with nodes among its groups, or without its log.
 func (m *hostMachine) tryBadStart(seed uint64) {
 	if m.shared != nil || m.count(func(n *node) bool { return n.last > 0 }) == 0 {
 		return
 	}
-	s, disk := m.hostSettings(), m.disk.CrashClone(vfs.CrashKeep, 0)
-	if s.FS = disk; seed%2 == 0 {
+	s, disk := m.hostSettings(), m.copyDisk()
+	s.FS = disk
+	switch {
+	case seed%3 == 0:
 		s.ID = "other"
 		m.requireRefusal(s, "the directory of another host", func(err error) bool { return err != nil })
-		return
+	case seed%3 == 1:
+		for group := range 1 + seed%2 {
+			putAll(disk, map[string][]byte{nodeDir + "/" + firstSegment: nil}, fmt.Sprint(hostDir, "/groups/", 100+group))
+		}
+		m.requireRefusal(s, "nodes among its groups", func(err error) bool { return errors.Is(err, iofs.ErrExist) })
+	case len(m.groupDirs()) > 0:
+		names, err := disk.List(hostDir)
+		for _, name := range names {
+			err = errors.Join(err, disk.Remove(hostDir+"/"+name))
+		}
+		if err != nil {
+			panic(err)
+		}
+		m.requireRefusal(s, "groups without their log", store.IsDamage)
 	}
-	if len(m.groupDirs()) == 0 {
-		return
-	}
-	names, err := disk.List(hostDir)
-	for _, name := range names {
-		err = errors.Join(err, disk.Remove(hostDir+"/"+name))
-	}
-	if err != nil {
-		panic(err)
-	}
-	m.requireRefusal(s, "groups without their log", store.IsDamage)
 }
 
 func (m *hostMachine) requireRefusal(s host.Settings, what string, isRight func(error) bool) {

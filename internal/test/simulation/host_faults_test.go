@@ -159,7 +159,7 @@ func (h hostInjector) Operate(f sim.Fault) {
 	case sim.Unmount:
 		m.startWithoutDirectory(f.For, random)
 	case sim.OlderCopy:
-		m.copyDirectory(f.For)
+		m.copyDirectory(f.For, random.IntN(2) == 0)
 	case sim.BlockApply:
 		n.isBlocked = true
 		h.world.After(f.For, func() { n.isBlocked = n.isBlocked && h.faultsOver })

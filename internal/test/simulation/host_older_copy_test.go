@@ -21,28 +21,34 @@ type olderCopy struct {
 	noticedIn int      // the last process that has noticed; 0: none
 }
 
-// copyDirectory copies the directory of a host, and its durable states. It starts the host from that copy after a time.
-func (m *hostMachine) copyDirectory(after time.Duration) {
+// copyDirectory copies the directory of a host, and starts the host from that copy after a time. Its durable states go
+// back with it, or stay ahead of their logs.
+func (m *hostMachine) copyDirectory(after time.Duration, withStates bool) {
 	if m.isSettled() {
 		image := m.image()
-		m.world.After(after, func() { m.startFromCopy(image) })
+		m.world.After(after, func() { m.startFromCopy(image, withStates) })
 	}
 }
 
 // startFromCopy restarts a host from an older copy, once that lacks entries and its groups can spare the host.
-func (m *hostMachine) startFromCopy(image directoryImage) {
+func (m *hostMachine) startFromCopy(image directoryImage, withStates bool) {
 	switch {
 	case m.faultsOver:
 		return
 	case m.olderCopy != nil || !m.isSettled() || !m.hasOutgrown(image) || !m.mayWipe():
-		m.world.After(heartbeatInterval, func() { m.startFromCopy(image) })
+		m.world.After(heartbeatInterval, func() { m.startFromCopy(image, withStates) })
 		return
 	}
+	present := m.image()
 	m.wipe()
 	m.mount(image)
 	for i, n := range m.replicas {
-		n.kept, n.isOutdated = image.replicas[i].kept, n.durable.Incarnation > 0
-		n.formerDisks = nil
+		n.isOutdated, n.formerDisks = n.durable.Incarnation > 0, nil
+		if n.kept = present.replicas[i].kept; withStates {
+			n.kept = image.replicas[i].kept
+		} else if n.kept != nil && n.kept.Index > n.last {
+			m.world.Count("older copies with a state ahead of its log")
+		}
 	}
 	started := new(olderCopy)
 	for _, other := range m.machines {

@@ -48,7 +48,7 @@ type bitFlip struct {
 // not be synced, and damage to the last durable one looks like a torn write.
 func (m injector) Corrupt(i int, seed uint64) {
 	n, random := m.node(i), rand.New(rand.NewPCG(seed, 3))
-	if m.faultsOver || !m.settings.repairs || n.driver == nil || n.isUnsound() || n.snapshotCorrupted {
+	if m.faultsOver || n.driver == nil || n.isUnsound() || n.snapshotCorrupted {
 		return
 	}
 	files := n.disk.Files()
@@ -92,10 +92,38 @@ func (n *node) noteDamage(what string, random *rand.Rand) {
 	if !store.IsDamage(n.scrub()) {
 		n.judge.Failf("scrubbing finds damage", "%s overlooks byte %d of %s", n.id, len(f.prefix)-1, f.name)
 	}
-	if random.IntN(4) == 0 {
+	switch random.IntN(8) {
+	case 0, 1:
 		n.scheduleRestart()
+	case 2, 3:
+		n.stopOverDamage(random)
 	}
 	n.keepScrubbing()
+}
+
+// stopOverDamage restarts a plain node in order, once it knows of its damage. It then saves its state, unless it cannot
+// capture or write that.
+func (n *node) stopOverDamage(random *rand.Rand) {
+	if n.host != nil || n.frozen {
+		return
+	}
+	_ = env{n}.CheckFiles(context.Background(), 0) // noteDamage has checked the result
+	n.later(n.upTo(heartbeatInterval), func() {
+		if n.driver == nil || n.frozen || n.faultsOver {
+			return
+		}
+		before := n.dependencyFaults
+		switch random.IntN(4) {
+		case 0:
+			n.failing = failingCapture
+		case 1:
+			n.noFiles, n.working = true, true
+		}
+		n.world.Count("nodes stopped over their damage")
+		n.stop()
+		n.failing, n.noFiles, n.working = before.failing, before.noFiles, false
+		n.start()
+	})
 }
 
 // toggle flips the bit, or flips it back.
@@ -237,7 +265,7 @@ func (s *simulation) mayBeRepaired(damaged *node) bool {
 		}
 		return 2*working > votes && s.isQuorum(one, works)
 	}
-	return slices.ContainsFunc(s.nodes, isGood) && s.canElect(works) &&
+	return s.settings.repairs && slices.ContainsFunc(s.nodes, isGood) && s.canElect(works) &&
 		!slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool { return !isEnough(one) })
 }
 

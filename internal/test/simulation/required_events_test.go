@@ -59,7 +59,7 @@ var requiredRareEvents = []string{
 	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused", "durable states that a crash left in a trial",
 	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
-	"restores that met a read error", "recoveries cut short",
+	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.
@@ -99,4 +99,5 @@ var requiredRareHostEvents = []string{
 	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
+	"older copies with a state ahead of its log", "starts refused over nodes among its groups",
 }

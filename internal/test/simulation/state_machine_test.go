@@ -85,7 +85,7 @@ func (m *stateMachine) checkLoaded() {
 
 func (m *stateMachine) Snapshot() ([]byte, error) {
 	m.checkUsable("takes a snapshot")
-	m.hasView = m.node.running.Capture != nil
+	m.hasView = m.node.running != nil && m.node.running.Capture != nil // a replica that stops captures without a task
 	return json.Marshal(m.state())
 }
 
