@@ -14,6 +14,7 @@ type MembershipView struct {
 	IsCurrent bool // this node has the configuration of a living leader
 	IsMissed  bool // its cluster has lately called another disk of this node
 	IsLeaving bool // a leader is about to confirm the removal of this node
+	HasLeft   bool // this disk has recorded that it belongs to no member
 
 	WithholdsState     bool // it may differ from the majority's
 	MayBeCopy          bool // see [Core.claimedName]
@@ -40,7 +41,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s.Follows = c.hasLeaderContact && now < max(c.leaderContact, d.lastPulse())+c.settings.ElectionTimeout
 	s.IsCurrent = c.role == proto.Leader || s.Follows && d.reconfiguration.announced == c.configuration.Index
 	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil
-	s.IsLeaving = s.Follows && c.belonged && !s.Counts
+	s.IsLeaving, s.HasLeft = s.Follows && c.belonged && !s.Counts, c.removed
 	for _, met := range c.learned.KnownMembers {
 		if met.ID == c.settings.ID {
 			s.WasKnown = proto.DisksDiffer(met.Incarnation, c.settings.Incarnation)

@@ -89,10 +89,11 @@ func (d *Driver) StartClock(now time.Duration) {
 // AbandonedDisk returns the disk that the log names for this node, if the node gave that up as an older
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
 func (c *Core) AbandonedDisk() uint64 {
-	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin {
+	named := c.configuration.Origins[c.settings.ID].Disk
+	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin || !proto.DisksDiffer(named, c.settings.Incarnation) {
 		return 0
 	}
-	return c.configuration.Origins[c.settings.ID].Disk
+	return named
 }
 
 // HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.

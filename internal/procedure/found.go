@@ -93,9 +93,9 @@ func (p *foundCluster) searchName(m *StepContext) Action {
 }
 
 // confirmMember ends the call on a node that belongs to the cluster of the list. The node waits while a leader may be
-// adding it again, or may still take its removal back.
+// adding it again, or may still take its removal back. A newcomer's configuration may be older than its addition.
 func (p *foundCluster) confirmMember(m *StepContext) Action {
-	isKnown := m.Configuration.Index > 0 && m.IsSettled && (m.IsCurrent || !m.Follows)
+	isKnown := m.Configuration.Index > 0 && m.IsSettled && (m.IsCurrent || m.HasLeft && !m.Follows)
 	switch {
 	case m.Counts:
 		return Finish{}
