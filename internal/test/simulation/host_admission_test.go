@@ -34,6 +34,11 @@ func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
 	return n.machine.resume(), nil
 }
 
+// hasOldState reports whether the state machine belongs to an earlier replica, and only waits to be discarded.
+func (n *node) hasOldState() bool {
+	return len(n.formerDisks) > 0 && !slices.Contains(n.formerDisks, n.durable.Incarnation)
+}
+
 // checkDiscard requires that the group does not count on the replica whose state is about to be discarded.
 func (n *node) checkDiscard() {
 	if n.kept == nil || n.kept.Index == 0 || n.hasTombstone {

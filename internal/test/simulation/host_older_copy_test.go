@@ -44,9 +44,9 @@ func (m *hostMachine) startFromCopy(image directoryImage, withStates bool) {
 	m.mount(image)
 	for i, n := range m.replicas {
 		n.isOutdated, n.formerDisks = n.durable.Incarnation > 0, nil
-		if n.kept = present.replicas[i].kept; withStates {
-			n.kept = image.replicas[i].kept
-		} else if n.kept != nil && n.kept.Index > n.last {
+		n.kept = image.replicas[i].kept
+		if newer := present.replicas[i].kept; !withStates && newer != nil && newer.Index > n.last && !newer.isPartial && newer.Foreign == nil {
+			n.kept = newer // only its own directory records that a state is partial or on trial
 			m.world.Count("older copies with a state ahead of its log")
 		}
 	}

@@ -63,10 +63,10 @@ func (n *node) tend() {
 	}
 }
 
-// isNeeded reports whether the group keeps a place for the host, and knows it with another incarnation.
+// isNeeded reports whether the group keeps a place for the host, which is vacant or names another incarnation.
 func (n *node) isNeeded() bool {
 	slot := n.members.committed.Slot(n.id)
-	return slot.ID != "" && slot.Disk != n.durable.Incarnation && n.mayBelong(n)
+	return slot.ID != "" && (slot.IsVacant || slot.Disk != n.durable.Incarnation) && n.mayBelong(n)
 }
 
 // usualPeers returns the other members, or the founders while the group or this founder has not begun. A founder with

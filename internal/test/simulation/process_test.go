@@ -133,7 +133,7 @@ func (e env) BeginDisk() {
 		}
 	})
 	n.countStart()
-	if m := n.machine; m.tried != nil && !m.isPartial {
+	if m := n.machine; m.tried != nil && !m.isPartial && !n.hasOldState() {
 		m.checkUsable("starts")
 	}
 	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1, Text: n.name})
