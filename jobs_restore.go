@@ -28,14 +28,15 @@ func (n *Node) interruptJobs(ctx context.Context) (resume func()) {
 	n.mu.Unlock()
 
 	var caller *runningJob
+	own := goroutineName()
 	for _, job := range jobs {
-		if hasEnded := job.mayMisread.Swap(true); !hasEnded && job.goroutine == goroutineName() {
+		if hasEnded := job.mayMisread.Swap(true); !hasEnded && job.goroutine == own {
 			caller = job
 		} else {
 			job.end()
 		}
 	}
-	n.awaitJobs(ctx, slices.DeleteFunc(jobs, func(job *runningJob) bool { return job.goroutine == goroutineName() }))
+	n.awaitJobs(ctx, slices.DeleteFunc(jobs, func(job *runningJob) bool { return job.goroutine == own }))
 
 	return func() {
 		isTrying := caller != nil && slices.Contains(n.Status().Causes, CauseRestoring) // a trial outlasts a cancelled call

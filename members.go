@@ -68,7 +68,7 @@ const (
 // sooner than two election timeouts after its start, so that a cluster that knows it can reach it first.
 //
 // One caller is enough. Calls with equal lists, in any order, all return nil, also after the cluster has
-// changed, restarted or got another name. On a node whose log shows its removal the error is [ErrRemoved].
+// changed, restarted or got another name. On a node that knows of its removal the error is [ErrRemoved].
 // Of different lists that share a node at most one succeeds, and the others fail with [ErrWrongCluster]. So does
 // a list with a node of another cluster, or with a waiting node that has another Config.Cluster.
 //

@@ -109,8 +109,8 @@ func (r *Replica) endWork(cause error) {
 	r.returnShare()
 }
 
-// Release drops a disk that was served, and may block. It saves the state first if the files are damaged. It reports whether the state machine can continue with
-// another disk, which it cannot if it was interrupted in the middle of a change.
+// Release drops a disk that was served, and may block. It saves the state first if the files are damaged. It reports
+// whether the state machine can continue with another disk, which it cannot if it was interrupted in the middle of a change.
 func (r *Replica) Release() (isIntact bool) {
 	if err := r.receiving.receiver.Close(); err != nil {
 		r.env.Warn("could not keep what has arrived of a snapshot", err)

@@ -60,7 +60,7 @@ func TestFoundWaitsOnANewcomerThatHasLostItsLeader(t *testing.T) {
 		c := foundNamed(t, new(string))
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		c.wipe("c")
-		c.compactAll("a")
+		c.snapshotForNewcomer("a")
 		c.dropEntriesAfterSnapshot("c")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("c")))
 		c.awaitSnapshotOn("c")
@@ -89,7 +89,7 @@ func TestRemovedNodeKeepsItsDiskWhileItIsAddedAgain(t *testing.T) {
 		c.kill("c")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("c")))
 		time.Sleep(convergeTime) // until the leader keeps no log for it
-		c.compactAll("a")
+		c.snapshotForNewcomer("a")
 		c.dropEntriesAfterSnapshot("c")
 		c.start("c")
 		c.awaitSnapshotOn("c")
@@ -102,8 +102,8 @@ func TestRemovedNodeKeepsItsDiskWhileItIsAddedAgain(t *testing.T) {
 	})
 }
 
-// compactAll has a leader take a snapshot that a newcomer needs.
-func (c *cluster) compactAll(id raft.NodeID) {
+// snapshotForNewcomer has a leader compact its log, so that a newcomer needs its snapshot.
+func (c *cluster) snapshotForNewcomer(id raft.NodeID) {
 	c.t.Helper()
 	require.NoError(c.t, c.node(id).Tune(func(config *raft.Config) { config.TrailingEntries = 1 }))
 	for range 3 {
@@ -126,7 +126,7 @@ func (c *cluster) dropEntriesAfterSnapshot(id raft.NodeID) {
 func (c *cluster) awaitSnapshotOn(id raft.NodeID) {
 	c.t.Helper()
 	c.eventually(convergeTime, "a snapshot to be installed", func() bool { return c.node(id).Status().SnapshotIndex > 0 })
-	time.Sleep(heartbeat)
+	time.Sleep(heartbeat) // until the log records it
 }
 
 func TestFoundRecognizesItsListAfterRenames(t *testing.T) {

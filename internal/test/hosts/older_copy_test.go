@@ -148,6 +148,23 @@ func TestOlderCopyIsRepairedInAllGroups(t *testing.T) {
 	})
 }
 
+// stopOnOlderCopy starts c from a copy that lacks a command of group 1, and stops it once it has given up group 2.
+func (s *site) stopOnOlderCopy() {
+	s.t.Helper()
+	older := filepath.Join(s.root, "older")
+	s.stop("c")
+	require.NoError(s.t, os.CopyFS(older, os.DirFS(s.hostDir("c"))))
+	s.start("c")
+	s.propose(1, "second")
+	s.awaitEqual(1, abc...)
+	s.stop("c")
+	require.NoError(s.t, os.RemoveAll(s.hostDir("c")))
+	require.NoError(s.t, os.Rename(older, s.hostDir("c")))
+	s.start("c")
+	s.awaitOutdated("c", 2)
+	s.stop("c")
+}
+
 func TestRecoveryMakesAReplicaOfAnOlderCopyRunAgain(t *testing.T) {
 	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
@@ -156,19 +173,8 @@ func TestRecoveryMakesAReplicaOfAnOlderCopyRunAgain(t *testing.T) {
 		s.makeLeader(1, "a")
 		s.create("c", 2, "c")
 		s.propose(2, "only here")
-		older := filepath.Join(s.root, "older")
-		s.stop("c")
-		require.NoError(t, os.CopyFS(older, os.DirFS(s.hostDir("c"))))
-		s.start("c")
-		s.propose(1, "second")
-		s.awaitEqual(1, abc...)
-		s.stop("c")
-		require.NoError(t, os.RemoveAll(s.hostDir("c")))
-		require.NoError(t, os.Rename(older, s.hostDir("c")))
-		s.start("c")
-		s.awaitOutdated("c", 2)
+		s.stopOnOlderCopy()
 
-		s.stop("c")
 		_, err := raft.RecoverCluster(s.groupPath("c", 2), member("c"))
 		require.NoError(t, err)
 		s.start("c")
@@ -239,17 +245,7 @@ func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
 		s.start(abc...)
 		s.found(2)
 		s.makeLeader(1, "a")
-		older := filepath.Join(s.root, "older")
-		s.stop("c")
-		require.NoError(t, os.CopyFS(older, os.DirFS(s.hostDir("c"))))
-		s.start("c")
-		s.propose(1, "second")
-		s.awaitEqual(1, abc...)
-		s.stop("c")
-		require.NoError(t, errors.Join(os.RemoveAll(s.hostDir("c")), os.Rename(older, s.hostDir("c"))))
-		s.start("c")
-		s.awaitOutdated("c", 2)
-		s.stop("c")
+		s.stopOnOlderCopy()
 
 		found, err := raft.VerifyDataDir(s.groupPath("c", 2))
 		require.NoError(t, err)
