@@ -108,6 +108,15 @@ func (d *Driver) needsRestore() bool {
 	return d.applied < c.log.compacted.Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.snapshot.Index
 }
 
+// highestStoredIndex returns a bound on the index that a DurableStateMachine has on its disk. An interrupted restore may
+// have stored that of the snapshot.
+func (d *Driver) highestStoredIndex() proto.Index {
+	if d.compaction.isPartial {
+		return d.core.snapshot.Index
+	}
+	return max(d.applied, d.kept)
+}
+
 // hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, or a
 // backup that is only being tried.
 func (d *Driver) hidesState() bool {

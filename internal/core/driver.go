@@ -132,7 +132,7 @@ type ApplyTask struct {
 	Capture *CaptureTask  // if not nil
 	Trial   *RestoreCall  // if not nil
 
-	Replaces proto.Index // with Restore: what is applied before it
+	Replaces proto.Index // with Restore: the highest index that the state before it may have stored
 
 	First, Last proto.Index
 	Entries     proto.Entries    // all of them; empty: the applier reads them
@@ -652,7 +652,7 @@ func (d *Driver) schedule(now time.Duration) {
 	case d.core.isInstalling() && d.core.hasRestoredSnapshot(): // the index in that state does not fit the old log
 	case d.needsRestore():
 		d.compaction.fresh, d.compaction.restoring = false, d.core.snapshot.Index
-		d.applying, d.work.Apply = true, &ApplyTask{Restore: d.core.snapshot, Replaces: d.applied}
+		d.applying, d.work.Apply = true, &ApplyTask{Restore: d.core.snapshot, Replaces: d.highestStoredIndex()}
 	case d.compaction.isPartial:
 	case d.scheduleChecksum(now):
 	case d.mayCapture() && d.needsCapture(now):

@@ -83,7 +83,7 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 // unsyncedRestore is a complete restore whose record is still on the disk. A Sync may lag, so only an index that the
 // earlier state did not have shows that it covers the restore. AppliedIndex cannot help: it may load the state anew.
 type unsyncedRestore struct {
-	replaces    proto.Index // what was applied before
+	replaces    proto.Index // see [core.ApplyTask]
 	hasCommands bool        // commands have followed the restore
 }
 

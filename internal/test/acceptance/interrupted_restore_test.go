@@ -23,6 +23,15 @@ type piecemeal struct {
 	stalls    atomic.Bool // a restore waits in the middle until its context ends
 	isStalled atomic.Bool
 	asked     atomic.Int32 // calls of AppliedIndex
+	lags      atomic.Bool  // nothing more reaches the disk, and Sync says so
+}
+
+func (m *piecemeal) Sync() (index raft.Index, err error) {
+	if !m.lags.Load() {
+		return m.durableMachine.Sync()
+	}
+	m.with(func(m *durableMachine) { index = m.durable.Applied })
+	return index, nil
 }
 
 func (m *piecemeal) AppliedIndex() (raft.Index, error) {
@@ -37,6 +46,10 @@ func (m *piecemeal) CaptureSnapshot() (raft.SnapshotView, error) {
 
 func (m *piecemeal) RestoreFrom(ctx context.Context, r io.Reader) error {
 	state, err := io.ReadAll(r)
+	if err == nil && m.lags.Load() {
+		m.with(func(m *durableMachine) { m.current = durableState{}; err = json.Unmarshal(state, &m.current) })
+		return err
+	}
 	if err != nil || !m.stalls.Load() {
 		return errors.Join(err, m.Restore(state))
 	}
@@ -155,6 +168,24 @@ func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first attempt has stored the index of the snapshot, so that index does not show that the second one is durable.
+func TestRepeatedRestoreIsRecordedWhileSyncLags(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c, m := leaveBehind(t, withShortLog(directories(t)))
+		c.takeSnapshot("a")
+		interruptRestore(c, m)
+		m.lags.Store(true)
+		c.start("c")
+		had := c.awaitEqual()
+		c.stop("c")
+		m.crash()
+		m.lags.Store(false)
+		c.start("c")
+		c.awaitApplied(had...)
+	})
 }
 
 // With sessions the log is compacted by snapshots, which need no Sync.
