@@ -222,7 +222,8 @@ type ChecksumView interface {
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command whose effect is present, or 0 if there is
 	// none. Run calls it once, and again after each repair, see Config.Repair. [Node.Restore] calls it
-	// while it tries a backup, for the index in that state. Its result is ignored after a restore that was interrupted.
+	// while it tries a backup, for the index in that state, and a [Host] to see that a new state is empty.
+	// Its result is ignored after a restore that was interrupted.
 	AppliedIndex() (Index, error)
 
 	// Sync makes durable what was applied or restored, and returns the index up to which everything is

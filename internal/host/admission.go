@@ -37,16 +37,28 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	if !isNew || !t.isUncounted() {
 		switch m, err := open(false); {
 		case errors.Is(err, iofs.ErrNotExist), err != nil && isNew && !isOfSystem(err): // an application may refuse to open a state that it lacks
-		case isNew && t.origin != byCall && !m.HasState(t.directory): // the caller may keep the state machine that it finds
 		case err != nil:
 			return m, err
+		case isNew && t.origin != byCall && m.CheckEmpty(t.directory) == nil: // the caller may keep the state machine that it finds
 		default:
 			t.label.hasOldState, t.reopen = true, open
 			return m.Concealed(), nil
 		}
 	}
 	t.label.hasOldState = false
-	return open(true)
+	return t.openEmpty(open)
+}
+
+// openEmpty has the application discard the state. One that stays would later pass for the replica's own, or for the
+// proof that the host's log has lost entries.
+func (t *Tenant) openEmpty(open OpenFunc) (replica.MachineFuncs, error) {
+	m, err := open(true)
+	if err == nil {
+		if err = m.CheckEmpty(t.directory); err != nil {
+			err = fmt.Errorf("raft: on host %s, Open with isNew has not returned an empty state for group %d: %w", t.host.settings.ID, t.Group, err)
+		}
+	}
+	return m, err
 }
 
 // isOfSystem reports whether an error comes from the operating system or from a deadline, as for a lock that is held or
@@ -134,7 +146,7 @@ func (t *Tenant) discardOldState() bool {
 		}
 	}()
 	var m replica.MachineFuncs
-	if m, err = t.reopen(true); err != nil {
+	if m, err = t.openEmpty(t.reopen); err != nil {
 		return false
 	}
 	t.label.hasOldState = false

@@ -12,8 +12,9 @@ import (
 // is damage. It looks for the proof itself, because the replica that a leader calls may not run.
 //
 // A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
-// leader nothing else shows that the log has gone back. That doubt spares a replica that is alone in its group: it
-// can mislead no other member, and none has a better copy.
+// leader nothing else shows that the log has gone back. A replica that seems alone in its group is not
+// spared, because the lost entries may have added members. Only a host whose log names no peer at all goes on, because
+// no repair could bring its replicas back.
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
 type identity struct {
@@ -51,7 +52,7 @@ func (h *Host) checkAcknowledged(beat *proto.Heartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.outdated[group].covers(s) { // otherwise it is no news, and the replicas that have begun since are sound
-		h.markOutdated(fmt.Sprintf("in group %d it has acknowledged entry %d to %s, and its log ends at %d", group, beat.Match, beat.From, last), proto.SortedKeys(h.tenants))
+		h.markOutdated(fmt.Sprintf("in group %d it has acknowledged entry %d to %s, and its log ends at %d", group, beat.Match, beat.From, last))
 	}
 }
 
@@ -61,17 +62,16 @@ func (t *Tenant) reportOlderCopy(finding error) {
 	s, _ := h.stored(t.Group)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.outdated[t.Group].disk == s.Incarnation { // it is no news, even if the replica was recovered since
-		return
-	}
-	groups := slices.DeleteFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool { return group != t.Group && h.isLone(group) })
-	if len(groups) > 1 { // its own mark records that the others have had theirs
-		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)), groups)
+	isNews := h.outdated[t.Group].disk != s.Incarnation // even if the replica was recovered since
+	hasPeers := slices.ContainsFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool { return !h.isLone(group) })
+	if isNews && hasPeers && len(h.tenants) > 1 { // its own mark records that the others have had theirs
+		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))
 	}
 }
 
-// markOutdated ends the use of the present replicas of some groups. The marks are written before any save that follows. mu is held.
-func (h *Host) markOutdated(proof string, groups []proto.GroupID) {
+// markOutdated ends the use of the present replicas. The marks are written before any save that follows. mu is held.
+func (h *Host) markOutdated(proof string) {
+	groups := proto.SortedKeys(h.tenants)
 	for _, group := range groups {
 		if s, _ := h.stored(group); s.Incarnation != 0 {
 			h.outdated[group] = identity{s.Incarnation, s.Fingerprint}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
@@ -11,14 +12,17 @@ import (
 // A new replica on a host may have to wait for its admission while the state machine still holds the state of an
 // earlier one. Package host decides when that is discarded.
 
-// HasState reports whether the state machine may keep something that its replica could not rebuild. Only a
+// CheckEmpty returns an error if the state machine may keep something that its replica could not rebuild. Only a
 // DurableStateMachine does. dir is that of a new replica.
-func (m MachineFuncs) HasState(dir Directory) bool {
+func (m MachineFuncs) CheckEmpty(dir Directory) error {
 	if !m.isDurable() {
-		return false
+		return nil
 	}
 	applied, isPartial, err := m.guarded().keptState(dir.FS, dir.Path+store.SnapshotsDir)
-	return applied > 0 || isPartial || err != nil
+	if applied > 0 || isPartial {
+		err = fmt.Errorf("the state machine has applied entry %d, or holds a part of a snapshot", applied)
+	}
+	return err
 }
 
 var errOldState = errors.New("the replica has not been admitted, and has no state yet")

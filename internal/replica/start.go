@@ -42,7 +42,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	snapshots := store.SnapshotsOf(storage)
 	d, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
-	if errors.Is(err, proto.ErrOlderCopy) && r.settings.ReportOlderCopy != nil {
+	if errors.Is(err, errAheadOfLog) && r.settings.ReportOlderCopy != nil {
 		r.settings.ReportOlderCopy(err)
 	}
 	if err != nil {
@@ -212,6 +212,8 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	return d, nil
 }
 
+var errAheadOfLog = errors.New("one of them is another node's, or has lost something")
+
 // aheadOfLog returns the error for a state machine that has applied more than the log holds.
 func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto.Index) error {
 	for _, file := range snapshots.Files.List() {
@@ -220,8 +222,7 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 				id, applied, last, store.DiskError(file.Err))
 		}
 	}
-	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: "+
-		"one of them is another node's, or has lost something", id, applied, last)
+	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: %w", id, applied, last, errAheadOfLog)
 	if last > core.FoundingIndex { // its last write may be damaged, which looks like a torn one
 		return proto.WithSentinel(err, proto.ErrOlderCopy)
 	}

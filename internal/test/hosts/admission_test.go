@@ -308,6 +308,17 @@ func TestInterruptedDiscardIsRepeated(t *testing.T) {
 	}
 }
 
+func TestAdmittedReplicaStopsIfOpenKeepsTheOldState(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: admitAll, open: firstIsDurable().open}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		time.Sleep(electionTimeout)
+		f.wipe("c")
+		f.eventually("the replica has stopped", func() bool { return f.has("c", 1) && f.node("c", 1).Err() != nil })
+		require.ErrorContains(t, f.node("c", 1).Err(), "has not returned an empty state")
+	})
+}
+
 func TestAdmitSeesTheSettingsOfOpen(t *testing.T) {
 	t.Parallel()
 	checksToken := func(c *raft.HostConfig) {

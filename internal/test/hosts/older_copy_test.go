@@ -218,17 +218,21 @@ func TestHeartbeatsThatProveNothingStopNoReplica(t *testing.T) {
 	})
 }
 
-// No leader of group 1 is left that would notice.
-func TestStateAheadOfItsLogShowsAnOlderCopy(t *testing.T) {
-	t.Parallel()
+// firstIsDurable gives group 1 state machines that outlast the directories of their hosts.
+func firstIsDurable() options {
 	kept := map[raft.NodeID]*ledger{"a": {}, "b": {}, "c": {}, "d": {}, "e": {}}
-	firstIsDurable := func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+	return options{open: func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if group == 1 {
 			return kept[id], nil
 		}
 		return r, nil
-	}
-	inBubble(t, 5, options{open: firstIsDurable}, func(t *testing.T, f *fleet) {
+	}}
+}
+
+// No leader of group 1 is left that would notice.
+func TestStateAheadOfItsLogShowsAnOlderCopy(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, firstIsDurable(), func(t *testing.T, f *fleet) {
 		f.rollBack()
 		f.crash("d", "e")
 		f.start("c", "b")
@@ -263,7 +267,7 @@ func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
 func TestStateAheadOfItsLogGivesUpAReplicaWithAnEmptyLog(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
+		l.begin(1, "c")
 		l.create("c", 2)
 		l.stop("c")
 		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
@@ -272,16 +276,70 @@ func TestStateAheadOfItsLogGivesUpAReplicaWithAnEmptyLog(t *testing.T) {
 	})
 }
 
-func TestStateAheadOfItsLogSparesAReplicaThatIsAlone(t *testing.T) {
+// Group 3 had one member when the copy was made, and has grown since.
+func TestStateAheadOfItsLogGivesUpAReplicaThatSeemsAlone(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.begin(2, abc...)
-		l.begin(3, "c")
-		l.stop("c")
-		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
-		l.start("c")
-		l.awaitOutdated("c", 2)
-		l.propose(3, "6")
+	inBubble(t, 3, firstIsDurable(), func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.create("c", 3, "c")
+		f.propose(3, "first")
+		time.Sleep(electionTimeout)
+		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
+		for _, id := range []raft.NodeID{"a", "b"} {
+			require.NoError(t, f.leading(3).AddVoter(f.context(), member(id)))
+		}
+		f.propose(1, "second")
+		time.Sleep(electionTimeout)
+		f.crash(abc...)
+		f.machines["c"].disk = older
+		f.start("c")
+		f.awaitOutdated("c", 3)
+	})
+}
+
+// The copy was made while the durable replica waited to be added.
+func TestStateAheadOfAnEmptyLogShowsAnOlderCopy(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, firstIsDurable(), func(t *testing.T, f *fleet) {
+		for _, id := range abc {
+			f.create(id, 2, abc...)
+		}
+		f.propose(2, "first")
+		f.awaitEqual(2, abc...)
+		f.makeLeader(2, "a")
+		f.create("d", 1, "d")
+		f.create("c", 1)
+		time.Sleep(electionTimeout)
+		f.crash("b")
+		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
+		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
+		f.propose(1, "second")
+		f.propose(2, "second")
+		time.Sleep(electionTimeout)
+		f.crash("a", "c", "d")
+		f.machines["c"].disk = older
+		f.start("c")
+		f.requireNothingLost()
+	})
+}
+
+// A new replica has acknowledged nothing, so a state that Open has failed to discard says nothing about the log.
+func TestStateAheadOfANewReplicaStopsNoOther(t *testing.T) {
+	t.Parallel()
+	keeps := func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 2 {
+			return foreignLedger(), nil
+		}
+		return r, nil
+	}
+	inBubble(t, 3, options{open: keeps}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		time.Sleep(convergeTime)
+		_, err := f.host("c").Create(f.context(), 2, peers("c"))
+		require.ErrorContains(t, err, "has applied entry 3")
+		f.makeLeader(1, "c")
+		f.crash("c")
+		f.start("c")
+		f.makeLeader(1, "c")
 	})
 }

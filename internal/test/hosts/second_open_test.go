@@ -38,6 +38,26 @@ func TestHealedReplicaAsksTheAdmitOfItsStateMachine(t *testing.T) {
 	})
 }
 
+func TestCreateKeepsAStateThatTheSystemCannotOpen(t *testing.T) {
+	t.Parallel()
+	for _, founders := range [][]raft.NodeID{abc, nil} {
+		withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+			l.begin(1, abc...)
+			l.network.Isolate("c")
+			l.swapDisk("c", vfs.NewMemory())
+			l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+				if isNew {
+					return nil
+				}
+				return &fs.PathError{Op: "open", Path: "LOCK", Err: fs.ErrPermission}
+			})
+			_, err := l.host("c").Create(l.context(), 1, peers(founders...))
+			require.ErrorIs(t, err, fs.ErrPermission)
+			require.Equal(t, written, l.of("c", 1).seen())
+		})
+	}
+}
+
 func TestStateOutlivesAPassingErrorOfOpen(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{&fs.PathError{Op: "open", Path: "LOCK", Err: fs.ErrPermission}, context.DeadlineExceeded} {
