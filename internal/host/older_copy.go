@@ -13,7 +13,7 @@ import (
 //
 // A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
 // leader nothing else shows that the log has gone back. A replica that seems alone in its group is not
-// spared, because the lost entries may have added members. Only a host whose log names no peer at all goes on, because
+// spared, because the lost entries may have added members. Only a host that has no peer in any group goes on, because
 // no repair could bring its replicas back.
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
@@ -86,13 +86,15 @@ func (h *Host) markOutdated(proof string) {
 	}
 }
 
-// isLone reports whether the log of a group has configurations, and none with two members.
+// isLone reports whether the last configuration in the log of a group has one member.
 func (h *Host) isLone(group proto.GroupID) bool {
 	s, _ := h.stored(group)
-	return len(s.Configurations) > 0 && !slices.ContainsFunc(s.Configurations, func(entry proto.ConfigurationEntry) bool {
-		c, err := proto.DecodeConfiguration(entry.Index, entry.Data)
-		return err != nil || len(c.Members)+len(c.Vacancies) > 1
-	})
+	if len(s.Configurations) == 0 {
+		return false
+	}
+	last := s.Configurations[len(s.Configurations)-1]
+	c, err := proto.DecodeConfiguration(last.Index, last.Data)
+	return err == nil && len(c.Members)+len(c.Vacancies) == 1
 }
 
 // abortIfOutdated has an outdated replica stop, or ask for a repair. The host's mu is held.
