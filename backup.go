@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/backup"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 // Backup writes a consistent copy of the state to w: everything that this node has applied when Backup is called,

@@ -15,8 +15,8 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/scrub"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/scrub"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // hostedHome is the [home] of one run of a replica on a [Host].

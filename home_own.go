@@ -11,8 +11,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // ownHome is the [home] of a node that has its own storage and its own transport.

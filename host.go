@@ -9,9 +9,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/engine/logging"
 	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/host"
-	"github.com/raft/raft/internal/logging"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 )

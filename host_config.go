@@ -9,7 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // GroupID names one of the groups of a [Host], on all hosts that have a replica of it. Any number will do. Group 0 may

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raft/raft/internal/engine/workpool"
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/rpc"
-	"github.com/raft/raft/internal/scrub"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/workpool"
+	"github.com/raft/raft/internal/store/scrub"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/transport/rpc"
 )
 
 // hostWorkers are the goroutines that a Host has for all its replicas. They decide nothing.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/faultnet"
+	"github.com/raft/raft/internal/transport/faultnet"
 )
 
 // MemoryNetwork connects the nodes of one process, for tests. It can fail like a real network: it

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/raft/raft/internal/faultnet"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport/faultnet"
 )
 
 // memoryTransport connects one run of a node to a [MemoryNetwork]. The fields below running are

@@ -3,8 +3,8 @@ package raft
 import (
 	"time"
 
-	"github.com/raft/raft/internal/meter"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/replica/meter"
 )
 
 // Metrics is what a node has counted since its start. It is a copy. Indexes, the leader and the lag

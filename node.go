@@ -13,12 +13,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/logging"
+	"github.com/raft/raft/internal/engine/logging"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/scrub"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/scrub"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it

@@ -91,7 +91,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/logging"
+	"github.com/raft/raft/internal/engine/logging"
 	proto "github.com/raft/raft/internal/proto"
 )
 

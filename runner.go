@@ -4,8 +4,8 @@ import (
 	"runtime"
 	"sync/atomic"
 
+	"github.com/raft/raft/internal/engine/workpool"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/workpool"
 )
 
 // runner provides the goroutines for the turns of a loop and for its applier.

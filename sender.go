@@ -8,7 +8,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/rpc"
+	"github.com/raft/raft/internal/transport/rpc"
 )
 
 // sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes are

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/session"
 )
 
 // Session is a client of the cluster whose commands are executed once each, however often they are

@@ -15,9 +15,9 @@ import (
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/session"
-	"github.com/raft/raft/internal/stepped"
+	"github.com/raft/raft/internal/sim/stepped"
 )
 
 // The defaults and limits of a Config, and its conversion into the settings of a replica.

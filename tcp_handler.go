@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/rpc"
+	"github.com/raft/raft/internal/transport/rpc"
 )
 
 // tcpHandler makes the requests that a [Handler] serves.

@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/rpc"
-	"github.com/raft/raft/internal/sockets"
+	"github.com/raft/raft/internal/transport/rpc"
+	"github.com/raft/raft/internal/transport/sockets"
 	"github.com/raft/raft/internal/wire"
 )
 

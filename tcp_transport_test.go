@@ -21,8 +21,8 @@ import (
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport/rpc"
 	"github.com/raft/raft/internal/wire"
 )
 

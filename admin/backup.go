@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // catchUpTimeout is how long a backup waits for its node to catch up with the leader's commit index.

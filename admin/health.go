@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // serveHealth fails only if a restart can help. A node that is starting, or has no leader, is healthy.

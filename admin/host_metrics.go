@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // renderHostMetrics has no series for a single group. It shares those of a node that make sense as sums.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // maxRows bounds the groups that the page lists.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // serveMetrics waits for a turn of the event loop, and never for a disk or a peer.

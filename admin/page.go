@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/raft/raft/internal/pagestyle"
+	"github.com/raft/raft/internal/ops/pagestyle"
 )
 
 //go:embed page

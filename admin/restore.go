@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 const restorePath = "/restore"

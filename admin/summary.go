@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // summary is what the page shows of the cluster.

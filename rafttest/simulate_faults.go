@@ -2,7 +2,7 @@ package rafttest
 
 import (
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // faultKinds are the faults that a plan may have.

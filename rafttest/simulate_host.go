@@ -9,8 +9,8 @@ import (
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/stepped"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/sim/stepped"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 var convert = stepped.Convert.(func(raft.Config, raft.StateMachine) stepped.Settings)

@@ -20,7 +20,7 @@ async function requestBackup(flags = []) {
   }
 }
 
-// isComplete walks the parts of a backup to the last one. Package internal/backup defines the format.
+// isComplete walks the parts of a backup to the last one. Package internal/store/backup defines the format.
 // A proxy can make a truncated response look complete.
 async function isComplete(blob) {
   const headBytes = 12, kindEnd = 3;

@@ -9,7 +9,7 @@ import (
 	"net/url"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 const backupSummary = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // fromBestNode takes the backup of the first node that has every acknowledged write. If none has a

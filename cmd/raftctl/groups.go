@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // defaultRows is how many groups a table has without -n.

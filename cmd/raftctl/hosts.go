@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // scope says what a command works on.

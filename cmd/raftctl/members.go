@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // otherClusterTimeout is how long to wait for a slow address if all members serve and -timeout is not given.

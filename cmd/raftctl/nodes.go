@@ -15,7 +15,7 @@ import (
 	"unicode"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/health"
+	"github.com/raft/raft/internal/ops/health"
 )
 
 // probeGrace is how long other addresses may take once a running node has answered. After that a command

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 const restorePath = "/restore"

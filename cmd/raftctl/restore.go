@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 func (t *tool) openInput(name string) (io.ReadCloser, error) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/proto/quorum"
 )
 
 // Members compare their states. From time to time the leader appends a mark. Each member applies the log up to

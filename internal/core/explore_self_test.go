@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/proto/quorum"
 	"github.com/raft/raft/internal/test/testenv"
 )
 

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/raft/raft/internal/crc32c"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 // raftLog is the log as the core sees it. It knows the term of every entry that it keeps. The entries from

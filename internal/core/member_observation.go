@@ -5,7 +5,7 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/proto/quorum"
 )
 
 // A leader watches a member for a short while, for a caller that has to decide something about it.

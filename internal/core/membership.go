@@ -8,7 +8,7 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/proto/quorum"
 )
 
 // configurationProposed makes the leader append a configuration that plannedChange has returned.

@@ -9,8 +9,8 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // Clusters whose nodes keep their state in files, on disks that lose power.

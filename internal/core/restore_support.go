@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raft/raft/internal/crc32c"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 // Only the leader tries a backup, and a member that cannot restore it stops. So each member must understand the entries

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/session"
 	"github.com/raft/raft/internal/store"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // Snapshots in the rig. Work on their files stays pending until the test runs it, and an unanswered chunk times

@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // The times of every rig.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // How scripts write messages, logs and states: each in one line, which is read

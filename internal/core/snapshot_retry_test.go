@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // afterFailedSnapshot returns a rig whose node b has applied 20 entries, and has failed once to take a snapshot.

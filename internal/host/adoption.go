@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // The host's side of an adoption, whose steps package recovery lists.

@@ -3,7 +3,7 @@ package host
 import (
 	"time"
 
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // Sleepers do not touch the disk, so their host watches it for them.

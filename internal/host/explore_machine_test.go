@@ -10,9 +10,9 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/stepped"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/sim/stepped"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // What a raft.Host adds to package host, without goroutines. It decides nothing.

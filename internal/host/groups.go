@@ -7,7 +7,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Create returns the tenant of a group, and starts one unless it is opening or serving. That one asks peers to admit it,

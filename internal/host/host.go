@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raft/raft/internal/host/pulse"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/pulse"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // Host is an open directory of many groups. Its methods may be called from any goroutine.

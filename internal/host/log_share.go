@@ -2,7 +2,7 @@ package host
 
 import (
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // How the groups divide LogBytes. Once three quarters are used, the logs that are longer than the average are compacted

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // A replica has no log in its directory. A log among the groups is that of a node, such as a restored one. A host

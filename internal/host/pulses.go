@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raft/raft/internal/host/pulse"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/pulse"
 	"github.com/raft/raft/internal/replica"
 )
 

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/raft/raft/internal/budget"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/replica/budget"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Tenant is one run of a group's replica on a host. Its env calls these methods, in this order:

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/meter"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // writer gathers the saves of all replicas while a write is under way, and makes the next write of them. It has no timer.

@@ -9,7 +9,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // steppedClock is an environment that only tells the time.

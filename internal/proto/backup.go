@@ -3,7 +3,7 @@ package raft
 import (
 	"slices"
 
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/wire"
 )
 

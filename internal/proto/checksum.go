@@ -3,8 +3,8 @@ package raft
 import (
 	"slices"
 
-	"github.com/raft/raft/internal/crc32c"
 	"github.com/raft/raft/internal/wire"
+	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 // Each member computes the checksum of a large run of entries once. The leader does so when it appends the run,
@@ -49,10 +49,10 @@ func (e Entries) part() (p wire.Part) {
 }
 
 // SummedAppend is an AppendEntries that passes the checksums of its entries to its frame. It
-// implements SummedMessage of internal/rpc.
+// implements SummedMessage of internal/transport/rpc.
 type SummedAppend struct{ *AppendEntries }
 
-// AppendSummed implements SummedMessage of internal/rpc. It leaves out the bodies of large entries.
+// AppendSummed implements SummedMessage of internal/transport/rpc. It leaves out the bodies of large entries.
 func (m SummedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
 	c := newEncoder(dst, "AppendEntries")
 	part := m.Entries.part()
@@ -66,7 +66,7 @@ func (m SummedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.P
 	return dst, part, err
 }
 
-// AppendLeftOut implements SummedMessage of internal/rpc.
+// AppendLeftOut implements SummedMessage of internal/transport/rpc.
 func (m SummedAppend) AppendLeftOut(pieces [][]byte) [][]byte {
 	for _, r := range m.Entries.runs {
 		pieces = append(pieces, r.Body)

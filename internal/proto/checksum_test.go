@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/crc32c"
-	"github.com/raft/raft/internal/rpc"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport/rpc"
 	"github.com/raft/raft/internal/wire"
+	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 // frameKind is an arbitrary kind of frame.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unique"
 
-	"github.com/raft/raft/internal/quorum"
+	"github.com/raft/raft/internal/proto/quorum"
 	"github.com/raft/raft/internal/wire"
 )
 

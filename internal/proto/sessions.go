@@ -3,7 +3,7 @@ package raft
 import (
 	"fmt"
 
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 )
 
 // SessionPlace mirrors the type of that name in package raft, which documents it.

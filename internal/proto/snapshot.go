@@ -5,7 +5,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 )
 
 // SnapshotMetadata describes what a snapshot covers.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quarantine"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/quarantine"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // An adoption moves the data of a node, the source, into a host. Both directories are locked, and each step is durable

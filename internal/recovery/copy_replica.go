@@ -10,10 +10,10 @@ import (
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quarantine"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/quarantine"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // How an adoption copies the data of a node. Only one batch of entries, or one buffer of a file, is in memory at a time.

@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Survivor describes the data directory of a node that is not running.

@@ -15,8 +15,8 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // place is where the data of a replica is: the directory of a node, or one group in the directory of a host.

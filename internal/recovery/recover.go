@@ -10,9 +10,9 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quarantine"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/quarantine"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // RecoverDir first checks the directory without changing it, and opens it for writing only if

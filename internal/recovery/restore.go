@@ -6,13 +6,13 @@ import (
 	"io"
 	iofs "io/fs"
 
-	"github.com/raft/raft/internal/backup"
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/backup"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // OpenBackup returns the state in a backup or in a snapshot, and what belongs to it.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/backup"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 const restoredDir = "volume/data"

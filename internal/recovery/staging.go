@@ -9,9 +9,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // A restore fills an empty data directory, all or nothing. It works inside the directory, which

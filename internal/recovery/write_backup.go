@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 // WriteBackup writes a backup of a state without sessions. It refuses a last entry that no cluster can continue.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/backup"
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 // maxSpoolBytes bounds the memory of a backup.

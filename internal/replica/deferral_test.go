@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/meter"
 )
 
 // loneCaller is the leader a, whose followers and whose clock a test plays.

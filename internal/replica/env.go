@@ -7,7 +7,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // These aliases let an Env use the types of package core without importing it.

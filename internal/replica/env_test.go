@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // manualEnv is an [Env] that keeps the work until a test does it.

@@ -1,9 +1,9 @@
 package replica
 
 import (
-	"github.com/raft/raft/internal/budget"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/budget"
 )
 
 // maxFoundings is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups

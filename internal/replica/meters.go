@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/meter"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/meter"
 	"github.com/raft/raft/internal/store"
 )
 

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/budget"
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/budget"
 )
 
 // A replica steps its procedures in its turns, and carries out their actions.

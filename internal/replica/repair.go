@@ -12,10 +12,10 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/quarantine"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/quarantine"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // What a replica does to its data directory for the procedures of a repair. Only jobs call what may block.

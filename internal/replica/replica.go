@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
 )
 

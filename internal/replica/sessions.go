@@ -8,7 +8,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // journal is a state machine that records its commands. It refuses those that begin with "no".

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/budget"
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica/budget"
 )
 
 // Budgets are what the replicas of a host share. The pools are separate, so that local callers cannot starve

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/budget"
+	"github.com/raft/raft/internal/replica/budget"
 )
 
 func TestElectionsWithCallersLeaveEveryFourthPlaceToOthers(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
+	"github.com/raft/raft/internal/proto/session"
 )
 
 // Probe lets the simulation check a replica's state from outside this package, and take the steps

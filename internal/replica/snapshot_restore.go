@@ -9,10 +9,10 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/session"
-	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // How the applier restores a snapshot. A DurableStateMachine keeps whatever part it has restored, and its index says

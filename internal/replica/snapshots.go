@@ -8,8 +8,8 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // executeSnapshotWork hands out the work on snapshots.

@@ -10,9 +10,9 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A leader tries the state of a backup before the cluster commits to it, because a state that the state machine

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raft/raft/internal/pagestyle"
+	"github.com/raft/raft/internal/ops/pagestyle"
 )
 
 // Trace records a run for display: the states of the nodes, each message, the faults and the timeline. A nil trace

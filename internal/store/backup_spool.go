@@ -3,8 +3,8 @@ package store
 import (
 	"fmt"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 // CreateSpoolFile makes the file for a backup with a slow destination. There is one at a time,

@@ -4,12 +4,12 @@ import (
 	"errors"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
-// DiskStorage is the [Storage] in a node's data directory: a log of internal/wal that also holds
+// DiskStorage is the [Storage] in a node's data directory: a log of internal/store/wal that also holds
 // the hard state.
 type DiskStorage struct {
 	log       *wal.Log

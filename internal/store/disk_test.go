@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // openTestStorage opens a storage in which equal calls lead to equal files.

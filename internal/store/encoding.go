@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/wire"
 )
 

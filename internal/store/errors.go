@@ -6,12 +6,12 @@ import (
 	iofs "io/fs"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
-// DiskError converts an error of internal/wal to the error that users know.
+// DiskError converts an error of internal/store/wal to the error that users know.
 func DiskError(err error) error {
 	if err == nil {
 		return nil // allocate nothing

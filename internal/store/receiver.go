@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // SnapshotReceiver stores the chunks of a snapshot that arrive. It is used by one goroutine.

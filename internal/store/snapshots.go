@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/snapshot"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // SnapshotsDir is where a data directory has its snapshots.

@@ -6,9 +6,9 @@ import (
 	"math"
 	"sync"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/backup"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // StagedState is the state of a backup in a temporary file beside the snapshots, where it can be read more than

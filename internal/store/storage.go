@@ -2,8 +2,8 @@ package store
 
 import (
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // Storage mirrors the type of that name in package raft, which documents it.

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // BeginTrial durably keeps the state in a view, which it closes.

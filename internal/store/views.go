@@ -10,7 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/snapshot"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // StateView is the view of a state that is in memory as a whole.

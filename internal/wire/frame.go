@@ -49,7 +49,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/crc32c"
+	"github.com/raft/raft/internal/wire/crc32c"
 )
 
 // The limits of a frame's length field.

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 // Nodes with data directories.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // disk is a MemoryStorage that can be slow, hang and fail. It outlives the

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // keysFor returns how many keys make a state of so many percent of a volume.

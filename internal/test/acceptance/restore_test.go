@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/backup"
+	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/test/testenv"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // volumeCluster is a cluster whose data directories lie on small volumes in memory.

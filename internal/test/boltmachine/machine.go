@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // values is the only bucket. Its sequence number is the index of the last command.

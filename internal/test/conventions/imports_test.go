@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// mayImport says which packages of this module each package may import. Names are relative to internal,
-// and "raft" is the root. docs/design.md has the picture. Tests may import anything.
+// mayImport says which packages of this module each package may import, by the last element of their paths.
+// docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
 	"raft":      "host replica procedure recovery store proto stepped backup faultnet guard logging meter rpc scrub session sockets vfs wal wire workpool",
 	"host":      "replica pulse store proto budget meter vfs wal wire",
@@ -37,19 +37,16 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":          "raft backup health pagestyle",
-	"cmd/raftctl":    "raft backup health",
-	"health":         "raft proto quorum",
-	"rafttest":       "raft stepped proto sim vfs test/testenv",
-	"test/mutants":   "test/testenv",
-	"test/testhosts": "raft vfs",
+	"admin":     "raft backup health pagestyle",
+	"raftctl":   "raft backup health",
+	"health":    "raft proto quorum",
+	"rafttest":  "raft stepped proto sim vfs testenv",
+	"mutants":   "testenv",
+	"testhosts": "raft vfs",
 }
 
 func shortName(dir string) string {
-	if dir == "." || dir == "" {
-		return "raft"
-	}
-	return strings.TrimPrefix(dir, "internal/")
+	return path.Base(path.Join(modulePath, dir))
 }
 
 // Imports point one way, and the table allows none that is not needed. Examples import only public packages.
@@ -62,9 +59,9 @@ func TestImportsFollowTheTable(t *testing.T) {
 		from := shortName(path.Dir(name))
 		for _, imported := range parseFile(t, name).imports() {
 			dir, isOurs := strings.CutPrefix(imported, modulePath)
-			switch to := shortName(strings.TrimPrefix(dir, "/")); {
+			switch to := shortName(dir); {
 			case !isOurs:
-			case strings.HasPrefix(from, "examples/"):
+			case strings.HasPrefix(name, "examples/"):
 				assert.NotContains(t, dir, "/internal/", name)
 			default:
 				assert.True(t, slices.Contains(strings.Fields(mayImport[from]), to), "%s may not import %s", name, to)

@@ -15,12 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/quarantine"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/quarantine"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
 )
 
 var crashModes = []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashTear, vfs.CrashScatter}

@@ -20,8 +20,8 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
 func TestMain(m *testing.M) {

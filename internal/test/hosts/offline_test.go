@@ -15,8 +15,8 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/vfs"
 )
 
 // flipIn damages a text in the files below a directory that have an extension.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // rollBack has c acknowledge a command in each of the groups 1 and 2, and stops it on a disk that lacks both. Only a has

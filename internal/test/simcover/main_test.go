@@ -15,7 +15,7 @@ func blocks(name string, executed, missed int) string {
 }
 
 var enough = "mode: count\n" + blocks("internal/core/log.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) +
-	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0) + blocks("internal/pulse/mail.go", 1, 0)
+	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0) + blocks("internal/host/pulse/mail.go", 1, 0)
 
 func TestOnlySelectedFilesCount(t *testing.T) {
 	var out strings.Builder
@@ -40,7 +40,7 @@ func TestBlockCountsOnceIfAnyTestExecutesIt(t *testing.T) {
 }
 
 func TestEveryPatternMustMatch(t *testing.T) {
-	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/", "internal/pulse/"} {
+	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/", "internal/host/pulse/"} {
 		err := check(io.Discard, strings.ReplaceAll(enough, name, "internal/renamed/"))
 		require.ErrorContains(t, err, "matches no file")
 		require.ErrorContains(t, err, patterns[i])

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/backup"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/backup"
 )
 
 // Backup does what raft.Node.Backup does, and checks the result.

@@ -11,7 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // The simulation runs replicas, which are all of a node but its goroutines, sockets and kernel. Their files are on

@@ -6,7 +6,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Wipe erases the disk of a member. The member returns with Join, or with its settings as a founder.

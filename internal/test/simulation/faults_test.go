@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // injector implements [sim.Machines]. It ignores faults once their phase has ended.

@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // What must hold for a host, besides what the judges of its groups check.

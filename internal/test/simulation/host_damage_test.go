@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A host loses data only if each of its groups can spare it.

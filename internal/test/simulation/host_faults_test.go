@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // hostFaults are the kinds of faults that runs of hosts have.

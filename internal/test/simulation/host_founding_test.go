@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // loseSoleFounder ends some runs. A group that one host has founded gets another voter. Then all hosts restart, the founder

@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // Operators create, stop, move and delete replicas. They never give up more replicas than a group can spare.

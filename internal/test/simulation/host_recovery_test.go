@@ -6,7 +6,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/host"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // An operator recovers one group on a stopped host, deletes its replicas on the others, and adds these hosts again.

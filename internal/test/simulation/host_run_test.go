@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A run of hosts has several groups on the same machines. Each group is a [simulation] with a judge, an oracle and

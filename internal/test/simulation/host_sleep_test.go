@@ -6,7 +6,7 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // scheduleLulls makes the clients of a group pause from time to time, so that faults find it asleep.

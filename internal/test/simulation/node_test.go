@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // node is a machine with a disk and a clock, and the process that may run on it.

@@ -14,7 +14,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
-	"github.com/raft/raft/internal/vfs"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A durable machine restores in steps, as a database does, and so does any machine in the trial of a backup. The

@@ -11,8 +11,8 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/vfs"
-	"github.com/raft/raft/internal/wal"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // This file is what a Node adds to its replica, with the judge's bookkeeping. It starts and ends a process, and

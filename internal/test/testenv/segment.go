@@ -2,7 +2,7 @@ package testenv
 
 import "encoding/binary"
 
-// DurableBytes returns how much of a segment is known to be durable, according to the format in internal/wal.
+// DurableBytes returns how much of a segment is known to be durable, according to the format in internal/store/wal.
 // The last batch of a log does not count: it is being written, or only records that the log was closed.
 func DurableBytes(segment []byte) int {
 	const header, head, seal = 112, 40, 6

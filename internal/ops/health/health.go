@@ -1,0 +1,205 @@
+// Package health sums up the readiness of all members for the live page and for raftctl.
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/quorum"
+)
+
+// State is the health of a cluster in one word.
+type State string
+
+const (
+	Healthy  State = "healthy"
+	Degraded State = "degraded" // it accepts writes, but something needs attention
+	Down     State = "down"     // it accepts no writes, as far as the reporting node can tell
+)
+
+// Report is the health of a cluster, as one node sees it.
+type Report struct {
+	State    State                  `json:"state"`
+	Headline string                 `json:"headline"`
+	Advice   string                 `json:"advice"`
+	Unready  map[raft.NodeID]string `json:"unready"` // by member, why it cannot serve
+
+	// AllServe is true if all members serve the same state. Some may have damaged files or a full disk, or fail to take snapshots.
+	AllServe bool `json:"-"`
+}
+
+// Of returns the report of the node with the status own, given the result of its ClusterStatus.
+func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions) Report {
+	t := newTally(members, options)
+	r := Report{State: Down, Unready: t.reasons}
+	switch needed := quorum.Majority(t.voters); {
+	case HasStopped(own):
+		r.Headline = fmt.Sprintf("%s has stopped", own.ID)
+		r.Advice = "The cluster may be fine: ask another member. The log of this node says why it stopped."
+	case len(members) == 0:
+		r.Headline = fmt.Sprintf("%s knows no members yet", own.ID)
+		r.Advice = "Ask another member, or add this node to the cluster."
+	case t.leader.ID == "":
+		r.Headline, r.Advice = t.ofVoters(t.running, "runs", "run")+", and none leads", t.adviceWithoutLeader(own)
+		if t.running < needed {
+			r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.running, "runs", "run"), needed)
+		}
+		if follower := followerOfUnreachedLeader(own, members); follower.ID != "" && t.voters-t.unable >= needed {
+			r.State, r.Headline = Degraded, fmt.Sprintf("%s does not reach the leader %s, which %s follows", own.ID, follower.Leader, follower.ID)
+			r.Advice = fmt.Sprintf("If it lasts, repair the link between %s and %s.", own.ID, follower.Leader) + stopNoOther
+		}
+	case t.unable > 0 && t.voters-t.unable < needed:
+		r.Headline = fmt.Sprintf("%s, %d are needed", t.ofVoters(t.voters-t.unable, "can store entries", "can store entries"), needed)
+		r.Advice = t.adviceForUnready()
+	default:
+		r = t.withQuorum()
+	}
+	return r
+}
+
+// withQuorum returns the report for a cluster whose leader can commit.
+func (t tally) withQuorum() Report {
+	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
+	switch full, failing := t.byCause[raft.CauseDiskFull], t.byCause[raft.CauseSnapshotFailed]; {
+	case len(t.foreign) > 0:
+		r.Headline += ", and there is a second cluster"
+		r.Advice = "Another cluster answers for " + list(t.foreign) + ". " + KeepOneCluster + ". Or correct Peers."
+	case t.isSplit:
+		r.Headline += ", and their states differ"
+		r.Advice = "No majority agrees. Find out why the state machine is not deterministic."
+	case len(t.reasons) > 0:
+		if r.Advice = t.adviceForUnready(); t.ready == t.voters {
+			r.Headline += ", but not " + list(slices.Collect(maps.Keys(t.reasons)))
+		}
+		if t.ready < t.voters || len(t.byCause[raft.CauseNotVoting]) > 0 {
+			r.Advice += stopNoOther
+		}
+	case len(t.damaged) > 0:
+		r.Headline += ", and files are damaged"
+		r.AllServe, r.Advice = true, "Files of "+list(t.damaged)+" are damaged. Repair them, and check the hardware."
+	case len(full) > 0:
+		r.Headline += ", and disks are full"
+		r.AllServe, r.Advice = true, fmt.Sprintf(roomAdvice, list(full))
+	case len(failing) > 0:
+		r.Headline += ", and snapshots fail"
+		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
+	case slices.Contains(t.leader.Causes, raft.CausePeerRefused): // the leader's alone, because a follower keeps this cause until that member calls it
+		r.Headline += ", and the leader refuses a node"
+		r.AllServe, r.Advice = true, fmt.Sprintf("A second process may use the ID of a member. Read the reason of %s, and stop that process.", t.leader.ID)
+	default:
+		r.AllServe, r.State = true, Healthy
+	}
+	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) || slices.Contains(t.leader.Causes, raft.CauseDiskFull) {
+		r.State = Down
+	}
+	return r
+}
+
+// KeepOneCluster is the advice for nodes that have become two clusters.
+const KeepOneCluster = "Keep one cluster. For each node of the other, " + proto.DiscardData + " and let it join"
+
+const (
+	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
+	roomAdvice     = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
+	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
+	stopNoOther    = " Stop no other member meanwhile."
+)
+
+// remedies are for causes that do not pass by themselves, in order of urgency.
+var remedies = []struct {
+	cause  raft.Cause
+	advice string
+}{
+	{raft.CauseDiskStalled, diskAdvice},
+	{raft.CauseDiskFull, roomAdvice},
+	{raft.CauseSnapshotFailed, snapshotAdvice},
+	{raft.CauseApplyStalled, "Apply does not return on %s. Find out why from a goroutine dump, then restart the process."},
+	{raft.CauseNotAdmitted, "The last request to join has failed on %s. If it lasts, read the reason and check Config.Admit."},
+	{raft.CauseNoLeader, "No leader is known on %s. If it lasts, repair the link to the leader."},
+}
+
+// adviceForUnready says what to do about the members that are not ready, while there is a leader.
+func (t tally) adviceForUnready() string {
+	var advice []string
+	if len(t.diverged) > 0 {
+		advice = append(advice, "The state of "+list(t.diverged)+" differs from the majority's. "+
+			"Find the cause, then "+proto.DiscardData+" and its state, and add it again.")
+	}
+	if len(t.unreachable) > 0 {
+		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")
+	}
+	rest := slices.DeleteFunc(slices.Clone(t.waiting), func(id raft.NodeID) bool { return slices.Contains(t.diverged, id) })
+	for _, remedy := range remedies {
+		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.byCause[remedy.cause], id) }
+		if ids := slices.DeleteFunc(slices.Clone(rest), lacksCause); len(ids) > 0 {
+			advice = append(advice, fmt.Sprintf(remedy.advice, list(ids)))
+			rest = slices.DeleteFunc(rest, func(id raft.NodeID) bool { return !lacksCause(id) })
+		}
+	}
+	if len(rest) > 0 {
+		advice = append(advice, "Wait for "+list(rest)+". If it lasts, read the reason.")
+	}
+	return strings.Join(advice, " ")
+}
+
+func (t tally) adviceWithoutLeader(own raft.Status) string {
+	switch stalled := t.byCause[raft.CauseDiskStalled]; {
+	case len(t.byCause[raft.CauseMajorityLost]) > 0:
+		return `A majority of the voters has lost its data. Bring those disks back, or see "raftctl help recover".`
+	case t.running < quorum.Majority(t.voters) && len(t.unreachable) > 0:
+		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. `+
+			`If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)
+	case len(stalled) > 0:
+		return fmt.Sprintf(diskAdvice, list(stalled))
+	default:
+		return "Wait for the election. If it lasts, read the reasons of the voters."
+	}
+}
+
+// followerOfUnreachedLeader returns the status of another member that follows a leader in the latest term,
+// if that leader has not answered. Otherwise it returns the zero value.
+func followerOfUnreachedLeader(own raft.Status, members []raft.MemberStatus) raft.Status {
+	for _, m := range members {
+		s := m.Status
+		refutes := func(other raft.MemberStatus) bool { return other.Status.Term > s.Term || other.Status.ID == s.Leader }
+		if s.Leader != "" && s.ID != own.ID && !slices.ContainsFunc(members, refutes) {
+			return s
+		}
+	}
+	return raft.Status{}
+}
+
+func list(ids []raft.NodeID) string {
+	var names []string
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		names = append(names, string(id))
+	}
+	return strings.Join(names, ", ")
+}
+
+// Leader returns the status of the leader of the latest term, or the zero value.
+func Leader(members []raft.MemberStatus) (leader raft.Status) {
+	for _, m := range members {
+		if m.Status.Role == raft.Leader && m.Status.Term > leader.Term {
+			leader = m.Status
+		}
+	}
+	return leader
+}
+
+// HasStopped reports whether the status is that of a stopped node.
+func HasStopped(s raft.Status) bool { return slices.Contains(s.Causes, raft.CauseStopped) }
+
+// HasDiverged reports whether the node's state is known to differ from the majority's.
+func HasDiverged(s raft.Status) bool {
+	return s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID)
+}
+
+// IsEmpty reports whether a member runs without data. It matches the error's text, because JSON loses the type.
+func IsEmpty(m raft.MemberStatus) bool {
+	return m.Err != nil && strings.Contains(m.Err.Error(), string(m.Member.ID)+" has no data")
+}

@@ -1,0 +1,64 @@
+package snapshot
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/store/vfs"
+)
+
+func TestUsageCountsEachFileOnce(t *testing.T) {
+	disk := vfs.NewMemory()
+	s := open(t, disk, smallOptions(1))
+	usage := func() Usage {
+		var total int64
+		u := s.Usage(func() {
+			for _, content := range disk.Files() {
+				total += int64(len(content))
+			}
+		})
+		require.Equal(t, total, u.Newest+u.Older+u.Unfinished)
+		return u
+	}
+	require.Zero(t, usage())
+	mustTake(t, s, at(10), at(20))
+	whole := Usage{Newest: s.List()[0].Size, Older: s.List()[1].Size}
+	require.Equal(t, whole, usage())
+
+	w, err := take(s, at(30), false)
+	require.NoError(t, err)
+	written := usage().Unfinished
+	require.Positive(t, written)
+	remote := newRemoteFile(t, at(40), 1)
+	r, err := s.Receive(remote.Info)
+	require.NoError(t, err)
+	require.Equal(t, written+remote.Size, usage().Unfinished)
+	r.Abort()
+	require.NoError(t, w.Abort())
+	require.Equal(t, whole, usage())
+}
+
+func TestDropOlderKeepsTheSnapshotAndNewerOnes(t *testing.T) {
+	disk := vfs.NewMemory()
+	s := open(t, disk, smallOptions(1))
+	mustTake(t, s, at(10), at(20))
+	require.NoError(t, s.DropOlder(t.Context(), at(10)))
+	require.Error(t, s.DropOlder(t.Context(), at(30)), "it does not exist")
+	require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
+	require.NoError(t, s.DropOlder(t.Context(), at(20)))
+	require.Equal(t, namesOf(at(20)), fileNames(disk))
+	require.Equal(t, []ID{at(20)}, checkedIDs(t, s))
+	require.Equal(t, []ID{at(20)}, checkedIDs(t, open(t, disk.CrashClone(vfs.CrashKeep, 0), smallOptions(1))))
+}
+
+func TestDropOlderRemovesNothingForADamagedSnapshot(t *testing.T) {
+	disk := vfs.NewMemory()
+	s := open(t, disk, smallOptions(1))
+	mustTake(t, s, at(10), at(20))
+	require.NoError(t, disk.Corrupt(dir+"/"+fileName(at(20)), s.List()[0].Size/2, 1))
+	var corrupt *vfs.CorruptError
+	require.ErrorAs(t, s.DropOlder(t.Context(), at(20)), &corrupt)
+	require.NoError(t, check(s, at(10)))
+	require.Equal(t, Usage{Newest: s.List()[1].Size}, s.Usage(func() {}), "nothing can be dropped")
+}

@@ -1,0 +1,82 @@
+package wal
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// The batch may fit into the deleted segment, or need the next one.
+func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
+	for _, size := range []int{1, 2 << 10} {
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", inline(1<<10))
+		require.NoError(t, err)
+		require.NoError(t, log.CheckName())
+		require.NoError(t, disk.Remove(log.active().name))
+		require.ErrorAs(t, log.CheckName(), new(*CorruptError))
+		require.ErrorAs(t, log.Append(Batch{Runs: []Run{rawRun(1, 1, strings.Repeat("x", size))}}), new(*CorruptError))
+		require.Zero(t, log.Contents().Last)
+		require.Error(t, log.Close())
+	}
+}
+
+func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
+	for filled := uint64(0); filled < 40; filled += testenv.Size[uint64](12, 1) {
+		disk, options := vfs.NewMemory(), inline(256<<10)
+		options.Prewrite = true
+		log, _, err := Open(disk, "log", options)
+		require.NoError(t, err)
+		next := func(i uint64) Batch { return Batch{Runs: []Run{rawRun(1, i+1, strings.Repeat("x", 10<<10))}} }
+		for i := range filled {
+			require.NoError(t, log.Append(next(i)))
+		}
+		require.NoError(t, log.active().file.Truncate(0))
+		require.ErrorAs(t, log.Append(next(filled)), new(*CorruptError), "after %d batches", filled)
+		require.Error(t, log.Close())
+	}
+}
+
+// Spares and compacted segments hold no needed data.
+func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
+	for _, replace := range []bool{false, true} {
+		disk := vfs.NewMemory()
+		log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
+		require.NoError(t, err)
+		for i := uint64(1); i <= 40; i++ {
+			require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1, i, strings.Repeat("x", 300))}}))
+			log.background.Wait()
+			log.remover.Wait()
+			for name, content := range disk.Files() {
+				if strings.HasSuffix(name, spareSuffix) || i > 20 && strings.HasSuffix(name, segmentSuffix) && name != log.active().name {
+					require.NoError(t, disk.Remove(name))
+					if replace {
+						require.NoError(t, disk.Put(name, content))
+					}
+				}
+			}
+			require.NoError(t, log.Append(Batch{Compact: Position{i, 1}}))
+		}
+		require.NoError(t, log.Close())
+		log, contents, err := Open(disk, "log", Options{})
+		require.NoError(t, err)
+		require.EqualValues(t, 40, contents.Last.Index)
+		require.NoError(t, log.Close())
+	}
+}
+
+// BenchmarkCheckName is what each Append pays to notice a deleted file.
+func BenchmarkCheckName(b *testing.B) {
+	log := openReal(b, b.TempDir())
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := log.CheckName(); err != nil {
+			b.Fatal(err)
+		}
+	}
+	require.NoError(b, log.Close())
+}

@@ -1,0 +1,127 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/raft/raft/internal/store/vfs"
+)
+
+// How a log with Options.KeepsReserve shares a volume. The end of the active segment is a reserve: a batch
+// enters it only if no further file can be had. That space is allocated, so it outlasts a restart and
+// whatever other programs write.
+
+// ErrNoRoom is returned by Append, with Options.KeepsReserve, if the volume has no room for a batch. Nothing was
+// written, and the call may be repeated.
+var ErrNoRoom = errors.New("the log has no room")
+
+// Room describes the space of a log, in bytes. It is zero if the size of the volume is unknown.
+type Room struct {
+	vfs.Space
+	Files    int64 // all files of the log
+	Recycled int64 // those that MeasureRoom can release
+	Secured  int64 // batches of this size in all fit into allocated files
+	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
+	Segment  int64 // the size to which files grow at present
+
+	// Only of a Shared.
+	Entries int64 // a batch with entries is accepted up to this size
+	Dead    int64 // what cleaning can free
+}
+
+// reserveFor returns the size of the reserve on a volume.
+func (j *journal) reserveFor(total int64) int64 {
+	return min(max(total/128, 4<<10), firstSegmentBytes/4, j.options.SegmentBytes/16)
+}
+
+// SmallestSegment returns how much of a volume other files must leave free, so that the log can switch to
+// a new file and remove the old ones.
+func (j *journal) SmallestSegment(total int64) int64 { return 4 * j.reserveFor(total) }
+
+// SegmentLimit returns the largest size of a new file. Only whole files are freed, so small volumes get small ones.
+func (j *journal) SegmentLimit(s vfs.Space) int64 {
+	if !s.IsKnown() {
+		return j.options.SegmentBytes
+	}
+	size := s.Total / 32
+	if !j.options.evenSegments {
+		size = min(size, s.Free/8)
+	}
+	return min(max(size&^(4<<10-1), j.SmallestSegment(s.Total)), j.options.SegmentBytes)
+}
+
+// space returns the space of the volume, if the log cares for it.
+func (j *journal) space() vfs.Space {
+	if !j.options.KeepsReserve {
+		return vfs.Space{}
+	}
+	return j.fs.Space(j.dir)
+}
+
+// refusal returns the error of a batch for which no segment could be added.
+func (j *journal) refusal(err error) error {
+	if j.options.KeepsReserve && errors.Is(err, vfs.ErrNoSpace) {
+		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+	}
+	return err
+}
+
+// extraSpare is the number in the name of the spare that MeasureRoom makes. No segment has it.
+const extraSpare = math.MaxUint64
+
+// preparing is the value of journal.spareBytes while the spare is being made.
+const preparing = -1
+
+// MeasureRoom returns the room of the log. It first makes a spare if one is due and missing, because an earlier
+// attempt has found no space. With release it removes recycled files. It may be called from any goroutine, one at a time.
+func (j *journal) MeasureRoom(release bool) Room {
+	for release && j.room(vfs.Space{}).Recycled > 0 {
+		s, _ := j.claimRecycled()
+		_ = j.dropSpare(s) // the next Open removes what is left
+	}
+	space := j.space()
+	if !space.IsKnown() {
+		return Room{}
+	}
+	if size := min(j.missingSpare(), j.SegmentLimit(space)); size > 0 && size <= space.Free {
+		if s, err := j.makeSpare(extraSpare, size); err == nil { // otherwise the next call tries again
+			j.mu.Lock()
+			j.recycled = append(j.recycled, s)
+			j.mu.Unlock()
+			space = j.space()
+		}
+	}
+	return j.room(space)
+}
+
+// missingSpare returns the size of the spare that the log should have and lacks, or 0.
+func (j *journal) missingSpare() int64 {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	if s := j.active(); len(j.recycled) == 0 && j.spareBytes.Load() == 0 && s.filled > s.size/2 {
+		return 2 * s.size
+	}
+	return 0
+}
+
+func (j *journal) room(space vfs.Space) Room {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	next := max(0, j.spareBytes.Load())
+	r := Room{Space: space, Files: next, Reserve: j.reserveFor(space.Total), Segment: j.SegmentLimit(space)}
+	for _, s := range j.segments {
+		r.Files += s.size
+	}
+	for i := len(j.recycled) - 1; i >= 0; i-- { // in the order in which they are claimed
+		size := j.recycled[i].size
+		if r.Files += size; next == 0 {
+			next = size
+		} else {
+			r.Recycled += size
+		}
+	}
+	s := j.active()
+	r.Secured = max(s.size-s.filled, next-s.length()) - sealBytes // a batch never spans two files
+	return r
+}

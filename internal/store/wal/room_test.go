@@ -1,0 +1,168 @@
+package wal
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/store/vfs"
+)
+
+var keepingReserve = Options{Inline: true, KeepsReserve: true}
+
+// openOnVolume opens a log that keeps a reserve on a volume of a size.
+func openOnVolume(t *testing.T, size int64, options Options) (*Log, *vfs.Memory) {
+	disk := vfs.NewMemory()
+	disk.SetCapacity(size)
+	log, _, err := Open(disk, "log", options)
+	require.NoError(t, err)
+	return log, disk
+}
+
+func appendNext(log *Log, size int) error {
+	return log.Append(batchOf(log.Contents().Last.Index+1, size).batch)
+}
+
+// appendUntilFull appends entries of a size until one is refused, and returns how many bytes it has appended.
+func appendUntilFull(t *testing.T, log *Log, size int) (bytes int64) {
+	for {
+		if err := appendNext(log, size); err != nil {
+			require.ErrorIs(t, err, ErrNoRoom)
+			require.ErrorIs(t, err, vfs.ErrNoSpace)
+			return bytes
+		}
+		bytes += int64(size)
+	}
+}
+
+func fillVolume(t *testing.T, disk *vfs.Memory) {
+	require.NoError(t, disk.Put("filler", make([]byte, disk.Space("log").Free)))
+}
+
+func TestFilesAndReserveFitTheVolume(t *testing.T) {
+	for _, c := range []struct{ volume, reserve, segment int64 }{
+		{128 << 10, 4 << 10, 16 << 10},
+		{8 << 20, 64 << 10, 256 << 10},
+		{256 << 20, 128 << 10, 8 << 20},
+		{1 << 40, 128 << 10, 32 << 20},
+	} {
+		log, _ := openOnVolume(t, c.volume, keepingReserve)
+		room := log.MeasureRoom(false)
+		require.Equal(t, []int64{c.volume, c.reserve, c.segment}, []int64{room.Total, room.Reserve, room.Segment})
+		require.Equal(t, min(c.segment, firstSegmentBytes), room.Files)
+		require.Equal(t, c.volume-room.Files, room.Free)
+		require.NoError(t, log.Close())
+	}
+}
+
+func TestRoomIsUnknownWithoutASizeOrAReserve(t *testing.T) {
+	for size, options := range map[int64]Options{0: keepingReserve, 1 << 20: {Inline: true}} {
+		log, _ := openOnVolume(t, size, options)
+		require.Zero(t, log.MeasureRoom(true))
+		require.NoError(t, log.Close())
+	}
+}
+
+// Wherever the log stands in its file when another program fills the volume, the reserve is there after a crash.
+func TestD10ReserveOutlastsAFullVolume(t *testing.T) {
+	for entries := range 40 {
+		log, disk := openOnVolume(t, 256<<10, keepingReserve)
+		for range entries {
+			require.NoError(t, appendNext(log, 700))
+		}
+		disk = disk.CrashClone(vfs.CrashLose, 0)
+		fillVolume(t, disk)
+		log, _, err := Open(disk, "log", keepingReserve)
+		require.NoError(t, err)
+		room := log.MeasureRoom(false)
+		require.GreaterOrEqual(t, room.Secured, room.Reserve)
+		require.NoError(t, appendNext(log, int(room.Secured)-200), "after %d entries", entries)
+	}
+}
+
+func TestD10BatchWithoutRoomChangesNothing(t *testing.T) {
+	for _, isInline := range []bool{true, false} {
+		options := Options{Inline: isInline, KeepsReserve: true, Prewrite: true}
+		log, disk := openOnVolume(t, 256<<10, options)
+		require.Greater(t, appendUntilFull(t, log, 1000), int64(128<<10))
+		before := log.Contents()
+		require.ErrorIs(t, log.Append(Batch{State: []byte("vote"), Runs: batchOf(before.Last.Index+1, 64<<10).batch.Runs}), ErrNoRoom)
+		require.Equal(t, before, log.Contents())
+		_, found, err := Open(disk.CrashClone(vfs.CrashKeep, 0), "log", keepingReserve)
+		require.NoError(t, err)
+		require.Equal(t, before, found)
+
+		disk.SetCapacity(1 << 20)
+		require.NoError(t, appendNext(log, 64<<10))
+		require.NoError(t, log.Close())
+		_, found, err = Open(disk, "log", keepingReserve)
+		require.NoError(t, err)
+		require.Equal(t, before.Last.Index+1, found.Last.Index)
+	}
+}
+
+func TestCompactionFreesAFullVolume(t *testing.T) {
+	log, disk := openOnVolume(t, 256<<10, keepingReserve)
+	for range 100 {
+		require.NoError(t, appendNext(log, 1000))
+	}
+	fillVolume(t, disk)
+	require.NoError(t, log.Append(compactionTo(100, 1).batch))
+	require.Greater(t, log.MeasureRoom(false).Free, int64(100_000))
+}
+
+func TestMeasuringMakesAMissingSpare(t *testing.T) {
+	log, disk := openOnVolume(t, 256<<10, keepingReserve)
+	fillVolume(t, disk)
+	appendUntilFull(t, log, 1000)
+	require.Less(t, log.MeasureRoom(false).Secured, int64(1200))
+	require.NoError(t, disk.Remove("filler"))
+	room := log.MeasureRoom(false)
+	require.Greater(t, room.Secured, 3*room.Reserve)
+	require.Equal(t, room, log.MeasureRoom(true), "it makes one, and keeps it")
+
+	_, found, err := Open(disk.CrashClone(vfs.CrashKeep, 0), "log", keepingReserve)
+	require.NoError(t, err)
+	require.Equal(t, log.Contents(), found)
+	fillVolume(t, disk)
+	require.NoError(t, appendNext(log, int(room.Secured)-int(room.Reserve)-400))
+}
+
+func TestMeasuringReleasesRecycledFiles(t *testing.T) {
+	options := keepingReserve
+	options.SegmentBytes = 16 << 10
+	log, _ := openOnVolume(t, 1<<20, options)
+	for range 100 {
+		require.NoError(t, appendNext(log, 1000))
+	}
+	require.NoError(t, log.Append(compactionTo(100, 1).batch))
+	kept := log.MeasureRoom(false)
+	require.Equal(t, options.SegmentBytes, kept.Recycled)
+	released := log.MeasureRoom(true)
+	require.Equal(t, []int64{0, kept.Free + kept.Recycled, kept.Secured}, []int64{released.Recycled, released.Free, released.Secured})
+}
+
+// measuredFS counts the calls of Space.
+type measuredFS struct {
+	vfs.FS
+	calls int
+}
+
+func (f *measuredFS) Space(dir string) vfs.Space {
+	f.calls++
+	return f.FS.Space(dir)
+}
+
+func TestAppendMeasuresOnlyForANewFile(t *testing.T) {
+	disk := vfs.NewMemory()
+	disk.SetCapacity(1 << 30)
+	fs := &measuredFS{FS: disk}
+	log, _, err := Open(fs, "log", keepingReserve)
+	require.NoError(t, err)
+	fs.calls = 0
+	for log.Segments() == 1 {
+		require.Zero(t, fs.calls)
+		require.NoError(t, appendNext(log, 10_000))
+	}
+	require.Equal(t, 1, fs.calls)
+}

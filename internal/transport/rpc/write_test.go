@@ -1,0 +1,340 @@
+package rpc
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport/sockets"
+	"github.com/raft/raft/internal/wire"
+	"github.com/raft/raft/internal/wire/crc32c"
+)
+
+// The numbers on the wire never change.
+func TestFrameKinds(t *testing.T) {
+	assert.Equal(t, []int{0, 32, 64}, []int{kindAlive, kindResponse, kindError})
+}
+
+// The bytes of error frames and keep-alives are part of the protocol.
+func TestV1GoldenBytesOfFrames(t *testing.T) {
+	const file = "testdata/frames.txt"
+	frames := []struct {
+		name string
+		outgoing
+	}{
+		{"alive", outgoing{kind: kindAlive}},
+		{"error", outgoing{kind: kindError, id: 1000, code: 3, text: "raft: not the leader"}},
+		{"error, later code", outgoing{kind: kindError, id: 1 << 40, code: math.MaxUint16, text: strings.Repeat("t", 300)}},
+		{"error, zero", outgoing{kind: kindError}},
+	}
+	var lines []string
+	for _, f := range frames {
+		var w frameWriter
+		require.NoError(t, w.encode(&f.outgoing))
+		lines = append(lines, fmt.Sprintf("%s: %x", f.name, w.buffer))
+	}
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	want := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
+	require.Equal(t, want, lines)
+
+	for i, f := range frames[1:] {
+		_, digits, _ := strings.Cut(want[i+1], ": ")
+		data, err := hex.DecodeString(digits)
+		require.NoError(t, err)
+		body, _, err := wire.ReadFrame(bufio.NewReader(bytes.NewReader(data)), &wire.Gate{})
+		require.NoError(t, err)
+		kind, id, message, err := wire.ParseBody(body)
+		require.NoError(t, err)
+		assert.EqualValues(t, kindError, kind)
+		assert.Equal(t, f.id, id)
+		c := &conn{peer: "b", transport: &Transport{errs: &testErrors}}
+		answer, malformed := c.decodeResponse(&pendingCall{kind: kindHeartbeat}, kind, message)
+		require.NoError(t, malformed)
+		assert.Equal(t, &refusedError{"b", f.code, f.text}, answer)
+	}
+}
+
+// A sender of small requests never waits for the socket. The rest is written later, in order, and all of
+// it arrives. A queued call still times out.
+func TestSendersDoNotWaitForTheSocket(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t, 20*time.Second)
+	proxy := throughProxy(t, a, b)
+	b.handler.forward = func(_ context.Context, r *testMessage) (*testMessage, error) {
+		return &testMessage{Number: uint64(len(r.Data))}, nil
+	}
+	require.NoError(t, a.heartbeat(t, b))
+	c := a.connection(t, b, wire.PurposeControl)
+	if runtime.GOOS != "windows" {
+		require.NotNil(t, c.frames.direct)
+	}
+	proxy.each(func(link *proxyLink) { link.stalled.Store(true) })
+	const requests, size = 450, 32 << 10 // more than the socket buffers hold
+	responses := make([]testMessage, requests)
+	ends := make(chan error, requests)
+	for i := range requests {
+		call := &pendingCall{kind: kindForward, response: &responses[i], notify: func(err error) { ends <- err }, deadline: time.Now().Add(time.Hour)}
+		_, err := c.request(call, &testMessage{From: "a", Data: make([]byte, size-i)}, size)
+		require.NoError(t, err)
+	}
+	c.mu.Lock()
+	queued := c.queued
+	c.mu.Unlock()
+	require.Positive(t, queued, "the sockets have taken everything: the test shows nothing")
+	late, started := a.start(b, kindForward, 10*time.Millisecond, testMessage{})
+	require.True(t, started)
+	require.ErrorIs(t, testenv.Await(t, late, "the timeout"), context.DeadlineExceeded)
+	proxy.each(func(link *proxyLink) { link.stalled.Store(false) })
+	for range requests {
+		require.NoError(t, testenv.Await(t, ends, "an answer"))
+	}
+	for i := range requests {
+		require.Equal(t, uint64(size-i), responses[i].Number)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	require.Zero(t, c.queued)
+}
+
+// deadlineRecorder is a connection that records its write deadlines.
+type deadlineRecorder struct {
+	net.Conn
+	writeDeadlines []time.Time
+}
+
+func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error {
+	d.writeDeadlines = append(d.writeDeadlines, t)
+	return d.Conn.SetWriteDeadline(t)
+}
+
+// A direct write is not subject to a deadline left over from the writer.
+func TestDirectWritesHaveNoDeadline(t *testing.T) {
+	here, there := net.Pipe()
+	defer here.Close()
+	go func() { _, _ = io.Copy(io.Discard, there) }()
+	transport := New(nil, testOptions(time.Second))
+	defer transport.Close()
+	socket := &deadlineRecorder{Conn: here}
+	c := newConn(transport, socket, here, bufio.NewReader(here), wire.PurposeControl, 0)
+	c.frames.direct = new(sockets.DirectWriter) // as if it were a socket
+	c.quiet, socket.writeDeadlines = true, nil
+	c.keepAlive()
+	require.True(t, c.frames.claim(true))
+	c.frames.flush()
+	require.NoError(t, c.frames.err)
+	require.Len(t, socket.writeDeadlines, 2)
+	require.False(t, socket.writeDeadlines[0].IsZero(), "the writer sets a deadline")
+	require.True(t, socket.writeDeadlines[1].IsZero())
+}
+
+// summedMessage is a testMessage whose data is in pieces and has a known checksum. A field of a later
+// release follows the data.
+type summedMessage struct {
+	testMessage
+	pieces [][]byte
+}
+
+func newSummedMessage(r *rand.Rand, sizes ...int) *summedMessage {
+	m := new(summedMessage)
+	for _, size := range sizes {
+		piece := make([]byte, 0, size+8)
+		for len(piece) < size {
+			piece = binary.LittleEndian.AppendUint64(piece, r.Uint64())
+		}
+		m.pieces = append(m.pieces, piece[:size])
+	}
+	return m
+}
+
+func (m *summedMessage) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.Part, error) {
+	data := bytes.Join(m.pieces, nil)
+	dst = wire.AppendUint(wire.AppendString(wire.AppendArrayLen(dst, 4), m.From), m.Number)
+	dst = wire.AppendBytesLen(dst, len(data))
+	part := wire.Part{At: len(dst), Size: len(data), Sum: crc32c.Checksum(data), Apart: mayLeaveOut}
+	if !mayLeaveOut {
+		dst = append(dst, data...)
+	}
+	return wire.AppendString(dst, "more"), part, nil
+}
+
+func (m *summedMessage) AppendLeftOut(pieces [][]byte) [][]byte { return append(pieces, m.pieces...) }
+
+// framed returns what a frame writer writes for a keep-alive and a message.
+func framed(t *testing.T, w *frameWriter, m Message) []byte {
+	t.Helper()
+	require.NoError(t, w.encode(&outgoing{kind: kindAlive}))
+	require.NoError(t, w.encode(&outgoing{kind: kindStream, id: 1 << 40, body: m}))
+	w.gather()
+	return bytes.Join(w.pieces, nil)
+}
+
+// A frame is the same whether its large part is copied or written in place. The receiver derives the
+// checksum of that part without reading it.
+func TestFramesWithExternalParts(t *testing.T) {
+	m := newSummedMessage(rand.New(rand.NewPCG(1, 2)), 70_000, 1, 5000)
+	copied := framed(t, new(frameWriter), m)
+	w := &frameWriter{mayWait: true, isSocket: true}
+	require.True(t, bytes.Equal(copied, framed(t, w, m)))
+	require.Same(t, &m.pieces[0][0], &w.pieces[1][0], "it was copied")
+
+	r := bufio.NewReader(bytes.NewReader(copied))
+	_, _, err := wire.ReadFrame(r, &wire.Gate{})
+	require.NoError(t, err)
+	var f Frame
+	f.Body, f.Sum, err = wire.ReadFrame(r, &wire.Gate{})
+	require.NoError(t, err, "the frame has a wrong checksum")
+	_, _, f.Message, err = wire.ParseBody(f.Body)
+	require.NoError(t, err)
+	var got testMessage
+	require.NoError(t, got.UnmarshalBinary(f.Message))
+	const behind = len("more") + 1
+	sum, ok := f.Checksum(got.Data, behind)
+	require.True(t, ok)
+	require.Equal(t, crc32c.Checksum(got.Data), sum)
+	for _, elsewhere := range [][]byte{bytes.Clone(got.Data), got.Data[1:], nil} {
+		_, ok = f.Checksum(elsewhere, behind+1)
+		require.False(t, ok)
+	}
+}
+
+// Bytes arrive unchanged and in order. On plain sockets large parts are written in place, except under the
+// race detector. Under TLS they are copied.
+func TestExternalPartsArrive(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t)
+	for name, options := range map[string][]option{"plain": nil, "TLS": {withTLS(ca.config(t, "", "a", "b"))}} {
+		t.Run(name, func(t *testing.T) {
+			a, b := startPair(t, 5*time.Second, options...)
+			received := make(chan []byte, 100)
+			b.handler.begin = func(m *testMessage, respond func(*testMessage, error)) {
+				received <- m.Data
+				respond(new(testMessage), nil)
+			}
+			stream := a.open(b.local.ID)
+			defer stream.Close()
+			r := rand.New(rand.NewPCG(11, 12))
+			var sent []*summedMessage
+			for range 30 {
+				m := newSummedMessage(r, r.IntN(200_000), r.IntN(100))
+				m.From = "a"
+				sent = append(sent, m)
+				require.True(t, stream.Send(m, new(testMessage), len(m.pieces[0])))
+			}
+			for _, m := range sent {
+				require.True(t, bytes.Equal(bytes.Join(m.pieces, nil), testenv.Await(t, received, "a message")))
+			}
+			require.Equal(t, name == "plain" && !sockets.RaceDetection, a.connection(t, b, wire.PurposeBulk).frames.isSocket)
+		})
+	}
+}
+
+// slowSocket accepts a limited number of bytes before each deadline.
+type slowSocket struct {
+	net.Conn
+	takes int
+	room  int // before the deadline that is set
+	taken []byte
+}
+
+func (s *slowSocket) SetWriteDeadline(time.Time) error {
+	s.room = s.takes
+	return nil
+}
+
+func (s *slowSocket) Write(data []byte) (int, error) {
+	n := min(len(data), s.room)
+	s.room -= n
+	s.taken = append(s.taken, data[:n]...)
+	if n < len(data) {
+		return n, os.ErrDeadlineExceeded
+	}
+	return n, nil
+}
+
+// A large frame passes a slow link, as long as the peer takes 64 KiB before each deadline.
+func TestLargeFrameOverASlowLink(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(9, 10))
+	m := newSummedMessage(r, 300_000, 200, 50_000)
+	for _, takes := range []int{writePiece, 100_000, writePiece - 1, 0} {
+		slow := &slowSocket{takes: takes}
+		w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: time.Second}}, socket: slow}, isSocket: true, mayWait: true}
+		want := framed(t, w, m)
+		require.NotEmpty(t, w.external)
+		w.flush()
+		if takes < writePiece {
+			require.ErrorContains(t, w.err, "took nothing")
+			continue
+		}
+		require.NoError(t, w.err)
+		require.True(t, bytes.Equal(want, slow.taken))
+		require.EqualValues(t, len(want), w.conn.transport.stats.bytesSent.Load())
+		require.Empty(t, w.external)
+		require.Empty(t, w.buffer)
+	}
+}
+
+// A frame may have more pieces than one system call takes. The socket has room for a fraction of it, so
+// it accepts partial writes.
+func TestLargeFramesTakeManyWrites(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	got := make(chan []byte, 1)
+	go func() {
+		defer close(got)
+		socket, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer socket.Close()
+		all, _ := io.ReadAll(socket)
+		got <- all
+	}()
+	socket, err := net.Dial("tcp", listener.Addr().String())
+	require.NoError(t, err)
+	defer socket.Close()
+	require.NoError(t, socket.(*net.TCPConn).SetWriteBuffer(64<<10))
+	w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: 10 * time.Second}}, socket: socket}, isSocket: true, mayWait: true}
+	r := rand.New(rand.NewPCG(13, 14))
+	size := testenv.Size(1_500_000, 9_000_000)
+	var want []byte
+	for _, pieces := range []int{1500, 20} {
+		want = append(want, framed(t, w, newSummedMessage(r, slices.Repeat([]int{size / pieces}, pieces)...))...)
+		require.Len(t, w.external, 1)
+		require.Greater(t, len(w.pieces), pieces)
+		w.flush()
+		require.NoError(t, w.err)
+	}
+	require.NoError(t, socket.Close())
+	require.True(t, bytes.Equal(want, testenv.Await(t, got, "all bytes")))
+}
+
+// A sender must get on, so it does not encode and write much bulk itself.
+func TestSenderLeavesMuchBulkToTheWriter(t *testing.T) {
+	for size, bySender := range map[int]bool{1 << 10: true, 8 << 10: false} {
+		c := &conn{bulk: true}
+		c.frames.conn = c
+		c.push(outgoing{kind: kindStream, body: &testMessage{Data: make([]byte, size)}, size: size})
+		require.Equal(t, bySender, c.frames.claim(false), size)
+	}
+}
