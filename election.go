@@ -122,7 +122,7 @@ func (n *Node) handOver(ctx context.Context) {
 func (l *loop) WatchLeader(term Term, leader NodeID, disk uint64) {
 	l.endWatch()
 	l.endWatch = func() {}
-	if tcp := l.node.features.tcp; tcp != nil && term > 0 {
+	if tcp := l.node.transport.TCP(); tcp != nil && term > 0 {
 		l.endWatch = l.node.home.watchLeader(tcp, term, leader, disk)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport"
 )
 
 // Calls that one member makes for a caller on another.
@@ -17,7 +18,7 @@ import (
 // transport. It never forwards a call again. An error means that nothing was accepted. All other
 // outcomes are in the response.
 func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
-	response, err := await[*ForwardResponse](ctx, n.begin, request)
+	response, err := transport.Await[*ForwardResponse](ctx, n.replica.Receive, request)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +114,7 @@ func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*Forward
 		}
 		asking, cancel := withoutCause(ctx, a.Timeout)
 		defer cancel()
-		answer, err := callPeer(asking, transport, peer, a.Request)
+		answer, err := transport.Call(asking, peer, a.Request)
 		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
 			<-ctx.Done() // the call had the same deadline, and its timer may fire first
 		}

@@ -9,6 +9,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/transport"
 )
 
 // home is what a Node runs on: a directory and a transport that it owns, or those of a [Host]. Nothing else
@@ -46,7 +47,7 @@ type home interface {
 	// updatePeers returns a channel that is closed once the transport has the addresses, or nil.
 	updatePeers(map[NodeID]string) <-chan struct{}
 	// watchLeader has the end of a leader's process reported to the replica, until stop is called.
-	watchLeader(tcp *TCPTransport, term Term, leader NodeID, disk uint64) (stop func())
+	watchLeader(tcp *transport.TCP, term Term, leader NodeID, disk uint64) (stop func())
 
 	// noteResult records how a call to a peer has ended. Any goroutine may call it.
 	noteResult(peer NodeID, err error)

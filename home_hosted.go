@@ -17,6 +17,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/scrub"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/transport"
 )
 
 // hostedHome is the [home] of one run of a replica on a [Host].
@@ -137,7 +138,7 @@ func (h *hostedHome) askFounders(peers map[NodeID]string) {
 	var calls sync.WaitGroup
 	for _, request := range questions {
 		calls.Go(func() {
-			_, err := callPeer(ctx, h.host.transport, request.To, request)
+			_, err := h.host.transport.Call(ctx, request.To, request)
 			h.tenant.NoteAnswer(err)
 		})
 	}
@@ -218,8 +219,8 @@ func (h *hostedHome) openStorage() (Storage, *proto.Ticket, error) {
 }
 
 func (h *hostedHome) listen(disk *startedDisk) error {
-	if tcp := h.node.features.tcp; tcp != nil && disk != nil && h.tenant.Group == 0 {
-		tcp.connections.SetIncarnation(disk.incarnation) // a follower without a host asks for it, to watch this process
+	if tcp := h.node.transport.TCP(); tcp != nil && disk != nil && h.tenant.Group == 0 {
+		tcp.Connections.SetIncarnation(disk.incarnation) // a follower without a host asks for it, to watch this process
 	}
 	h.tenant.Listen(h.node.replica)
 	return nil
@@ -246,7 +247,7 @@ func (h *hostedHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
 	return h.host.feed.delivered()
 }
 
-func (h *hostedHome) watchLeader(tcp *TCPTransport, term Term, leader NodeID, _ uint64) (stop func()) {
+func (h *hostedHome) watchLeader(tcp *transport.TCP, term Term, leader NodeID, _ uint64) (stop func()) {
 	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.replica, term)
 }
 

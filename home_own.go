@@ -13,6 +13,7 @@ import (
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
+	"github.com/raft/raft/internal/transport"
 )
 
 // ownHome is the [home] of a node that has its own storage and its own transport.
@@ -66,13 +67,13 @@ func (h *ownHome) closeStorage(isAbandoned bool) error {
 }
 
 func (h *ownHome) listen(disk *startedDisk) error {
-	n, tcp := h.node, h.node.features.tcp
-	local := Local{ID: n.config.ID, Address: n.config.Address, Cluster: n.config.Cluster, Logger: n.log}
+	n, tcp := h.node, h.node.transport.TCP()
+	local := transport.Endpoint{ID: n.config.ID, Address: n.config.Address, Cluster: n.config.Cluster, Logger: n.log}
 	if disk != nil {
 		local.Fingerprint, local.Incarnation = disk.fingerprint, disk.incarnation
 	}
 	if tcp != nil && disk != nil && disk.beganAlone { // it may still join a cluster that has a founder with its id
-		tcp.connections.OpenToAnyCluster()
+		tcp.Connections.OpenToAnyCluster()
 	}
 	if !h.listening {
 		h.listening = true
@@ -82,7 +83,7 @@ func (h *ownHome) listen(disk *startedDisk) error {
 	}
 	if disk != nil {
 		if tcp != nil {
-			tcp.connections.SetIncarnation(disk.incarnation) // after a repair it serves another disk
+			tcp.Connections.SetIncarnation(disk.incarnation) // after a repair it serves another disk
 		}
 		h.warner.check(&n.config, n.transport, n.log, disk.peers)
 	}
@@ -142,10 +143,10 @@ func (h *ownHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
 	return h.feed.delivered()
 }
 
-func (h *ownHome) watchLeader(tcp *TCPTransport, term Term, leader NodeID, disk uint64) (stop func()) {
+func (h *ownHome) watchLeader(tcp *transport.TCP, term Term, leader NodeID, disk uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(h.node.loop.ctx)
 	h.node.loop.workers.Go(func() {
-		for tcp.connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
+		for tcp.Connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
 			h.node.replica.LeaderEnded(term)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/transport"
 )
 
 // Host runs the members of many groups in one process. Each group is a cluster with its own leader and its own
@@ -26,7 +27,7 @@ type Host struct {
 	// Immutable.
 	config    HostConfig // with defaults
 	given     Config     // without
-	transport Transport
+	transport *transport.Transport
 	log       *zap.Logger // never blocks
 	logQueue  *logging.Queue
 	epoch     time.Time
@@ -66,19 +67,20 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 	if transport == nil {
 		return nil, fmt.Errorf("%w of host %q: want a transport, not nil", ErrConfig, config.ID)
 	}
-	if err := config.resolve(transport); err != nil {
+	adapted := adaptTransport(transport)
+	if err := config.resolve(adapted); err != nil {
 		return nil, err
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	h := &Host{
-		config: config, given: given, epoch: host.Epoch(time.Now(), config.HeartbeatInterval, config.ElectionTimeout), logQueue: lines,
+		config: config, given: given, transport: adapted, epoch: host.Epoch(time.Now(), config.HeartbeatInterval, config.ElectionTimeout), logQueue: lines,
 		opened: make(chan struct{}), stopped: make(chan struct{}), done: make(chan struct{}),
 		hostWorkers: newHostWorkers(), homes: map[GroupID]*hostedHome{}, starts: map[*host.Tenant]*hostedHome{},
 	}
 	h.log = logger.WithOptions(withEvents(&h.events)).Named("raft").With(zap.String("node", string(config.ID)))
 	h.logLimit.Log = h.log
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
-	h.transport = guardTransport(transport, func(panicked error) { hostEnv{h}.Fail(fmt.Errorf("raft: host %s: %w", config.ID, panicked)) })
+	adapted.SetOwner(func(panicked error) { hostEnv{h}.Fail(fmt.Errorf("raft: host %s: %w", config.ID, panicked)) })
 	return h, nil
 }
 
@@ -152,10 +154,10 @@ func (h *Host) run(started chan<- struct{}) (err error) {
 
 func (h *Host) listen() error {
 	c := &h.config
-	if tcp := tcpIn(h.transport); tcp != nil {
-		tcp.connections.Share()
+	if tcp := h.transport.TCP(); tcp != nil {
+		tcp.Connections.Share()
 	}
-	if err := h.transport.Serve(Local{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Logger: h.log}, newHostHandler(h)); err != nil {
+	if err := h.transport.Serve(transport.Endpoint{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Logger: h.log}, newHostHandler(h)); err != nil {
 		return fmt.Errorf("raft: host %s cannot serve at %s: %w", c.ID, c.Address, err)
 	}
 	return nil

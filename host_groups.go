@@ -212,8 +212,8 @@ func (h *Host) forget(group GroupID) {
 
 // noteCrowd tells a TCPTransport whether it carries several groups. mu is held.
 func (h *Host) noteCrowd() {
-	if tcp := tcpIn(h.transport); tcp != nil {
-		tcp.connections.SetCrowded(len(h.homes) > 1)
+	if tcp := h.transport.TCP(); tcp != nil {
+		tcp.Connections.SetCrowded(len(h.homes) > 1)
 	}
 }
 

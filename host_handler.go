@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport"
 )
 
 // hostHandler is the [Handler] of a Host. It passes each request to the replica of its group.
@@ -24,28 +25,28 @@ func (h *hostHandler) begin(request proto.PeerRequest, respond proto.Responder) 
 }
 
 func (h *hostHandler) HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error) {
-	return await[*VoteResponse](ctx, h.begin, request)
+	return transport.Await[*VoteResponse](ctx, h.begin, request)
 }
 
 func (h *hostHandler) HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error) {
-	return await[*HeartbeatResponse](ctx, h.begin, request)
+	return transport.Await[*HeartbeatResponse](ctx, h.begin, request)
 }
 
 func (h *hostHandler) HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error) {
-	return await[*AppendResponse](ctx, h.begin, request)
+	return transport.Await[*AppendResponse](ctx, h.begin, request)
 }
 
 func (h *hostHandler) HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error) {
-	return await[*SnapshotResponse](ctx, h.begin, request)
+	return transport.Await[*SnapshotResponse](ctx, h.begin, request)
 }
 
 func (h *hostHandler) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return await[*TimeoutNowResponse](ctx, h.begin, request)
+	return transport.Await[*TimeoutNowResponse](ctx, h.begin, request)
 }
 
 func (h *hostHandler) HandleForward(ctx context.Context, request *ForwardRequest) (*ForwardResponse, error) {
 	if proto.IsPulse(request) {
-		return await[*ForwardResponse](ctx, h.begin, request)
+		return transport.Await[*ForwardResponse](ctx, h.begin, request)
 	}
 	t, err := h.host.shared.BeginForwarded(request)
 	if err != nil {

@@ -28,7 +28,7 @@ func (h *Host) pulse(ctx context.Context) {
 func (e hostEnv) WakePulser() { signal(e.pulsing) }
 
 func (e hostEnv) SendPulse(request *ForwardRequest, timeout time.Duration, done proto.Responder) {
-	if tcp := featuresOf(e.transport).bareTCP; tcp != nil && tcp.start(request.To, request, timeout, done) {
+	if e.transport.Start(request.To, request, timeout, done) {
 		return
 	}
 	e.mu.RLock()
@@ -39,7 +39,7 @@ func (e hostEnv) SendPulse(request *ForwardRequest, timeout time.Duration, done 
 	e.pulseCalls.Go(func() {
 		ctx, cancel := context.WithTimeout(e.pulseContext, timeout)
 		defer cancel()
-		done(callPeer(ctx, e.transport, request.To, request))
+		done(e.transport.Call(ctx, request.To, request))
 	})
 }
 

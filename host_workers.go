@@ -13,6 +13,7 @@ import (
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/scrub"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/transport/rpc"
 )
 
@@ -130,7 +131,7 @@ type leaderWatch struct {
 }
 
 // add has the end of a leader's process reported to a follower, until stop is called.
-func (w *leaderWatches) add(ctx context.Context, tcp *TCPTransport, leader NodeID, follower *replica.Replica, term Term) (stop func()) {
+func (w *leaderWatches) add(ctx context.Context, tcp *transport.TCP, leader NodeID, follower *replica.Replica, term Term) (stop func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch := w.byHost[leader]
@@ -142,7 +143,7 @@ func (w *leaderWatches) add(ctx context.Context, tcp *TCPTransport, leader NodeI
 		}
 		w.byHost[leader] = watch
 		w.running.Go(func() {
-			for tcp.connections.AwaitEnd(ctx, string(leader), rpc.AnyIncarnation) {
+			for tcp.Connections.AwaitEnd(ctx, string(leader), rpc.AnyIncarnation) {
 				w.report(watch)
 			}
 		})

@@ -9,13 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport"
 )
 
 // newStoppedLoop returns the loop of a node that does not turn, so that a test decides what is handed out.
 func newStoppedLoop(t testing.TB, wrap func(Transport) Transport) *loop {
 	config := NewConfig("a", "address", map[NodeID]string{"a": "address", "b": "other"})
 	config.Storage = NewMemoryStorage()
-	n, err := NewNode(config, noMachine{}, wrap(NewMemoryNetwork().Transport("a")))
+	n, err := NewNode(config, testenv.NoMachine{}, wrap(NewMemoryNetwork().Transport("a")))
 	require.NoError(t, err)
 	err = n.start(t.Context())
 	require.NoError(t, err)
@@ -69,10 +71,10 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 		for _, event := range l.node.replica.Probe().TakeEvents() {
 			switch e := event.(type) {
 			case *core.ResponseReceived:
-				require.ErrorIs(t, e.Err, errNoResponse)
+				require.ErrorIs(t, e.Err, transport.ErrNoResponse)
 				unanswered++
 			case core.AppendLost:
-				require.ErrorIs(t, e.Err, errNoResponse)
+				require.ErrorIs(t, e.Err, transport.ErrNoResponse)
 				lost++
 			}
 		}

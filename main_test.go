@@ -3,14 +3,11 @@ package raft
 import (
 	"context"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -51,35 +48,6 @@ func TestExamplesSideBySide(t *testing.T) {
 		})
 	}
 	examples.Wait()
-}
-
-type noMachine struct{}
-
-func (noMachine) Apply([]byte) ([]byte, error) { return nil, nil }
-
-func (noMachine) Snapshot() ([]byte, error) { return nil, nil }
-
-func (noMachine) Restore([]byte) error { return nil }
-
-// countingMachine answers each command with how many it has applied, and
-// remembers their sum.
-type countingMachine struct{ applied, sum atomic.Int64 }
-
-func (m *countingMachine) Apply(command []byte) ([]byte, error) {
-	m.sum.Add(int64(len(command)) * m.applied.Add(1))
-	return fmt.Append(nil, m.applied.Load()), nil
-}
-
-func (m *countingMachine) Snapshot() ([]byte, error) { return nil, nil }
-
-func (m *countingMachine) Restore([]byte) error { return nil }
-
-// eventually waits for a condition that another goroutine makes true.
-func eventually(t *testing.T, condition func() bool, what string) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting for "+what)
-	}
 }
 
 // runNode runs a node until the test ends.

@@ -1,12 +1,11 @@
 package raft
 
 import (
-	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/transport/faultnet"
+	"github.com/raft/raft/internal/transport/memnet"
 )
 
 // MemoryNetwork connects the nodes of one process, for tests. It can fail like a real network: it
@@ -42,10 +41,7 @@ import (
 // Messages are passed on as they are and never copied. The network has no permanent goroutine and
 // takes its time from package time, so it works in testing/synctest bubbles.
 type MemoryNetwork struct {
-	hook  atomic.Pointer[func(from, to NodeID, message any) Verdict]
-	links faultnet.Network // its lock guards everything below, and the state of transports, streams and calls
-
-	serving map[NodeID]*memoryTransport
+	network memnet.Network
 }
 
 // Verdict is the decision of the hook of [MemoryNetwork.Intercept] about one message. With the zero
@@ -57,67 +53,8 @@ type Verdict struct {
 	Delay     time.Duration // deliver it this much later than the link alone would
 }
 
-// envelope is a message on its way.
-type envelope struct {
-	faultnet.Packet
-	copied bool // a duplicate; its response is discarded
-	answer bool // the response of a call
-	owner  envelopeOwner
-
-	// The following fields are for append streams, see lane.
-	finished bool // arrived or lost
-	arrived  bool
-	answered bool // a response was sent, so no second one is
-}
-
-// envelopeOwner is notified of what happens to its envelopes. Its methods are called with the network's
-// lock held.
-type envelopeOwner interface {
-	arrive(p *envelope)
-	// lose reports that p was lost. cut says that it met a cut, which breaks a stream.
-	lose(p *envelope, cut bool)
-}
-
-func (p *envelope) Arrive()       { p.owner.arrive(p) }
-func (p *envelope) Lose(cut bool) { p.owner.lose(p, cut) }
-
-// depart sends p.
-func (n *MemoryNetwork) depart(p *envelope, verdict Verdict) {
-	p.Owner = p
-	n.links.Depart(&p.Packet, faultnet.Verdict(verdict))
-}
-
-// withdraw removes the envelopes of an owner that have not left yet.
-func (n *MemoryNetwork) withdraw(l *faultnet.Link, owner envelopeOwner) {
-	n.links.Withdraw(l, func(p faultnet.Owner) bool { return p.(*envelope).owner == owner })
-}
-
-// duplicates decides whether a request is sent twice. A ForwardRequest never is: no transport sends
-// one twice, and nodes rely on that.
-func duplicates(l *faultnet.Link, verdict Verdict, request any) bool {
-	_, isForwarded := request.(*ForwardRequest)
-	return !isForwarded && l.Duplicates(faultnet.Verdict(verdict))
-}
-
-// envelopeOverhead is what a bulk message counts in addition to its payload, so that empty messages
-// are not free.
-const envelopeOverhead = 64
-
-// bulkSize returns the size of a bulk message, and 0 for a control message.
-func bulkSize(message any) int {
-	switch m := message.(type) {
-	case *AppendEntries:
-		return envelopeOverhead + m.Entries.Size()
-	case *InstallSnapshot:
-		return envelopeOverhead + len(m.Data)
-	}
-	return 0
-}
-
 // NewMemoryNetwork returns a network without nodes and without faults.
-func NewMemoryNetwork() *MemoryNetwork {
-	return &MemoryNetwork{serving: map[NodeID]*memoryTransport{}}
-}
+func NewMemoryNetwork() *MemoryNetwork { return new(MemoryNetwork) }
 
 // Transport returns a new transport for the node id. Each start of a node needs a new one, because
 // a closed transport stays closed. If a node has several transports, requests go to the one whose
@@ -126,22 +63,26 @@ func NewMemoryNetwork() *MemoryNetwork {
 // The transport finds its peers by their ids and ignores their addresses. It is an
 // [AppendStreamer]. Calls to a peer that is not serving fail with [ErrUnreachable].
 func (n *MemoryNetwork) Transport(id NodeID) Transport {
-	ctx, cancel := context.WithCancel(context.Background())
-	return &memoryTransport{
-		network: n,
-		id:      id,
-		ctx:     ctx,
-		cancel:  cancel,
-		calls:   make(map[*memoryCall]struct{}),
-		inbound: make(map[*memoryStream]struct{}),
-		streams: make(map[*memoryStream]struct{}),
-	}
+	return memoryTransport{n.network.Transport(id)}
+}
+
+// memoryTransport gives a transport of package memnet the types of this one.
+type memoryTransport struct{ *memnet.Transport }
+
+var _ AppendStreamer = memoryTransport{}
+
+func (t memoryTransport) Serve(local Local, handler Handler) error {
+	return t.Transport.Serve(local.ID, handler)
+}
+
+func (t memoryTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
+	return t.OpenStream(peer, onResponse, onClosed)
 }
 
 // Seed restarts the random choices of all links from seed. Without it they start from a fixed seed.
 // The choices of a link depend only on the seed and on the sequence of its messages, so they are as
 // repeatable as the scheduling of goroutines.
-func (n *MemoryNetwork) Seed(seed uint64) { n.links.Seed(seed) }
+func (n *MemoryNetwork) Seed(seed uint64) { n.network.Links.Seed(seed) }
 
 // Drop makes the link lose messages with the given probability. An append stream does not notice a
 // loss, and is left with a gap.
@@ -200,7 +141,7 @@ func (n *MemoryNetwork) Partition(groups ...[]NodeID) {
 			names[len(names)-1] = append(names[len(names)-1], string(id))
 		}
 	}
-	n.links.Partition(names...)
+	n.network.Links.Partition(names...)
 }
 
 // Isolate is a Partition in which each of these nodes is alone.
@@ -220,26 +161,28 @@ func (n *MemoryNetwork) Hold(from, to NodeID) {
 
 // Release undoes Hold, and delivers what was held back, in order and at once. Calls are served
 // concurrently. If the handler must finish one request before it sees the next, use DeliverNext.
-func (n *MemoryNetwork) Release(from, to NodeID) { n.links.Release(string(from), string(to)) }
+func (n *MemoryNetwork) Release(from, to NodeID) { n.network.Links.Release(string(from), string(to)) }
 
 // Held returns the messages that are held back, oldest first: requests and responses as in
 // Intercept.
-func (n *MemoryNetwork) Held(from, to NodeID) []any { return n.links.Held(string(from), string(to)) }
+func (n *MemoryNetwork) Held(from, to NodeID) []any {
+	return n.network.Links.Held(string(from), string(to))
+}
 
 // DeliverNext delivers the oldest message that is held back, even over a cut link. It returns false
 // if there is none.
 func (n *MemoryNetwork) DeliverNext(from, to NodeID) bool {
-	return n.links.DeliverNext(string(from), string(to))
+	return n.network.Links.DeliverNext(string(from), string(to))
 }
 
 // DropNext drops the oldest message that is held back. It returns false if there is none.
 func (n *MemoryNetwork) DropNext(from, to NodeID) bool {
-	return n.links.DropNext(string(from), string(to))
+	return n.network.Links.DropNext(string(from), string(to))
 }
 
 // Heal ends all faults and the partition, and releases all messages that are held back. The hook of
 // Intercept stays, and delayed messages keep their delay.
-func (n *MemoryNetwork) Heal() { n.links.Heal() }
+func (n *MemoryNetwork) Heal() { n.network.Links.Heal() }
 
 // Intercept makes hook decide about each message before anything else happens to it. A nil hook
 // ends this. The messages are the pointers that transports take and return, such as [*VoteRequest]
@@ -250,17 +193,10 @@ func (n *MemoryNetwork) Heal() { n.links.Heal() }
 // not block. It may call all methods of the network. It replaces the previous hook.
 func (n *MemoryNetwork) Intercept(hook func(from, to NodeID, message any) Verdict) {
 	if hook == nil {
-		n.hook.Store(nil)
+		n.network.Intercept(nil)
 		return
 	}
-	n.hook.Store(&hook)
-}
-
-func (n *MemoryNetwork) intercept(from, to NodeID, message any) Verdict {
-	if hook := n.hook.Load(); hook != nil {
-		return (*hook)(from, to, message)
-	}
-	return Verdict{}
+	n.network.Intercept(func(from, to NodeID, message any) faultnet.Verdict { return faultnet.Verdict(hook(from, to, message)) })
 }
 
 func mustBeProbability(p float64) {
@@ -270,5 +206,5 @@ func mustBeProbability(p float64) {
 }
 
 func (n *MemoryNetwork) set(kind string, from, to NodeID, apply func(*faultnet.Faults)) {
-	n.links.Set(kind, string(from), string(to), apply)
+	n.network.Links.Set(kind, string(from), string(to), apply)
 }

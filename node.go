@@ -19,6 +19,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/scrub"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/transport"
 )
 
 // Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it
@@ -30,10 +31,9 @@ type Node struct {
 	replica   *replica.Replica
 	loop      *loop
 	home      home
-	transport Transport // for calls; home serves and closes it
-	features  transportFeatures
-	log       *zap.Logger    // never blocks
-	logQueue  *logging.Queue // from log to the user's logger
+	transport *transport.Transport // for calls; home serves and closes it
+	log       *zap.Logger          // never blocks
+	logQueue  *logging.Queue       // from log to the user's logger
 	scrubber  *scrub.Scrubber
 	started   chan struct{} // closed once the loop runs
 	done      chan struct{} // closed at the end of Run
@@ -85,18 +85,19 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if sm == nil || transport == nil {
 		return nil, fmt.Errorf("%w of node %q: want a state machine and a transport, neither of them nil", ErrConfig, config.ID)
 	}
-	if err := config.resolve(transport); err != nil {
+	adapted := adaptTransport(transport)
+	if err := config.resolve(adapted); err != nil {
 		return nil, err
 	}
 	home := new(ownHome)
-	transport = guardTransport(transport, func(panicked error) { home.node.replica.ReportPanic(panicked) })
-	n, err := newNode(&given, config, sm, transport, home, func(*replica.Settings) {})
+	adapted.SetOwner(func(panicked error) { home.node.replica.ReportPanic(panicked) })
+	n, err := newNode(&given, config, sm, adapted, home, func(*replica.Settings) {})
 	home.node = n
 	return n, err
 }
 
 // resolve checks the addresses of a valid Config with a transport, and makes DataDir independent of the working directory.
-func (c *Config) resolve(transport Transport) (err error) {
+func (c *Config) resolve(transport *transport.Transport) (err error) {
 	if err := c.checkAddresses(transport); err != nil || c.Storage != nil {
 		return err
 	}
@@ -106,10 +107,10 @@ func (c *Config) resolve(transport Transport) (err error) {
 	return nil
 }
 
-func (c *Config) checkAddresses(transport Transport) error {
+func (c *Config) checkAddresses(transport *transport.Transport) error {
 	peers := slices.Sorted(maps.Values(c.Peers))
 	for _, address := range append([]string{c.Address}, peers...) {
-		if err := checkAddress(transport, address, peers); err != nil {
+		if err := transport.CheckAddress(address, peers); err != nil {
 			return fmt.Errorf("%w of node %q: %w", ErrConfig, c.ID, err)
 		}
 	}
@@ -118,22 +119,22 @@ func (c *Config) checkAddresses(transport Transport) error {
 
 // newNode returns a node with a valid config, which is given with its defaults. configure completes the settings
 // of its replica.
-func newNode(given *Config, config Config, sm StateMachine, transport Transport, home home, configure func(*replica.Settings)) (*Node, error) {
+func newNode(given *Config, config Config, sm StateMachine, transport *transport.Transport, home home, configure func(*replica.Settings)) (*Node, error) {
 	if err := checkMachine(sm); err != nil {
 		return nil, fmt.Errorf("%w of node %q: %w", ErrConfig, config.ID, err)
 	}
 	logger, lines := logging.NewQueue(config.Logger)
 	n := &Node{
-		config: config, home: home, transport: transport, features: featuresOf(transport),
+		config: config, home: home, transport: transport,
 		logQueue: lines, jobs: map[*runningJob]bool{}, tuning: tuning{given: given, fields: tunable},
 		scrubber: scrub.New(config.ScrubInterval, config.ScrubRate),
 		started:  make(chan struct{}), done: make(chan struct{}),
 	}
 	n.tuning.current, n.loop = &n.config, newLoop(n)
 	machine := funcsOf(sm, config.ApplyErrors)
-	settings := config.replicaSettings(machine, n.features.streamer != nil)
+	settings := config.replicaSettings(machine, transport.HasStreams())
 	settings.Epoch = n.loop.epoch
-	settings.Procedures.CheckAddress = func(address string, all []string) error { return checkAddress(transport, address, all) }
+	settings.Procedures.CheckAddress = transport.CheckAddress
 	configure(&settings)
 	n.replica = replica.New(settings, machine, n.loop)
 	n.loop.replica, n.callbacks.fail = n.replica, n.replica.ReportPanic

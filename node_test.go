@@ -16,6 +16,7 @@ import (
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 func TestShortageOfDescriptorsIsNoHungDisk(t *testing.T) {
@@ -26,7 +27,7 @@ func TestShortageOfDescriptorsIsNoHungDisk(t *testing.T) {
 		defer storage.Close()
 		zapCore, logs := observer.New(zap.InfoLevel)
 		config := Config{ID: "a", Address: "a", Peers: map[NodeID]string{"a": "a"}, Storage: storage, Logger: zap.New(zapCore)}
-		n, err := NewNode(config, noMachine{}, NewMemoryNetwork().Transport("a"))
+		n, err := NewNode(config, testenv.NoMachine{}, NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		require.NoError(t, n.Start(t.Context()))
 		defer n.Stop(t.Context())
@@ -79,7 +80,7 @@ func TestNodeStopsWithoutAFreeDescriptor(t *testing.T) {
 		require.NoError(t, err)
 		config := NewConfig("a", "address", map[NodeID]string{"a": "address"})
 		config.Storage = storage
-		n, err := NewNode(config, noMachine{}, NewMemoryNetwork().Transport("a"))
+		n, err := NewNode(config, testenv.NoMachine{}, NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		go n.Run(context.Background())
 		time.Sleep(time.Minute)

@@ -69,14 +69,3 @@ func TestThreeNodesElectReplicateAndLoseTheirLeader(t *testing.T) {
 		}
 	})
 }
-
-func TestTransports(t *testing.T) {
-	for name, newPair := range raft.TransportPairs {
-		t.Run(name, func(t *testing.T) {
-			rafttest.TestTransport(t, func(t *testing.T) (rafttest.Endpoint, rafttest.Endpoint) {
-				a, b := newPair(t)
-				return rafttest.Endpoint(a), rafttest.Endpoint(b)
-			})
-		})
-	}
-}

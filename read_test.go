@@ -41,7 +41,7 @@ func startReaders(t *testing.T, configure func(*Config)) *readers {
 				(*sending)(id, m)
 			}
 		}}
-		c.nodes[id] = runNode(t, config, noMachine{}, transport)
+		c.nodes[id] = runNode(t, config, testenv.NoMachine{}, transport)
 	}
 	return c
 }

@@ -8,7 +8,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/transport/rpc"
+	"github.com/raft/raft/internal/transport"
 )
 
 // sender sends the messages of a leader or a candidate to one peer. Heartbeats and votes are
@@ -25,7 +25,7 @@ type sender struct {
 
 // peerStream is an append stream of one term.
 type peerStream struct {
-	AppendStream
+	transport.Stream
 	term   Term
 	broken atomic.Bool
 }
@@ -107,7 +107,7 @@ func (s *sender) replica() *replica.Replica { return s.loop.replica }
 func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
 	_, isVote := message.(*VoteRequest)
 	awaitsAddress := isVote && s.loop.newBook != nil // the question for an incarnation must not reach the old one
-	if tcp := s.loop.node.features.bareTCP; tcp != nil && !awaitsAddress && tcp.start(s.peer, message, timeout, done) {
+	if !awaitsAddress && s.loop.node.transport.Start(s.peer, message, timeout, done) {
 		return
 	}
 	if _, isHeartbeat := message.(*Heartbeat); isHeartbeat || isVote {
@@ -116,15 +116,15 @@ func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done pr
 			return
 		}
 	}
-	s.background(timeout, func(ctx context.Context) { done(callPeer(ctx, s.loop.node.transport, s.peer, message)) })
+	s.background(timeout, func(ctx context.Context) { done(s.loop.node.transport.Call(ctx, s.peer, message)) })
 }
 
 // backOffError spares each of a host's replicas a goroutine for every call to a host that is down.
 func (s *sender) backOffError(isBulk bool) error {
-	if tcp := s.loop.node.features.bareTCP; tcp != nil && s.loop.newBook == nil {
-		return tcp.connections.BackOffError(rpc.Call{Peer: string(s.peer), Bulk: isBulk})
+	if s.loop.newBook != nil {
+		return nil
 	}
-	return nil
+	return s.loop.node.transport.BackOffError(s.peer, isBulk)
 }
 
 // ask sends a request, and posts the answer.
@@ -150,8 +150,7 @@ func (s *sender) heartbeat(r replica.Request) {
 
 func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
-		streamer := s.loop.node.features.streamer
-		if streamer == nil {
+		if !s.loop.node.transport.HasStreams() {
 			s.appendByCall(m, timeout)
 			return
 		}
@@ -160,19 +159,19 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 			s.replica().AppendLost(s.peer, m.Term, err)
 			return
 		}
-		s.stream = s.open(streamer, m.Term)
+		s.stream = s.open(m.Term)
 	}
 	if !s.stream.Send(m) { // a broken stream reports that itself
 		s.replica().AppendUnsent(s.peer, m)
 	}
 }
 
-func (s *sender) open(streamer AppendStreamer, term Term) *peerStream {
+func (s *sender) open(term Term) *peerStream {
 	stream, r, peer := &peerStream{term: term}, s.replica(), s.peer
-	stream.AppendStream = streamer.OpenAppendStream(s.peer,
+	stream.Stream = s.loop.node.transport.OpenStream(s.peer,
 		func(response *AppendResponse) {
 			if response == nil {
-				r.AppendLost(peer, term, errNoResponse)
+				r.AppendLost(peer, term, transport.ErrNoResponse)
 				return
 			}
 			r.AppendAnswered(peer, term, response)
@@ -190,7 +189,7 @@ func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
 	call := new(appendCall)
 	s.call = call
 	call.cancel = s.background(timeout, func(ctx context.Context) {
-		response, err := callPeer(ctx, s.loop.node.transport, s.peer, m)
+		response, err := s.loop.node.transport.Call(ctx, s.peer, m)
 		switch {
 		case call.givenUp.Load():
 		case err != nil:

@@ -18,6 +18,7 @@ import (
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim/stepped"
+	"github.com/raft/raft/internal/transport"
 )
 
 // The defaults and limits of a Config, and its conversion into the settings of a replica.
@@ -174,7 +175,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes, TrailingEntries: c.TrailingEntries,
 			Peers: c.Peers, AsksToVote: c.asksToJoin(),
 			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
-			StatesAddress: isSpecific(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
+			StatesAddress: transport.IsSpecific(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
 		},
 		Procedures: procedure.Settings{
 			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},

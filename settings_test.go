@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // docs/configuration.md states the defaults that a node gets.
@@ -51,7 +53,7 @@ func TestE15HeartbeatsAsRareAsElectionsAreRefused(t *testing.T) {
 	config := NewConfig("a", "a", map[NodeID]string{"a": "a"})
 	config.Storage = NewMemoryStorage()
 	config.HeartbeatInterval, config.ElectionTimeout = time.Second, time.Second
-	_, err := NewNode(config, noMachine{}, NewMemoryNetwork().Transport("a"))
+	_, err := NewNode(config, testenv.NoMachine{}, NewMemoryNetwork().Transport("a"))
 	require.ErrorIs(t, err, ErrConfig)
 	require.ErrorContains(t, err, "ElectionTimeout")
 }

@@ -10,6 +10,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/transport"
 )
 
 // What a Node adds to the start of its replica: the storage, and warnings about addresses.
@@ -87,14 +88,14 @@ func (n *Node) checkAddress(c proto.Configuration) {
 // used by one goroutine at a time.
 type listenWarner struct{ last string }
 
-func (w *listenWarner) check(c *Config, transport Transport, log *zap.Logger, members map[NodeID]string) {
+func (w *listenWarner) check(c *Config, transport *transport.Transport, log *zap.Logger, members map[NodeID]string) {
 	var others []string
 	for _, id := range proto.SortedKeys(members) {
 		if id != c.ID {
 			others = append(others, members[id])
 		}
 	}
-	if listening, because := listenWarning(transport, c.Address, others); because != "" && because != w.last {
+	if listening, because := transport.ListenWarning(c.Address, others); because != "" && because != w.last {
 		w.last = because
 		log.Warn("listen where not every peer looks", zap.String("address", listening), zap.String("because", because))
 	}

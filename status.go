@@ -271,7 +271,7 @@ func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
 	if header.To, header.Disk = id, 0; header.From == "" {
 		return s, proto.StoppedError(n.config.ID, proto.ErrRepairing)
 	}
-	answer, err := callPeer(ctx, n.transport, id, &ForwardRequest{Header: header, Kind: ForwardStatus})
+	answer, err := n.transport.Call(ctx, id, &ForwardRequest{Header: header, Kind: ForwardStatus})
 	if err != nil {
 		return s, err
 	}

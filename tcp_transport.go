@@ -3,16 +3,11 @@ package raft
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"net"
 	"time"
 
-	"go.uber.org/zap"
-
-	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/transport/rpc"
-	"github.com/raft/raft/internal/transport/sockets"
-	"github.com/raft/raft/internal/wire"
 )
 
 // TCPTransport is the [Transport] between processes. It keeps two connections
@@ -44,29 +39,21 @@ import (
 //
 // Without [WithTLS], connections are neither encrypted nor authenticated.
 type TCPTransport struct {
-	connections *rpc.Transport
-	names       *sockets.Resolver
-	timeout     time.Duration
-	hasDialer   bool // the user dials, and knows what addresses look like
+	inner *transport.TCP
 }
 
-const (
-	defaultTCPTimeout     = time.Second
-	defaultReceiveBudget  = 256 << 20
-	defaultSendQueue      = 32 << 20
-	defaultMaxConnections = 1024
-
-	largeForward = 32 << 10              // larger commands use the connection for bulk
-	maxStreamed  = wire.MaxFrame - 4<<10 // bounds the entries of one append, so that a frame has room for the other fields
-)
+// tcp is promoted to the types that embed a TCPTransport.
+func (t *TCPTransport) tcp() *transport.TCP {
+	if t == nil {
+		return nil
+	}
+	return t.inner
+}
 
 // TCPOption is an option of [NewTCPTransport].
 type TCPOption func(*tcpOptions)
 
-type tcpOptions struct {
-	rpc.Options
-	hasDialer bool
-}
+type tcpOptions = transport.TCPOptions
 
 // WithTLS encrypts all connections, those that are accepted and those that are
 // made. The one config is used for both: Certificates for this node, RootCAs to
@@ -134,7 +121,7 @@ func WithListener(listener net.Listener) TCPOption {
 // does the TLS. An error that wraps the system's "connection refused" counts as
 // evidence that the peer's process has ended.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) TCPOption {
-	return func(o *tcpOptions) { o.Dial, o.hasDialer = dial, true }
+	return func(o *tcpOptions) { o.Dial, o.HasDialer = dial, true }
 }
 
 // WithReceiveBudget bounds the bytes of requests that have been received and not
@@ -173,60 +160,37 @@ func WithMaxConnections(connections int) TCPOption {
 //
 // Appends on a stream are answered when they are durable, without a bound.
 func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...TCPOption) *TCPTransport {
-	if timeout <= 0 {
-		timeout = defaultTCPTimeout
-	}
-	names := sockets.NewResolver()
-	o := tcpOptions{Options: rpc.Options{
-		Timeout:        timeout,
-		Dial:           sockets.NewDialer(names).Connect,
-		ReceiveBudget:  defaultReceiveBudget,
-		SendQueue:      defaultSendQueue,
-		MaxConnections: defaultMaxConnections,
-		Errors:         &tcpErrors,
-	}}
-	for _, option := range options {
-		option(&o)
-	}
-	return &TCPTransport{rpc.New(addressesByName(peers), o.Options), names, timeout, o.hasDialer}
-}
-
-// addressesByName converts addresses for package rpc.
-func addressesByName(peers map[NodeID]string) map[string]string {
-	book := make(map[string]string, len(peers))
-	for id, address := range peers {
-		book[string(id)] = address
-	}
-	return book
+	return &TCPTransport{transport.NewTCP(peers, timeout, func(o *transport.TCPOptions) {
+		for _, option := range options {
+			option(o)
+		}
+	})}
 }
 
 // Serve listens on local.Address, unless the transport was made with
 // [WithListener] or [WithListenAddress], and returns. It may be called once. Its error says what to do
 // about the address.
 func (t *TCPTransport) Serve(local Local, handler Handler) error {
-	if local.Logger == nil {
-		local.Logger = zap.NewNop()
+	var receive transport.Receiver
+	switch h := handler.(type) {
+	case *Node:
+		receive = h.replica.Receive
+	case *hostHandler:
+		receive = h.begin
 	}
-	return t.connections.Serve(rpc.Node{
-		ID: string(local.ID), Address: local.Address, Fingerprint: local.Fingerprint, Incarnation: local.Incarnation, Logger: local.Logger,
-	}, newTCPHandler(handler))
+	return t.inner.Serve(transport.Endpoint(local), handler, receive)
 }
 
 // Addr returns the address that the transport listens on, nil before Serve.
-func (t *TCPTransport) Addr() net.Addr { return t.connections.Addr() }
+func (t *TCPTransport) Addr() net.Addr { return t.inner.Connections.Addr() }
 
 // UpdatePeers replaces the addresses of peers. Connections to a peer whose
 // address changed, or that has none any more, are closed. It does not block.
-func (t *TCPTransport) UpdatePeers(peers map[NodeID]string) {
-	t.connections.UpdatePeers(addressesByName(peers))
-}
+func (t *TCPTransport) UpdatePeers(peers map[NodeID]string) { t.inner.UpdatePeers(peers) }
 
 // Close implements [Transport]. It waits for handlers that are running; their
 // ctx has ended. It may be called more than once.
-func (t *TCPTransport) Close() error {
-	defer t.names.Close()
-	return t.connections.Close()
-}
+func (t *TCPTransport) Close() error { return t.inner.Close() }
 
 // TCPStats are counters of a [TCPTransport] since it was made, and its present
 // connections.
@@ -246,171 +210,41 @@ type TCPStats struct {
 }
 
 // Stats returns a copy of the counters.
-func (t *TCPTransport) Stats() TCPStats { return TCPStats(t.connections.Stats()) }
+func (t *TCPTransport) Stats() TCPStats { return TCPStats(t.inner.Connections.Stats()) }
 
 // CallVote implements [Transport].
 func (t *TCPTransport) CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error) {
-	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindVote, Request: request}, new(VoteResponse))
+	return t.inner.CallVote(ctx, peer, request)
 }
 
 // CallHeartbeat implements [Transport].
 func (t *TCPTransport) CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error) {
-	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: request}, new(HeartbeatResponse))
+	return t.inner.CallHeartbeat(ctx, peer, request)
 }
 
 // CallTimeoutNow implements [Transport].
 func (t *TCPTransport) CallTimeoutNow(ctx context.Context, peer NodeID, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindTimeoutNow, Request: request}, new(TimeoutNowResponse))
+	return t.inner.CallTimeoutNow(ctx, peer, request)
 }
 
 // CallAppend implements [Transport].
 func (t *TCPTransport) CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error) {
-	if size := proto.EncodedSize(request.Entries); size > maxStreamed {
-		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", ErrTooLarge, size, peer, maxStreamed)
-	}
-	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: proto.SummedAppend{AppendEntries: request}}
-	return callTCP(ctx, t, call, new(AppendResponse))
+	return t.inner.CallAppend(ctx, peer, request)
 }
 
 // CallSnapshot implements [Transport].
 func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *InstallSnapshot) (*SnapshotResponse, error) {
-	call := rpc.Call{Peer: string(peer), Kind: kindSnapshot, Bulk: true, Size: len(request.Data), Request: request}
-	return callTCP(ctx, t, call, new(SnapshotResponse))
+	return t.inner.CallSnapshot(ctx, peer, request)
 }
 
 // CallForward implements [Transport]. A large request uses the connection for
 // bulk, so that it does not delay votes.
 func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
-	size := len(request.Payload)
-	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
-	call.Quiet = request.Kind == ForwardStatus || request.Kind == ForwardPulse // these also go to nodes that were removed long ago
-	return callTCP(ctx, t, call, new(ForwardResponse))
-}
-
-// callTCP makes a call, and returns the response or an error. The timeout bounds it, unless it
-// may wait for a disk or a majority and ctx has a deadline.
-func callTCP[Response rpc.Message](ctx context.Context, t *TCPTransport, call rpc.Call, response Response) (Response, error) {
-	mayWait := call.Bulk || call.Kind == kindForward
-	if _, hasDeadline := ctx.Deadline(); !mayWait || !hasDeadline {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.timeout)
-		defer cancel()
-	}
-	call.Response = response
-	if err := t.connections.Call(ctx, call); err != nil {
-		var none Response
-		return none, err
-	}
-	return response, nil
-}
-
-// start sends a heartbeat, a vote request or a small forwarded call without blocking a goroutine. A linearizable
-// read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
-// start returns false and sends nothing for other requests, or if no connection has room.
-// Otherwise it calls done exactly once.
-func (t *TCPTransport) start(peer NodeID, request proto.PeerRequest, timeout time.Duration, done proto.Responder) bool {
-	var call rpc.Call
-	switch r := request.(type) {
-	case *Heartbeat:
-		call = rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: r, Response: new(HeartbeatResponse)}
-		timeout = min(timeout, t.timeout)
-	case *VoteRequest:
-		call = rpc.Call{Peer: string(peer), Kind: kindVote, Request: r, Response: new(VoteResponse)}
-		timeout = min(timeout, t.timeout)
-	case *ForwardRequest:
-		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(ForwardResponse)}
-	default:
-		return false
-	}
-	response := call.Response.(proto.PeerResponse)
-	return t.connections.Start(call, timeout, func(err error) {
-		if err != nil {
-			done(nil, err)
-			return
-		}
-		done(response, nil)
-	})
+	return t.inner.CallForward(ctx, peer, request)
 }
 
 // OpenAppendStream implements [AppendStreamer]. One connection serves all
 // streams to a peer; it stays when they are closed.
 func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
-	return tcpStream{t.connections.OpenStream(string(peer), kindStreamedAppend, func(response rpc.Message) { onResponse(response.(*AppendResponse)) }, onClosed)}
+	return t.inner.OpenStream(peer, onResponse, onClosed)
 }
-
-// tcpStream is an [AppendStream].
-type tcpStream struct{ stream *rpc.Stream }
-
-func (s tcpStream) Send(request *AppendEntries) bool {
-	if proto.EncodedSize(request.Entries) > maxStreamed {
-		return false
-	}
-	message, size := proto.SummedAppend{AppendEntries: request}, request.Entries.Size()
-	if request.Entries.Len() > 1 { // there are several callers, and a follower syncs once for what arrives together
-		return s.stream.SendWithOthers(message, new(AppendResponse), size)
-	}
-	return s.stream.Send(message, new(AppendResponse), size)
-}
-
-func (s tcpStream) Close() { s.stream.Close() }
-
-// tcpErrors gives each error of a connection its class. The class decides whether a retry is
-// safe, see [ErrNotAccepted].
-var tcpErrors = rpc.Errors{
-	NotSent: func(peer, address string, cause error) error { return unreachable(NodeID(peer), address, cause) },
-	Lost: func(what string, cause error) error {
-		return &lostError{"raft: " + what + ": " + proto.ErrorText(cause), cause}
-	},
-	Refused: func(peer string, code uint64, text string) error {
-		return &RemoteError{Peer: NodeID(peer), Code: proto.CodeOnWire(code), Message: text}
-	},
-	Code: func(err error) uint64 { return uint64(CodeOf(err)) },
-
-	Unreachable:    ErrUnreachable,
-	InvalidMessage: ErrInvalidMessage,
-	Unsupported:    ErrUnsupported,
-	Overloaded:     ErrOverloaded,
-	TooLarge:       ErrTooLarge,
-	WrongNode:      ErrWrongNode,
-	WrongCluster:   ErrWrongCluster,
-	AddressChanged: proto.ErrAddressChanged,
-}
-
-// unreachable returns the error of a request that was not sent. Its text differs if the peer
-// was reached and refused the handshake.
-func unreachable(peer NodeID, address string, cause error) error {
-	text := fmt.Sprintf("%v: %s at %s: %s", ErrUnreachable, peer, address, proto.ErrorText(cause))
-	if refusal, ok := proto.AsRemoteError(cause); ok {
-		text = fmt.Sprintf("raft: %s at %s refuses the connection: %s", peer, address, proto.RemoteText(refusal))
-	}
-	return &notSentError{lostError{text, cause}}
-}
-
-// lostError ends requests whose connection broke. The cause may concern another request, so
-// lostError does not match it if it says how a command ended.
-type lostError struct {
-	text  string
-	cause error
-}
-
-func (e *lostError) Error() string { return e.text }
-
-func (e *lostError) Unwrap() error { return proto.Unclassified(e.cause) }
-
-// notSentError is a lostError of requests that were not sent. It also matches ErrUnreachable.
-type notSentError struct{ lostError }
-
-func (e *notSentError) Is(target error) bool {
-	return target == ErrUnreachable || target == ErrNotAccepted
-}
-
-// The kinds of requests on a connection. The numbers are part of the protocol.
-const (
-	kindVote           = 1
-	kindHeartbeat      = 2
-	kindAppend         = 3
-	kindSnapshot       = 4
-	kindTimeoutNow     = 5
-	kindForward        = 6
-	kindStreamedAppend = 7 // an AppendEntries that is served and answered in order
-)

@@ -2,12 +2,11 @@ package raft
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"go.uber.org/zap"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport"
 )
 
 // Transport carries requests to peers, and requests from peers to the [Handler], which is the Node.
@@ -166,95 +165,42 @@ const (
 	ForwardPulse          ForwardKind = proto.ForwardPulse    // from host to host; as urgent as a heartbeat
 )
 
-// transportFeatures is what a transport offers beyond [Transport]. A field is nil if it lacks that.
-type transportFeatures struct {
-	streamer AppendStreamer
-	tcp      *TCPTransport // that it is, or embeds
-	bareTCP  *TCPTransport // that it is; a wrapper may override the calls
-}
-
-func featuresOf(t Transport) (f transportFeatures) {
-	f.streamer, _ = t.(AppendStreamer)
-	f.bareTCP, _ = t.(*TCPTransport)
-	f.tcp = tcpIn(t)
-	return f
-}
-
-// callPeer makes the call that matches the type of a request.
-func callPeer(ctx context.Context, t Transport, peer NodeID, request proto.PeerRequest) (proto.PeerResponse, error) {
-	switch r := request.(type) {
-	case *VoteRequest:
-		return responseOrError(t.CallVote(ctx, peer, r))
-	case *Heartbeat:
-		return responseOrError(t.CallHeartbeat(ctx, peer, r))
-	case *AppendEntries:
-		return responseOrError(t.CallAppend(ctx, peer, r))
-	case *InstallSnapshot:
-		return responseOrError(t.CallSnapshot(ctx, peer, r))
-	case *TimeoutNow:
-		return responseOrError(t.CallTimeoutNow(ctx, peer, r))
-	case *ForwardRequest:
-		return responseOrError(t.CallForward(ctx, peer, r))
-	default:
-		panic(fmt.Sprintf("raft: no way to send a %T", r))
+// adaptTransport returns a transport in the form in which a node or a host uses it.
+func adaptTransport(t Transport) *transport.Transport {
+	parts := transport.Parts{
+		Client: t,
+		Serve:  func(local transport.Endpoint, handler transport.Handler) error { return t.Serve(Local(local), handler) },
 	}
-}
-
-// callHandler calls the method that matches the type of a request.
-func callHandler(ctx context.Context, h Handler, request proto.PeerRequest) (proto.PeerResponse, error) {
-	switch r := request.(type) {
-	case *VoteRequest:
-		return responseOrError(h.HandleVote(ctx, r))
-	case *Heartbeat:
-		return responseOrError(h.HandleHeartbeat(ctx, r))
-	case *AppendEntries:
-		return responseOrError(h.HandleAppend(ctx, r))
-	case *InstallSnapshot:
-		return responseOrError(h.HandleSnapshot(ctx, r))
-	case *TimeoutNow:
-		return responseOrError(h.HandleTimeoutNow(ctx, r))
-	case *ForwardRequest:
-		return responseOrError(h.HandleForward(ctx, r))
-	default:
-		panic(fmt.Sprintf("raft: no way to serve a %T", r))
+	if streamer, ok := t.(AppendStreamer); ok {
+		parts.OpenStream = func(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) transport.Stream {
+			return streamer.OpenAppendStream(peer, onResponse, onClosed)
+		}
 	}
-}
-
-// responseOrError returns a response or an error, even if a transport or a handler has returned neither.
-func responseOrError[R interface {
-	*M
-	proto.PeerResponse
-}, M any](response R, err error) (proto.PeerResponse, error) {
-	switch {
-	case err != nil:
-		return nil, err
-	case response == nil:
-		return nil, errNoResponse
-	default:
-		return response, nil
+	if embedding, ok := t.(interface{ tcp() *transport.TCP }); ok {
+		parts.TCP = embedding.tcp()
 	}
+	_, parts.IsBareTCP = t.(*TCPTransport)
+	return transport.New(parts)
 }
-
-var errNoResponse = errors.New("raft: the transport or the handler returned neither a response nor an error")
 
 // HandleVote answers a peer's request for a vote. It is for the transport.
 func (n *Node) HandleVote(ctx context.Context, request *VoteRequest) (*VoteResponse, error) {
-	return await[*VoteResponse](ctx, n.begin, request)
+	return transport.Await[*VoteResponse](ctx, n.replica.Receive, request)
 }
 
 // HandleHeartbeat answers a leader's heartbeat. It is for the transport.
 func (n *Node) HandleHeartbeat(ctx context.Context, request *Heartbeat) (*HeartbeatResponse, error) {
-	return await[*HeartbeatResponse](ctx, n.begin, request)
+	return transport.Await[*HeartbeatResponse](ctx, n.replica.Receive, request)
 }
 
 // HandleAppend answers a leader's entries once they are durable. It is for the transport.
 func (n *Node) HandleAppend(ctx context.Context, request *AppendEntries) (*AppendResponse, error) {
-	return await[*AppendResponse](ctx, n.begin, request)
+	return transport.Await[*AppendResponse](ctx, n.replica.Receive, request)
 }
 
 // BeginAppend queues a leader's entries and returns. It is for the transport.
 func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse, error)) {
-	n.begin(request, func(response proto.PeerResponse, err error) {
+	n.replica.Receive(request, func(response proto.PeerResponse, err error) {
 		r, _ := response.(*AppendResponse)
 		respond(r, err)
 	})
@@ -262,33 +208,10 @@ func (n *Node) BeginAppend(request *AppendEntries, respond func(*AppendResponse,
 
 // HandleSnapshot answers a chunk of a leader's snapshot once it is stored. It is for the transport.
 func (n *Node) HandleSnapshot(ctx context.Context, request *InstallSnapshot) (*SnapshotResponse, error) {
-	return await[*SnapshotResponse](ctx, n.begin, request)
+	return transport.Await[*SnapshotResponse](ctx, n.replica.Receive, request)
 }
 
 // HandleTimeoutNow answers a leader that hands over leadership. It is for the transport.
 func (n *Node) HandleTimeoutNow(ctx context.Context, request *TimeoutNow) (*TimeoutNowResponse, error) {
-	return await[*TimeoutNowResponse](ctx, n.begin, request)
-}
-
-// begin posts a request to the loop, which answers it later through respond.
-func (n *Node) begin(request proto.PeerRequest, respond proto.Responder) {
-	n.replica.Receive(request, respond)
-}
-
-// await passes a request to begin, and waits for the answer.
-func await[R proto.PeerResponse](ctx context.Context, begin func(proto.PeerRequest, proto.Responder), request proto.PeerRequest) (R, error) {
-	type answer struct {
-		response proto.PeerResponse
-		err      error
-	}
-	var none R
-	answers := make(chan answer, 1)
-	begin(request, func(response proto.PeerResponse, err error) { answers <- answer{response, err} })
-	select {
-	case a := <-answers:
-		r, _ := a.response.(R)
-		return r, a.err
-	case <-ctx.Done():
-		return none, context.Cause(ctx)
-	}
+	return transport.Await[*TimeoutNowResponse](ctx, n.replica.Receive, request)
 }

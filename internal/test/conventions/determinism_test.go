@@ -9,7 +9,7 @@ import (
 )
 
 // layers are the packages that a node consists of, above those that know only bytes and integers.
-var layers = []string{".", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
+var layers = []string{".", "internal/transport", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
 
 // The library never sleeps. Every wait is for an event.
 func TestLibraryNeverSleeps(t *testing.T) {

@@ -12,7 +12,9 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped backup faultnet guard logging meter rpc scrub session sockets vfs wal wire workpool",
+	"raft":      "host replica procedure recovery store proto stepped backup faultnet guard logging meter rpc scrub session vfs wal workpool transport memnet",
+	"transport": "guard proto rpc sockets wire",
+	"memnet":    "proto transport faultnet",
 	"host":      "replica pulse store proto budget meter vfs wal wire",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",

@@ -1,4 +1,4 @@
-package raft
+package transport
 
 import (
 	"sync"
@@ -10,42 +10,29 @@ import (
 // tcpHandler makes the requests that a [Handler] serves.
 type tcpHandler struct {
 	Handler
-	// begin posts a request to the loop of a node. It is nil unless the Handler is a Node or that of a Host,
-	// because a wrapper may override their methods.
-	begin func(proto.PeerRequest, proto.Responder)
+	receive Receiver // or nil, see [TCP.Serve]
 
 	// Requests that a node has answered. It keeps nothing of them, while any other Handler owns its requests.
 	appends, heartbeats sync.Pool
-}
-
-func newTCPHandler(h Handler) *tcpHandler {
-	switch h := h.(type) {
-	case *Node:
-		return &tcpHandler{Handler: h, begin: h.begin}
-	case *hostHandler:
-		return &tcpHandler{Handler: h, begin: h.begin}
-	default:
-		return &tcpHandler{Handler: h}
-	}
 }
 
 // NewRequest implements [rpc.Handler].
 func (h *tcpHandler) NewRequest(kind uint64, bulk bool) rpc.Request {
 	switch {
 	case kind == kindVote:
-		return newTCPRequest[VoteRequest](h, rpc.Urgent)
+		return newTCPRequest[proto.VoteRequest](h, rpc.Urgent)
 	case kind == kindHeartbeat:
-		return pooledTCPRequest[Heartbeat](h, rpc.Urgent, &h.heartbeats)
+		return pooledTCPRequest[proto.Heartbeat](h, rpc.Urgent, &h.heartbeats)
 	case kind == kindTimeoutNow:
-		return newTCPRequest[TimeoutNow](h, rpc.Urgent)
+		return newTCPRequest[proto.TimeoutNow](h, rpc.Urgent)
 	case kind == kindForward:
-		return newTCPRequest[ForwardRequest](h, rpc.Forwarded)
+		return newTCPRequest[proto.ForwardRequest](h, rpc.Forwarded)
 	case kind == kindAppend && bulk:
-		return newTCPRequest[AppendEntries](h, rpc.Bulk)
+		return newTCPRequest[proto.AppendEntries](h, rpc.Bulk)
 	case kind == kindSnapshot && bulk:
-		return newTCPRequest[InstallSnapshot](h, rpc.Bulk)
+		return newTCPRequest[proto.InstallSnapshot](h, rpc.Bulk)
 	case kind == kindStreamedAppend && bulk:
-		return pooledTCPRequest[AppendEntries](h, rpc.Ordered, &h.appends)
+		return pooledTCPRequest[proto.AppendEntries](h, rpc.Ordered, &h.appends)
 	default:
 		return nil
 	}
@@ -79,16 +66,16 @@ func pooledTCPRequest[Message any](h *tcpHandler, class rpc.Class, pool *sync.Po
 		return r
 	}
 	r := newTCPRequest[Message](h, class)
-	if h.begin != nil {
+	if h.receive != nil {
 		r.pool, r.responder = pool, r.respond
 	}
 	return r
 }
 
 func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
-	switch beat, isBeat := r.message.(*Heartbeat); {
+	switch beat, isBeat := r.message.(*proto.Heartbeat); {
 	case r.class == rpc.Ordered:
-		err = proto.UnmarshalAppendFrame(r.message.(*AppendEntries), f.Message, f)
+		err = proto.UnmarshalAppendFrame(r.message.(*proto.AppendEntries), f.Message, f)
 	case isBeat:
 		err = proto.UnmarshalRecycledHeartbeat(beat, f.Message)
 	default:
@@ -100,7 +87,7 @@ func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 // Class lets reads and pulses pass forwarded commands. They are few, since the reads of a follower share
 // one question.
 func (r *tcpRequest) Class() rpc.Class {
-	if forward, ok := r.message.(*ForwardRequest); ok && (forward.Kind == ForwardReadIndex || forward.Kind == ForwardPulse) {
+	if forward, ok := r.message.(*proto.ForwardRequest); ok && (forward.Kind == proto.ForwardReadIndex || forward.Kind == proto.ForwardPulse) {
 		return rpc.Urgent
 	}
 	return r.class
@@ -111,11 +98,11 @@ func (r *tcpRequest) Class() rpc.Class {
 func (r *tcpRequest) Begin() {
 	switch h, class := r.handler, r.Class(); {
 	case r.pool != nil:
-		h.begin(r.message, r.responder)
-	case h.begin != nil && class == rpc.Urgent:
-		h.begin(r.message, r.respond)
+		h.receive(r.message, r.responder)
+	case h.receive != nil && class == rpc.Urgent:
+		h.receive(r.message, r.respond)
 	case class == rpc.Ordered:
-		h.BeginAppend(r.message.(*AppendEntries), func(response *AppendResponse, err error) { r.respond(responseOrError(response, err)) })
+		h.BeginAppend(r.message.(*proto.AppendEntries), func(response *proto.AppendResponse, err error) { r.respond(responseOrError(response, err)) })
 	default:
 		r.Go(r.serve)
 	}
@@ -123,15 +110,15 @@ func (r *tcpRequest) Begin() {
 
 // serve calls the handler, and waits for its answer.
 func (r *tcpRequest) serve() {
-	if forward, ok := r.message.(*ForwardRequest); ok {
+	if forward, ok := r.message.(*proto.ForwardRequest); ok {
 		r.ChargeToGroup(len(forward.Payload))
 	}
-	r.respond(callHandler(r.Context(), r.handler.Handler, r.message))
+	r.respond(CallHandler(r.Context(), r.handler.Handler, r.message))
 }
 
 func (r *tcpRequest) respond(response proto.PeerResponse, err error) {
 	size := 0
-	if forward, _ := response.(*ForwardResponse); forward != nil {
+	if forward, _ := response.(*proto.ForwardResponse); forward != nil {
 		size = len(forward.Payload) + len(forward.Message)
 	}
 	message, _ := response.(rpc.Message)

@@ -1,4 +1,4 @@
-package raft
+package transport_test
 
 import (
 	"context"
@@ -11,12 +11,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport"
 )
 
 func TestAddressesThatNameNoHost(t *testing.T) {
-	tcp := NewTCPTransport(nil, 0)
+	tcp := raft.NewTCPTransport(nil, 0)
 	defer tcp.Close()
-	dialer := NewTCPTransport(nil, 0, WithDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }))
+	dialer := raft.NewTCPTransport(nil, 0, raft.WithDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }))
 	defer dialer.Close()
 	for _, test := range []struct {
 		address, other string
@@ -33,13 +37,13 @@ func TestAddressesThatNameNoHost(t *testing.T) {
 		{"[::ffff:0.0.0.0]:7000", "db2:7000", false},
 		{"db1:7000", ":7000", false},
 	} {
-		peers := map[NodeID]string{"a": test.address, "b": test.other}
-		for _, transport := range []*TCPTransport{tcp, dialer} {
-			_, err := NewNode(Config{ID: "a", Address: test.address, Peers: peers}, noMachine{}, transport)
+		peers := map[raft.NodeID]string{"a": test.address, "b": test.other}
+		for _, transport := range []*raft.TCPTransport{tcp, dialer} {
+			_, err := raft.NewNode(raft.Config{ID: "a", Address: test.address, Peers: peers}, testenv.NoMachine{}, transport)
 			if test.ok || transport == dialer {
 				require.NoError(t, err, test)
 			} else {
-				require.ErrorIs(t, err, ErrConfig, test)
+				require.ErrorIs(t, err, raft.ErrConfig, test)
 				require.ErrorContains(t, err, "names no host")
 			}
 		}
@@ -48,36 +52,36 @@ func TestAddressesThatNameNoHost(t *testing.T) {
 
 func TestAddressesThatCannotBeDialed(t *testing.T) {
 	t.Parallel()
-	tcp := NewTCPTransport(nil, 0)
+	tcp := raft.NewTCPTransport(nil, 0)
 	defer tcp.Close()
-	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
-	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	n, _, _ := startAt(t, "db1:7000", map[raft.NodeID]string{"a": "db1:7000"})
+	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	for _, address := range []string{
 		"db2", "db2:", "http://db2:7000", "http://db2", "db2:7000/", "db2:7000 ", "db2:70000", "db2:-1", "db2:0", "2001:db8::1", "[2001:db8::1]",
 		" h:7000", "a b:7000", "//h:7000", "user@h:7000", "h/x:7000", "b=h:7000", "h1,h2:7000", "*:7000", "a..b:7000", "10.0.0.256:7000", "10.0.0.1.2:7000", "[2001:db8:::1]:7000",
 	} {
-		_, err := NewNode(Config{ID: "a", Address: "db1:7000", Peers: map[NodeID]string{"a": "db1:7000", "b": address}}, noMachine{}, tcp)
-		require.ErrorIs(t, err, ErrConfig, address)
+		_, err := raft.NewNode(raft.Config{ID: "a", Address: "db1:7000", Peers: map[raft.NodeID]string{"a": "db1:7000", "b": address}}, testenv.NoMachine{}, tcp)
+		require.ErrorIs(t, err, raft.ErrConfig, address)
 		require.ErrorContains(t, err, "nobody can dial", address)
-		require.ErrorIs(t, n.AddVoter(t.Context(), Member{ID: "b", Address: address}), ErrInvalidChange, address)
+		require.ErrorIs(t, n.AddVoter(t.Context(), raft.Member{ID: "b", Address: address}), raft.ErrInvalidChange, address)
 	}
 	for _, address := range []string{"db2:7000", "db2:https", "[2001:db8::1]:7000", "[fe80::1%eth0]:7000", "db_2:7000", "db-2.example.:7000", "127.1:7000", "1.2.3.4.example:7000", "123456789012:7000", "bücher:7000"} {
-		_, err := NewNode(Config{ID: "a", Address: "db1:7000", Peers: map[NodeID]string{"a": "db1:7000", "b": address}}, noMachine{}, tcp)
+		_, err := raft.NewNode(raft.Config{ID: "a", Address: "db1:7000", Peers: map[raft.NodeID]string{"a": "db1:7000", "b": address}}, testenv.NoMachine{}, tcp)
 		require.NoError(t, err, address)
 	}
 }
 
 // startAt runs a node that listens on loopback, whatever its address says, and that reaches no peer.
-func startAt(t *testing.T, address string, peers map[NodeID]string) (n *Node, listening string, logs *observer.ObservedLogs) {
+func startAt(t *testing.T, address string, peers map[raft.NodeID]string) (n *raft.Node, listening string, logs *observer.ObservedLogs) {
 	listener := listen(t)
-	noRoute := func(o *tcpOptions) {
+	noRoute := func(o *transport.TCPOptions) {
 		o.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }
 	}
-	tcp := NewTCPTransport(peers, 0, WithListener(listener), noRoute)
+	tcp := raft.NewTCPTransport(peers, 0, raft.WithListener(listener), noRoute)
 	zapCore, logs := observer.New(zap.WarnLevel)
-	config := Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: NewMemoryStorage(), Logger: zap.New(zapCore)}
+	config := raft.Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: raft.NewMemoryStorage(), Logger: zap.New(zapCore)}
 	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // a sole voter leads after one timeout
-	n = runNode(t, config, noMachine{}, tcp)
+	n = runNode(t, config, testenv.NoMachine{}, tcp)
 	return n, listener.Addr().String(), logs
 }
 
@@ -92,7 +96,7 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 		"all members share the machine": {"db1:7000", "localhost:7001", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, listening, logs := startAt(t, test.address, map[NodeID]string{"a": test.address, "b": test.other})
+			n, listening, logs := startAt(t, test.address, map[raft.NodeID]string{"a": test.address, "b": test.other})
 			eventually(t, func() bool { return n.Status().Term > 0 }, "the start")
 			require.NoError(t, n.Stop(t.Context()))
 			lines := logs.FilterMessage("listen where not every peer looks").All()
@@ -119,12 +123,12 @@ func TestNewcomerWarnsAboutItsListenAddress(t *testing.T) {
 
 func TestLoopbackFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
-	n, listening, logs := startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
-	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	n, listening, logs := startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
+	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	require.Empty(t, logs.All())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go n.AddVoter(ctx, Member{ID: "b", Address: "db2:7000"})
+	go n.AddVoter(ctx, raft.Member{ID: "b", Address: "db2:7000"})
 	warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
 	eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
 	require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
@@ -134,10 +138,10 @@ func TestLoopbackFounderWarnsOnceOthersJoin(t *testing.T) {
 func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"127.0.0.1:0", ":0", "*:7000"} {
-		n, listening, logs := startAt(t, address, map[NodeID]string{"a": address})
-		eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+		n, listening, logs := startAt(t, address, map[raft.NodeID]string{"a": address})
+		eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 		logs.TakeAll()
-		go n.AddVoter(t.Context(), Member{ID: "b", Address: "127.0.0.1:7001"})
+		go n.AddVoter(t.Context(), raft.Member{ID: "b", Address: "127.0.0.1:7001"})
 		warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
 		eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
 		require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
@@ -147,15 +151,15 @@ func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 
 func TestMemberWithoutAHostBesideOthers(t *testing.T) {
 	t.Parallel()
-	n, _, _ := startAt(t, "db1:7000", map[NodeID]string{"a": "db1:7000"})
-	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
-	require.ErrorIs(t, n.AddVoter(t.Context(), Member{ID: "b", Address: ":7000"}), ErrInvalidChange)
+	n, _, _ := startAt(t, "db1:7000", map[raft.NodeID]string{"a": "db1:7000"})
+	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+	require.ErrorIs(t, n.AddVoter(t.Context(), raft.Member{ID: "b", Address: ":7000"}), raft.ErrInvalidChange)
 
-	n, _, _ = startAt(t, "localhost:7000", map[NodeID]string{"a": "localhost:7000"})
-	eventually(t, func() bool { return n.Status().Role == Leader }, "a leader")
+	n, _, _ = startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
+	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	_, err := n.ChangeMembers(t.Context(), 0,
-		MemberChange{Kind: ChangeAdd, Member: Member{ID: "b", Address: ":7001", Role: Voter}},
-		MemberChange{Kind: ChangeAdd, Member: Member{ID: "c", Address: "db3:7000", Role: Voter}})
-	require.ErrorIs(t, err, ErrInvalidChange)
+		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "b", Address: ":7001", Role: raft.Voter}},
+		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "c", Address: "db3:7000", Role: raft.Voter}})
+	require.ErrorIs(t, err, raft.ErrInvalidChange)
 	require.ErrorContains(t, err, "names no host", "both come at once")
 }

@@ -1,4 +1,4 @@
-package raft
+package transport_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
@@ -25,7 +26,7 @@ type summedStorage struct {
 	summed, others atomic.Int64
 }
 
-func (s *summedStorage) Save(batch SaveBatch) error {
+func (s *summedStorage) Save(batch raft.SaveBatch) error {
 	for _, r := range proto.RunsOf(batch.Entries) {
 		switch {
 		case r.Known:
@@ -42,19 +43,19 @@ func (s *summedStorage) Save(batch SaveBatch) error {
 func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 	t.Parallel()
 	root := filepath.ToSlash(t.TempDir())
-	open := func(id NodeID) *store.DiskStorage {
+	open := func(id raft.NodeID) *store.DiskStorage {
 		s, err := store.OpenDiskStorage(vfs.OS(), root+"/"+string(id), wal.Options{SegmentBytes: 1 << 20})
 		require.NoError(t, err)
 		return s
 	}
-	storages := map[NodeID]*summedStorage{}
+	storages := map[raft.NodeID]*summedStorage{}
 	peers, newTransport := loopbackPeers(t)
-	testClusterWith(t, peers, newTransport, 40_000, func(id NodeID) Storage {
+	testClusterWith(t, peers, newTransport, 40_000, func(id raft.NodeID) raft.Storage {
 		storages[id] = &summedStorage{DiskStorage: open(id)}
 		return storages[id]
 	})
-	logs := map[NodeID][]LogEntry{}
-	var whole []LogEntry
+	logs := map[raft.NodeID][]raft.LogEntry{}
+	var whole []raft.LogEntry
 	for id, s := range storages {
 		assert.LessOrEqual(t, s.others.Load(), int64(1), "%s: but for what came with another term's", id)
 		require.NoError(t, s.Close())
@@ -85,25 +86,25 @@ func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 // under TLS or the race detector.
 func TestTCPBodiesArriveUnchanged(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string][]TCPOption{"plain": nil, "TLS": {WithTLS(testenv.TLSConfig(t))}} {
+	for name, options := range map[string][]raft.TCPOption{"plain": nil, "TLS": {raft.WithTLS(testenv.TLSConfig(t))}} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startTCPPair(t, 5*time.Second, options...)
-			received := make(chan *AppendEntries, 100)
-			b.handler.begin = func(m *AppendEntries, respond func(*AppendResponse, error)) {
+			received := make(chan *raft.AppendEntries, 100)
+			b.handler.begin = func(m *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
 				received <- m
-				respond(&AppendResponse{Success: true}, nil)
+				respond(&raft.AppendResponse{Success: true}, nil)
 			}
 			stream, _ := openTestStream(a.transportNode, b.id)
 			defer stream.Close()
 			random := rand.NewChaCha8([32]byte{1})
-			runAt := func(index Index, most uint64) proto.EntryRun {
+			runAt := func(index raft.Index, most uint64) proto.EntryRun {
 				data := make([]byte, random.Uint64()%most)
 				_, _ = random.Read(data) // never fails
-				return proto.RunsOf(MakeEntries(LogEntry{Term: 3, Index: index, Kind: EntryCommand, Data: data}))[0].WithChecksum()
+				return proto.RunsOf(raft.MakeEntries(raft.LogEntry{Term: 3, Index: index, Kind: raft.EntryCommand, Data: data}))[0].WithChecksum()
 			}
-			var sent []*AppendEntries
-			for i := range Index(30) {
-				m := &AppendEntries{Header: a.headerTo(b.transportNode), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
+			var sent []*raft.AppendEntries
+			for i := range raft.Index(30) {
+				m := &raft.AppendEntries{Header: a.headerTo(b.transportNode), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
 				sent = append(sent, m)
 				require.True(t, stream.Send(m))
 			}

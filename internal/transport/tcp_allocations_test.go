@@ -1,4 +1,4 @@
-package raft
+package transport_test
 
 import (
 	"net"
@@ -8,8 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -49,7 +51,7 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 		per := testenv.AllocsPerRun(runs, send)
 		_, _, message, err := wire.ParseBody(last[8:])
 		require.NoError(t, err)
-		var response AppendResponse
+		var response raft.AppendResponse
 		require.NoError(t, response.UnmarshalBinary(message))
 		require.Equal(t, leader.last, response.Match)
 		return per
@@ -71,30 +73,30 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 type scriptedLeader struct {
 	conn        net.Conn
 	fingerprint [16]byte
-	last        Index
+	last        raft.Index
 }
 
 // observedTransport reports which node it serves.
 type observedTransport struct {
-	*TCPTransport
-	served chan Local
+	*raft.TCPTransport
+	served chan raft.Local
 }
 
-func (t observedTransport) Serve(local Local, handler Handler) error {
+func (t observedTransport) Serve(local raft.Local, handler raft.Handler) error {
 	defer func() { t.served <- local }()
 	return t.TCPTransport.Serve(local, handler)
 }
 
 // newScriptedLeader starts a node with a log on the disk, and connects to it as its leader.
 func newScriptedLeader(t *testing.T) *scriptedLeader {
-	addresses := map[NodeID]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}
+	addresses := map[raft.NodeID]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	const silence = time.Minute // nothing else than what is asked for may happen in it
-	transport := observedTransport{NewTCPTransport(addresses, silence, WithListener(listener)), make(chan Local, 1)}
-	config := NewConfig("b", addresses["b"], addresses)
+	transport := observedTransport{raft.NewTCPTransport(addresses, silence, raft.WithListener(listener)), make(chan raft.Local, 1)}
+	config := raft.NewConfig("b", addresses["b"], addresses)
 	config.DataDir, config.ElectionTimeout, config.HeartbeatInterval = t.TempDir(), silence, silence/10
-	runNode(t, config, noMachine{}, transport)
+	runNode(t, config, testenv.NoMachine{}, transport)
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
@@ -114,17 +116,17 @@ func newScriptedLeader(t *testing.T) *scriptedLeader {
 
 // frame is an append of the next entries.
 func (l *scriptedLeader) frame(t *testing.T, count int) []byte {
-	entries := make([]LogEntry, count)
+	entries := make([]raft.LogEntry, count)
 	for i := range entries {
-		entries[i] = LogEntry{Term: 1, Index: l.last + 1 + Index(i), Kind: EntryCommand, Data: []byte("command")}
+		entries[i] = raft.LogEntry{Term: 1, Index: l.last + 1 + raft.Index(i), Kind: raft.EntryCommand, Data: []byte("command")}
 	}
-	m := AppendEntries{
-		Header: Header{Fingerprint: l.fingerprint, From: "a", To: "b", Incarnation: 5},
-		Term:   1, PrevLogIndex: l.last, Entries: MakeEntries(entries...),
+	m := raft.AppendEntries{
+		Header: raft.Header{Fingerprint: l.fingerprint, From: "a", To: "b", Incarnation: 5},
+		Term:   1, PrevLogIndex: l.last, Entries: raft.MakeEntries(entries...),
 	}
 	if m.PrevLogTerm = 1; l.last == 0 {
 		m.PrevLogTerm = 0
 	}
-	l.last += Index(count)
-	return rawFrame(t, kindStreamedAppend, uint64(l.last), testenv.Encode(t, &m))
+	l.last += raft.Index(count)
+	return rawFrame(t, transport.KindStreamedAppend, uint64(l.last), testenv.Encode(t, &m))
 }

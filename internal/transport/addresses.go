@@ -1,4 +1,4 @@
-package raft
+package transport
 
 import (
 	"fmt"
@@ -9,38 +9,21 @@ import (
 	"strings"
 )
 
-// Checks of addresses. Only a TCPTransport knows what its addresses look like, unless it has the user's dialer.
+// Checks of addresses. Only TCP knows what its addresses look like, unless it has the user's dialer.
 
-// tcp is promoted to the types that embed a TCPTransport.
-func (t *TCPTransport) tcp() *TCPTransport { return t }
-
-// tcpIn returns the TCPTransport that a transport is or embeds, or nil.
-func tcpIn(transport Transport) *TCPTransport {
-	if t, ok := transport.(interface{ tcp() *TCPTransport }); ok {
-		return t.tcp()
-	}
-	return nil
-}
-
-// dialsAddresses is tcpIn, but returns nil if the user's function dials.
-func dialsAddresses(transport Transport) *TCPTransport {
-	if t := tcpIn(transport); t != nil && !t.hasDialer {
-		return t
-	}
-	return nil
-}
+// dialsAddresses reports whether TCP dials the addresses by itself.
+func (t *Transport) dialsAddresses() bool { return t.TCP() != nil && !t.TCP().hasDialer }
 
 // mayTranslate reports whether a wrapper seems to have its own form of addresses, because none of them
 // can be dialed as it is.
-func mayTranslate(transport Transport, address string, others []string) bool {
-	_, isBare := transport.(*TCPTransport)
-	return !isBare && !isDialable(address) && !slices.ContainsFunc(others, isDialable)
+func (t *Transport) mayTranslate(address string, others []string) bool {
+	return !t.parts.IsBareTCP && !isDialable(address) && !slices.ContainsFunc(others, isDialable)
 }
 
-// checkAddress reports why a transport cannot dial a member's address, or why the members at the
+// CheckAddress reports why a transport cannot dial a member's address, or why the members at the
 // other addresses cannot.
-func checkAddress(transport Transport, address string, others []string) error {
-	if dialsAddresses(transport) == nil || mayTranslate(transport, address, others) {
+func (t *Transport) CheckAddress(address string, others []string) error {
+	if !t.dialsAddresses() || t.mayTranslate(address, others) {
 		return nil
 	}
 	_, _, isHostPort := splitAddress(address)
@@ -86,8 +69,8 @@ func isWildcard(address string) bool {
 	return err == nil && (host == "" || ip.Unmap().IsUnspecified())
 }
 
-// isSpecific reports whether an address leaves neither the host nor the port open.
-func isSpecific(address string) bool {
+// IsSpecific reports whether an address leaves neither the host nor the port open.
+func IsSpecific(address string) bool {
 	return !isWildcard(address) && !strings.HasSuffix(address, ":0")
 }
 
@@ -98,14 +81,13 @@ func isThisHost(address string) bool {
 	return isWildcard(address) || host == "localhost" || ip.Unmap().IsLoopback()
 }
 
-// listenWarning returns where a serving node listens, and why members may not reach it, if so.
+// ListenWarning returns where a serving node listens, and why members may not reach it, if so.
 // others are the addresses of the other members.
-func listenWarning(transport Transport, address string, others []string) (listening, because string) {
-	t := dialsAddresses(transport)
-	if t == nil || t.Addr() == nil || mayTranslate(transport, address, others) { // a wrapper may serve in another way
+func (t *Transport) ListenWarning(address string, others []string) (listening, because string) {
+	if !t.dialsAddresses() || t.TCP().Connections.Addr() == nil || t.mayTranslate(address, others) { // a wrapper may serve in another way
 		return "", ""
 	}
-	listening = t.Addr().String()
+	listening = t.TCP().Connections.Addr().String()
 	if len(others) > 0 && !isDialable(address) {
 		return listening, fmt.Sprintf("other members cannot dial its address %q: restart it with a host and a fixed port that they reach", address)
 	}

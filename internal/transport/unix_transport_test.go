@@ -1,4 +1,4 @@
-package raft
+package transport_test
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/raft/raft"
 )
 
 // unixTransport shows how to write a Transport. It is all that is needed: the
@@ -22,10 +24,10 @@ type unixTransport struct {
 	ctx    context.Context // ends with Close, and with it every connection
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup // that Close waits for
-	peers  atomic.Pointer[map[NodeID]string]
+	peers  atomic.Pointer[map[raft.NodeID]string]
 }
 
-func newUnixTransport(peers map[NodeID]string) *unixTransport {
+func newUnixTransport(peers map[raft.NodeID]string) *unixTransport {
 	t := new(unixTransport)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&peers)
@@ -33,7 +35,7 @@ func newUnixTransport(peers map[NodeID]string) *unixTransport {
 }
 
 // Serve listens. The numbers are the kinds of the calls below.
-func (t *unixTransport) Serve(local Local, h Handler) error {
+func (t *unixTransport) Serve(local raft.Local, h raft.Handler) error {
 	listener, err := net.Listen("unix", local.Address)
 	if err != nil {
 		return err
@@ -62,7 +64,7 @@ func (t *unixTransport) serveConn(conn net.Conn, handlers map[uint16]func([]byte
 	if err != nil {
 		answer = []byte(err.Error())
 	}
-	writeUnixFrame(conn, uint16(CodeOf(err)), answer)
+	writeUnixFrame(conn, uint16(raft.CodeOf(err)), answer)
 }
 
 // unixHandler makes one of the Handler's methods a function of bytes.
@@ -80,7 +82,7 @@ func unixHandler[R any, Response encoding.BinaryAppender](ctx context.Context, h
 	}
 }
 
-func (t *unixTransport) UpdatePeers(peers map[NodeID]string) { t.peers.Store(&peers) }
+func (t *unixTransport) UpdatePeers(peers map[raft.NodeID]string) { t.peers.Store(&peers) }
 
 func (t *unixTransport) Close() error {
 	t.UpdatePeers(nil)
@@ -89,31 +91,31 @@ func (t *unixTransport) Close() error {
 	return nil
 }
 
-func (t *unixTransport) CallVote(ctx context.Context, to NodeID, r *VoteRequest) (*VoteResponse, error) {
-	return callUnix[VoteResponse](ctx, t, to, 1, r)
+func (t *unixTransport) CallVote(ctx context.Context, to raft.NodeID, r *raft.VoteRequest) (*raft.VoteResponse, error) {
+	return callUnix[raft.VoteResponse](ctx, t, to, 1, r)
 }
 
-func (t *unixTransport) CallHeartbeat(ctx context.Context, to NodeID, r *Heartbeat) (*HeartbeatResponse, error) {
-	return callUnix[HeartbeatResponse](ctx, t, to, 2, r)
+func (t *unixTransport) CallHeartbeat(ctx context.Context, to raft.NodeID, r *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	return callUnix[raft.HeartbeatResponse](ctx, t, to, 2, r)
 }
 
-func (t *unixTransport) CallAppend(ctx context.Context, to NodeID, r *AppendEntries) (*AppendResponse, error) {
-	return callUnix[AppendResponse](ctx, t, to, 3, r)
+func (t *unixTransport) CallAppend(ctx context.Context, to raft.NodeID, r *raft.AppendEntries) (*raft.AppendResponse, error) {
+	return callUnix[raft.AppendResponse](ctx, t, to, 3, r)
 }
 
-func (t *unixTransport) CallSnapshot(ctx context.Context, to NodeID, r *InstallSnapshot) (*SnapshotResponse, error) {
-	return callUnix[SnapshotResponse](ctx, t, to, 4, r)
+func (t *unixTransport) CallSnapshot(ctx context.Context, to raft.NodeID, r *raft.InstallSnapshot) (*raft.SnapshotResponse, error) {
+	return callUnix[raft.SnapshotResponse](ctx, t, to, 4, r)
 }
 
-func (t *unixTransport) CallTimeoutNow(ctx context.Context, to NodeID, r *TimeoutNow) (*TimeoutNowResponse, error) {
-	return callUnix[TimeoutNowResponse](ctx, t, to, 5, r)
+func (t *unixTransport) CallTimeoutNow(ctx context.Context, to raft.NodeID, r *raft.TimeoutNow) (*raft.TimeoutNowResponse, error) {
+	return callUnix[raft.TimeoutNowResponse](ctx, t, to, 5, r)
 }
 
-func (t *unixTransport) CallForward(ctx context.Context, to NodeID, r *ForwardRequest) (*ForwardResponse, error) {
-	return callUnix[ForwardResponse](ctx, t, to, 6, r)
+func (t *unixTransport) CallForward(ctx context.Context, to raft.NodeID, r *raft.ForwardRequest) (*raft.ForwardResponse, error) {
+	return callUnix[raft.ForwardResponse](ctx, t, to, 6, r)
 }
 
-func callUnix[R any](ctx context.Context, t *unixTransport, peer NodeID, kind uint16, request encoding.BinaryAppender) (*R, error) {
+func callUnix[R any](ctx context.Context, t *unixTransport, peer raft.NodeID, kind uint16, request encoding.BinaryAppender) (*R, error) {
 	body, err := request.AppendBinary(nil)
 	if err != nil {
 		return nil, err
@@ -121,7 +123,7 @@ func callUnix[R any](ctx context.Context, t *unixTransport, peer NodeID, kind ui
 	path := (*t.peers.Load())[peer]
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
 	if err != nil { // certainly not handed over; from here on that cannot be known
-		return nil, fmt.Errorf("%w: %s at %q: %w", ErrUnreachable, peer, path, err)
+		return nil, fmt.Errorf("%w: %s at %q: %w", raft.ErrUnreachable, peer, path, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -131,8 +133,8 @@ func callUnix[R any](ctx context.Context, t *unixTransport, peer NodeID, kind ui
 	if err != nil {
 		return nil, fmt.Errorf("call of %s at %s: %w", peer, path, errors.Join(ctx.Err(), err))
 	}
-	if ErrorCode(code) != CodeOK { // errors cross as codes: errors.Is works on this side
-		return nil, &RemoteError{Peer: peer, Code: ErrorCode(code), Message: string(answer)}
+	if raft.ErrorCode(code) != raft.CodeOK { // errors cross as codes: errors.Is works on this side
+		return nil, &raft.RemoteError{Peer: peer, Code: raft.ErrorCode(code), Message: string(answer)}
 	}
 	response := new(R)
 	return response, any(response).(encoding.BinaryUnmarshaler).UnmarshalBinary(answer)

@@ -1,4 +1,4 @@
-package raft
+package transport_test
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -25,8 +26,8 @@ import (
 
 // pipeNode is a node on a TCPTransport.
 type pipeNode struct {
-	*Node
-	tcp   *TCPTransport
+	*raft.Node
+	tcp   *raft.TCPTransport
 	logs  *observer.ObservedLogs
 	state *countingMachine
 }
@@ -38,27 +39,27 @@ type dialFunc = func(context.Context, string) (net.Conn, error)
 
 // startOverPipes starts the nodes a, b and c, which listen at a:1, b:1 and c:1 or
 // where listen puts these, and dial as dialer says.
-func startOverPipes(t *testing.T, name string, peers map[NodeID]string, listen func(NodeID) net.Listener, dialer func(NodeID) dialFunc) map[NodeID]*pipeNode {
-	nodes := map[NodeID]*pipeNode{}
+func startOverPipes(t *testing.T, name string, peers map[raft.NodeID]string, listen func(raft.NodeID) net.Listener, dialer func(raft.NodeID) dialFunc) map[raft.NodeID]*pipeNode {
+	nodes := map[raft.NodeID]*pipeNode{}
 	for _, id := range proto.SortedKeys(peers) {
 		zapCore, logs := observer.New(zapcore.WarnLevel)
-		config := NewConfig(id, peers[id], peers)
-		config.Cluster, config.Storage, config.Logger = name, NewMemoryStorage(), zap.New(zapCore)
-		tcp := NewTCPTransport(peers, pipeTimeout, WithListener(listen(id)), WithDialer(dialer(id)))
+		config := raft.NewConfig(id, peers[id], peers)
+		config.Cluster, config.Storage, config.Logger = name, raft.NewMemoryStorage(), zap.New(zapCore)
+		tcp := raft.NewTCPTransport(peers, pipeTimeout, raft.WithListener(listen(id)), raft.WithDialer(dialer(id)))
 		state := new(countingMachine)
 		nodes[id] = &pipeNode{runNode(t, config, state, tcp), tcp, logs, state}
 	}
 	return nodes
 }
 
-var pipePeers = map[NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
+var pipePeers = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 
 // awaitPipeLeader waits for a leader.
-func awaitPipeLeader(t *testing.T, nodes map[NodeID]*pipeNode) *pipeNode {
+func awaitPipeLeader(t *testing.T, nodes map[raft.NodeID]*pipeNode) *pipeNode {
 	var leader *pipeNode
 	eventually(t, func() bool {
 		for _, n := range nodes {
-			if n.Status().Role == Leader {
+			if n.Status().Role == raft.Leader {
 				leader = n
 			}
 		}
@@ -86,7 +87,7 @@ func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var vanishes atomic.Bool
 		vanishes.Store(true)
-		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+		nodes := startOverPipes(t, "", pipePeers, func(id raft.NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id raft.NodeID) dialFunc {
 			return vanishing(&vanishes, network.Dialer(string(id)), func(address string) bool { return id == "c" || address == pipePeers["c"] })
 		})
 		leader := awaitPipeLeader(t, nodes)
@@ -98,7 +99,7 @@ func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 			_, err := leader.Propose(testenv.Context(t), []byte("x"))
 			require.NoError(t, err)
 			took = append(took, time.Since(began))
-			for _, id := range []NodeID{"a", "b", "c"} {
+			for _, id := range []raft.NodeID{"a", "b", "c"} {
 				began = time.Now()
 				nodes[id].Status()
 				took = append(took, time.Since(began))
@@ -127,9 +128,9 @@ func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		other := map[string]string{"one": "two", "two": "one"}
 		// The c of each cluster sits where the other one looks for its own.
-		start := func(name string) map[NodeID]*pipeNode {
-			place := func(id NodeID, cluster string) string { return cluster + "/" + pipePeers[id] }
-			return startOverPipes(t, name, pipePeers, func(id NodeID) net.Listener { return network.Listen(place(id, name)) }, func(id NodeID) dialFunc {
+		start := func(name string) map[raft.NodeID]*pipeNode {
+			place := func(id raft.NodeID, cluster string) string { return cluster + "/" + pipePeers[id] }
+			return startOverPipes(t, name, pipePeers, func(id raft.NodeID) net.Listener { return network.Listen(place(id, name)) }, func(id raft.NodeID) dialFunc {
 				dial := network.Dialer(place(id, name))
 				return func(ctx context.Context, address string) (net.Conn, error) {
 					cluster := name
@@ -140,8 +141,8 @@ func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
 				}
 			})
 		}
-		clusters := map[string]map[NodeID]*pipeNode{"one": start("one"), "two": start("two")}
-		terms := map[string]Term{}
+		clusters := map[string]map[raft.NodeID]*pipeNode{"one": start("one"), "two": start("two")}
+		terms := map[string]raft.Term{}
 		for name, nodes := range clusters {
 			terms[name] = awaitPipeLeader(t, nodes).Status().Term
 		}
@@ -217,7 +218,7 @@ func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var mu sync.Mutex
 		conns := map[string][]*lossyConn{} // by the address that was dialed
-		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+		nodes := startOverPipes(t, "", pipePeers, func(id raft.NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id raft.NodeID) dialFunc {
 			dial := network.Dialer(string(id))
 			return func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := dial(ctx, address)
@@ -232,12 +233,12 @@ func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 			}
 		})
 		leader := awaitPipeLeader(t, nodes)
-		propose := func() Index {
+		propose := func() raft.Index {
 			result, err := leader.Propose(testenv.Context(t), []byte("x"))
 			require.NoError(t, err)
 			return result.Index
 		}
-		has := func(id NodeID, index Index) func() bool {
+		has := func(id raft.NodeID, index raft.Index) func() bool {
 			return func() bool { return nodes[id].Status().AppliedIndex >= index }
 		}
 		for round := range 2 {
@@ -245,7 +246,7 @@ func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 			for id := range nodes {
 				eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
 			}
-			follower := slices.DeleteFunc(proto.SortedKeys(pipePeers), func(id NodeID) bool { return id == leader.Status().ID })[round]
+			follower := slices.DeleteFunc(proto.SortedKeys(pipePeers), func(id raft.NodeID) bool { return id == leader.Status().ID })[round]
 			mu.Lock()
 			require.NotEmpty(t, conns[pipePeers[follower]])
 			for _, conn := range conns[pipePeers[follower]] {
@@ -264,7 +265,7 @@ func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 // lastConns has the last connection that each node made to each address.
 type lastConns struct{ conns sync.Map }
 
-func (l *lastConns) recording(from NodeID, dial dialFunc) dialFunc {
+func (l *lastConns) recording(from raft.NodeID, dial dialFunc) dialFunc {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
 		if err == nil {
@@ -274,7 +275,7 @@ func (l *lastConns) recording(from NodeID, dial dialFunc) dialFunc {
 	}
 }
 
-func (l *lastConns) close(from NodeID, address string) {
+func (l *lastConns) close(from raft.NodeID, address string) {
 	if conn, ok := l.conns.Load(string(from) + " " + address); ok {
 		conn.(net.Conn).Close()
 	}
@@ -286,7 +287,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var last lastConns
-		nodes := startOverPipes(t, "", pipePeers, func(id NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id NodeID) dialFunc {
+		nodes := startOverPipes(t, "", pipePeers, func(id raft.NodeID) net.Listener { return network.Listen(pipePeers[id]) }, func(id raft.NodeID) dialFunc {
 			return last.recording(id, network.Dialer(string(id)))
 		})
 		leader := awaitPipeLeader(t, nodes)
@@ -296,7 +297,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 				followers = append(followers, nodes[id])
 			}
 		}
-		write := func() Index {
+		write := func() raft.Index {
 			result, err := leader.Propose(testenv.Context(t), []byte("x"))
 			require.NoError(t, err)
 			return result.Index
@@ -316,12 +317,12 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 			broken := make(chan bool)
 			go func() {
 				defer close(broken)
-				last.close(follower.config.ID, pipePeers[leader.config.ID])
+				last.close(follower.Status().ID, pipePeers[leader.Status().ID])
 			}()
 			if seen, err := follower.ReadIndex(testenv.Context(t)); err == nil {
 				require.GreaterOrEqual(t, seen, index)
 			} else {
-				require.ErrorIs(t, err, ErrNotAccepted)
+				require.ErrorIs(t, err, raft.ErrNotAccepted)
 				failed++
 			}
 			<-broken
@@ -348,7 +349,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 		}()
 		require.NoError(t, leader.Stop(testenv.Context(t)))
 		if err := testenv.Await(t, ended, "the read that is open when the leader ends"); err != nil {
-			require.ErrorIs(t, err, ErrNotAccepted)
+			require.ErrorIs(t, err, raft.ErrNotAccepted)
 		}
 		eventually(t, func() bool {
 			_, err := follower.ReadIndex(context.Background())

@@ -1,0 +1,203 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/transport/rpc"
+	"github.com/raft/raft/internal/transport/sockets"
+	"github.com/raft/raft/internal/wire"
+)
+
+// TCP is the inside of a raft.TCPTransport.
+type TCP struct {
+	Connections *rpc.Transport
+
+	names     *sockets.Resolver
+	timeout   time.Duration
+	hasDialer bool // the user dials, and knows what addresses look like
+}
+
+const (
+	defaultTCPTimeout     = time.Second
+	defaultReceiveBudget  = 256 << 20
+	defaultSendQueue      = 32 << 20
+	defaultMaxConnections = 1024
+
+	largeForward = 32 << 10              // larger commands use the connection for bulk
+	maxStreamed  = wire.MaxFrame - 4<<10 // bounds the entries of one append, so that a frame has room for the other fields
+)
+
+// The kinds of requests on a connection. The numbers are part of the protocol.
+const (
+	kindVote           = 1
+	kindHeartbeat      = 2
+	kindAppend         = 3
+	kindSnapshot       = 4
+	kindTimeoutNow     = 5
+	kindForward        = 6
+	kindStreamedAppend = 7 // an AppendEntries that is served and answered in order
+)
+
+// TCPOptions are what the options of a raft.TCPTransport set.
+type TCPOptions struct {
+	rpc.Options
+	HasDialer bool
+}
+
+// NewTCP returns a transport with the default options, as configure has changed them.
+func NewTCP(peers map[proto.NodeID]string, timeout time.Duration, configure func(*TCPOptions)) *TCP {
+	if timeout <= 0 {
+		timeout = defaultTCPTimeout
+	}
+	names := sockets.NewResolver()
+	o := TCPOptions{Options: rpc.Options{
+		Timeout:        timeout,
+		Dial:           sockets.NewDialer(names).Connect,
+		ReceiveBudget:  defaultReceiveBudget,
+		SendQueue:      defaultSendQueue,
+		MaxConnections: defaultMaxConnections,
+		Errors:         &tcpErrors,
+	}}
+	configure(&o)
+	return &TCP{rpc.New(addressesByName(peers), o.Options), names, timeout, o.HasDialer}
+}
+
+// Serve listens, and returns. receive leads to the same replicas as handler, on a shorter way. It is nil unless handler is
+// that of a node or a host, because a wrapper may override their methods.
+func (t *TCP) Serve(local Endpoint, handler Handler, receive Receiver) error {
+	if local.Logger == nil {
+		local.Logger = zap.NewNop()
+	}
+	return t.Connections.Serve(rpc.Node{
+		ID: string(local.ID), Address: local.Address, Fingerprint: local.Fingerprint, Incarnation: local.Incarnation, Logger: local.Logger,
+	}, &tcpHandler{Handler: handler, receive: receive})
+}
+
+// UpdatePeers implements [Client].
+func (t *TCP) UpdatePeers(peers map[proto.NodeID]string) {
+	t.Connections.UpdatePeers(addressesByName(peers))
+}
+
+// Close implements [Client].
+func (t *TCP) Close() error {
+	defer t.names.Close()
+	return t.Connections.Close()
+}
+
+// CallVote implements [Client].
+func (t *TCP) CallVote(ctx context.Context, peer proto.NodeID, request *proto.VoteRequest) (*proto.VoteResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindVote, Request: request}, new(proto.VoteResponse))
+}
+
+// CallHeartbeat implements [Client].
+func (t *TCP) CallHeartbeat(ctx context.Context, peer proto.NodeID, request *proto.Heartbeat) (*proto.HeartbeatResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: request}, new(proto.HeartbeatResponse))
+}
+
+// CallTimeoutNow implements [Client].
+func (t *TCP) CallTimeoutNow(ctx context.Context, peer proto.NodeID, request *proto.TimeoutNow) (*proto.TimeoutNowResponse, error) {
+	return callTCP(ctx, t, rpc.Call{Peer: string(peer), Kind: kindTimeoutNow, Request: request}, new(proto.TimeoutNowResponse))
+}
+
+// CallAppend implements [Client].
+func (t *TCP) CallAppend(ctx context.Context, peer proto.NodeID, request *proto.AppendEntries) (*proto.AppendResponse, error) {
+	if size := proto.EncodedSize(request.Entries); size > maxStreamed {
+		return nil, fmt.Errorf("%w: entries of %d bytes for %s do not fit into a frame, which takes %d", proto.ErrTooLarge, size, peer, maxStreamed)
+	}
+	call := rpc.Call{Peer: string(peer), Kind: kindAppend, Bulk: true, Size: request.Entries.Size(), Request: proto.SummedAppend{AppendEntries: request}}
+	return callTCP(ctx, t, call, new(proto.AppendResponse))
+}
+
+// CallSnapshot implements [Client].
+func (t *TCP) CallSnapshot(ctx context.Context, peer proto.NodeID, request *proto.InstallSnapshot) (*proto.SnapshotResponse, error) {
+	call := rpc.Call{Peer: string(peer), Kind: kindSnapshot, Bulk: true, Size: len(request.Data), Request: request}
+	return callTCP(ctx, t, call, new(proto.SnapshotResponse))
+}
+
+// CallForward implements [Client].
+func (t *TCP) CallForward(ctx context.Context, peer proto.NodeID, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
+	size := len(request.Payload)
+	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
+	call.Quiet = request.Kind == proto.ForwardStatus || request.Kind == proto.ForwardPulse // these also go to nodes that were removed long ago
+	return callTCP(ctx, t, call, new(proto.ForwardResponse))
+}
+
+// callTCP makes a call, and returns the response or an error. The timeout bounds it, unless it
+// may wait for a disk or a majority and ctx has a deadline.
+func callTCP[Response rpc.Message](ctx context.Context, t *TCP, call rpc.Call, response Response) (Response, error) {
+	mayWait := call.Bulk || call.Kind == kindForward
+	if _, hasDeadline := ctx.Deadline(); !mayWait || !hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+	}
+	call.Response = response
+	if err := t.Connections.Call(ctx, call); err != nil {
+		var none Response
+		return none, err
+	}
+	return response, nil
+}
+
+// start sends a heartbeat, a vote request or a small forwarded call without blocking a goroutine. A linearizable
+// read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
+// start returns false and sends nothing for other requests, or if no connection has room.
+// Otherwise it calls done exactly once.
+func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.Duration, done proto.Responder) bool {
+	var call rpc.Call
+	switch r := request.(type) {
+	case *proto.Heartbeat:
+		call = rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: r, Response: new(proto.HeartbeatResponse)}
+		timeout = min(timeout, t.timeout)
+	case *proto.VoteRequest:
+		call = rpc.Call{Peer: string(peer), Kind: kindVote, Request: r, Response: new(proto.VoteResponse)}
+		timeout = min(timeout, t.timeout)
+	case *proto.ForwardRequest:
+		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(proto.ForwardResponse)}
+	default:
+		return false
+	}
+	response := call.Response.(proto.PeerResponse)
+	return t.Connections.Start(call, timeout, func(err error) {
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		done(response, nil)
+	})
+}
+
+// OpenStream opens an append stream.
+func (t *TCP) OpenStream(peer proto.NodeID, onResponse func(*proto.AppendResponse), onClosed func(error)) Stream {
+	return tcpStream{t.Connections.OpenStream(string(peer), kindStreamedAppend, func(response rpc.Message) { onResponse(response.(*proto.AppendResponse)) }, onClosed)}
+}
+
+// tcpStream is an [Stream].
+type tcpStream struct{ stream *rpc.Stream }
+
+func (s tcpStream) Send(request *proto.AppendEntries) bool {
+	if proto.EncodedSize(request.Entries) > maxStreamed {
+		return false
+	}
+	message, size := proto.SummedAppend{AppendEntries: request}, request.Entries.Size()
+	if request.Entries.Len() > 1 { // there are several callers, and a follower syncs once for what arrives together
+		return s.stream.SendWithOthers(message, new(proto.AppendResponse), size)
+	}
+	return s.stream.Send(message, new(proto.AppendResponse), size)
+}
+
+func (s tcpStream) Close() { s.stream.Close() }
+
+// addressesByName converts addresses for package rpc.
+func addressesByName(peers map[proto.NodeID]string) map[string]string {
+	book := make(map[string]string, len(peers))
+	for id, address := range peers {
+		book[string(id)] = address
+	}
+	return book
+}
