@@ -2,14 +2,10 @@ package raft
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 
+	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/recovery"
-	"github.com/raft/raft/internal/replica"
-	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/store/backup"
 )
 
 // Backup writes a consistent copy of the state to w: everything that this node has applied when Backup is called,
@@ -27,21 +23,27 @@ import (
 // is no backup, which RestoreBackup notices. If the node stops, the error matches [ErrStopped]. If the node restores the
 // snapshot of a leader meanwhile, call Backup again.
 func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
-	if ctx.Err() != nil {
-		return 0, replica.ContextError(ctx)
-	}
-	job := replica.NewBackupJob(func() (backup.File, error) { return store.SnapshotsOf(n.storage).CreateSpoolFile() })
-	defer job.Close() // also if w panics
-	if err := n.replica.BeginBackup(job); err != nil {
-		return 0, err
-	}
-	stop := context.AfterFunc(ctx, func() { job.Abort(replica.ContextError(ctx)) })
-	defer stop()
-	index, err := n.replica.CopyBackup(ctx, w, job)
-	if err = errors.Join(err, job.Close()); err != nil {
-		return 0, fmt.Errorf("raft: node %s cannot write a backup: %w", n.config.ID, err)
-	}
-	return index, nil
+	return n.engine.Backup(ctx, w)
+}
+
+// Restore replaces the state of the running cluster by that of a backup. Call it on the leader. It returns the index
+// of the new state, once this node has that and the cluster takes commands again. The index exceeds both the log's and
+// the backup's. The members and the fingerprint stay, a new term begins, and all sessions end, also those in the backup.
+//
+// backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
+// with [ErrChangeInProgress]. The jobs of [Node.WhileLeading] end, except one that makes this call. The state machine of
+// this node tries the new state, and gets its own back, while reads on this node wait. Then the state goes through the log
+// to all members, which switch to it together. Either all do or none, whatever crashes. Commands that have waited are
+// applied to the new state.
+//
+// An error that matches [ErrNotAccepted] says that the state has not changed. It also matches the cause:
+// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state machine, that of ctx,
+// or [ErrUnsupported] until every member has said that it understands restores and has this node's Config.ApplicationVersion.
+// Any other error is an [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
+//
+// Restore does not interrupt a call of backup.Read. The end of a job of [Node.WhileLeading] on this node does not end the call.
+func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
+	return n.engine.Restore(ctx, backup)
 }
 
 // WriteBackup writes a backup of any state to w, without a node. It streams state, which must yield what the state
@@ -75,7 +77,7 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 // [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
 // dataDir has files or is among the groups of a host, and [ErrDataDirInUse] during another restore.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
-	return recovery.RestoreDataDir(r, dataDir, member, randomOdd)
+	return recovery.RestoreDataDir(r, dataDir, member, engine.RandomOdd)
 }
 
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the

@@ -2,8 +2,8 @@ package raft
 
 import (
 	"context"
-	"time"
 
+	"github.com/raft/raft/internal/engine"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 )
@@ -38,22 +38,13 @@ type Leadership struct {
 // The answer is good for routing, and proves nothing: a leader that is cut off takes itself for the leader
 // for about an election timeout, and longer if its process is paused. A read that must be current needs
 // [Node.ReadIndex].
-func (n *Node) Leader() Leadership {
-	if l := n.leadership.Load(); l != nil {
-		return *l
-	}
-	return Leadership{}
-}
+func (n *Node) Leader() Leadership { return Leadership(n.engine.Leader()) }
 
 // WatchLeader returns a new channel that holds the current leadership and then receives every
 // change. A slow reader gets only the latest value and never delays the node. The channel is closed
 // once ctx has ended or the node has stopped.
 func (n *Node) WatchLeader(ctx context.Context) <-chan Leadership {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	ch := make(chan Leadership, 1)
-	ch <- n.Leader()
-	return n.watchers.add(ctx, ch)
+	return engine.WatchLeader(ctx, n.engine, func(l replica.Leadership) Leadership { return Leadership(l) })
 }
 
 // WaitForLeader returns the leadership once this node knows a leader. The error matches [ErrStopped]
@@ -72,15 +63,22 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 	return Leadership{}, proto.StoppedError(n.config.ID, n.Err())
 }
 
-// publish tells the watchers who leads, in place of what they have not read yet.
-func (n *Node) publish(l Leadership) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.Leader() != l {
-		n.leadership.Store(&l)
-		n.endJobs()
-		n.watchers.send(func(*Leadership) Leadership { return l })
-	}
+// WhileLeading runs job in each term that this node leads. It starts job once the state machine has applied
+// all that earlier leaders have committed. Two jobs of one call never overlap: the next waits until the last has
+// returned. WhileLeading blocks until ctx ends or the node stops, and its job has returned. It then returns the
+// error of ctx, or one that matches [ErrStopped].
+//
+// The context of a job ends with its term, or with ctx. A command that is proposed on this node with that context,
+// or with one derived from it, enters the log in that term or never. It is not forwarded, and a [Session] does
+// not retry it. After the term it fails with an error that matches [ErrNotAccepted].
+//
+// [Node.Restore] ends the job in the same way before the state machine tries a backup. If the restore fails, the job
+// starts again in the same term. Only a job that calls Restore on its own goroutine goes on.
+//
+// A leader that is cut off learns late that its term has ended, so jobs on two nodes may run at the same time.
+// Only their commands exclude each other.
+func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) error {
+	return n.engine.WhileLeading(ctx, job)
 }
 
 // TransferLeadership hands leadership over to another voter. If to is empty, it prefers a voter that
@@ -100,31 +98,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	if ctx.Err() != nil {
 		return replica.ContextError(ctx)
 	}
-	ctx, release := outlastJobs(ctx, n)
+	ctx, release := n.engine.OutlastJobs(ctx)
 	defer release()
 	return n.callLeader(ctx, ForwardTransfer, Member{ID: to})
-}
-
-// handOver transfers leadership before this node stops, if it leads and another voter can take
-// over.
-func (n *Node) handOver(ctx context.Context) {
-	if ctx.Err() != nil || n.Status().Role != Leader {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout+time.Second)
-	defer cancel()
-	outcomes := newOutcomes()
-	n.replica.HandOver(outcomes.send)
-	_, _ = outcomes.await(ctx, func() {}) // if it fails, the others elect a leader
-}
-
-// WatchLeader implements [replica.Env], if the transport is over TCP.
-func (l *loop) WatchLeader(term Term, leader NodeID, disk uint64) {
-	l.endWatch()
-	l.endWatch = func() {}
-	if tcp := l.node.transport.TCP(); tcp != nil && term > 0 {
-		l.endWatch = l.node.home.watchLeader(tcp, term, leader, disk)
-	}
 }
 
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted

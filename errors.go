@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -69,7 +67,7 @@ var (
 	ErrConfig = proto.ErrConfig
 
 	// ErrAlreadyRun is returned by Run when it was called before.
-	ErrAlreadyRun = errors.New("raft: Run was called before")
+	ErrAlreadyRun = proto.ErrAlreadyRun
 
 	// ErrDataDirInUse is returned by Run when another node, in this process or another, has the
 	// data directory open.

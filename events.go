@@ -2,13 +2,10 @@ package raft
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"slices"
 	"time"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
+	"github.com/raft/raft/internal/engine"
 )
 
 // Event is a line of a node's log: something rare, such as an election, a snapshot or a refused peer.
@@ -34,64 +31,21 @@ const maxEvents = 256
 // never delays the node: beyond 256 waiting events it loses the oldest, and a later one says how many.
 // The channel is closed once ctx has ended or the node has stopped.
 func (n *Node) Events(ctx context.Context) <-chan Event {
-	return n.events.add(ctx, make(chan Event, maxEvents))
+	return watchEvents(ctx, &n.engine.Events)
 }
 
-// withEvents makes a logger send its lines to readers too.
-func withEvents(readers *watchers[Event]) zap.Option {
-	return zap.WrapCore(func(core zapcore.Core) zapcore.Core { return zapcore.NewTee(core, eventCore{readers: readers}) })
+// Events is [Node.Events] for the log of the host. The events of its replicas have the field "group". If more than four groups
+// log the same action within ten seconds, one event sums up the others. The Events of each Node are complete.
+func (h *Host) Events(ctx context.Context) <-chan Event {
+	return watchEvents(ctx, &h.engine.Events)
 }
 
-// eventCore turns the lines of a logger into events.
-type eventCore struct {
-	readers *watchers[Event]
-	fields  []zapcore.Field
-}
-
-func (c eventCore) Enabled(level zapcore.Level) bool {
-	return level >= zapcore.InfoLevel && !c.readers.isEmpty()
-}
-
-func (c eventCore) With(fields []zapcore.Field) zapcore.Core {
-	return eventCore{c.readers, slices.Concat(c.fields, fields)}
-}
-
-func (c eventCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
-	if !c.Enabled(entry.Level) {
-		return checked
-	}
-	return checked.AddCore(entry, c)
-}
-
-func (eventCore) Sync() error { return nil }
-
-func (c eventCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
-	values := zapcore.NewMapObjectEncoder()
-	for _, field := range slices.Concat(c.fields, fields) {
-		field.AddTo(values)
-	}
-	e := Event{Time: entry.Time, Level: entry.Level.String(), Action: entry.Message, Fields: map[string]string{}}
-	for key, value := range values.Fields {
-		switch text := fmt.Sprint(value); key {
-		case "node":
-			e.Node = NodeID(text)
-		case "peer":
-			e.Peer = NodeID(text)
-		case "because":
-			e.Because = text
-		case "term":
-			term, _ := value.(uint64)
-			e.Term = Term(term)
-		default:
-			e.Fields[key] = text
+func watchEvents(ctx context.Context, source *engine.Watchers[engine.Event]) <-chan Event {
+	return engine.Watch(ctx, source, make(chan Event, maxEvents), func(e engine.Event, dropped *Event) Event {
+		e.Fields = maps.Clone(e.Fields)
+		if dropped != nil {
+			e.Missed = dropped.Missed + 1
 		}
-	}
-	c.readers.send(func(dropped *Event) Event {
-		own := e
-		if own.Fields = maps.Clone(e.Fields); dropped != nil {
-			own.Missed = dropped.Missed + 1
-		}
-		return own
+		return Event(e)
 	})
-	return nil
 }

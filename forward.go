@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
@@ -24,7 +23,7 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	}
 	switch p := procedure.ForRequest(request, response); {
 	case p != nil:
-		return respond(n.runProcedure(ctx, p)), nil
+		return proto.NewForwardResponse(n.engine.RunProcedure(ctx, p)), nil
 	case response.Code != CodeOK || request.Kind == ForwardReadIndex || request.Kind == ForwardChecksum || request.Kind == ForwardFound:
 		return response, nil
 	case request.Kind == ForwardStatus && len(request.Payload) > 0:
@@ -81,9 +80,9 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 func (n *Node) forward(ctx context.Context, leader NodeID, kind EntryKind, data []byte, timeouts int) (Result, error) {
 	values := n.replica.WatchValues(kind, data)
 	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	result, err := n.runProcedure(ctx, procedure.NewAttempt(leader, forwardKinds[kind], bytes.Clone(data), timeouts))
+	result, err := n.engine.RunProcedure(ctx, procedure.NewAttempt(leader, forwardKinds[kind], bytes.Clone(data), timeouts))
 	result.Value = values.End(result.Index)
-	return result, err
+	return Result(result), err
 }
 
 // maxForwards bounds the asynchronous commands on their way to the leader. It is the most that a leader
@@ -100,39 +99,7 @@ func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, err
 	n.replica.Begin(context.Background(), procedure.NewForward(leader, ForwardPropose, command), func(result proto.Result, err error) {
 		n.forwards.Add(-1)
 		result.Value = values.End(result.Index)
-		n.callbacks.add(func() { done(Result(result), err) })
+		n.engine.CallBack(func() { done(Result(result), err) })
 	})
 	return nil
-}
-
-// Call implements [replica.Env].
-func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*ForwardResponse, error)) {
-	transport, peer := l.node.transport, a.Request.To
-	l.calls.Go(func() {
-		if a.Address != "" { // no worker tells the transport between two disks
-			l.node.home.setPeers(map[NodeID]string{peer: a.Address})
-		}
-		asking, cancel := withoutCause(ctx, a.Timeout)
-		defer cancel()
-		answer, err := transport.Call(asking, peer, a.Request)
-		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
-			<-ctx.Done() // the call had the same deadline, and its timer may fire first
-		}
-		l.node.home.noteResult(peer, err)
-		response, _ := answer.(*ForwardResponse)
-		done(response, err)
-	})
-}
-
-// withoutCause returns a context that ends with ctx but has no cause, because the cause of ctx may
-// be how another command ended. If ctx has no deadline, it gets one after timeout. Otherwise the
-// transport would set its own, which is meant for short calls.
-func withoutCause(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = time.Now().Add(timeout)
-	}
-	bare, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	stop := context.AfterFunc(ctx, cancel)
-	return bare, func() { stop(); cancel() }
 }

@@ -4,9 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
-	"strings"
 
+	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
@@ -60,12 +59,6 @@ type HostConfig struct {
 	BalanceLeaders bool
 }
 
-// hostFields are the fields of Config that HostConfig.Open must not change.
-var hostFields = []string{
-	"ID", "Address", "Cluster", "DataDir", "Storage", "RequireExisting", "SegmentBytes", "Peers", "Join",
-	"HeartbeatInterval", "ElectionTimeout", "DiskStallLimit", "ScrubInterval", "ScrubRate", "SnapshotRate",
-}
-
 // testDisk is a Storage that stands for the file system of a host. Only this module can implement it.
 type testDisk interface{ FileSystem() vfs.FS }
 
@@ -99,33 +92,11 @@ func (c *HostConfig) hostSettings() host.Settings {
 	s := host.Settings{
 		ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
 		HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, DiskStallLimit: c.DiskStallLimit,
-		BalanceLeaders: c.BalanceLeaders, Random: randomOdd(), SnapshotRate: c.SnapshotRate,
+		BalanceLeaders: c.BalanceLeaders, Random: engine.RandomOdd(), SnapshotRate: c.SnapshotRate,
 		MemoryBytes: c.MemoryBytes, LogBytes: c.LogBytes, MaxGroups: c.MaxGroups,
 	}
 	if disk, ok := c.Storage.(testDisk); ok {
 		s.FS, s.Dir = disk.FileSystem(), "host"
 	}
 	return s
-}
-
-// groupConfig returns the Config that Open gets for a replica.
-func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
-	config := c.Config.clone()
-	config.Peers, config.Storage, config.RequireExisting = peers, nil, false
-	return config.withDefaults()
-}
-
-// checkOpened returns an error if Open has changed a setting of the host.
-func checkOpened(before, after Config) error {
-	var changed []string
-	was, is := reflect.ValueOf(before), reflect.ValueOf(after)
-	for _, name := range hostFields {
-		if !isSameSetting(was.FieldByName(name), is.FieldByName(name)) {
-			changed = append(changed, name)
-		}
-	}
-	if len(changed) > 0 {
-		return fmt.Errorf("%w of host %q: Open has changed %s, which a group cannot choose", ErrConfig, before.ID, strings.Join(changed, ", "))
-	}
-	return after.validate()
 }

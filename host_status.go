@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/host"
+	"github.com/raft/raft/internal/host/overview"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -56,28 +57,29 @@ type HostPeer struct {
 	Draining bool   `json:"draining,omitempty"`
 }
 
-const (
-	maxListed     = 10 // troubled groups, and busy ones
-	longLogReason = "its log has more than its part of LogBytes, and is not compacted yet"
-)
+const maxListed = 10 // troubled groups, and busy ones
 
 // Status returns what the host knows at this moment. It waits for no replica. It has only the ID until
 // the host has opened its directory.
 func (h *Host) Status() HostStatus {
-	if !h.isOpened() {
+	shared := h.engine.Shared()
+	if shared == nil {
 		return HostStatus{ID: h.config.ID}
 	}
-	return h.statusOf(h.shared.Tenants())
+	return h.statusOf(shared.Tenants())
 }
 
 func (h *Host) statusOf(tenants []*host.Tenant) HostStatus {
-	s := HostStatus{ID: h.config.ID}
-	log := h.shared.Log()
+	s, shared := HostStatus{ID: h.config.ID}, h.engine.Shared()
+	if shared == nil {
+		return s
+	}
+	log := shared.Log()
 	_, s.LogBytes = log.LiveBytes(0)
-	s.LogFileBytes, s.MemoryBytes = log.FileBytes(), h.shared.Budgets.MemoryBytes()
-	s.DiskFreeBytes, s.DiskBytes = h.shared.Volume()
-	s.Draining = h.shared.IsDraining()
-	for _, l := range h.shared.Links() {
+	s.LogFileBytes, s.MemoryBytes = log.FileBytes(), shared.Budgets.MemoryBytes()
+	s.DiskFreeBytes, s.DiskBytes = shared.Volume()
+	s.Draining = shared.IsDraining()
+	for _, l := range shared.Links() {
 		s.Peers = append(s.Peers, HostPeer{l.Peer, l.IsAbsent, l.IsDraining && !l.IsAbsent})
 	}
 	h.countGroups(&s, tenants)
@@ -86,7 +88,7 @@ func (h *Host) statusOf(tenants []*host.Tenant) HostStatus {
 
 func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 	var failed, long, leaderless []GroupTrouble
-	now := time.Since(h.epoch)
+	now := h.engine.Now()
 	for _, t := range tenants {
 		var leadership Leadership
 		if n, ok := h.Node(t.Group); ok {
@@ -109,7 +111,7 @@ func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 			continue
 		}
 		if t.HasUsedLogShare() {
-			long = append(long, GroupTrouble{t.Group, longLogReason})
+			long = append(long, GroupTrouble{t.Group, overview.LongLogReason})
 		}
 	}
 	all := append(append(failed, long...), leaderless...)
@@ -125,11 +127,64 @@ func (s *HostStatus) noteLoad(load GroupLoad) {
 	}
 }
 
-func (h *Host) isOpened() bool {
-	select {
-	case <-h.opened:
-		return true
-	default:
-		return false
-	}
+// HostOverview is the health of a host and of all its groups, as far as its replicas know. It is a copy.
+type HostOverview struct {
+	Status HostStatus `json:"status"`
+
+	// Readiness says whether a rolling update may go on to the next host, which needs all hosts ready. It has these
+	// checks, and then those of [Status.Readiness], each for all replicas that are neither joining nor removed.
+	//
+	//	host      it runs
+	//	replicas  it has some, and all that groups count on, undamaged, and the groups that it leads have their voters;
+	//	          left out with ReadyOptions.WithoutLeader
+	Readiness Readiness `json:"readiness"`
+
+	// Groups has all replicas, in the order of the constants of [GroupState].
+	Groups []GroupStatus `json:"groups"`
 }
+
+// Overview looks at all replicas, and wakes none. It waits for their event loops, which never block. Those that have stayed
+// asleep since the last call are not asked again.
+func (h *Host) Overview(options ReadyOptions) HostOverview {
+	judged := h.engine.Overview(proto.ReadyOptions(options))
+	o := HostOverview{Status: h.statusOf(judged.Tenants), Readiness: readinessOf(judged.Readiness), Groups: make([]GroupStatus, len(judged.Groups))}
+	for i, g := range judged.Groups {
+		o.Groups[i] = GroupStatus{
+			Group: g.Group, State: GroupState(g.State), Reason: g.Reason, Causes: g.Causes,
+			Leader: g.Leader, Term: g.Term, AppliedIndex: g.AppliedIndex, Asleep: g.Asleep, EntriesPerSecond: g.EntriesPerSecond,
+			Damaged: g.Damaged, LastRepair: g.LastRepair,
+		}
+	}
+	return o
+}
+
+// GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
+type GroupStatus struct {
+	Group  GroupID    `json:"group"`
+	State  GroupState `json:"state"`
+	Reason string     `json:"reason,omitempty"` // why it is not healthy; the words may change between releases
+	Causes []Cause    `json:"causes,omitempty"`
+
+	Leader           NodeID  `json:"leader"`
+	Term             Term    `json:"term"`
+	AppliedIndex     Index   `json:"applied_index"`
+	Asleep           bool    `json:"asleep,omitempty"`
+	EntriesPerSecond float64 `json:"entries_per_second"` // see [GroupLoad]
+
+	Damaged    bool      `json:"damaged,omitempty"` // the last pass over its files has found something
+	LastRepair time.Time `json:"last_repair,omitzero"`
+}
+
+// GroupState is the health of a replica and its group in one word. Later releases may add states.
+type GroupState string
+
+// The states, the most urgent first.
+const (
+	GroupStopped    GroupState = "stopped"    // the replica does not run, and its group may count on it
+	GroupUnready    GroupState = "unready"    // it starts, or knows a leader and fails a check of Status.Readiness
+	GroupLeaderless GroupState = "leaderless" // it knows no leader
+	GroupDegraded   GroupState = "degraded"   // it is ready, but it or another member needs attention
+	GroupJoining    GroupState = "joining"    // it is new to its group, replaces no other, and has not caught up yet
+	GroupRemoved    GroupState = "removed"    // its group has removed it, so it can be deleted
+	GroupHealthy    GroupState = "healthy"
+)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
@@ -81,7 +80,7 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 	for i := range members {
 		members[i].Metadata = bytes.Clone(members[i].Metadata)
 	}
-	_, err := n.runProcedure(ctx, procedure.NewFound(members, n.deadlineOf(ctx) > 0))
+	_, err := n.engine.RunProcedure(ctx, procedure.NewFound(members, n.engine.DeadlineOf(ctx) > 0))
 	return err
 }
 
@@ -130,7 +129,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // one of them, the error is an [*OutcomeUnknownError] with that cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.runProcedure(ctx, procedure.NewEnsureMember(member, n.deadlineOf(ctx)))
+	_, err := n.engine.RunProcedure(ctx, procedure.NewEnsureMember(member, n.engine.DeadlineOf(ctx)))
 	return err
 }
 
@@ -153,7 +152,7 @@ func (n *Node) AddLearner(ctx context.Context, member Member) error {
 // learns of its removal. If no member has the id, the error is [ErrUnknownMember].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
-	_, err := n.runProcedure(ctx, procedure.NewRemoveMember(id, n.deadlineOf(ctx)))
+	_, err := n.engine.RunProcedure(ctx, procedure.NewRemoveMember(id, n.engine.DeadlineOf(ctx)))
 	if id == n.config.ID && n.wasRemovedDuring(err) {
 		return nil
 	}
@@ -195,7 +194,7 @@ func (n *Node) wasRemovedDuring(err error) bool {
 // under way. Status then shows what became of it.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
 	c := cloneCall(proto.MemberCall{Expected: expected, Changes: changes})
-	result, err := n.runProcedure(ctx, procedure.NewChangeMembers(c, n.deadlineOf(ctx)))
+	result, err := n.engine.RunProcedure(ctx, procedure.NewChangeMembers(c, n.engine.DeadlineOf(ctx)))
 	if c.Removes(n.config.ID) && n.wasRemovedDuring(err) {
 		if last := n.Status(); c.HoldsIn(proto.Configuration{Members: last.Members}) {
 			return last.ConfigurationIndex, nil
@@ -206,7 +205,7 @@ func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...Mem
 
 // callLeader makes a call about a member on this node or, with ForwardAll, on the leader.
 func (n *Node) callLeader(ctx context.Context, kind ForwardKind, member Member) error {
-	_, err := n.runProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.deadlineOf(ctx)))
+	_, err := n.engine.RunProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.engine.DeadlineOf(ctx)))
 	return err
 }
 
@@ -217,12 +216,4 @@ func cloneCall(c proto.MemberCall) proto.MemberCall {
 		c.Changes[i].Member.Metadata = bytes.Clone(c.Changes[i].Member.Metadata)
 	}
 	return c
-}
-
-// deadlineOf returns the deadline of ctx on the replica's clock, or 0 if it has none.
-func (n *Node) deadlineOf(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return max(1, deadline.Sub(n.loop.epoch))
-	}
-	return 0
 }

@@ -83,8 +83,22 @@ func shortHistogram(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1
 // and works before Run and after it.
 func (n *Node) Metrics() Metrics {
 	m := metricsOf(&n.replica.Meters)
-	m.addPresent(n.replica, n.loop.Now())
+	m.addPresent(n.replica, n.engine.Now())
 	return m
+}
+
+// Metrics returns the sums of the counters of all replicas since the start, also of those that were stopped or
+// deleted. Sync and Segments are those of the shared log, and OldestEntryAge is that of the oldest entry in it.
+func (h *Host) Metrics() Metrics {
+	meters, replicas := h.engine.Meters()
+	sum, now := metricsOf(meters), h.engine.Now()
+	for _, r := range replicas {
+		sum.addPresent(r, now)
+	}
+	if shared := h.engine.Shared(); shared != nil {
+		sum.Sync, sum.Segments = shortHistogram(shared.Syncs()), shared.Log().Segments()
+	}
+	return sum
 }
 
 // addPresent adds what a replica says about the present.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/replica"
 )
 
 // ReadLevel says what a read may miss and what it relies on.
@@ -57,66 +56,5 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 // Read is [Node.ReadIndex] with options: for reads that may miss something, or must not rely on a
 // clock. At every level it waits while the state machine restores a snapshot or tries a backup.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
-	if ctx.Err() != nil {
-		return 0, replica.ContextError(ctx)
-	}
-	if options.Retry {
-		return n.readUntilDone(ctx, options)
-	}
-	if index, ok := n.replica.ReadByLease(proto.ReadOptions(options)); ok {
-		return index, nil
-	}
-	if replica.SharesGroup(proto.ReadOptions(options)) {
-		return n.readTogether(ctx, options.Level)
-	}
-	outcomes := newOutcomes()
-	cancel := n.replica.ReadAlone(proto.ReadOptions(options), outcomes.send)
-	return outcomes.await(ctx, cancel)
-}
-
-// readUntilDone is Read with ReadOptions.Retry.
-func (n *Node) readUntilDone(ctx context.Context, options ReadOptions) (Index, error) {
-	for options.Retry = false; ; {
-		index, err := n.Read(ctx, options)
-		if err == nil {
-			return index, nil
-		}
-		if !n.pause(ctx, n.config.HeartbeatInterval/4) {
-			return 0, n.stoppedWaiting(ctx)
-		}
-	}
-}
-
-// readTogether waits for a read as one of a group. Most reads end so soon that selecting on ctx,
-// which many callers share, would be a large part of their cost. So the callers wait for the group
-// alone, and look at ctx only once it is woken because the read is slow.
-func (n *Node) readTogether(ctx context.Context, level ReadLevel) (Index, error) {
-	g, soon, err := n.replica.Inbox.JoinRead(level)
-	if err != nil {
-		return 0, err
-	}
-	if soon {
-		<-g.Woken
-	} else {
-		select {
-		case <-g.Woken:
-		case <-ctx.Done():
-			return n.cancelGroupRead(ctx, g)
-		}
-	}
-	if g.Ended == nil {
-		return g.Index, g.Err
-	}
-	select {
-	case <-g.Ended:
-		return g.Index, g.Err
-	case <-ctx.Done():
-		return n.cancelGroupRead(ctx, g)
-	}
-}
-
-// cancelGroupRead ends a read of a group because its ctx has ended.
-func (n *Node) cancelGroupRead(ctx context.Context, g *replica.ReadGroup) (Index, error) {
-	n.replica.Inbox.LeaveGroup(g)
-	return 0, replica.ContextError(ctx)
+	return n.engine.Read(ctx, proto.ReadOptions(options))
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // How commands enter the log, and the messages that replicate them. The rules are in
-// internal/core/replication.go, and sender.go has the goroutines that send.
+// internal/core/replication.go, and internal/engine/sender.go has the goroutines that send.
 
 // Propose replicates a command. It returns once the command is committed and applied on this node,
 // with the response of the state machine. While the queue of proposals is full, Propose waits for
@@ -81,11 +81,11 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte) (*repli
 	if common := n.replica.LastCommonKind(); kind > common {
 		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
-	if job := n.jobIn(ctx); job != nil && job.mayMisread.Load() {
-		return nil, errMayMisread
+	if err := n.engine.CheckJob(ctx); err != nil {
+		return nil, err
 	}
 	w := n.pool.Get().(*replica.Waiter)
-	w.Term, w.ContextDone = n.boundTerm(ctx), ctx.Done()
+	w.Term, w.ContextDone = n.engine.BoundTerm(ctx), ctx.Done()
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
 		return nil, err
@@ -120,7 +120,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	if done == nil {
 		done = func(Result, error) {}
 	}
-	n.callbacks.slowDown()
+	n.engine.AwaitCallbacks()
 	err := n.checkCommand(command)
 	switch leader := n.replica.Header().To; {
 	case err != nil:
@@ -133,7 +133,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 		n.replica.Meters.Refused.Add(1)
 	}
 	if err != nil {
-		n.callbacks.add(func() { done(Result{}, err) })
+		n.engine.CallBack(func() { done(Result{}, err) })
 	}
 }
 
@@ -164,13 +164,7 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 	if index == 0 || term == 0 {
 		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
 	}
-	if ctx.Err() != nil {
-		return false, replica.ContextError(ctx)
-	}
-	outcomes := newOutcomes()
-	cancel := n.replica.Resolve(EntryID{Index: index, Term: term}, outcomes.send)
-	at, err := outcomes.await(ctx, cancel)
-	return at > 0, err
+	return n.engine.Resolve(ctx, EntryID{Index: index, Term: term})
 }
 
 // AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.

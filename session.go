@@ -153,11 +153,11 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	for {
 		tried := n.replica.Header().To
 		result, err := n.attempt(ctx, kind, data, tries.Timeouts())
-		if !tries.MayRetry(ctx, err) || n.boundTerm(ctx) != 0 { // only the end of its term fails an attempt
+		if !tries.MayRetry(ctx, err) || n.engine.BoundTerm(ctx) != 0 { // only the end of its term fails an attempt
 			return result, tries.Outcome(ctx, err)
 		}
 		if !n.awaitLeader(ctx, tried) {
-			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.stoppedWaiting(ctx)))
+			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.engine.StoppedWaiting(ctx)))
 		}
 	}
 }
@@ -203,12 +203,4 @@ func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
 			return false
 		}
 	}
-}
-
-// stoppedWaiting returns the reason why a wait for a leader has ended.
-func (n *Node) stoppedWaiting(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return replica.ContextError(ctx)
-	}
-	return proto.StoppedError(n.config.ID, n.Err())
 }

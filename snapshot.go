@@ -4,7 +4,6 @@ import (
 	"context"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 )
 
@@ -15,14 +14,7 @@ import (
 //
 // An error says why no snapshot could be taken, and does not stop the node. If ctx ends, the
 // snapshot is still taken. If the node has stopped, the error matches [ErrStopped].
-func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) {
-	if ctx.Err() != nil {
-		return 0, replica.ContextError(ctx)
-	}
-	outcomes := newOutcomes()
-	n.replica.TakeSnapshot(outcomes.send)
-	return outcomes.await(ctx, func() {})
-}
+func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) { return n.engine.TakeSnapshot(ctx) }
 
 // SnapshotStore keeps a node's snapshots: the newest two, each in a file of checksummed chunks, and
 // one that is being received. It serves one node at a time, which checks each file before use. Only

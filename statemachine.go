@@ -2,7 +2,7 @@ package raft
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -87,15 +87,15 @@ func (Unimplemented) Restore([]byte) error { panic("raft: Restore is not impleme
 func (Unimplemented) unimplemented() {}
 
 // checkMachine returns an error for a state machine that lacks an extension which it needs.
-func checkMachine(sm StateMachine) error {
+func checkMachine(id NodeID, sm StateMachine) error {
 	_, isDurable := sm.(DurableStateMachine)
 	_, isBare := sm.(interface{ unimplemented() })
 	_, streams := sm.(StreamingStateMachine)
 	switch {
 	case isDurable && batchOf(sm) == nil:
-		return errors.New("the state machine implements DurableStateMachine without BatchStateMachine or TransactionalStateMachine: want one of them, because it gets the indexes of commands")
+		return fmt.Errorf("%w of node %q: the state machine implements DurableStateMachine without BatchStateMachine or TransactionalStateMachine: want one of them, because it gets the indexes of commands", ErrConfig, id)
 	case isBare && (batchOf(sm) == nil || !streams):
-		return errors.New("the state machine embeds Unimplemented: want StreamingStateMachine, and BatchStateMachine or TransactionalStateMachine")
+		return fmt.Errorf("%w of node %q: the state machine embeds Unimplemented: want StreamingStateMachine, and BatchStateMachine or TransactionalStateMachine", ErrConfig, id)
 	default:
 		return nil
 	}

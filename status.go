@@ -186,29 +186,58 @@ type SnapshotTransfer = proto.SnapshotTransfer
 
 // Status returns what the node knows at this moment. It waits for the event loop, which never
 // blocks.
-func (n *Node) Status() Status { return n.awaitStatus(n.requestStatus()) }
+func (n *Node) Status() Status { return Status(n.engine.Status()) }
 
-func (n *Node) requestStatus() <-chan proto.Status {
-	n.mu.Lock()
-	serving := n.serving
-	n.mu.Unlock()
-	answer := make(chan proto.Status, 1)
-	if !serving || !n.replica.Inbox.RequestStatus(answer) {
-		answer <- n.replica.LastStatus()
-	}
-	return answer
+// ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
+type ReadyOptions struct {
+	// MaxLag is how many committed entries a ready node may have still to apply. By default that is
+	// 10,000, and none of those that were committed when the node started.
+	MaxLag uint64
+
+	// WithoutLeader leaves out the checks that need a leader: "member", "voter" and "leader". It suits
+	// nodes that serve stale reads, and is unsafe for a rolling update.
+	WithoutLeader bool
 }
 
-func (n *Node) awaitStatus(answer <-chan proto.Status) Status {
-	s := (<-answer).Clone()
-	n.replica.CompleteStatus(&s)
-	if pass, _ := n.scrubber.Last(); !pass.Ended.IsZero() {
-		s.Scrub = &ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
-		if pass.Err != nil {
-			s.Scrub.Found = proto.ErrorText(pass.Err)
-		}
+// Check is one condition of [Readiness].
+type Check struct {
+	Name    string `json:"name"`
+	Failure string `json:"failure,omitempty"` // what is wrong; empty if the check passes
+}
+
+// Readiness says whether a member can serve. It can if all checks pass.
+type Readiness []Check
+
+// Err returns nil if all checks pass, and otherwise an error that says what is wrong.
+func (r Readiness) Err() error {
+	checks := make(proto.Readiness, len(r))
+	for i, c := range r {
+		checks[i] = proto.Check(c)
 	}
-	return Status(s)
+	return checks.Err()
+}
+
+// Readiness judges whether the node can serve. Once it can, a rolling update may go on to the next
+// member. It looks at s alone, so s may come from another node. Later releases may add checks.
+//
+//	node      it runs, and is not between two disks
+//	disk      its disk answers, and has room for the entries that are committed
+//	snapshot  no snapshot is replacing its state
+//	applied   its state machine makes progress, and is near the leader's commit index
+//	state     its state is not known to differ from the majority's
+//	member    it is a member
+//	voter     it votes, if it is meant to
+//	leader    it is in contact with a leader
+func (s Status) Readiness(options ReadyOptions) Readiness {
+	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))
+}
+
+func readinessOf(checks proto.Readiness) Readiness {
+	r := make(Readiness, len(checks))
+	for i, c := range checks {
+		r[i] = Check(c)
+	}
+	return r
 }
 
 // MemberStatus is the status of one member, or why it is not known.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/transport/rpc"
 )
@@ -175,8 +176,8 @@ func (t *TCPTransport) Serve(local Local, handler Handler) error {
 	switch h := handler.(type) {
 	case *Node:
 		receive = h.replica.Receive
-	case *hostHandler:
-		receive = h.begin
+	case *engine.HostHandler:
+		receive = h.Receive
 	}
 	return t.inner.Serve(transport.Endpoint(local), handler, receive)
 }

@@ -55,7 +55,7 @@ func (n *Node) Tune(change func(*Config)) error {
 		return err
 	}
 	t.current = &next
-	n.scrubber.SetRate(next.ScrubRate)
+	n.engine.Scrubber.SetRate(next.ScrubRate)
 	n.replica.Tune(replica.Tuning{
 		SnapshotEntries: next.SnapshotEntries, SnapshotBytes: next.SnapshotBytes,
 		TrailingEntries: next.TrailingEntries, SnapshotRate: next.SnapshotRate,

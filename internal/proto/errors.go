@@ -28,6 +28,7 @@ var (
 // These sentinels are documented in package raft.
 var (
 	ErrConfig       = errors.New("raft: invalid configuration")
+	ErrAlreadyRun   = errors.New("raft: Run was called before")
 	ErrDataDirInUse = errors.New("raft: data directory is in use")
 	ErrNoData       = errors.New("raft: storage is empty")
 	ErrCorrupt      = errors.New("raft: storage is damaged")

@@ -9,7 +9,7 @@ import (
 )
 
 // layers are the packages that a node consists of, above those that know only bytes and integers.
-var layers = []string{".", "internal/transport", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
+var layers = []string{".", "internal/engine", "internal/transport", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
 
 // The library never sleeps. Every wait is for an event.
 func TestLibraryNeverSleeps(t *testing.T) {
@@ -27,7 +27,7 @@ func TestLibraryNeverSleeps(t *testing.T) {
 // or logger can be reached from them.
 func TestCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
-	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/procedure"), parseFile(t, "readiness.go"), parseFile(t, "internal/replica/sessions.go")) {
+	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/procedure"), parseFile(t, "internal/replica/sessions.go")) {
 		for _, path := range s.imports() {
 			isSignature := s.name == "internal/proto/snapshot.go" && (path == "context" || path == "io") // of SnapshotView
 			assert.True(t, isSignature || !slices.Contains(forbidden, path), "%s imports %s", s.name, path)
@@ -45,7 +45,7 @@ func TestCoreIsPure(t *testing.T) {
 
 // A replica or a host gets time and concurrency from its env, so that a simulation can supply them.
 func TestReplicaHasNoGoroutineOrClock(t *testing.T) {
-	for _, s := range append(sources(t, "internal/replica"), sources(t, "internal/host")...) {
+	for _, s := range sources(t, "internal/replica", "internal/host", "internal/host/overview") {
 		for _, path := range s.imports() {
 			assert.NotContains(t, []string{"crypto/rand", "math/rand/v2", "net", "os", "go.uber.org/zap"}, path, "%s imports it", s.name)
 		}

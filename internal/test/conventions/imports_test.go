@@ -12,9 +12,11 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped backup faultnet guard logging meter rpc scrub session vfs wal workpool transport memnet",
+	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview",
+	"engine":    "logging workpool guard host overview procedure proto recovery replica store backup scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
+	"overview":  "host proto replica store scrub",
 	"host":      "replica pulse store proto budget meter vfs wal wire",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal",

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/transport"
 )
 
@@ -22,7 +23,7 @@ type home interface {
 	// These are called by Run, and by the jobs between two disks. They may block.
 
 	// openStorage also returns the ticket of a repair that has not ended, or nil.
-	openStorage() (Storage, *proto.Ticket, error)
+	openStorage() (store.Storage, *proto.Ticket, error)
 	// closeStorage closes what openStorage has opened. With isAbandoned it leaves the files as they are.
 	closeStorage(isAbandoned bool) error
 	// listen has the requests of peers delivered, and may be called again. disk is nil between two disks.
@@ -30,9 +31,9 @@ type home interface {
 	// stopListening ends that for good. cause is why the node has stopped.
 	stopListening(ctx context.Context, cause error) error
 	// configuredPeers returns the addresses that the user has given for this start.
-	configuredPeers() map[NodeID]string
+	configuredPeers() map[proto.NodeID]string
 	// setPeers returns once the transport has the addresses.
-	setPeers(map[NodeID]string)
+	setPeers(map[proto.NodeID]string)
 	directory() replica.Directory
 	// prepareScrub makes sure that the node's scrubber runs.
 	prepareScrub()
@@ -43,14 +44,14 @@ type home interface {
 	beginDisk()
 	endDisk()
 	awaitSave()
-	save(SaveBatch)
+	save(proto.SaveBatch)
 	// updatePeers returns a channel that is closed once the transport has the addresses, or nil.
-	updatePeers(map[NodeID]string) <-chan struct{}
+	updatePeers(map[proto.NodeID]string) <-chan struct{}
 	// watchLeader has the end of a leader's process reported to the replica, until stop is called.
-	watchLeader(tcp *transport.TCP, term Term, leader NodeID, disk uint64) (stop func())
+	watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, disk uint64) (stop func())
 
 	// noteResult records how a call to a peer has ended. Any goroutine may call it.
-	noteResult(peer NodeID, err error)
+	noteResult(peer proto.NodeID, err error)
 	// end is the last call, with the result of Run.
 	end(err error)
 }
@@ -60,7 +61,7 @@ type startedDisk struct {
 	fingerprint [16]byte
 	incarnation uint64
 	beganAlone  bool
-	peers       map[NodeID]string
+	peers       map[proto.NodeID]string
 }
 
 // addressFeed passes the addresses of peers to a transport in the background, because a user's transport may take long.
@@ -72,14 +73,14 @@ type addressFeed struct {
 
 // addressBook says where other nodes listen.
 type addressBook struct {
-	peers map[NodeID]string
+	peers map[proto.NodeID]string
 	seen  chan struct{} // closed once the transport has it
 }
 
 func newAddressFeed() *addressFeed { return &addressFeed{books: make(chan addressBook, 1)} }
 
 // send replaces the addresses that wait for the transport.
-func (f *addressFeed) send(peers map[NodeID]string) {
+func (f *addressFeed) send(peers map[proto.NodeID]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	select {
@@ -98,7 +99,7 @@ func (f *addressFeed) delivered() <-chan struct{} {
 }
 
 // run calls update until the feed is closed. Once ctx has ended it drops the addresses.
-func (f *addressFeed) run(ctx context.Context, update func(map[NodeID]string)) {
+func (f *addressFeed) run(ctx context.Context, update func(map[proto.NodeID]string)) {
 	for book := range f.books {
 		if ctx.Err() == nil {
 			update(book.peers)

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -27,7 +27,7 @@ func (h *Host) pulse(ctx context.Context) {
 
 func (e hostEnv) WakePulser() { signal(e.pulsing) }
 
-func (e hostEnv) SendPulse(request *ForwardRequest, timeout time.Duration, done proto.Responder) {
+func (e hostEnv) SendPulse(request *proto.ForwardRequest, timeout time.Duration, done proto.Responder) {
 	if e.transport.Start(request.To, request, timeout, done) {
 		return
 	}
@@ -52,7 +52,7 @@ func (h *Host) endPulses() {
 	h.pulseCalls.Wait()
 }
 
-func (e hostEnv) ReportPeer(peer NodeID, isLinked bool) {
+func (e hostEnv) ReportPeer(peer proto.NodeID, isLinked bool) {
 	if isLinked {
 		e.log.Info("regain peer", zap.String("peer", string(peer)), zap.String("because", "it answers pulses again"))
 	} else {
@@ -62,7 +62,7 @@ func (e hostEnv) ReportPeer(peer NodeID, isLinked bool) {
 
 // watchRoom watches the volume for the sleepers.
 func (h *Host) watchRoom(ctx context.Context) {
-	ticker := time.NewTicker(host.RoomTimeouts * h.config.ElectionTimeout)
+	ticker := time.NewTicker(host.RoomTimeouts * h.settings.ElectionTimeout)
 	defer ticker.Stop()
 	for {
 		h.shared.WatchRoom()

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 )
@@ -137,16 +138,16 @@ func (l *loop) Now() time.Duration { return time.Since(l.epoch) }
 
 func (l *loop) Wake() { l.runner.wake() }
 
-func (l *loop) Random() uint64 { return randomOdd() }
+func (l *loop) Random() uint64 { return RandomOdd() }
 
-// randomOdd returns a random odd number.
-func randomOdd() uint64 {
+// RandomOdd returns a random odd number.
+func RandomOdd() uint64 {
 	var b [8]byte
 	rand.Read(b[:]) // never fails
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-func (l *loop) Save(batch SaveBatch) { l.home.save(batch) }
+func (l *loop) Save(batch proto.SaveBatch) { l.home.save(batch) }
 
 func (l *loop) Apply(task replica.ApplyTask) { l.runner.apply(task) }
 
@@ -166,7 +167,7 @@ func (l *loop) Run(j replica.Job) {
 
 // UpdatePeers passes the addresses of other nodes to the transport, in the background. Only the requests of the same turn
 // wait for that.
-func (l *loop) UpdatePeers(peers map[NodeID]string) {
+func (l *loop) UpdatePeers(peers map[proto.NodeID]string) {
 	l.newBook = l.home.updatePeers(peers)
 	l.forgetSenders(peers)
 }
@@ -192,10 +193,38 @@ func (l *loop) Log(n replica.LogLine, shortage error) {
 
 func (l *loop) Warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }
 
-func (l *loop) PublishLeadership(leadership replica.Leadership) {
-	l.node.publish(Leadership(leadership))
-}
-
 func (l *loop) CallBack(done replica.Caller, err error) {
 	l.node.callbacks.add(func() { done.Complete(proto.Result{}, err) })
+}
+
+// Call implements [replica.Env].
+func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*proto.ForwardResponse, error)) {
+	transport, peer := l.node.transport, a.Request.To
+	l.calls.Go(func() {
+		if a.Address != "" { // no worker tells the transport between two disks
+			l.node.home.setPeers(map[proto.NodeID]string{peer: a.Address})
+		}
+		asking, cancel := withoutCause(ctx, a.Timeout)
+		defer cancel()
+		answer, err := transport.Call(asking, peer, a.Request)
+		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
+			<-ctx.Done() // the call had the same deadline, and its timer may fire first
+		}
+		l.node.home.noteResult(peer, err)
+		response, _ := answer.(*proto.ForwardResponse)
+		done(response, err)
+	})
+}
+
+// withoutCause returns a context that ends with ctx but has no cause, because the cause of ctx may
+// be how another command ended. If ctx has no deadline, it gets one after timeout. Otherwise the
+// transport would set its own, which is meant for short calls.
+func withoutCause(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = time.Now().Add(timeout)
+	}
+	bare, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	stop := context.AfterFunc(ctx, cancel)
+	return bare, func() { stop(); cancel() }
 }

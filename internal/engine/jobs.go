@@ -1,25 +1,15 @@
-package raft
+package engine
 
 import (
 	"context"
 	"errors"
 	"sync/atomic"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 )
 
-// WhileLeading runs job in each term that this node leads. It starts job once the state machine has applied
-// all that earlier leaders have committed. Two jobs of one call never overlap: the next waits until the last has
-// returned. WhileLeading blocks until ctx ends or the node stops, and its job has returned. It then returns the
-// error of ctx, or one that matches [ErrStopped].
-//
-// The context of a job ends with its term, or with ctx. A command that is proposed on this node with that context,
-// or with one derived from it, enters the log in that term or never. It is not forwarded, and a [Session] does
-// not retry it. After the term it fails with an error that matches [ErrNotAccepted].
-//
-// [Node.Restore] ends the job in the same way before the state machine tries a backup. If the restore fails, the job
-// starts again in the same term. Only a job that calls Restore on its own goroutine goes on.
-//
-// A leader that is cut off learns late that its term has ended, so jobs on two nodes may run at the same time.
-// Only their commands exclude each other.
+// WhileLeading is raft.Node.WhileLeading.
 func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) error {
 	if job == nil {
 		return errors.New("raft: WhileLeading was given no job")
@@ -27,12 +17,12 @@ func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) erro
 	n.hasJobs.Store(true)
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for leadership := range n.WatchLeader(watching) {
+	for leadership := range WatchLeader(watching, n, func(l replica.Leadership) replica.Leadership { return l }) {
 		for isDue := leadership.IsSelf; isDue; {
 			isDue = n.runJob(ctx, leadership.Term, job)
 		}
 	}
-	return n.stoppedWaiting(ctx)
+	return n.StoppedWaiting(ctx)
 }
 
 // jobOf is the key of the job to which a context binds the commands of one node.
@@ -40,7 +30,7 @@ type jobOf struct{ node *Node }
 
 // runningJob is one run of a job.
 type runningJob struct {
-	term      Term
+	term      proto.Term
 	goroutine string // that runs the function
 	end       func()
 	returned  chan struct{} // closed once the function has returned, or is not going to be called
@@ -51,7 +41,7 @@ type runningJob struct {
 }
 
 // runJob runs a job, and returns once both the job and its context have ended. It reports whether a restore has ended them.
-func (n *Node) runJob(ctx context.Context, term Term, job func(context.Context)) (isInterrupted bool) {
+func (n *Node) runJob(ctx context.Context, term proto.Term, job func(context.Context)) (isInterrupted bool) {
 	running := &runningJob{term: term, goroutine: goroutineName(), returned: make(chan struct{})}
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, jobOf{n}, running))
 	running.end = func() { cancel(jobEnded{n}) }
@@ -66,7 +56,7 @@ func (n *Node) runJob(ctx context.Context, term Term, job func(context.Context))
 	}()
 	func() {
 		defer close(running.returned)
-		if _, err := n.Read(ctx, ReadOptions{Retry: true}); err == nil && ctx.Err() == nil {
+		if _, err := n.Read(ctx, proto.ReadOptions{Retry: true}); err == nil && ctx.Err() == nil {
 			job(ctx)
 		}
 	}()
@@ -114,8 +104,8 @@ func (n *Node) jobIn(ctx context.Context) *runningJob {
 	return job
 }
 
-// boundTerm returns the only term in which a command with ctx may enter the log, or 0 if any will do.
-func (n *Node) boundTerm(ctx context.Context) Term {
+// BoundTerm returns the only term in which a command with ctx may enter the log, or 0 if any will do.
+func (n *Node) BoundTerm(ctx context.Context) proto.Term {
 	if job := n.jobIn(ctx); job != nil {
 		return job.term
 	}

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 // uses a sender.
 type sender struct {
 	loop       *loop
-	peer       NodeID
+	peer       proto.NodeID
 	heartbeats atomic.Int32 // under way
 
 	stream *peerStream
@@ -26,7 +26,7 @@ type sender struct {
 // peerStream is an append stream of one term.
 type peerStream struct {
 	transport.Stream
-	term   Term
+	term   proto.Term
 	broken atomic.Bool
 }
 
@@ -41,7 +41,7 @@ type appendCall struct {
 // deadline, unless the transport ignores that.
 const maxHeartbeats = 16
 
-func (l *loop) sender(id NodeID) *sender {
+func (l *loop) sender(id proto.NodeID) *sender {
 	for _, s := range l.senders {
 		if s.peer == id {
 			return s
@@ -53,7 +53,7 @@ func (l *loop) sender(id NodeID) *sender {
 }
 
 // forgetSenders removes the senders of nodes that are not among peers.
-func (l *loop) forgetSenders(peers map[NodeID]string) {
+func (l *loop) forgetSenders(peers map[proto.NodeID]string) {
 	l.senders = slices.DeleteFunc(l.senders, func(s *sender) bool {
 		_, stays := peers[s.peer]
 		if !stays {
@@ -63,7 +63,7 @@ func (l *loop) forgetSenders(peers map[NodeID]string) {
 	})
 }
 
-func (l *loop) CloseStream(peer NodeID) { l.sender(peer).reset() }
+func (l *loop) CloseStream(peer proto.NodeID) { l.sender(peer).reset() }
 
 func (l *loop) CloseStreams() {
 	for _, s := range l.senders {
@@ -74,9 +74,9 @@ func (l *loop) CloseStreams() {
 func (l *loop) Send(r replica.Request) {
 	s := l.sender(r.To)
 	switch m := r.Message.(type) {
-	case *Heartbeat:
+	case *proto.Heartbeat:
 		s.heartbeat(r)
-	case *AppendEntries:
+	case *proto.AppendEntries:
 		s.append(m, r.Timeout)
 	default:
 		s.ask(r)
@@ -105,12 +105,12 @@ func (s *sender) replica() *replica.Replica { return s.loop.replica }
 
 // start makes the transport's call for a request without waiting, and passes the answer to done.
 func (s *sender) start(message proto.PeerRequest, timeout time.Duration, done proto.Responder) {
-	_, isVote := message.(*VoteRequest)
+	_, isVote := message.(*proto.VoteRequest)
 	awaitsAddress := isVote && s.loop.newBook != nil // the question for an incarnation must not reach the old one
 	if !awaitsAddress && s.loop.node.transport.Start(s.peer, message, timeout, done) {
 		return
 	}
-	if _, isHeartbeat := message.(*Heartbeat); isHeartbeat || isVote {
+	if _, isHeartbeat := message.(*proto.Heartbeat); isHeartbeat || isVote {
 		if err := s.backOffError(false); err != nil {
 			done(nil, err)
 			return
@@ -148,7 +148,7 @@ func (s *sender) heartbeat(r replica.Request) {
 	})
 }
 
-func (s *sender) append(m *AppendEntries, timeout time.Duration) {
+func (s *sender) append(m *proto.AppendEntries, timeout time.Duration) {
 	if s.stream == nil || s.stream.term != m.Term || s.stream.broken.Load() {
 		if !s.loop.node.transport.HasStreams() {
 			s.appendByCall(m, timeout)
@@ -166,10 +166,10 @@ func (s *sender) append(m *AppendEntries, timeout time.Duration) {
 	}
 }
 
-func (s *sender) open(term Term) *peerStream {
+func (s *sender) open(term proto.Term) *peerStream {
 	stream, r, peer := &peerStream{term: term}, s.replica(), s.peer
 	stream.Stream = s.loop.node.transport.OpenStream(s.peer,
-		func(response *AppendResponse) {
+		func(response *proto.AppendResponse) {
 			if response == nil {
 				r.AppendLost(peer, term, transport.ErrNoResponse)
 				return
@@ -184,7 +184,7 @@ func (s *sender) open(term Term) *peerStream {
 }
 
 // appendByCall sends entries through a transport without streams.
-func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
+func (s *sender) appendByCall(m *proto.AppendEntries, timeout time.Duration) {
 	s.reset()
 	call := new(appendCall)
 	s.call = call
@@ -195,7 +195,7 @@ func (s *sender) appendByCall(m *AppendEntries, timeout time.Duration) {
 		case err != nil:
 			s.replica().AppendLost(s.peer, m.Term, err)
 		default:
-			s.replica().AppendAnswered(s.peer, m.Term, response.(*AppendResponse))
+			s.replica().AppendAnswered(s.peer, m.Term, response.(*proto.AppendResponse))
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -12,40 +12,34 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/transport"
 )
 
 // ownHome is the [home] of a node that has its own storage and its own transport.
 type ownHome struct {
 	node      *Node
-	dataDir   *store.DiskStorage // nil with Config.Storage, and while it is closed
+	dataDir   *store.DiskStorage // nil with raft.Config.Storage, and while it is closed
 	listening bool               // the transport serves
 	warner    listenWarner
 
 	// Made anew for each disk.
-	saves chan SaveBatch // one at a time
+	saves chan proto.SaveBatch // one at a time
 	feed  *addressFeed
 }
 
 func (h *ownHome) directory() replica.Directory {
-	return replica.Directory{FS: vfs.OS(), Path: h.node.config.DataDir}
+	return replica.Directory{FS: vfs.OS(), Path: h.node.settings.DataDir}
 }
 
-// logOptions returns the options of a log in DataDir.
-func (c *Config) logOptions() wal.Options {
-	return wal.Options{SegmentBytes: int64(c.SegmentBytes), MustExist: c.RequireExisting, Prewrite: true, KeepsReserve: true}
-}
-
-func (h *ownHome) openStorage() (_ Storage, returning *proto.Ticket, err error) {
-	c, d := &h.node.config, h.directory()
+func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err error) {
+	c, d := &h.node.settings, h.directory()
 	if c.Storage != nil {
 		return store.Guarded(c.Storage), nil, nil
 	}
 	if returning, err = replica.ResumeRepair(d, c.ID); err != nil {
 		return nil, nil, err
 	}
-	options := c.logOptions()
+	options := c.Log
 	options.MustExist = options.MustExist && returning == nil
 	if h.dataDir, err = store.OpenDiskStorage(d.FS, d.Path, options); err != nil {
 		return nil, nil, err
@@ -53,7 +47,7 @@ func (h *ownHome) openStorage() (_ Storage, returning *proto.Ticket, err error) 
 	return h.dataDir, returning, nil
 }
 
-// closeStorage closes the data directory. A storage in Config.Storage is the user's to close.
+// closeStorage closes the data directory. A storage in raft.Config.Storage is the user's to close.
 func (h *ownHome) closeStorage(isAbandoned bool) error {
 	dataDir := h.dataDir
 	switch h.dataDir = nil; {
@@ -68,7 +62,7 @@ func (h *ownHome) closeStorage(isAbandoned bool) error {
 
 func (h *ownHome) listen(disk *startedDisk) error {
 	n, tcp := h.node, h.node.transport.TCP()
-	local := transport.Endpoint{ID: n.config.ID, Address: n.config.Address, Cluster: n.config.Cluster, Logger: n.log}
+	local := transport.Endpoint{ID: n.settings.ID, Address: n.settings.Address, Cluster: n.settings.Cluster, Logger: n.log}
 	if disk != nil {
 		local.Fingerprint, local.Incarnation = disk.fingerprint, disk.incarnation
 	}
@@ -77,15 +71,15 @@ func (h *ownHome) listen(disk *startedDisk) error {
 	}
 	if !h.listening {
 		h.listening = true
-		if err := n.transport.Serve(local, n); err != nil {
-			return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.config.ID, n.config.Address, err)
+		if err := n.transport.Serve(local, n.Handler); err != nil {
+			return fmt.Errorf("raft: node %s cannot serve at %s: %w", n.settings.ID, n.settings.Address, err)
 		}
 	}
 	if disk != nil {
 		if tcp != nil {
 			tcp.Connections.SetIncarnation(disk.incarnation) // after a repair it serves another disk
 		}
-		h.warner.check(&n.config, n.transport, n.log, disk.peers)
+		h.warner.check(&n.settings, n.transport, n.log, disk.peers)
 	}
 	return nil
 }
@@ -95,7 +89,7 @@ func (h *ownHome) listen(disk *startedDisk) error {
 const refusalTime = 50 * time.Millisecond
 
 func (h *ownHome) stopListening(ctx context.Context, cause error) error {
-	if errors.Is(cause, ErrOtherDisk) && h.listening {
+	if errors.Is(cause, proto.ErrOtherDisk) && h.listening {
 		select {
 		case <-time.After(refusalTime):
 		case <-ctx.Done():
@@ -110,21 +104,21 @@ func (h *ownHome) newRunner(l *loop) runner {
 
 func (h *ownHome) beginDisk() {
 	n, l := h.node, h.node.loop
-	h.saves, h.feed = make(chan SaveBatch, 1), newAddressFeed()
+	h.saves, h.feed = make(chan proto.SaveBatch, 1), newAddressFeed()
 	l.workers.Go(func() { // the disk writer
 		for batch := range h.saves {
-			n.replica.Saved(n.storage.Save(batch))
+			n.Replica.Saved(n.storage.Save(batch))
 		}
 	})
 	l.workers.Go(func() {
-		h.feed.run(l.ctx, func(peers map[NodeID]string) {
+		h.feed.run(l.ctx, func(peers map[proto.NodeID]string) {
 			n.transport.UpdatePeers(peers)
-			h.warner.check(&n.config, n.transport, n.log, peers)
+			h.warner.check(&n.settings, n.transport, n.log, peers)
 		})
 	})
 	l.workers.Go(l.scrub)
 	if dataDir := h.dataDir; dataDir != nil {
-		l.workers.Go(func() { watchLog(l.ctx, n.config.ElectionTimeout, dataDir.CheckName, n.replica.Saved) })
+		l.workers.Go(func() { watchLog(l.ctx, n.settings.ElectionTimeout, dataDir.CheckName, n.Replica.Saved) })
 	}
 }
 
@@ -133,21 +127,21 @@ func (h *ownHome) endDisk() {
 	h.feed.close()
 }
 
-func (h *ownHome) save(batch SaveBatch)               { h.saves <- batch }
-func (h *ownHome) configuredPeers() map[NodeID]string { return h.node.config.Peers }
+func (h *ownHome) save(batch proto.SaveBatch)               { h.saves <- batch }
+func (h *ownHome) configuredPeers() map[proto.NodeID]string { return h.node.settings.Peers }
 
-func (h *ownHome) setPeers(peers map[NodeID]string) { h.node.transport.UpdatePeers(peers) }
+func (h *ownHome) setPeers(peers map[proto.NodeID]string) { h.node.transport.UpdatePeers(peers) }
 
-func (h *ownHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
+func (h *ownHome) updatePeers(peers map[proto.NodeID]string) <-chan struct{} {
 	h.feed.send(peers)
 	return h.feed.delivered()
 }
 
-func (h *ownHome) watchLeader(tcp *transport.TCP, term Term, leader NodeID, disk uint64) (stop func()) {
+func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, disk uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(h.node.loop.ctx)
 	h.node.loop.workers.Go(func() {
 		for tcp.Connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
-			h.node.replica.LeaderEnded(term)
+			h.node.Replica.LeaderEnded(term)
 		}
 	})
 	return cancel
@@ -155,10 +149,10 @@ func (h *ownHome) watchLeader(tcp *transport.TCP, term Term, leader NodeID, disk
 
 // The disk writer and the scrubber are workers of the loop, and the replica alone chooses the addresses.
 
-func (h *ownHome) awaitSave()               {}
-func (h *ownHome) prepareScrub()            {}
-func (h *ownHome) noteResult(NodeID, error) {}
-func (h *ownHome) end(error)                {}
+func (h *ownHome) awaitSave()                     {}
+func (h *ownHome) prepareScrub()                  {}
+func (h *ownHome) noteResult(proto.NodeID, error) {}
+func (h *ownHome) end(error)                      {}
 
 func (*ownHome) epoch() time.Time { return time.Now() }
 

@@ -1,14 +1,14 @@
-package raft
+package engine
 
 import (
 	"context"
 	"fmt"
 	"runtime"
 	"sync"
-	"time"
 
 	"github.com/raft/raft/internal/engine/workpool"
 	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/scrub"
@@ -39,10 +39,9 @@ func newHostWorkers() hostWorkers {
 // hostEnv is the [host.Env] of a Host.
 type hostEnv struct{ *Host }
 
-func (e hostEnv) Now() time.Duration                  { return time.Since(e.epoch) }
-func (e hostEnv) Start(t *host.Tenant)                { e.homeOf(t).start() }
-func (e hostEnv) UpdatePeers(peers map[NodeID]string) { e.feed.send(peers) }
-func (e hostEnv) Fail(err error)                      { e.cancel(hostFailure{err}) }
+func (e hostEnv) Start(t *host.Tenant)                      { e.homeOf(t).start() }
+func (e hostEnv) UpdatePeers(peers map[proto.NodeID]string) { e.feed.send(peers) }
+func (e hostEnv) Fail(err error)                            { e.cancel(hostFailure{err}) }
 
 func (e hostEnv) WakeWriter() { signal(e.writable) }
 
@@ -58,16 +57,16 @@ func signal(tokens chan<- struct{}) {
 func (h *Host) startWorkers() {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.stopWorking = cancel
-	c, log := &h.config, h.shared.Log()
+	c, log := &h.settings, h.shared.Log()
 	h.workers.Go(func() { h.write(ctx) })
 	h.workers.Go(func() {
 		var warner listenWarner
-		h.feed.run(ctx, func(peers map[NodeID]string) {
+		h.feed.run(ctx, func(peers map[proto.NodeID]string) {
 			if h.isStopping() { // connections stay for the last answers
 				return
 			}
 			h.transport.UpdatePeers(peers)
-			warner.check(&c.Config, h.transport, h.log, peers)
+			warner.check(c, h.transport, h.log, peers)
 		})
 	})
 	h.workers.Go(func() { scrub.New(c.ScrubInterval, c.ScrubRate).Run(ctx, h.scrub) })
@@ -114,7 +113,7 @@ func (h *Host) scrub(pace vfs.Pace) error {
 
 // failForDamage stops the host, because the damage could hide the vote of any group.
 func (h *Host) failForDamage(err error) {
-	hostEnv{h}.Fail(fmt.Errorf("raft: the log of host %s is damaged: %w", h.config.ID, store.DiskError(err)))
+	hostEnv{h}.Fail(fmt.Errorf("raft: the log of host %s is damaged: %w", h.settings.ID, store.DiskError(err)))
 }
 
 // leaderWatches waits for the end of other hosts' processes, with one goroutine for all the groups that a host leads.
@@ -122,24 +121,24 @@ type leaderWatches struct {
 	running sync.WaitGroup
 
 	mu     sync.Mutex // guards byHost, and the followers of each watch
-	byHost map[NodeID]*leaderWatch
+	byHost map[proto.NodeID]*leaderWatch
 }
 
 type leaderWatch struct {
-	followers map[*replica.Replica]Term
+	followers map[*replica.Replica]proto.Term
 	cancel    context.CancelFunc
 }
 
 // add has the end of a leader's process reported to a follower, until stop is called.
-func (w *leaderWatches) add(ctx context.Context, tcp *transport.TCP, leader NodeID, follower *replica.Replica, term Term) (stop func()) {
+func (w *leaderWatches) add(ctx context.Context, tcp *transport.TCP, leader proto.NodeID, follower *replica.Replica, term proto.Term) (stop func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch := w.byHost[leader]
 	if watch == nil {
-		watch = &leaderWatch{followers: map[*replica.Replica]Term{}}
+		watch = &leaderWatch{followers: map[*replica.Replica]proto.Term{}}
 		ctx, watch.cancel = context.WithCancel(ctx)
 		if w.byHost == nil {
-			w.byHost = map[NodeID]*leaderWatch{}
+			w.byHost = map[proto.NodeID]*leaderWatch{}
 		}
 		w.byHost[leader] = watch
 		w.running.Go(func() {

@@ -1,18 +1,11 @@
-package raft
+package engine
 
 import (
-	"context"
 	"slices"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 )
-
-// Events is [Node.Events] for the log of the host. The events of its replicas have the field "group". If more than four groups
-// log the same action within ten seconds, one event sums up the others. The Events of each Node are complete.
-func (h *Host) Events(ctx context.Context) <-chan Event {
-	return h.events.add(ctx, make(chan Event, maxEvents))
-}
 
 // groupCore passes the lines of a replica to its queue, and to the events of its host. Those that the host omits
 // become debug lines.
@@ -23,7 +16,7 @@ type groupCore struct {
 
 func (h *hostedHome) wrapLog(queue zapcore.Core) zapcore.Core { return groupCore{queue, h} }
 
-func (c groupCore) hostEvents() eventCore { return eventCore{readers: &c.home.host.events} }
+func (c groupCore) hostEvents() eventCore { return eventCore{readers: &c.home.host.Events} }
 
 func (c groupCore) Enabled(level zapcore.Level) bool {
 	return c.queue.Enabled(level) || c.hostEvents().Enabled(level)
@@ -48,7 +41,7 @@ func (c groupCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 		entry.Level = zap.DebugLevel
 	}
 	if events := c.hostEvents(); events.Enabled(entry.Level) {
-		origin := []zapcore.Field{zap.String("node", string(h.config.ID)), zap.Uint64("group", group)}
+		origin := []zapcore.Field{zap.String("node", string(h.settings.ID)), zap.Uint64("group", group)}
 		_ = events.Write(entry, slices.Concat(origin, fields)) // it cannot fail
 	}
 	if !c.queue.Enabled(entry.Level) {

@@ -1,4 +1,4 @@
-package raft
+package overview
 
 import (
 	"errors"
@@ -10,36 +10,25 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
+// GroupStatus is raft.GroupStatus.
 type GroupStatus struct {
-	Group  GroupID    `json:"group"`
-	State  GroupState `json:"state"`
-	Reason string     `json:"reason,omitempty"` // why it is not healthy; the words may change between releases
-	Causes []Cause    `json:"causes,omitempty"`
+	Group  proto.GroupID
+	State  string
+	Reason string
+	Causes []proto.Cause
 
-	Leader           NodeID  `json:"leader"`
-	Term             Term    `json:"term"`
-	AppliedIndex     Index   `json:"applied_index"`
-	Asleep           bool    `json:"asleep,omitempty"`
-	EntriesPerSecond float64 `json:"entries_per_second"` // see [GroupLoad]
+	Leader           proto.NodeID
+	Term             proto.Term
+	AppliedIndex     proto.Index
+	Asleep           bool
+	EntriesPerSecond float64
 
-	Damaged    bool      `json:"damaged,omitempty"` // the last pass over its files has found something
-	LastRepair time.Time `json:"last_repair,omitzero"`
+	Damaged    bool
+	LastRepair time.Time
 }
 
-// GroupState is the health of a replica and its group in one word. Later releases may add states.
-type GroupState string
-
-// The states, the most urgent first.
-const (
-	GroupStopped    GroupState = "stopped"    // the replica does not run, and its group may count on it
-	GroupUnready    GroupState = "unready"    // it starts, or knows a leader and fails a check of Status.Readiness
-	GroupLeaderless GroupState = "leaderless" // it knows no leader
-	GroupDegraded   GroupState = "degraded"   // it is ready, but it or another member needs attention
-	GroupJoining    GroupState = "joining"    // it is new to its group, replaces no other, and has not caught up yet
-	GroupRemoved    GroupState = "removed"    // its group has removed it, so it can be deleted
-	GroupHealthy    GroupState = "healthy"
-)
+// LongLogReason is the trouble of a replica for which [host.Tenant.HasUsedLogShare] holds.
+const LongLogReason = "its log has more than its part of LogBytes, and is not compacted yet"
 
 // urgency sorts the groups. What concerns one replica comes before what a lost host does to thousands.
 type urgency uint8
@@ -55,15 +44,15 @@ const (
 	urgencyNone
 )
 
-var stateByUrgency = [...]GroupState{GroupStopped, GroupUnready, GroupLeaderless, GroupDegraded, GroupDegraded, GroupJoining, GroupRemoved, GroupHealthy}
+var stateByUrgency = [...]string{"stopped", "unready", "leaderless", "degraded", "degraded", "joining", "removed", "healthy"}
 
 // groupView is a GroupStatus with what the host needs to sum it up.
 type groupView struct {
 	GroupStatus
 	urgency urgency
-	failed  Readiness // nil if all checks pass
-	members []NodeID
-	node    *Node // nil unless it runs
+	failed  proto.Readiness // nil if all checks pass
+	members []proto.NodeID
+	node    *Replica // nil unless it runs
 
 	risk string // why the group may not outlast the loss of a host, although the replica is ready
 }
@@ -91,29 +80,28 @@ func (v *groupView) addRisk(u urgency, reason string) {
 }
 
 // lastingCauses fail no check of readiness, and do not pass by themselves.
-var lastingCauses = []Cause{CauseDiskFull, CauseSnapshotFailed, CauseStatesDiffer, CauseOtherCluster, CauseNotAdmitted}
+var lastingCauses = []proto.Cause{proto.CauseDiskFull, proto.CauseSnapshotFailed, proto.CauseStatesDiffer, proto.CauseOtherCluster, proto.CauseNotAdmitted}
 
 // viewOf judges the status of a replica. n is nil unless that runs.
-func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
+func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptions) groupView {
 	v := groupView{node: n, GroupStatus: GroupStatus{
 		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
 	}}
-	status := (*proto.Status)(&s)
 	readiness := s.Readiness(options)
 	unready := readiness.Err()
 	if unready != nil {
 		v.failed = readiness
 	}
 	switch {
-	case status.Has(CauseStopped):
+	case s.Has(proto.CauseStopped):
 		v.set(urgencyStopped, s.Reason)
-	case t.IsJoining(status):
+	case t.IsJoining(&s):
 		v.set(urgencyJoining, s.Reason)
-	case status.Has(CauseNoLeader):
+	case s.Has(proto.CauseNoLeader):
 		v.set(urgencyLeaderless, s.Reason)
 	case unready != nil:
 		v.set(urgencyUnready, unready.Error())
-	case slices.ContainsFunc(lastingCauses, status.Has):
+	case slices.ContainsFunc(lastingCauses, s.Has):
 		v.set(urgencyOwnTrouble, s.Reason)
 	default:
 		v.set(urgencyNone, "")
@@ -126,7 +114,7 @@ func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
 			v.worsen(urgencyPeerTrouble, string(p.ID)+": "+p.Trouble)
 		}
 	}
-	if n != nil && s.Role == Leader {
+	if n != nil && s.Role == proto.Leader {
 		v.addShortfall()
 	}
 	return v
@@ -134,7 +122,7 @@ func viewOf(t *host.Tenant, n *Node, s Status, options ReadyOptions) groupView {
 
 // addShortfall adds what only a leader knows of the other members.
 func (v *groupView) addShortfall() {
-	s := v.node.replica.Shortfall()
+	s := v.node.Replica.Shortfall()
 	if s.Vacant != "" {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the disk that was admitted")
 	}
@@ -146,13 +134,13 @@ func (v *groupView) addShortfall() {
 }
 
 // viewOfEnded is viewOf for a replica that has stopped with err, or could not start.
-func viewOfEnded(t *host.Tenant, err error, options ReadyOptions) groupView {
+func viewOfEnded(t *host.Tenant, err error, options proto.ReadyOptions) groupView {
 	reason := "it was stopped"
 	if err != nil {
 		reason = "it has stopped: " + proto.ErrorText(err)
 	}
-	v := viewOf(t, nil, Status(proto.Status{}.Inactive(CauseStopped, reason)), options)
-	if errors.Is(err, ErrRemoved) {
+	v := viewOf(t, nil, proto.Status{}.Inactive(proto.CauseStopped, reason), options)
+	if errors.Is(err, proto.ErrRemoved) {
 		v.Causes = nil
 		v.set(urgencyRemoved, "its group has removed it, so it can be deleted")
 	}
@@ -164,14 +152,14 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time
 	if v.node == nil {
 		return
 	}
-	v.EntriesPerSecond = v.node.replica.Meters.EntriesPerSecond(now)
-	if i := slices.IndexFunc(v.members, func(id NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
+	v.EntriesPerSecond = v.node.Replica.Meters.EntriesPerSecond(now)
+	if i := slices.IndexFunc(v.members, func(id proto.NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
 		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
 	}
 	if t.HasUsedLogShare() {
-		v.worsen(urgencyOwnTrouble, longLogReason)
+		v.worsen(urgencyOwnTrouble, LongLogReason)
 	}
-	if pass, _ := v.node.scrubber.Last(); pass.Err != nil {
+	if pass, _ := v.node.Scrubber.Last(); pass.Err != nil {
 		v.Damaged = true
 		v.worsen(urgencyOwnTrouble, proto.ErrorText(pass.Err))
 		if store.IsDamage(pass.Err) && !pass.Ended.Before(v.LastRepair) {

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 func (n *Node) start(ctx context.Context) error {
 	opened, returning, err := n.home.openStorage()
 	if err != nil {
-		return fmt.Errorf("raft: node %s cannot open its storage: %w", n.config.ID, err)
+		return fmt.Errorf("raft: node %s cannot open its storage: %w", n.settings.ID, err)
 	}
 	n.storage = opened
 	storage, err := n.separateCopy(ctx)
@@ -27,12 +27,12 @@ func (n *Node) start(ctx context.Context) error {
 		n.abandonStorage()
 		return err
 	}
-	addresses, err := n.replica.Start(ctx, storage, returning)
+	addresses, err := n.Replica.Start(ctx, storage, returning)
 	if err != nil {
 		n.abandonStorage()
 		return err
 	}
-	v := n.replica.View()
+	v := n.Replica.View()
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
 	n.home.setPeers(addresses)
@@ -45,8 +45,8 @@ func (n *Node) start(ctx context.Context) error {
 
 // separateCopy makes a copy of a member's storage leave its cluster, or return to it. It returns the
 // storage to start the replica with.
-func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
-	c := &n.config
+func (n *Node) separateCopy(ctx context.Context) (store.Storage, error) {
+	c := &n.settings
 	storage, done, err := recovery.SeparateCopy(ctx, n.storage, recovery.StartSettings{ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: n.home.configuredPeers()})
 	switch done {
 	case recovery.ReturnedToCluster:
@@ -59,7 +59,7 @@ func (n *Node) separateCopy(ctx context.Context) (Storage, error) {
 
 // abandonStorage closes a data directory that this node cannot start with, and leaves it as it is.
 func (n *Node) abandonStorage() {
-	if n.config.Storage == nil {
+	if n.settings.Storage == nil {
 		_ = n.home.closeStorage(true) // the caller has a more important error
 		n.storage = nil
 	}
@@ -78,8 +78,8 @@ func (n *Node) closeStorage() error {
 // checkAddress logs it if the configuration in the log has another address for this node than
 // Config.
 func (n *Node) checkAddress(c proto.Configuration) {
-	if m, ok := c.Member(n.config.ID); ok && m.Address != n.config.Address {
-		n.log.Info("listen at another address", zap.String("address", n.config.Address),
+	if m, ok := c.Member(n.settings.ID); ok && m.Address != n.settings.Address {
+		n.log.Info("listen at another address", zap.String("address", n.settings.Address),
 			zap.String("because", "the log has this node at "+m.Address+": the others are told"))
 	}
 }
@@ -88,7 +88,7 @@ func (n *Node) checkAddress(c proto.Configuration) {
 // used by one goroutine at a time.
 type listenWarner struct{ last string }
 
-func (w *listenWarner) check(c *Config, transport *transport.Transport, log *zap.Logger, members map[NodeID]string) {
+func (w *listenWarner) check(c *Settings, transport *transport.Transport, log *zap.Logger, members map[proto.NodeID]string) {
 	var others []string
 	for _, id := range proto.SortedKeys(members) {
 		if id != c.ID {
@@ -104,12 +104,12 @@ func (w *listenWarner) check(c *Config, transport *transport.Transport, log *zap
 // comparePeers logs it if Config.Peers differs from the present members. Only the first start uses
 // Peers.
 func (n *Node) comparePeers(c proto.Configuration) {
-	var members []NodeID
+	var members []proto.NodeID
 	for _, m := range c.Members {
 		members = append(members, m.ID)
 	}
 	slices.Sort(members)
-	if peers := proto.SortedKeys(n.config.Peers); len(peers) > 0 && len(members) > 0 && !n.config.Join && !slices.Equal(peers, members) {
+	if peers := proto.SortedKeys(n.settings.Peers); len(peers) > 0 && len(members) > 0 && !n.settings.Join && !slices.Equal(peers, members) {
 		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("it has %v, and the members are %v by entry %d", peers, members, c.Index)))
 	}
 }

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -10,12 +10,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// Drain with on hands over the leadership of all groups, and returns once the host leads none. From then on the host
-// refuses new replicas. Its replicas still vote and serve, and lead only while no other voter is fit to. That lasts until
-// Drain is called without on, or the host stops.
-//
-// The error matches [ErrTransferFailed] if the remaining groups find no successor for 10 election timeouts, such as those
-// with one voter. After that error, or if ctx ends, the host continues to drain.
+// Drain is raft.Host.Drain.
 func (h *Host) Drain(ctx context.Context, on bool) error {
 	ctx, release := h.outlastJobs(ctx)
 	defer release()
@@ -23,29 +18,29 @@ func (h *Host) Drain(ctx context.Context, on bool) error {
 		return err
 	}
 	if h.isStopping() {
-		return proto.StoppedError(h.config.ID, h.Err())
+		return proto.StoppedError(h.settings.ID, h.Err())
 	}
 	if h.shared.SetDraining(on); !on {
 		return nil
 	}
-	ticker := time.NewTicker(h.config.HeartbeatInterval)
+	ticker := time.NewTicker(h.settings.HeartbeatInterval)
 	defer ticker.Stop()
 	for fewest, movedAt := h.shared.Groups(), time.Now(); ; {
 		switch leaders := h.leaders(); {
 		case len(leaders) == 0:
 			return nil
 		case !h.shared.IsDraining():
-			return fmt.Errorf("%w: a later call has ended the drain of host %s", ErrTransferFailed, h.config.ID)
+			return fmt.Errorf("%w: a later call has ended the drain of host %s", proto.ErrTransferFailed, h.settings.ID)
 		case len(leaders) < fewest:
 			fewest, movedAt = len(leaders), time.Now()
-		case time.Since(movedAt) >= 10*h.config.ElectionTimeout:
+		case time.Since(movedAt) >= 10*h.settings.ElectionTimeout:
 			return fmt.Errorf("%w: host %s still leads groups in which no other voter is fit to lead: %d in all, the first is group %d",
-				ErrTransferFailed, h.config.ID, len(leaders), leaders[0].tenant.Group)
+				proto.ErrTransferFailed, h.settings.ID, len(leaders), leaders[0].tenant.Group)
 		}
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			return fmt.Errorf("raft: host %s is still draining: %w", h.config.ID, replica.ContextError(ctx))
+			return fmt.Errorf("raft: host %s is still draining: %w", h.settings.ID, replica.ContextError(ctx))
 		}
 	}
 }

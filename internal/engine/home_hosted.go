@@ -1,20 +1,19 @@
-package raft
+package engine
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/raft/raft/internal/guard"
 	"github.com/raft/raft/internal/host"
+	"github.com/raft/raft/internal/host/overview"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/scrub"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/transport"
@@ -30,9 +29,7 @@ type hostedHome struct {
 	err   error       // why there is no node
 	saved func(error) // the replica's method, bound once
 
-	// Guarded by the host's viewing.
-	view     *groupView // of a sleeper; nil: none is kept
-	viewedAt uint64     // it holds while the replica's SleepingTurns are these
+	viewed overview.Replica // set with node
 
 	mu          sync.Mutex // guards what follows
 	hasDisk     bool       // workers may be added to the loop
@@ -42,7 +39,7 @@ type hostedHome struct {
 // start opens the replica and runs it, in the background.
 func (h *hostedHome) start() {
 	if !h.host.goActive(h.run) {
-		h.refuse(proto.StoppedError(h.host.config.ID, h.host.Err()))
+		h.refuse(proto.StoppedError(h.host.settings.ID, h.host.Err()))
 	}
 }
 
@@ -60,8 +57,10 @@ func (h *hostedHome) run() {
 		return
 	}
 	_ = n.claimRun() // nobody else has the node
-	if h.node, h.saved = n, n.replica.Saved; !h.host.publish(h) {
-		h.node, err = nil, proto.StoppedError(n.config.ID, h.host.Err())
+	h.node, h.saved = n, n.Replica.Saved
+	h.viewed = overview.Replica{Replica: n.Replica, Scrubber: n.Scrubber, RequestStatus: n.requestStatus}
+	if !h.host.publish(h) {
+		h.node, err = nil, proto.StoppedError(n.settings.ID, h.host.Err())
 		return
 	}
 	close(h.made)
@@ -81,59 +80,30 @@ func (h *hostedHome) refuse(err error) {
 
 // open has the application open the replica, and returns its node.
 func (h *hostedHome) open() (*Node, error) {
-	c, t := &h.host.config, h.tenant
-	if err := t.CheckActive(); err != nil {
+	if err := h.tenant.CheckActive(); err != nil {
 		return nil, err
 	}
-	var sm StateMachine
-	var config Config
-	var admit latestAdmit
-	given := c.groupConfig(t.Peers())
-	h.askFounders(given.Peers)
-	machine, err := t.OpenMachine(func(isNew bool) (_ replica.MachineFuncs, err error) {
-		if sm, config, err = h.openMachine(isNew, given); err != nil {
-			return replica.MachineFuncs{}, err
-		}
-		admit.follow(&config)
-		return funcsOf(sm, config.ApplyErrors), nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	n, err := newNode(&h.host.given, config, sm, h.host.transport, h, t.Configure)
-	if err == nil {
-		err = n.replica.ReplaceMachine(machine)
-	}
-	if err != nil {
-		return nil, err
-	}
-	n.log = n.log.With(zap.Uint64("group", uint64(t.Group)))
-	n.tuning.fields, n.scrubber = tunableOnHost, scrub.New(-1, config.ScrubRate) // the host makes the slow passes
-	return n, nil
+	peers := h.tenant.Peers()
+	h.askFounders(peers)
+	return h.host.open(h.tenant, peers, h.newNode)
 }
 
-// latestAdmit is the Config.Admit of the last call of HostConfig.Open that has left one. That of an earlier call may read
-// a state machine which is out of use.
-type latestAdmit struct {
-	admit atomic.Pointer[func(context.Context, JoinRequest) error]
-}
-
-// follow takes the Admit of a config, and leaves one there that follows later calls too.
-func (l *latestAdmit) follow(config *Config) {
-	if admit := config.Admit; admit != nil {
-		l.admit.Store(&admit)
-		config.Admit = func(ctx context.Context, request JoinRequest) error { return (*l.admit.Load())(ctx, request) }
-	}
+func (h *hostedHome) newNode(parts Parts, t *transport.Transport) *Node {
+	h.tenant.Configure(&parts.Replica)
+	parts.Settings.ScrubInterval = -1 // the host makes the slow passes
+	n := newNode(parts, t, h)
+	n.log = n.log.With(zap.Uint64("group", uint64(h.tenant.Group)))
+	return n
 }
 
 // askFounders makes the calls of [host.Tenant.Questions].
-func (h *hostedHome) askFounders(peers map[NodeID]string) {
+func (h *hostedHome) askFounders(peers map[proto.NodeID]string) {
 	questions := h.tenant.Questions()
 	if len(questions) == 0 {
 		return
 	}
 	h.setPeers(maps.Clone(peers))
-	ctx, cancel := context.WithTimeout(h.host.ctx, h.host.config.HeartbeatInterval)
+	ctx, cancel := context.WithTimeout(h.host.ctx, h.host.settings.HeartbeatInterval)
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, request := range questions {
@@ -145,28 +115,8 @@ func (h *hostedHome) askFounders(peers map[NodeID]string) {
 	calls.Wait()
 }
 
-// openMachine calls HostConfig.Open, and checks the state machine and the settings that it leaves.
-func (h *hostedHome) openMachine(isNew bool, given Config) (StateMachine, Config, error) {
-	group, config := h.tenant.Group, given.clone()
-	sm, err := guard.Get("HostConfig.Open", func() (StateMachine, error) { return h.host.config.Open(group, isNew, &config) })
-	if err != nil {
-		return nil, config, fmt.Errorf("raft: host %s cannot open group %d: %w", given.ID, group, err)
-	}
-	config = config.withDefaults()
-	if err := checkOpened(given, config); err != nil {
-		return nil, config, err
-	}
-	if sm == nil {
-		return nil, config, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, given.ID, group)
-	}
-	if err := checkMachine(sm); err != nil {
-		return nil, config, fmt.Errorf("%w of node %q: %w", ErrConfig, given.ID, err)
-	}
-	return sm, config, nil
-}
-
 // patience is how long the start of a host waits for a replica that gets no further.
-func (h *hostedHome) patience() time.Duration { return 10 * h.host.config.ElectionTimeout }
+func (h *hostedHome) patience() time.Duration { return 10 * h.host.settings.ElectionTimeout }
 
 // awaitServing waits until the replica has read its files, has ended, or has taken too long.
 func (h *hostedHome) awaitServing() {
@@ -191,7 +141,7 @@ func (h *hostedHome) awaitCatchingUp() {
 	if h.host.home(h.tenant.Group) != h {
 		return
 	}
-	for applied := Index(0); ; {
+	for applied := proto.Index(0); ; {
 		ctx, cancel := context.WithTimeout(h.host.ctx, h.patience())
 		err := h.node.awaitStart(ctx)
 		cancel()
@@ -210,7 +160,7 @@ func (h *hostedHome) newRunner(l *loop) runner {
 }
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
 
-func (h *hostedHome) openStorage() (Storage, *proto.Ticket, error) {
+func (h *hostedHome) openStorage() (store.Storage, *proto.Ticket, error) {
 	storage, returning, err := h.tenant.OpenStorage()
 	if err != nil {
 		return nil, nil, err
@@ -222,18 +172,18 @@ func (h *hostedHome) listen(disk *startedDisk) error {
 	if tcp := h.node.transport.TCP(); tcp != nil && disk != nil && h.tenant.Group == 0 {
 		tcp.Connections.SetIncarnation(disk.incarnation) // a follower without a host asks for it, to watch this process
 	}
-	h.tenant.Listen(h.node.replica)
+	h.tenant.Listen(h.node.Replica)
 	return nil
 }
 
-func (h *hostedHome) configuredPeers() map[NodeID]string {
-	if peers := h.node.config.Peers; len(peers) > 0 {
+func (h *hostedHome) configuredPeers() map[proto.NodeID]string {
+	if peers := h.node.settings.Peers; len(peers) > 0 {
 		return peers
 	}
-	return h.host.config.Peers
+	return h.host.settings.Peers
 }
 
-func (h *hostedHome) setPeers(peers map[NodeID]string) {
+func (h *hostedHome) setPeers(peers map[proto.NodeID]string) {
 	if delivered := h.updatePeers(peers); delivered != nil {
 		select {
 		case <-delivered:
@@ -242,19 +192,19 @@ func (h *hostedHome) setPeers(peers map[NodeID]string) {
 	}
 }
 
-func (h *hostedHome) updatePeers(peers map[NodeID]string) <-chan struct{} {
+func (h *hostedHome) updatePeers(peers map[proto.NodeID]string) <-chan struct{} {
 	h.tenant.UpdatePeers(peers)
 	return h.host.feed.delivered()
 }
 
-func (h *hostedHome) watchLeader(tcp *transport.TCP, term Term, leader NodeID, _ uint64) (stop func()) {
-	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.replica, term)
+func (h *hostedHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, _ uint64) (stop func()) {
+	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.Replica, term)
 }
 
-func (h *hostedHome) epoch() time.Time                  { return h.host.epoch }
-func (h *hostedHome) save(batch SaveBatch)              { h.tenant.BeginSave(batch, h.saved) }
-func (h *hostedHome) awaitSave()                        { h.tenant.AwaitSave() }
-func (h *hostedHome) noteResult(peer NodeID, err error) { h.host.shared.NoteResult(peer, err) }
+func (h *hostedHome) epoch() time.Time                        { return h.host.epoch }
+func (h *hostedHome) save(batch proto.SaveBatch)              { h.tenant.BeginSave(batch, h.saved) }
+func (h *hostedHome) awaitSave()                              { h.tenant.AwaitSave() }
+func (h *hostedHome) noteResult(peer proto.NodeID, err error) { h.host.shared.NoteResult(peer, err) }
 
 func (h *hostedHome) end(err error) {
 	h.tenant.End(err)
@@ -310,7 +260,7 @@ func (h *hostedHome) scrub(pace vfs.Pace) {
 func (h *hostedHome) scrubSnapshots(ctx context.Context, reads chan<- int) {
 	pass := scrub.Pass{Bytes: uint64(h.tenant.LogBytes()), Err: h.tenant.Damage()}
 	if pass.Err == nil {
-		pass.Err = h.node.replica.ScrubSnapshots(func(bytes int) error {
+		pass.Err = h.node.Replica.ScrubSnapshots(func(bytes int) error {
 			select {
 			case reads <- bytes:
 				pass.Bytes += uint64(bytes)
@@ -321,6 +271,6 @@ func (h *hostedHome) scrubSnapshots(ctx context.Context, reads chan<- int) {
 	}
 	if pass.Ended = time.Now(); ctx.Err() == nil {
 		h.node.reportFinding(pass.Err)
-		h.node.scrubber.Publish(pass)
+		h.node.Scrubber.Publish(pass)
 	}
 }

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"bytes"
@@ -8,11 +8,21 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // A job reads the state without asking the node, so none may run while the state machine tries a backup.
 
-var errMayMisread = fmt.Errorf("%w: the job of the command may have read a backup that was only being tried", ErrNotAccepted)
+var errMayMisread = fmt.Errorf("%w: the job of the command may have read a backup that was only being tried", proto.ErrNotAccepted)
+
+// CheckJob returns an error if ctx is that of a job whose commands are refused.
+func (n *Node) CheckJob(ctx context.Context) error {
+	if job := n.jobIn(ctx); job != nil && job.mayMisread.Load() {
+		return errMayMisread
+	}
+	return nil
+}
 
 // jobEndTimeouts is for how many election timeouts a restore waits for jobs to return. One of them may wait for the restore.
 const jobEndTimeouts = 10
@@ -39,7 +49,7 @@ func (n *Node) interruptJobs(ctx context.Context) (resume func()) {
 	n.awaitJobs(ctx, slices.DeleteFunc(jobs, func(job *runningJob) bool { return job.goroutine == own }))
 
 	return func() {
-		isTrying := caller != nil && slices.Contains(n.Status().Causes, CauseRestoring) // a trial outlasts a cancelled call
+		isTrying := caller != nil && slices.Contains(n.Status().Causes, proto.CauseRestoring) // a trial outlasts a cancelled call
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.restores--; n.restores == 0 {
@@ -56,7 +66,7 @@ func (n *Node) interruptJobs(ctx context.Context) (resume func()) {
 
 // awaitJobs waits for jobs to return. It leaves at least half of the time of ctx to the restore.
 func (n *Node) awaitJobs(ctx context.Context, jobs []*runningJob) {
-	timeout := jobEndTimeouts * n.config.ElectionTimeout
+	timeout := jobEndTimeouts * n.settings.ElectionTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/2)
 	}

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"runtime"

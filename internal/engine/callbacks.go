@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"runtime"
@@ -23,6 +23,12 @@ type callbacks struct {
 	slowed  chan struct{} // closed when the calls have caught up; nil: no proposer waits
 	group   sync.WaitGroup
 }
+
+// CallBack has f called on the goroutine for callbacks.
+func (n *Node) CallBack(f func()) { n.callbacks.add(f) }
+
+// AwaitCallbacks slows a proposer down while too many callbacks are pending.
+func (n *Node) AwaitCallbacks() { n.callbacks.slowDown() }
 
 // add has f called on a goroutine that does nothing else, because neither the loop nor a caller of
 // ProposeAsync may run a user's code. close waits for f unless f is added later: a callback that

@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"cmp"
@@ -15,8 +15,8 @@ import (
 // scrub is the goroutine that checks files at rest.
 func (l *loop) scrub() {
 	n := l.node
-	n.scrubber.Run(l.ctx, func(pace vfs.Pace) error {
-		err := n.replica.Scrub(pace)
+	n.Scrubber.Run(l.ctx, func(pace vfs.Pace) error {
+		err := n.Replica.Scrub(pace)
 		n.reportFinding(err)
 		return err
 	})
@@ -29,7 +29,7 @@ func (n *Node) reportFinding(err error) {
 			n.log.Error("found damage", zap.String("because", text))
 		}
 	}
-	n.replica.ReportFinding(err)
+	n.Replica.ReportFinding(err)
 }
 
 // watchLog calls fail once the file that a log writes to is gone. The next write would notice too, but until then
@@ -51,6 +51,6 @@ func watchLog(ctx context.Context, electionTimeout time.Duration, check func() e
 // CheckFiles implements [replica.Env].
 func (l *loop) CheckFiles(ctx context.Context, maxAge time.Duration) error {
 	l.node.home.prepareScrub()
-	pass, err := l.node.scrubber.Fresh(ctx, maxAge)
+	pass, err := l.node.Scrubber.Fresh(ctx, maxAge)
 	return cmp.Or(err, pass.Err)
 }

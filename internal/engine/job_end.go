@@ -1,4 +1,4 @@
-package raft
+package engine
 
 import (
 	"context"
@@ -12,14 +12,14 @@ import (
 // jobEnded is the cause with which a node ends the context of a job.
 type jobEnded struct{ node *Node }
 
-func (e jobEnded) Error() string { return fmt.Sprintf("node %s has ended the job", e.node.config.ID) }
+func (e jobEnded) Error() string { return fmt.Sprintf("node %s has ended the job", e.node.settings.ID) }
 
 func (jobEnded) Unwrap() error { return context.Canceled }
 
 // outlastJobs returns the context for a call that may end the jobs of these nodes. It ends with ctx, unless one of
 // the nodes ends ctx with a job. It keeps the deadline of ctx in any case.
 func outlastJobs(ctx context.Context, nodes ...*Node) (_ context.Context, release func()) {
-	if ctx.Err() != nil || !slices.ContainsFunc(nodes, func(n *Node) bool { return n.boundTerm(ctx) != 0 }) {
+	if ctx.Err() != nil || !slices.ContainsFunc(nodes, func(n *Node) bool { return n.BoundTerm(ctx) != 0 }) {
 		return ctx, func() {}
 	}
 	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -37,11 +37,16 @@ func outlastJobs(ctx context.Context, nodes ...*Node) (_ context.Context, releas
 	return limited, func() { stop(); stopTimer(); cancel(nil) }
 }
 
+// OutlastJobs is outlastJobs for one node.
+func (n *Node) OutlastJobs(ctx context.Context) (_ context.Context, release func()) {
+	return outlastJobs(ctx, n)
+}
+
 // outlastJobs is the function of that name for all replicas of the host.
 func (h *Host) outlastJobs(ctx context.Context) (_ context.Context, release func()) {
 	var nodes []*Node
-	for _, n := range h.Nodes() {
-		nodes = append(nodes, n)
+	for _, home := range h.sortedHomes() {
+		nodes = append(nodes, home.node)
 	}
 	return outlastJobs(ctx, nodes...)
 }

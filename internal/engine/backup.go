@@ -1,0 +1,58 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/backup"
+)
+
+// Backup is raft.Node.Backup.
+func (n *Node) Backup(ctx context.Context, w io.Writer) (proto.Index, error) {
+	if ctx.Err() != nil {
+		return 0, replica.ContextError(ctx)
+	}
+	job := replica.NewBackupJob(func() (backup.File, error) { return store.SnapshotsOf(n.storage).CreateSpoolFile() })
+	defer job.Close() // also if w panics
+	if err := n.Replica.BeginBackup(job); err != nil {
+		return 0, err
+	}
+	stop := context.AfterFunc(ctx, func() { job.Abort(replica.ContextError(ctx)) })
+	defer stop()
+	index, err := n.Replica.CopyBackup(ctx, w, job)
+	if err = errors.Join(err, job.Close()); err != nil {
+		return 0, fmt.Errorf("raft: node %s cannot write a backup: %w", n.settings.ID, err)
+	}
+	return index, nil
+}
+
+// Restore is raft.Node.Restore.
+func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, error) {
+	if ctx.Err() != nil {
+		return 0, proto.NotRestoredError(replica.ContextError(ctx))
+	}
+	ctx, release := n.OutlastJobs(ctx)
+	defer release()
+	checked := newOutcomes()
+	cancel := n.Replica.CheckRestore(checked.send) // first, so that backup stays unread for another node
+	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
+		return 0, proto.NotRestoredError(err)
+	}
+	state, last, err := recovery.StageBackup(backup, func(state io.Reader) (*store.StagedState, error) { return n.Replica.Stage(ctx, state) })
+	if err != nil {
+		return 0, proto.NotRestoredError(err)
+	}
+	defer state.Close() // the next start removes what remains
+	defer n.interruptJobs(ctx)()
+	ended := newOutcomes()
+	cancel = n.Replica.Restore(state, last.Index, ended.send)
+	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
+	outcome := <-ended // only the loop knows whether the restore may still happen
+	return outcome.index, outcome.err
+}

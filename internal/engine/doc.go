@@ -1,0 +1,10 @@
+// Package engine has the goroutines and timers of nodes and hosts. It turns replicas and carries out their work, and
+// decides nothing. Package raft wraps its [Node] and its [Host], and documents their methods.
+//
+//   - A node: node.go, run.go, start.go. What it runs on: home.go, home_own.go, home_hosted.go.
+//   - Its event loop: loop.go, runner.go, sender.go, scrub.go.
+//   - Its callers: calls.go, read.go, backup.go, callbacks.go.
+//   - Those that watch it: leadership.go, events.go, watchers.go, jobs.go, jobs_restore.go, job_end.go.
+//   - A host: host.go, host_groups.go, host_drain.go, host_views.go.
+//   - What it has once for all replicas: host_workers.go, host_pulses.go, host_handler.go, host_events.go.
+package engine

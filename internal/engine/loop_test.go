@@ -1,0 +1,130 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/transport"
+	"github.com/raft/raft/internal/transport/memnet"
+)
+
+// newStoppedLoop returns the loop of a node that does not turn, so that a test decides what is handed out.
+func newStoppedLoop(t testing.TB, client transport.Client) *loop {
+	const interval, timeout, bytes = 100 * time.Millisecond, 500 * time.Millisecond, 1 << 20
+	var sm testenv.NoMachine
+	peers := map[proto.NodeID]string{"a": "address", "b": "other"}
+	n := NewNode(Parts{
+		Settings: Settings{
+			ID: "a", Address: "address", Peers: peers, HeartbeatInterval: interval, ElectionTimeout: timeout,
+			ScrubInterval: time.Hour, ScrubRate: bytes, Storage: store.NewMemoryStorage(), Logger: zap.NewNop(),
+		},
+		Replica: replica.Settings{
+			Core:     replica.CoreSettings{ID: "a", Address: "address", HeartbeatInterval: interval, ElectionTimeout: timeout, DiskStallLimit: time.Hour},
+			Founders: peers, MaxPendingBytes: bytes, MaxBatchBytes: bytes,
+		},
+		Machine: replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore),
+	}, transport.New(transport.Parts{Client: client, Serve: func(transport.Endpoint, transport.Handler) error { return nil }}))
+	require.NoError(t, n.start(t.Context()))
+	n.Replica.Serve()
+	return n.loop
+}
+
+func newClient() transport.Client { return new(memnet.Network).Transport("a") }
+
+// caller gets the outcome of a command.
+type caller func()
+
+func (f caller) Complete(proto.Result, error) { f() }
+
+// shutDown stops the replica, and waits for the goroutines.
+func (l *loop) shutDown(cause error) {
+	l.node.Replica.Stop(cause)
+	l.releaseDisk()
+	l.closingViews.Wait()
+}
+
+// A callback may ask for the status, in the step in which the node fails too.
+func TestStatusInACallbackOfAFailingStepIsAnswered(t *testing.T) {
+	l := newStoppedLoop(t, newClient())
+	l.node.serving = true
+	var status proto.Status
+	require.NoError(t, l.replica.Inbox.Enqueue(proto.EntryCommand, nil, caller(func() { status = l.node.Status() })))
+	l.node.Replica.Saved(errors.New("the disk is gone"))
+	_, err := l.node.Replica.Turn()
+	l.shutDown(err)
+	l.node.callbacks.close()
+	require.Contains(t, status.Reason, "the disk is gone")
+}
+
+// nothingTransport breaks the contract: it returns neither responses nor errors.
+type nothingTransport struct{ transport.Client }
+
+func (nothingTransport) CallVote(context.Context, proto.NodeID, *proto.VoteRequest) (*proto.VoteResponse, error) {
+	return nil, nil
+}
+func (nothingTransport) CallHeartbeat(context.Context, proto.NodeID, *proto.Heartbeat) (*proto.HeartbeatResponse, error) {
+	return nil, nil
+}
+func (nothingTransport) CallAppend(context.Context, proto.NodeID, *proto.AppendEntries) (*proto.AppendResponse, error) {
+	return nil, nil
+}
+
+func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
+	l := newStoppedLoop(t, nothingTransport{newClient()})
+	s := l.sender("b")
+	s.ask(core.Request{Message: &proto.VoteRequest{}})
+	s.heartbeat(core.Request{To: s.peer, Message: &proto.Heartbeat{}, Timeout: time.Second})
+	s.append(&proto.AppendEntries{}, time.Second)
+	var lost, unanswered int
+	require.Eventually(t, func() bool {
+		for _, event := range l.node.Replica.Probe().TakeEvents() {
+			switch e := event.(type) {
+			case *core.ResponseReceived:
+				require.ErrorIs(t, e.Err, transport.ErrNoResponse)
+				unanswered++
+			case core.AppendLost:
+				require.ErrorIs(t, e.Err, transport.ErrNoResponse)
+				lost++
+			}
+		}
+		return lost == 1 && unanswered == 2
+	}, 5*time.Second, time.Millisecond)
+	l.shutDown(nil)
+}
+
+// slowTransport has calls that end with their ctx, and reports each end.
+type slowTransport struct {
+	transport.Client
+	ended chan *proto.AppendEntries
+}
+
+func (s slowTransport) CallAppend(ctx context.Context, _ proto.NodeID, m *proto.AppendEntries) (*proto.AppendResponse, error) {
+	<-ctx.Done()
+	defer func() { s.ended <- m }()
+	return nil, ctx.Err()
+}
+
+// The end of a call that was given up must not disturb the one in its place.
+func TestAbandonedCallPostsNoEvent(t *testing.T) {
+	ended := make(chan *proto.AppendEntries, 2)
+	l := newStoppedLoop(t, slowTransport{newClient(), ended})
+	s := l.sender("b")
+	first, second := &proto.AppendEntries{Term: 1}, &proto.AppendEntries{Term: 2}
+	s.append(first, time.Hour)
+	s.append(second, time.Hour)
+	require.Same(t, first, <-ended)
+	s.reset()
+	require.Same(t, second, <-ended)
+	l.releaseDisk()
+	require.Empty(t, l.node.Replica.Probe().TakeEvents())
+}
