@@ -104,7 +104,6 @@ type leadership struct {
 	heartbeatDue time.Duration // when the next round to all peers starts
 	newsRound    uint64        // the first with the last news of an idle leader on a host; 0: it is not idle
 	heartbeatAt  time.Duration // when the last one did
-	checkDue     time.Duration // until when a tick on a busy host may skip its checks
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
@@ -275,16 +274,11 @@ func (c *Core) finish(now time.Duration) effects {
 
 // tick does what is due by time alone.
 func (c *Core) tick(now time.Duration) {
-	wantedPlace := c.place.isWanted
 	c.place.isWanted = false
 	c.advanceFailover(now)
 	c.resumeLeading(now)
 	c.endUnanimity(now)
-	if c.role == proto.Leader && c.allowance.IsBusy && !wantedPlace && now < min(c.deadline(), c.checkDue) {
-		return
-	}
 	if c.role == proto.Leader {
-		c.checkDue = now + c.settings.HeartbeatInterval
 		c.checkQuorum(now)
 		c.checkDisk(now)
 	}

@@ -48,7 +48,8 @@ func (d *Driver) catchUpWithPulses(now time.Duration) {
 		d.catchUpWithFollower(now, &s.leading.peers[i])
 	}
 	if isUnused := d.isUnused(); s.isAsleep || isUnused {
-		if c.checkDue, d.survey.ledAt = 0, now; isUnused {
+		d.survey.ledAt = now
+		if isUnused {
 			d.survey.dueAt = 0
 		}
 		d.updateBacklog(now)
