@@ -97,7 +97,7 @@ func (e *electionTrials) copyOf(m *exploredNode) *exploredNode {
 	if isKnown {
 		return rested
 	}
-	p := &process{driver: m.driver.clone(), storage: m.storage, saving: m.saving, removed: m.removed, applied: m.driver.applied}
+	p := &process{driver: clone(m.driver), storage: m.storage, saving: m.saving, removed: m.removed, applied: m.driver.applied}
 	for ; !p.removed; e.x.advance(p, []Event{SaveDone{}}, nil) {
 		if c := p.driver.core; c.role == proto.Leader {
 			c.becomeFollower(stepTime, c.currentTerm, "")

@@ -155,7 +155,7 @@ func (x *explorer) step(m *exploredNode, c choice) (r *reaction) {
 	if m.removed || c.actionKind == delivered && x.messages[c.number].isForAnother(m) {
 		return &reaction{member: x.members[m.sums[0]]}
 	}
-	p := &process{driver: m.driver.clone(), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
+	p := &process{driver: clone(m.driver), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
 	events, batches := x.prepare(p, c)
 	x.advance(p, events, batches)
 	if !x.preVotes && p.driver.core.role == proto.PreCandidate {

@@ -296,3 +296,17 @@ func (l *raftLog) checkInvariants(must func(ok bool, format string, args ...any)
 	must(l.cachedFrom() > l.compacted.Index && l.cachedFrom() <= max(l.durable, l.compacted.Index)+1,
 		"entries are in memory from %d on, durable up to %d", l.cachedFrom(), l.durable)
 }
+
+// bytesAfter returns how much of the disk the entries in memory take that follow an index.
+func (l *raftLog) bytesAfter(index proto.Index) (bytes int64) {
+	if index >= l.end {
+		return 0
+	}
+	for _, r := range slices.Backward(l.runs) {
+		if r.Last() <= index {
+			break
+		}
+		bytes += int64(len(r.Body) + runOverhead)
+	}
+	return bytes
+}

@@ -180,7 +180,8 @@ func TestLogEqualsItsModel(t *testing.T) {
 				requireLookups(t, random, w, &l)
 			}
 			requireLog(t, w, &l)
-			c := l.clone()
+			c := l
+			c.runs, c.terms = slices.Clip(c.runs), slices.Clip(c.terms)
 			c.appendRun(proto.EntryRun{Term: 99, First: c.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 			c.truncate(w.compacted + 1)
 			requireLog(t, w, &l)

@@ -32,7 +32,7 @@ func (n *rigNode) inspect() {
 	if n.lastInspection != nil {
 		r.must(c.commitIndex >= n.lastInspection.commitIndex, "G6: commit index of %s", n.id)
 	}
-	n.lastInspection = &inspection{c.commitIndex, c.reconfigured, c.log.clone()}
+	n.lastInspection = &inspection{c.commitIndex, c.reconfigured, *clone(&c.log)}
 }
 
 // must is for the checks after each step, because require is slow even when it passes.

@@ -297,7 +297,7 @@ func (n *rigNode) warm() {
 	for _, r := range log.runs {
 		log.cachedBytes += runWeight(r)
 	}
-	n.lastInspection.log = log.clone()
+	n.lastInspection.log = *clone(log)
 }
 
 // log returns a log of those terms, from index 1 on.

@@ -41,20 +41,6 @@ func logBytes(entries proto.Entries) int64 {
 	return int64(entries.Size() + runOverhead*len(proto.RunsOf(entries)))
 }
 
-// bytesAfter returns how much of the disk the entries in memory take that follow an index.
-func (l *raftLog) bytesAfter(index proto.Index) (bytes int64) {
-	if index >= l.end {
-		return 0
-	}
-	for _, r := range slices.Backward(l.runs) {
-		if r.Last() <= index {
-			break
-		}
-		bytes += int64(len(r.Body) + runOverhead)
-	}
-	return bytes
-}
-
 // stated returns HeartbeatResponse.Room.
 func (r *room) stated() uint64 {
 	if !r.isLimited {

@@ -513,7 +513,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		r := follower(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
 		c := r.core("b")
 		c.log.compact(proto.EntryID{Index: 2, Term: 2})
-		late := c.clone() // it has committed the entries while the chunks were stored
+		late := clone(c) // it has committed the entries while the chunks were stored
 		request := &proto.InstallSnapshot{Header: proto.Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
 		c.handleInstallSnapshot(r.now, proto.SnapshotChunk{Request: request})
 		err := late.Install(r.now, proto.SnapshotMetadata{EntryID: last, Configuration: c.configurationEntries()[0]})
