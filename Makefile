@@ -44,10 +44,10 @@ HOSTS      = ./internal/test/hosts
 SIMULATION = ./internal/test/simulation
 
 # The packages that decide. The simulation must execute most of each of their files.
-DECIDING = ./internal/core,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse
+DECIDING = ./internal/core,./internal/core/raftlog,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse
 
 # The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
-SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core host/pulse ops/health procedure proto proto/quorum sim \
+SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog host/pulse ops/health procedure proto proto/quorum sim \
 	store/quarantine wire/crc32c test/conventions test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.

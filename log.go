@@ -5,7 +5,7 @@ import (
 	"github.com/raft/raft/internal/recovery"
 )
 
-// The entries of the log, as users see them. The rules of the log are in internal/core/log.go.
+// The entries of the log, as users see them. The rules of the log are in internal/core/raftlog.
 
 // EntryKind says what a log entry is for. The numbers are part of the protocol and of the disk format.
 type EntryKind = proto.EntryKind

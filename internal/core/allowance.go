@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -89,13 +90,13 @@ func (d *Driver) Allow(a Allowance) {
 // Demand returns what the last step has left in use or waiting.
 func (d *Driver) Demand(now time.Duration) Demand {
 	c, p := d.core, &d.compaction
-	demand := Demand{CachedBytes: c.log.cachedBytes, ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
+	demand := Demand{CachedBytes: c.log.CachedBytes(), ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
 	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
 	demand.Elects = c.place.isWanted || c.place.isUsed
 	demand.IsUrgent = c.place.isWanted && (now < c.place.urgentUntil || len(d.sleep.rollCalls) > 0)
-	demand.Unwritten = c.log.bytesAfter(c.log.durable)
-	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.log.grown-d.budget.grown); c.role != proto.Leader {
+	demand.Unwritten = c.log.BytesAfter(c.log.Durable())
+	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.log.Grown()-d.budget.grown); c.role != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
 	for _, p := range c.peers {
@@ -178,7 +179,7 @@ func (d *Driver) cacheBytes() int {
 	if !d.core.isHosted {
 		return d.settings.LogCacheBytes
 	}
-	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/unappliedCaches)
+	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/raftlog.UnappliedCaches)
 }
 
 // smallBatchBytes is the size up to which the bytes of a batch cost less than its messages and steps.
@@ -193,15 +194,15 @@ const busyCacheBytes = 128 << 10
 func (d *Driver) evictNeedless() {
 	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
 	if d.sleep.isAsleep { // it would not notice that others need the memory
-		c.log.evictUpTo(needless, 0)
+		c.log.EvictUpTo(needless, 0)
 	}
-	if !c.allowance.IsBusy || c.allowance.MayKeepNeedless || c.log.cachedBytes <= limit {
+	if !c.allowance.IsBusy || c.allowance.MayKeepNeedless || c.log.CachedBytes() <= limit {
 		return
 	}
 	for _, p := range c.peers {
 		needless = min(needless, p.match)
 	}
-	c.log.evictUpTo(needless, limit/2)
+	c.log.EvictUpTo(needless, limit/2)
 }
 
 func (c *Core) inflightBytes() int {
@@ -219,7 +220,7 @@ func (c *Core) snapshotRate() int { return cmp.Or(c.allowance.SnapshotRate, c.se
 // logShare returns what the last measurement says about this replica's part of a shared log. A compaction
 // outdates that.
 func (d *Driver) logShare() proto.LogShare {
-	if share := d.budget.disk.Share; share.Compacted == d.core.log.compacted.Index {
+	if share := d.budget.disk.Share; share.Compacted == d.core.log.Compacted().Index {
 		return share
 	}
 	return proto.LogShare{}

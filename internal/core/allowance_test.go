@@ -36,8 +36,8 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 			r.propose("a", strings.Repeat("x", busyCacheBytes/2))
 			r.drain()
 		}
-		require.Equal(t, d.core.log.last(), d.applied)
-		require.Greater(t, d.core.log.cachedBytes, 2*busyCacheBytes, why)
+		require.Equal(t, d.core.log.Last(), d.applied)
+		require.Greater(t, d.core.log.CachedBytes(), 2*busyCacheBytes, why)
 	}
 	requireKept("the host keeps little")
 
@@ -46,7 +46,7 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 	requireKept("c lacks them")
 	r.release("a", "c")
 	r.drain()
-	require.LessOrEqual(t, d.core.log.cachedBytes, busyCacheBytes)
+	require.LessOrEqual(t, d.core.log.CachedBytes(), busyCacheBytes)
 }
 
 // logAllowance leaves some bytes between the logs of a host and their ceiling.
@@ -60,12 +60,12 @@ func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
 	r.measure(512<<10, "a")
 	r.propose("a", "something to compact")
 	r.drain()
-	d, before := r.node("a").driver, r.core("a").log.last()
+	d, before := r.node("a").driver, r.core("a").log.Last()
 	d.Allow(logAllowance(3500))
 	for range 5 {
 		r.propose("a", strings.Repeat("x", 1000))
 	}
-	require.Equal(t, before+3, d.core.log.last())
+	require.Equal(t, before+3, d.core.log.Last())
 
 	d.Allow(logAllowance(64 << 10))
 	r.pass(heartbeatInterval)

@@ -31,7 +31,7 @@ type catchUp struct {
 const maxRounds = 10
 
 func (u *catchUp) beginRound(now time.Duration, c *Core) {
-	u.target, u.since, u.heartbeat, u.isReady = c.log.last(), now, c.round, false
+	u.target, u.since, u.heartbeat, u.isReady = c.log.Last(), now, c.round, false
 }
 
 // restart begins anew, after a pause.

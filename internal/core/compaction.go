@@ -105,7 +105,7 @@ const reopenAfter = 100 * time.Millisecond
 // covers.
 func (d *Driver) needsRestore() bool {
 	c := d.core
-	return d.applied < c.log.compacted.Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.snapshot.Index
+	return d.applied < c.log.Compacted().Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.snapshot.Index
 }
 
 // highestStoredIndex returns a bound on the index that a DurableStateMachine has on its disk. An interrupted restore may
@@ -189,7 +189,7 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 	if limit, isAmidRestore := d.snapshotLimit(); isAmidRestore && len(p.backups) == 0 {
 		at, bytes = limit, p.markAt(limit).bytes
 	}
-	term, _ := c.log.term(at)
+	term, _ := c.log.Term(at)
 	configuration := c.ConfigurationAt(at)
 	task := &CaptureTask{Metadata: proto.SnapshotMetadata{
 		EntryID:       proto.EntryID{Index: at, Term: term},
@@ -249,7 +249,7 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 // last command, because the state machine knows only the indexes of commands.
 func (d *Driver) couldCompact() bool {
 	c, p := d.core, &d.compaction
-	return c.commitIndex > c.log.compacted.Index && (c.commitIndex > p.synced || p.covered > c.log.compacted.Index)
+	return c.commitIndex > c.log.Compacted().Index && (c.commitIndex > p.synced || p.covered > c.log.Compacted().Index)
 }
 
 // handleSnapshotWritten records a new snapshot, and compacts the log.
@@ -287,7 +287,7 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 	d.core.snapshotTaken(e.ID)
 	d.compact(now, p.captured, e.Size)
 	d.endSnapshotWaitsUpTo(e.ID.Index)
-	d.core.info("snapshot taken", "", "it covers entry %d, in %d bytes; the log starts at %d", e.ID.Index, e.Size, d.core.log.firstKept())
+	d.core.info("snapshot taken", "", "it covers entry %d, in %d bytes; the log starts at %d", e.ID.Index, e.Size, d.core.log.FirstKept())
 }
 
 // snapshotFailed records why there is no new snapshot. The node continues with a longer log.
@@ -369,7 +369,7 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 		upTo, keep = max(upTo, accepted), max(keep, accepted)
 	}
 	d.core.compactLog(now, min(upTo, covered), keep)
-	first := d.core.log.firstKept()
+	first := d.core.log.FirstKept()
 	p.marks = slices.DeleteFunc(p.marks, func(m appliedMark) bool { return m.index < first })
 }
 
@@ -428,7 +428,7 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 func (d *Driver) handleEntriesCompacted(e EntriesCompacted) {
 	d.applying = false
 	cause := ErrReplacedBySnapshot
-	if d.core.log.compacted.Index <= d.applied {
+	if d.core.log.Compacted().Index <= d.applied {
 		cause = d.core.fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place",
 			d.core.settings.ID, d.applied+1, proto.ErrCompacted))
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/quorum"
 )
@@ -81,7 +82,7 @@ func (d *Driver) isComparisonDue(now time.Duration) bool {
 		return false
 	}
 	return c.role == proto.Leader && now >= d.nextComparison() && len(c.configuration.Members) > 1 &&
-		c.handover == nil && !c.configuration.Restore.IsUnderWay() && !p.viewing && (c.marked <= d.applied || c.marked > c.log.last())
+		c.handover == nil && !c.configuration.Restore.IsUnderWay() && !p.viewing && (c.marked <= d.applied || c.marked > c.log.Last())
 }
 
 func (d *Driver) nextComparison() time.Duration {
@@ -97,7 +98,7 @@ func (d *Driver) owesComparison() bool {
 	c := d.core
 	hasMissed := func(r followerRest) bool { return r.state == agreed && d.comparison.sums[r.id].Index < c.marked }
 	isIncomplete := d.comparison.sums[c.settings.ID].Index < c.marked || slices.ContainsFunc(d.sleep.leading.peers, hasMissed)
-	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.last() || c.recompare || c.hasNewState || isIncomplete)
+	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.Last() || c.recompare || c.hasNewState || isIncomplete)
 }
 
 // advanceComparison does what is due by time.
@@ -106,9 +107,9 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	if p.source == NoChecksums {
 		return
 	}
-	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, runOverhead) == nil {
+	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, raftlog.RunOverhead) == nil {
 		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
-		c.marked, p.since, c.recompare = c.log.last(), now, false
+		c.marked, p.since, c.recompare = c.log.Last(), now, false
 		c.hasNewState = false
 	}
 	if p.waitUntil > 0 && now >= p.waitUntil {

@@ -168,7 +168,7 @@ func (c *Core) configurationEntries() []proto.ConfigurationEntry {
 // those whose entries are not in the log, and forgets those that are not needed.
 func (c *Core) loadConfigurations(state proto.HardState) error {
 	for _, entry := range state.Configurations {
-		if entry.Index > c.log.last() {
+		if entry.Index > c.log.Last() {
 			break
 		}
 		next, err := proto.DecodeConfiguration(entry.Index, entry.Data)

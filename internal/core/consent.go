@@ -58,7 +58,7 @@ func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respo
 		c.revocableAt = now + consentTimeouts*c.settings.ElectionTimeout
 		c.noteChange()
 	}
-	c.reply(respond, &proto.ForwardResponse{Payload: c.founder().Marshal()}, c.promised(min(c.log.last(), FoundingIndex)))
+	c.reply(respond, &proto.ForwardResponse{Payload: c.founder().Marshal()}, c.promised(min(c.log.Last(), FoundingIndex)))
 }
 
 func (c *Core) founder() proto.Founder {

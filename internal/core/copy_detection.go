@@ -26,14 +26,14 @@ func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned)
 	if fingerprint == [16]byte{} || next.LastUse == c.NameAndAddress() {
 		return fingerprint, next
 	}
-	if p := next.FormerCluster; p.Fingerprint != [16]byte{} && p.Term == c.currentTerm && p.Last == c.log.last() {
+	if p := next.FormerCluster; p.Fingerprint != [16]byte{} && p.Term == c.currentTerm && p.Last == c.log.Last() {
 		fingerprint, next.LastUse = p.Fingerprint, p.NameAndAddress
 	}
 	next.FormerCluster = proto.FormerCluster{}
 	if !c.isCopy(fingerprint, next.LastUse, peers) {
 		return fingerprint, next
 	}
-	next.FormerCluster = proto.FormerCluster{NameAndAddress: next.LastUse, Fingerprint: fingerprint, Term: c.currentTerm, Last: c.log.last()}
+	next.FormerCluster = proto.FormerCluster{NameAndAddress: next.LastUse, Fingerprint: fingerprint, Term: c.currentTerm, Last: c.log.Last()}
 	next.LastUse = c.NameAndAddress()
 	sum := sha256.Sum256(append(fingerprint[:], c.settings.Cluster...))
 	return [16]byte(sum[:16]), next
@@ -99,7 +99,7 @@ func (c *Core) nextTerm() proto.Term {
 // down for all later members, because the addresses in the log still lead to nodes of the original.
 func (c *Core) markedIfCopy(first proto.Configuration) proto.Configuration {
 	if p := c.learned.FormerCluster; p != (proto.FormerCluster{}) && c.configuration.Index <= p.Last {
-		first.CopiedAt = c.log.last()
+		first.CopiedAt = c.log.Last()
 	}
 	return first
 }

@@ -57,7 +57,7 @@ func (d *Driver) Deferrable() Deferrable {
 	}
 	if c.hasSentAll() {
 		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
-		may.FirstAck = c.allowance.IsBusy && may.Saved && c.log.durable <= c.commitIndex && c.lacksAcks()
+		may.FirstAck = c.allowance.IsBusy && may.Saved && c.log.Durable() <= c.commitIndex && c.lacksAcks()
 	}
 	return may
 }
@@ -76,7 +76,7 @@ func (d *Driver) awaitsApplier() bool {
 // writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts
 // no other write.
 func (c *Core) writeChangesNothing() bool {
-	return c.log.isSubmitted() && c.durableChange == c.lastChange && (c.lacksAcks() || c.storedByMajority(c.log.submitted) <= c.commitIndex)
+	return c.log.IsSubmitted() && c.durableChange == c.lastChange && (c.lacksAcks() || c.storedByMajority(c.log.Submitted()) <= c.commitIndex)
 }
 
 // lacksAcks reports whether a commit needs a follower, and none has anything beyond the commit index. That is cheaper to
@@ -88,7 +88,7 @@ func (c *Core) lacksAcks() bool {
 // hasSentAll reports whether no entry waits for room in a follower's window.
 func (c *Core) hasSentAll() bool {
 	for _, p := range c.peers {
-		if p.probing || p.next <= c.log.last() && !c.awaitsSpareBatch(p) {
+		if p.probing || p.next <= c.log.Last() && !c.awaitsSpareBatch(p) {
 			return false
 		}
 	}

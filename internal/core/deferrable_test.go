@@ -19,13 +19,13 @@ func writingLeader(t *testing.T) (*rig, *Driver) {
 
 func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 	for name, change := range map[string]func(*rig, *Driver){
-		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.log.last()) },
+		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.log.Last()) },
 		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
 		"the hard state changed":  func(_ *rig, d *Driver) { d.core.noteChange() },
 		"a durable machine needs it": func(r *rig, d *Driver) {
 			d.core.settings.DurableMachine = true
-			r.acknowledge("a", "b", d.core.log.last())
-			r.acknowledge("a", "c", d.core.log.last())
+			r.acknowledge("a", "b", d.core.log.Last())
+			r.acknowledge("a", "c", d.core.log.Last())
 		},
 		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
 		"no command may follow":  func(r *rig, d *Driver) { d.core.expectWaiters(r.now) },
@@ -62,8 +62,8 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 	for name, change := range map[string]func(*rig, *Driver){
 		"more is committed": func(r *rig, d *Driver) {
 			r.propose("a", "y")
-			r.acknowledge("a", "b", d.core.log.last())
-			r.acknowledge("a", "c", d.core.log.last())
+			r.acknowledge("a", "b", d.core.log.Last())
+			r.acknowledge("a", "c", d.core.log.Last())
 		},
 		"a reader waits": func(r *rig, d *Driver) {
 			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.commitIndex}})
@@ -76,7 +76,7 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 	} {
 		r, d := writingLeader(t)
 		r.finishWrite("a")
-		r.acknowledge("a", "b", d.core.log.last())
+		r.acknowledge("a", "b", d.core.log.Last())
 		require.True(t, d.Deferrable().Applied, name)
 		require.LessOrEqual(t, d.Deadline(), r.now+noticeDelay, "the wait is bounded")
 		change(r, d)
@@ -99,7 +99,7 @@ func TestOnlyTheFirstCopyOfACommandWaits(t *testing.T) {
 	r, d := writingLeader(t)
 	require.False(t, d.Deferrable().FirstAck, "without a host")
 	d.Allow(busyAllowance)
-	ack := &proto.AppendResponse{Term: d.core.currentTerm, Success: true, Match: d.core.log.last()}
+	ack := &proto.AppendResponse{Term: d.core.currentTerm, Success: true, Match: d.core.log.Last()}
 	may := d.Deferrable()
 	require.True(t, may.DeferAck(ack))
 	require.False(t, may.DeferAck(ack))

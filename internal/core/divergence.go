@@ -34,7 +34,7 @@ func (c *Core) isSuspect(snapshot proto.Index) bool {
 }
 
 // contradictsState reports whether the log has entries from before a differing state was accepted.
-func (c *Core) contradictsState() bool { return c.log.compacted.Index < c.learned.AcceptedAt }
+func (c *Core) contradictsState() bool { return c.log.Compacted().Index < c.learned.AcceptedAt }
 
 // recordDivergence changes the durable record. It also ends the snapshot transfers, and takes back
 // the chunks of this batch of steps.
@@ -57,7 +57,7 @@ func (c *Core) recordDivergence(v proto.Divergence) {
 // the node must not start.
 func (c *Core) ResumeDivergence(settings DriverSettings) error {
 	if v := c.learned.Divergence; v.At > 0 && v.Version != settings.Version {
-		v.Version, v.IsUncertain, v.VoidUpTo = settings.Version, true, max(v.At, c.log.last())
+		v.Version, v.IsUncertain, v.VoidUpTo = settings.Version, true, max(v.At, c.log.Last())
 		c.recordDivergence(v)
 	}
 	if settings.StopOnDivergence && c.IsDiverged() {
@@ -166,7 +166,7 @@ func (c *Core) withholdsNeededSnapshot() bool {
 
 // checkSnapshotsAvailable refuses a change whose majority would wait for a snapshot that this leader withholds.
 func (c *Core) checkSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
-	if !c.withholdsState() || c.log.compacted.Index == 0 {
+	if !c.withholdsState() || c.log.Compacted().Index == 0 {
 		return nil
 	}
 	lacking := slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {

@@ -299,7 +299,7 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.schedule(now)
 	d.setSleepAlarm(now)
 	d.evictNeedless()
-	d.core.log.evict(d.cacheBytes(), d.applied)
+	d.core.log.Evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
 	out := d.work
 	d.work = Work{}
@@ -360,7 +360,7 @@ func (d *Driver) step(now time.Duration, event Event) {
 		d.unfinished, d.unfinishedBytes = nil, 0
 		d.endLeadership(d.notLeader())
 	}
-	d.endReplacedWaits(d.core.log.compacted.Index)
+	d.endReplacedWaits(d.core.log.Compacted().Index)
 	if d.verify {
 		d.checkWaiting()
 	}
@@ -369,7 +369,7 @@ func (d *Driver) step(now time.Duration, event Event) {
 // checkWaiting panics if a caller waits for an entry that the log does not hold.
 func (d *Driver) checkWaiting() {
 	for _, w := range d.waiting {
-		if !d.core.log.matches(w.First, w.Term) || !d.core.log.matches(w.last(), w.Term) {
+		if !d.core.log.Matches(w.First, w.Term) || !d.core.log.Matches(w.last(), w.Term) {
 			panic(fmt.Sprintf("raft: invariant broken on %s: callers wait for entries %d to %d of term %d, which are not in its log",
 				d.core.settings.ID, w.First, w.last(), w.Term))
 		}
@@ -482,7 +482,7 @@ func (d *Driver) handle(now time.Duration, event Event) {
 // finishBatches removes the batches that are both applied and on the leader's own disk. The
 // followers may be faster than that disk.
 func (d *Driver) finishBatches() {
-	for len(d.unfinished) > 0 && d.unfinished[0].last <= min(d.applied, d.core.log.durable) {
+	for len(d.unfinished) > 0 && d.unfinished[0].last <= min(d.applied, d.core.log.Durable()) {
 		d.unfinishedBytes -= d.unfinished[0].bytes
 		d.unfinished = d.unfinished[1:]
 	}
@@ -528,11 +528,11 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	if !d.admit(now, b) {
 		return
 	}
-	first := c.log.last() + 1
+	first := c.log.Last() + 1
 	d.step(now, commandsProposed{len(b.Proposals), b.Body})
 	b.Appended = proto.EntryID{Index: first, Term: c.currentTerm}
 	d.waiting = enqueue(d.waiting, WaitingRun{first, c.currentTerm, b.Proposals})
-	d.unfinished = enqueue(d.unfinished, batchSize{c.log.last(), b.Size()})
+	d.unfinished = enqueue(d.unfinished, batchSize{c.log.Last(), b.Size()})
 	d.unfinishedBytes += b.Size()
 }
 
@@ -656,7 +656,7 @@ func (d *Driver) schedule(now time.Duration) {
 	case d.compaction.isPartial:
 	case d.scheduleChecksum(now):
 	case d.mayCapture() && d.needsCapture(now):
-		if d.applied <= d.core.log.durable { // otherwise wait for the disk, which does not take long
+		if d.applied <= d.core.log.Durable() { // otherwise wait for the disk, which does not take long
 			d.scheduleCapture(now)
 		}
 	default:
@@ -671,7 +671,7 @@ func (d *Driver) scheduleApply() {
 	c := d.core
 	until := c.commitIndex
 	if d.core.settings.DurableMachine { // after a crash the state must not be ahead of the log
-		until = min(until, c.log.durable)
+		until = min(until, c.log.Durable())
 	}
 	if d.applied < c.marked {
 		until = min(until, c.marked)
@@ -679,11 +679,11 @@ func (d *Driver) scheduleApply() {
 	if d.applied >= until || c.mayForgetCluster() {
 		return
 	}
-	task := placed(&d.spareTask, ApplyTask{First: d.applied + 1, Terms: c.log.terms})
-	if !c.log.isCached(task.First) {
-		task.Last = min(until, c.log.cachedFrom()-1)
+	task := placed(&d.spareTask, ApplyTask{First: d.applied + 1, Terms: c.log.Terms()})
+	if !c.log.IsCached(task.First) {
+		task.Last = min(until, c.log.CachedFrom()-1)
 	} else {
-		task.Entries = proto.EntriesUpTo(c.log.from(task.First, d.settings.MaxApplyBytes), until)
+		task.Entries = proto.EntriesUpTo(c.log.From(task.First, d.settings.MaxApplyBytes), until)
 		task.Last = proto.LastIndex(task.Entries)
 	}
 	task.Waiting = ClaimWaiting(&d.waiting, task.Last)

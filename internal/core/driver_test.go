@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -21,12 +22,12 @@ func TestLateWriteDoesNotAcknowledgeWhatReplacedIt(t *testing.T) {
 	send("a", 2, r.tail("1 2 2", 2))
 	third := send("c", 3, entry(2, 3))
 	r.finishWrite("b") // of 2@2 and 3@2
-	require.Equal(t, proto.Index(1), r.core("b").log.durable)
+	require.Equal(t, proto.Index(1), r.core("b").log.Durable())
 	require.False(t, third.done)
 	fourth := send("a", 4, entry(2, 2)) // a leads again, and has 2@2 still
 	require.Equal(t, "1 2", r.terms("b"))
 	r.finishWrite("b") // of 2@3, and term 3
-	require.Equal(t, proto.Index(1), r.core("b").log.durable)
+	require.Equal(t, proto.Index(1), r.core("b").log.Durable())
 	require.False(t, fourth.done)
 	r.finishWrite("b")
 	require.Equal(t, proto.Index(2), answerOf[*proto.AppendResponse](r, fourth).Match)
@@ -65,7 +66,7 @@ func TestUnappliedEntriesHoldBackProposals(t *testing.T) {
 	r.drain()
 	require.Positive(t, r.node("a").driver.ProposalRoom())
 	r.propose("a")
-	require.Equal(t, proto.Index(3), r.core("a").log.last(), "an empty batch is nothing")
+	require.Equal(t, proto.Index(3), r.core("a").log.Last(), "an empty batch is nothing")
 }
 
 // A failure of a goroutine stops the node with its cause.
@@ -119,22 +120,22 @@ func TestWritesAreBounded(t *testing.T) {
 	r.elect("a")
 	r.stall("a")
 	r.propose("a", "x")
-	last := r.core("a").log.last() + 2*maxWriteRuns + 100
-	for r.core("a").log.last() < last { // a run each
-		index := r.core("a").log.last() + 1
-		r.core("a").log.appendRun(proto.EntryRun{Term: r.core("a").currentTerm, First: index, Count: 1,
+	last := r.core("a").log.Last() + 2*raftlog.MaxWriteRuns + 100
+	for r.core("a").log.Last() < last { // a run each
+		index := r.core("a").log.Last() + 1
+		r.core("a").log.AppendRun(proto.EntryRun{Term: r.core("a").currentTerm, First: index, Count: 1,
 			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 	}
 	writes := 0
 	r.node("a").driver.verify = false // which would copy it all for each step
 	for r.node("a").saving != nil {
-		require.LessOrEqual(t, len(proto.RunsOf(r.node("a").saving.Entries)), maxWriteRuns)
+		require.LessOrEqual(t, len(proto.RunsOf(r.node("a").saving.Entries)), raftlog.MaxWriteRuns)
 		require.LessOrEqual(t, r.node("a").saving.Commit, proto.LastIndex(r.node("a").saving.Entries))
 		r.finishWrite("a")
 		writes++
 	}
 	require.Equal(t, 3+1, writes, "the first was under way with what was there then")
-	require.Equal(t, last, r.core("a").log.durable)
+	require.Equal(t, last, r.core("a").log.Durable())
 	require.Equal(t, last, loaded(r.node("a").storage).Last)
 }
 
@@ -144,9 +145,9 @@ func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
 	r := follower(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	r.timeOut("b")
-	r.node("b").driver.verify = false // which would copy it all for each step
-	for range maxWriteRuns + 2 {      // a run each
-		r.core("b").log.appendRun(proto.EntryRun{Term: 1, First: r.core("b").log.last() + 1, Count: 1,
+	r.node("b").driver.verify = false    // which would copy it all for each step
+	for range raftlog.MaxWriteRuns + 2 { // a run each
+		r.core("b").log.AppendRun(proto.EntryRun{Term: 1, First: r.core("b").log.Last() + 1, Count: 1,
 			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 	}
 	r.grant("b")
@@ -194,9 +195,9 @@ func TestLostProposalsTakeNoRoomOfTheNextLeadership(t *testing.T) {
 	require.Less(t, r.node("a").driver.ProposalRoom(), r.maxUnappliedBytes-1000)
 	r.elect("b")
 	r.heal()
-	r.passUntil(time.Minute, "what only a has to be gone", func() bool { return r.core("a").log.last() == r.core("b").log.last() })
+	r.passUntil(time.Minute, "what only a has to be gone", func() bool { return r.core("a").log.Last() == r.core("b").log.Last() })
 	require.Equal(t, proto.Follower, r.core("a").role)
 	r.elect("a")
-	require.Less(t, r.core("a").log.last(), proto.Index(10), "their places are not taken again")
+	require.Less(t, r.core("a").log.Last(), proto.Index(10), "their places are not taken again")
 	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalRoom())
 }

@@ -134,14 +134,14 @@ func (c *Core) mayLead() bool {
 func (c *Core) startElection(now time.Duration) {
 	c.becomeCandidate(now)
 	c.info("start election", "", "a majority would grant its vote")
-	c.askForVotes(proto.VoteRequest{Term: c.currentTerm}, promise{c.candidacy, c.log.last()})
+	c.askForVotes(proto.VoteRequest{Term: c.currentTerm}, promise{c.candidacy, c.log.Last()})
 }
 
 func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
-	request.LastLogIndex, request.LastLogTerm = c.log.last(), c.log.lastTerm()
+	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
 	request.Cluster = c.claimedName()
-	if c.joined && c.log.last() == FoundingIndex { // the receivers conclude that their attempt to found is committed
+	if c.joined && c.log.Last() == FoundingIndex { // the receivers conclude that their attempt to found is committed
 		p.index = FoundingIndex
 	}
 	if request.PreVote {
@@ -198,7 +198,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 		c.refuseVote(r, respond, proto.RefusalVoted)
 		return
 	}
-	if c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+	if c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.refuseVote(r, respond, proto.RefusalLongerLog)
 		c.campaignInstead(now, r.From)
 		return
@@ -251,7 +251,7 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 // leader's last heartbeat. If this node has a penalty by the time of [Core.campaign], it waits for the voter's next
 // attempt. The quiet period bounds the delay.
 func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
-	if c.role == proto.Follower && c.configuration.IsVoter(r.From) && !c.log.moreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+	if c.role == proto.Follower && c.configuration.IsVoter(r.From) && !c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.askedAgainBy = now + 2*c.settings.ElectionTimeout
 	}
 }

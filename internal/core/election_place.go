@@ -54,11 +54,11 @@ func (d *Driver) releasePlace(now time.Duration) {
 
 // hasWorked reports whether the present term has seen commands, changes or reads.
 func (c *Core) hasWorked() bool {
-	last := c.log.last()
+	last := c.log.Last()
 	if last == c.marked {
 		last--
 	}
-	return c.log.lastTerm() == c.currentTerm && last > c.log.newest.First || c.readRound > 0
+	return c.log.LastTerm() == c.currentTerm && last > c.log.LastTermStart() || c.readRound > 0
 }
 
 // noteCallerWithoutLeader lets the group's election pass those that nobody waits for.

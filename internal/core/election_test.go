@@ -31,7 +31,7 @@ func TestSoleVoterAfterARestart(t *testing.T) {
 	r = newCluster(t, "a b")
 	r.elect("a")
 	r.change("a", 0, removes("a"))
-	r.drainUntil(func() bool { return r.core("b").soleVoter() && r.core("b").log.durable == 3 })
+	r.drainUntil(func() bool { return r.core("b").soleVoter() && r.core("b").log.Durable() == 3 })
 	r.isolate("b")
 	r.restart("b")
 	r.drain()
@@ -113,7 +113,7 @@ func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 			b := r.core("b")
 			shortest := b.leaderContact + electionTimeout
 			b.electionDeadline, r.now = shortest, shortest-1
-			request := proto.VoteRequest{Term: b.currentTerm + 1, LastLogIndex: b.log.last() - test.lacks, LastLogTerm: b.log.lastTerm(), PreVote: true}
+			request := proto.VoteRequest{Term: b.currentTerm + 1, LastLogIndex: b.log.Last() - test.lacks, LastLogTerm: b.log.LastTerm(), PreVote: true}
 			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
 			require.Equal(t, shortest, b.electionDeadline, "a fit voter keeps its deadline")
 

@@ -213,7 +213,7 @@ func onlyDurablePromises(p *process, l *envelope) *violation {
 			return violationOf(promises, "%s leads term %d without its own vote on disk", self, term)
 		}
 	case *proto.AppendResponse:
-		if have, _ := p.driver.core.log.term(m.Match); m.Success && !has(m.Match, have) {
+		if have, _ := p.driver.core.log.Term(m.Match); m.Success && !has(m.Match, have) {
 			return violationOf(promises, "%s acknowledges entry %d@%d, which is not on its disk", self, m.Match, have)
 		}
 	}
@@ -247,7 +247,7 @@ func appliedInOrder(p *process, task *ApplyTask) *violation {
 			p.applied, c.commitIndex)
 	}
 	for e := range task.Entries.All() {
-		if !c.log.matches(e.Index, e.Term) {
+		if !c.log.Matches(e.Index, e.Term) {
 			return violationOf(stateMachines, "%s applies entry %d@%d, which is not in its log", c.settings.ID, e.Index, e.Term)
 		}
 	}

@@ -187,7 +187,7 @@ func (m *exploredNode) processWords() []uint64 {
 		diskWord(m.storage.hardState.Incarnation), m.whenDurable(c.founded),
 		uint64(c.currentTerm), nameWord(c.votedFor), uint64(c.role), nameWord(c.leader), uint64(c.commitIndex),
 		m.whenDurable(c.lastChange), uint64(m.driver.applied),
-		uint64(c.log.end), uint64(c.log.durable), uint64(c.log.submitted),
+		uint64(c.log.Last()), uint64(c.log.Durable()), uint64(c.log.Submitted()),
 		proto.BoolToUint(m.removed), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
 		proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0), proto.BoolToUint(c.isUndecided),
 	}
@@ -198,12 +198,12 @@ func (m *exploredNode) processWords() []uint64 {
 		words = append(words, m.whenDurable(c.candidacy))
 	}
 	if c.isWriting {
-		words = append(words, uint64(c.log.writing))
+		words = append(words, uint64(c.log.Writing()))
 	}
-	for _, start := range c.log.terms {
+	for _, start := range c.log.Terms() {
 		words = append(words, uint64(start.First), uint64(start.Term))
 	}
-	return append(words, entryWords(c.log.runs)...)
+	return append(words, entryWords(proto.RunsOf(c.log.Cached()))...)
 }
 
 func (m *exploredNode) diskWords() []uint64 {

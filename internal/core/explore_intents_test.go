@@ -66,8 +66,8 @@ func (s *intentScenario) changeLeader() {
 }
 
 func (s *intentScenario) interrupt() {
-	last, other := s.core(s.leader()).log.last(), s.core(s.other())
-	s.drainUntil(func() bool { return other.log.last() >= last })
+	last, other := s.core(s.leader()).log.Last(), s.core(s.other())
+	s.drainUntil(func() bool { return other.log.Last() >= last })
 	s.changeLeader()
 }
 

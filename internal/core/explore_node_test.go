@@ -551,8 +551,8 @@ func (x *explorer) intern(p *process) *exploredNode {
 // logSums returns the entries of the process, those in memory and those that it
 // would read.
 func (m *exploredNode) logSums() []entrySum {
-	from := m.core().log.cachedFrom()
-	return append(entrySums(m.storage.runs)[:from-1:from-1], entrySums(m.core().log.runs)...)
+	from := m.core().log.CachedFrom()
+	return append(entrySums(m.storage.runs)[:from-1:from-1], entrySums(proto.RunsOf(m.core().log.Cached()))...)
 }
 
 func entrySums(runs []proto.EntryRun) []entrySum {

@@ -31,7 +31,7 @@ func countsOldTerms(_ *explorer, p *process) {
 	if c.role != proto.Leader {
 		return
 	}
-	matches := []uint64{uint64(c.log.durable)}
+	matches := []uint64{uint64(c.log.Durable())}
 	for _, peer := range c.peers {
 		matches = append(matches, uint64(peer.match))
 	}

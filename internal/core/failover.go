@@ -85,7 +85,7 @@ func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond p
 func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
 		_, hasAnswered := c.ballots[r.From]
-		if !hasAnswered && r.LastLogIndex == c.log.last() && r.LastLogTerm == c.log.lastTerm() && c.precedes(c.settings.ID, r.From) {
+		if !hasAnswered && r.LastLogIndex == c.log.Last() && r.LastLogTerm == c.log.LastTerm() && c.precedes(c.settings.ID, r.From) {
 			return false
 		}
 		c.becomeFollower(now, c.currentTerm, "")

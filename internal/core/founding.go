@@ -137,7 +137,7 @@ func (c *Core) mayForgetCluster() bool { return c.founded > c.durableChange }
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
 	c.enterCluster(fingerprint)
 	c.becomeFollower(now, FoundingTerm, "")
-	if c.log.replaceFrom(first) != nil || c.adoptFrom(first) != nil {
+	if c.log.ReplaceFrom(first) != nil || c.adoptFrom(first) != nil {
 		panic("raft: the first entry does not fit into an empty log")
 	}
 	c.commitTo(FoundingIndex)
@@ -146,7 +146,7 @@ func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Ent
 
 // noteBeginning records that this node is about to found a cluster of one, if it is.
 func (c *Core) noteBeginning() {
-	if c.soleVoter() && !c.joined && c.log.last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
+	if c.soleVoter() && !c.joined && c.log.Last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
 	}
 }
@@ -204,7 +204,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 		}
 		if from.Disk == 0 && from.Added == 0 && disk > 0 && (id == c.settings.ID || c.ballots[id].granted) {
 			next.Origins[id] = proto.Origin{Disk: disk}
-			if id == c.settings.ID && c.log.last() == FoundingIndex {
+			if id == c.settings.ID && c.log.Last() == FoundingIndex {
 				next.Founding = c.random.Uint64() | 1
 			}
 		}
@@ -215,7 +215,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 // mayWaitToBeAdded reports whether this founder can become a node that waits to be added. That is safe as long
 // as it has no entries: from then on its disk counts only where a configuration names it.
 func (c *Core) mayWaitToBeAdded() bool {
-	return (!c.joined || c.isUndecided) && c.isLoneFounder() && c.log.last() == FoundingIndex && c.role != proto.Candidate
+	return (!c.joined || c.isUndecided) && c.isLoneFounder() && c.log.Last() == FoundingIndex && c.role != proto.Candidate
 }
 
 // suspendFounding keeps a founder from voting and campaigning, because a leader has sent entries to another disk of

@@ -62,7 +62,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 	}
 	commit := min(c.commitIndex, p.match)
 	// A removed member can tell that its removal is committed only once it has an entry of this term.
-	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.matches(commit, c.currentTerm) {
+	if p.removed && p.removalRound == 0 && commit >= c.configuration.Index && c.log.Matches(commit, c.currentTerm) {
 		p.removalRound = c.round
 	}
 	p.ask(now, c.round)
@@ -95,12 +95,12 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 		c.supported = supportReportIn(r)
 		c.recordDivergenceReport(r.From, r.DiffersAt)
 		response.DiffersAt = c.differsAt(r.From)
-		if r.Match > c.log.last() {
+		if r.Match > c.log.Last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
 		}
 		c.recordLegacyDisks(r)
-		if c.log.lastTerm() == c.currentTerm {
+		if c.log.LastTerm() == c.currentTerm {
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
 		}
@@ -119,7 +119,7 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 		advice = proto.DiscardData + " and start it again, and it asks to be taken in"
 	}
 	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
-		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.last(), proto.ErrOlderCopy, advice))
+		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.Last(), proto.ErrOlderCopy, advice))
 }
 
 // abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever

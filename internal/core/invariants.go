@@ -17,16 +17,16 @@ func (c *Core) checkInvariants() {
 			panic(fmt.Sprintf("raft: invariant broken on %s in term %d: ", c.settings.ID, c.currentTerm) + fmt.Sprintf(format, args...))
 		}
 	}
-	last := c.log.last()
+	last := c.log.Last()
 	must(c.commitIndex <= last, "commit index %d is beyond the last entry %d", c.commitIndex, last)
-	must(c.log.durable <= c.log.submitted && c.log.writing <= c.log.submitted && c.log.submitted <= last,
-		"durable %d, writing %d <= handed %d <= last %d", c.log.durable, c.log.writing, c.log.submitted, last)
+	must(c.log.Durable() <= c.log.Submitted() && c.log.Writing() <= c.log.Submitted() && c.log.Submitted() <= last,
+		"durable %d, writing %d <= handed %d <= last %d", c.log.Durable(), c.log.Writing(), c.log.Submitted(), last)
 	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d",
 		c.durableChange, c.writingChange, c.lastChange)
-	must(c.log.lastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.lastTerm())
+	must(c.log.LastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.LastTerm())
 	must(!c.isInstalling() || c.role == proto.Follower, "%s while a snapshot takes the log's place", c.role)
-	must(c.commitIndex >= c.log.compacted.Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.compacted.Index)
-	c.log.checkInvariants(must)
+	must(c.commitIndex >= c.log.Compacted().Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.Compacted().Index)
+	c.log.CheckInvariants(must)
 	must((c.role == proto.Leader) == (c.leader == c.settings.ID), "role %s with leader %q", c.role, c.leader)
 	must(c.role != proto.Leader || c.votedFor == c.settings.ID, "leads, having voted for %q", c.votedFor)
 	must(c.role == proto.Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
@@ -54,9 +54,9 @@ type stateSummary struct {
 }
 
 func (c *Core) summary() stateSummary {
-	term, _ := c.log.term(c.commitIndex)
+	term, _ := c.log.Term(c.commitIndex)
 	return stateSummary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term},
-		proto.EntryID{Index: c.log.last(), Term: c.log.lastTerm()}, c.hasAskedSuccessor()}
+		proto.EntryID{Index: c.log.Last(), Term: c.log.LastTerm()}, c.hasAskedSuccessor()}
 }
 
 // checkStep panics if a step has changed the state in a way that is never correct.
@@ -70,11 +70,11 @@ func checkStep(before stateSummary, after *Core) {
 	must(after.currentTerm > before.term || before.votedFor == "" || after.votedFor == before.votedFor,
 		"vote for %q after one for %q in term %d", after.votedFor, before.votedFor, after.currentTerm)
 	must(after.commitIndex >= before.commit.Index, "commit index %d after %d", after.commitIndex, before.commit.Index)
-	must(before.commit.Index < after.log.compacted.Index || after.log.matches(before.commit.Index, before.commit.Term),
+	must(before.commit.Index < after.log.Compacted().Index || after.log.Matches(before.commit.Index, before.commit.Term),
 		"committed entry %d of term %d is gone", before.commit.Index, before.commit.Term)
 	if before.role == proto.Leader && after.role == proto.Leader { // §3.5, Leader Append-Only
 		must(after.currentTerm == before.term, "a leader changed its term from %d to %d", before.term, after.currentTerm)
-		must(after.log.matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
+		must(after.log.Matches(before.last.Index, before.last.Term), "a leader lost entry %d of its log", before.last.Index)
 		must(!before.hasAsked || after.configuration.Index <= before.last.Index,
 			"a leader entered a configuration after it asked its successor to campaign")
 	}

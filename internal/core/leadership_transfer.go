@@ -61,9 +61,9 @@ func (c *Core) advanceHandover(now time.Duration) {
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout,
-			p.match, c.log.last()))
+			p.match, c.log.Last()))
 	case h.isNamed && p.mayHaveRestarted: // its next answer says whether it can serve
-	case !h.sent && p.match == c.log.last():
+	case !h.sent && p.match == c.log.Last():
 		h.sent, c.lease.void = true, true
 		c.send(h.to, &proto.TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
 	}
@@ -96,7 +96,7 @@ func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond 
 		if r.Named {
 			c.namedIn = c.currentTerm
 		}
-		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.last()})
+		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.Last()})
 		if c.soleVoter() {
 			c.countVotes(now)
 		}

@@ -152,7 +152,7 @@ func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
 	}
 	r.drain()
 	a := r.core("a")
-	require.True(t, a.hasAskedSuccessor() && a.configuration.IsJoint() && a.commitIndex == a.log.last())
+	require.True(t, a.hasAskedSuccessor() && a.configuration.IsJoint() && a.commitIndex == a.log.Last())
 	r.pass(a.settings.ElectionTimeout + a.settings.HeartbeatInterval)
 	require.ErrorIs(t, transfer.err, proto.ErrTransferFailed)
 	require.Equal(t, "a b c, learners d e", r.membersOf("a"))

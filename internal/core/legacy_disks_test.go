@@ -38,7 +38,7 @@ func TestV1SnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
 	for _, id := range []proto.NodeID{"b", "d"} {
 		r := withUnnamedMember(t, id, proto.Voter, proto.Contact{ID: "a", Incarnation: 0xa0}, proto.Contact{ID: "d", Incarnation: 0xa2})
 		r.askSnapshot("a", id, r.snapshotOf(2, r.log("1 2 2 2")))
-		require.Equal(t, proto.Index(4), r.core(id).log.compacted.Index)
+		require.Equal(t, proto.Index(4), r.core(id).log.Compacted().Index)
 		require.Equal(t, want, r.namedDisks(id))
 		r.restart(id)
 		require.Equal(t, want, r.namedDisks(id))

@@ -3,7 +3,6 @@ package core
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -11,7 +10,6 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Entries that are not in memory: how they are read, and what happens meanwhile.
@@ -58,7 +56,7 @@ func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
 	r.heal()
 	r.pass(5 * heartbeatInterval)
 	require.Len(t, r.node("a").reads, 1, "one read for a follower at a time")
-	behind := r.core("c").log.last()
+	behind := r.core("c").log.Last()
 	require.Less(t, behind, proto.Index(10))
 	for i := range 10 {
 		requireSuccess(t, r.proposeMany("a", 1, fmt.Sprint("meanwhile ", i)))
@@ -67,7 +65,7 @@ func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
 		require.Less(t, r.now-r.core("c").leaderContact, 2*heartbeatInterval, "heartbeats flow")
 		require.Len(t, r.node("a").reads, 1)
 	}
-	require.Equal(t, behind, r.core("c").log.last())
+	require.Equal(t, behind, r.core("c").log.Last())
 	reads := 0
 	r.watch = func(_ *rigNode, _ step, w Work) { reads += len(w.Reads) }
 	r.node("a").readsStalled = false
@@ -102,15 +100,15 @@ func TestLogCacheIsBounded(t *testing.T) {
 	most := 0
 	r.watch = func(n *rigNode, _ step, _ Work) {
 		log := &n.driver.core.log
-		most = max(most, log.cachedBytes)
-		require.True(t, log.cachedBytes <= r.cache || log.runs[0].Last() > log.durable, "%d bytes in memory", log.cachedBytes)
+		most = max(most, log.CachedBytes())
+		require.True(t, log.CachedBytes() <= r.cache || proto.RunsOf(log.Cached())[0].Last() > log.Durable(), "%d bytes in memory", log.CachedBytes())
 	}
 	for _, id := range r.ids {
 		r.start(id)
 	}
 	r.elect("a")
 	requireSuccess(t, r.proposeMany("a", 50, "x"))
-	require.Positive(t, r.core("a").log.cachedBytes, "what fits stays in memory")
+	require.Positive(t, r.core("a").log.CachedBytes(), "what fits stays in memory")
 	require.Greater(t, most, 400)
 	r.requireEqual()
 }
@@ -118,14 +116,14 @@ func TestLogCacheIsBounded(t *testing.T) {
 // What is not on disk cannot be read back: it stays in memory.
 func TestOnlyDurableEntriesLeaveTheMemory(t *testing.T) {
 	r := withoutCache(t)
-	durable := r.core("a").log.last()
-	require.Equal(t, durable+1, r.core("a").log.cachedFrom())
+	durable := r.core("a").log.Last()
+	require.Equal(t, durable+1, r.core("a").log.CachedFrom())
 	r.stall("a")
 	requireSuccess(t, r.proposeMany("a", 10, "x")) // b and c have them on disk
-	require.Equal(t, durable+1, r.core("a").log.cachedFrom())
-	require.Equal(t, durable+10, r.core("a").log.last())
+	require.Equal(t, durable+1, r.core("a").log.CachedFrom())
+	require.Equal(t, durable+10, r.core("a").log.Last())
 	r.resume("a")
-	require.Equal(t, durable+11, r.core("a").log.cachedFrom())
+	require.Equal(t, durable+11, r.core("a").log.CachedFrom())
 	r.requireEqual()
 }
 
@@ -330,52 +328,6 @@ func TestFullyCompactedLog(t *testing.T) {
 	require.Equal(t, proto.Index(4), r.node("b").driver.status(r.now).FirstIndex)
 }
 
-// F5: the memory of evicted entries is freed, whatever their sizes.
-func TestF5EvictedEntriesAreFree(t *testing.T) {
-	const bound = 1 << 20
-	total := testenv.Size(12<<20, 64<<20)
-	for _, size := range []int{100, 10_000, 3 << 20} {
-		var l raftLog
-		given := proto.Entries{}
-		before := testenv.HeapBytes()
-		for written := 0; written < total; written += size {
-			l.appendRun(proto.EntryRun{Term: 1, First: l.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
-			if l.last() == 1 {
-				given = l.from(1, 1)
-			}
-			l.nextWrite()
-			l.written()
-			l.evict(bound, l.last())
-		}
-		require.LessOrEqual(t, testenv.HeapBytes()-before, 4*bound, "of %d bytes in entries of %d", total, size)
-		require.Equal(t, 1, given.Len())
-		runtime.KeepAlive(&l)
-	}
-}
-
-// F5: unapplied entries stay in memory unless the state machine is far behind.
-func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
-	const bound, size = 1 << 10, 100
-	var l raftLog
-	for l.cachedBytes <= unappliedCaches*bound-size {
-		l.appendRun(proto.EntryRun{Term: 1, First: l.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
-		l.nextWrite()
-		l.written()
-		l.evict(bound, 3)
-		require.True(t, l.cachedBytes <= bound || l.cachedFrom() <= 4, "from %d on", l.cachedFrom())
-	}
-	require.Equal(t, proto.Index(4), l.cachedFrom())
-	for range 100 {
-		l.appendRun(proto.EntryRun{Term: 1, First: l.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
-		l.nextWrite()
-		l.written()
-		l.evict(bound, 3)
-		require.Less(t, l.cachedBytes, (unappliedCaches+1)*bound)
-	}
-	l.evict(bound, l.last())
-	require.LessOrEqual(t, l.cachedBytes, bound)
-}
-
 // Entries that are applied before they are durable here come from memory.
 func TestEntriesAreAppliedBeforeTheyAreDurable(t *testing.T) {
 	r := withoutCache(t)
@@ -384,5 +336,5 @@ func TestEntriesAreAppliedBeforeTheyAreDurable(t *testing.T) {
 	o := r.propose("a", strings.Repeat("x", 200))
 	r.drain()
 	requireSuccess(t, o)
-	require.Less(t, r.core("a").log.durable, r.core("a").log.last())
+	require.Less(t, r.core("a").log.Durable(), r.core("a").log.Last())
 }

@@ -44,7 +44,7 @@ func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequ
 	case len(r.observations) == MaxQueuedChanges:
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for members", proto.ErrChangeInProgress, MaxQueuedChanges))
 	default:
-		o := observation{ObservationRequested: e, since: now, round: d.core.round, last: d.core.log.last()}
+		o := observation{ObservationRequested: e, since: now, round: d.core.round, last: d.core.log.Last()}
 		if !d.finishObservation(now, o) {
 			r.observations = append(r.observations, o)
 		}
@@ -107,7 +107,7 @@ func (c *Core) isDispensable(now time.Duration, o observation) bool {
 		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.configuration.IsVoter(o.ID) && c.configuration.Slot(m.ID).HoldsVote()))
 		switch p := c.peer(m.ID); {
 		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && c.knownPenalty(p) == penaltyDiverged:
-		case p == nil && c.log.durable >= last, p != nil && p.answered > o.round && p.match >= last:
+		case p == nil && c.log.Durable() >= last, p != nil && p.answered > o.round && p.match >= last:
 			staying++
 		}
 	}

@@ -53,7 +53,7 @@ func (c *Core) checkMayChange(expected proto.Index) error {
 		return fmt.Errorf("%w: %s is not a voter any more and is about to step down", proto.ErrChangeInProgress, c.settings.ID)
 	case expected != 0 && expected != c.configuration.Index:
 		return &proto.ConfigurationMismatchError{Have: c.configuration.Index}
-	case c.configuration.Index > min(c.commitIndex, c.log.durable):
+	case c.configuration.Index > min(c.commitIndex, c.log.Durable()):
 		return errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
 	default:
 		return nil
@@ -160,7 +160,7 @@ func (c *Core) checkUnderstood(now time.Duration, next proto.Configuration) erro
 
 // committedInTerm reports whether a leader has committed an entry of its own term.
 func (c *Core) committedInTerm() bool {
-	term, ok := c.log.term(c.commitIndex)
+	term, ok := c.log.Term(c.commitIndex)
 	return ok && term == c.currentTerm
 }
 
@@ -194,12 +194,12 @@ func withGenerations(c proto.Configuration, before proto.Configuration, index pr
 
 // appendConfiguration appends the entry of a configuration, which puts it into force.
 func (c *Core) appendConfiguration(now time.Duration, next proto.Configuration) {
-	data := withGenerations(next, c.configuration, c.log.last()+1).Encode()
-	next, err := proto.DecodeConfiguration(c.log.last()+1, data)
+	data := withGenerations(next, c.configuration, c.log.Last()+1).Encode()
+	next, err := proto.DecodeConfiguration(c.log.Last()+1, data)
 	if err != nil {
 		panic(fmt.Sprintf("raft: %s would enter an invalid configuration: %v", c.settings.ID, err))
 	}
-	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), data)})
+	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), data)})
 	c.info("enter configuration", "", "entry %d: %s", next.Index, next)
 	c.adopt(next)
 	c.updatePeers(now)
@@ -221,7 +221,7 @@ func (c *Core) updatePeers(now time.Duration) {
 			continue
 		}
 		c.peers = slices.DeleteFunc(c.peers, func(other *progress) bool { return other == p })
-		next := newProgress(m.ID, c.log.last()+1, now)
+		next := newProgress(m.ID, c.log.Last()+1, now)
 		if next.disk = before.Disk(m.ID); p != nil {
 			next.since = now
 		}

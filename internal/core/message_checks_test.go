@@ -123,7 +123,7 @@ func TestW4TermsBeyondTheLimitAreRefused(t *testing.T) {
 		r.elect("a")
 		r.drain()
 		was := r.core("a").currentTerm
-		last := r.core("c").log.last()
+		last := r.core("c").log.Last()
 		requests := []proto.PeerRequest{
 			&proto.VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, Transfer: true},
 			&proto.VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, PreVote: true},

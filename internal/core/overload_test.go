@@ -37,7 +37,7 @@ func TestLeaderSendsLessAtOnceToAFollowerThatIsShortOfMemory(t *testing.T) {
 
 	r.release("a", "b")
 	r.pass(2 * c.settings.HeartbeatInterval)
-	require.Equal(t, c.log.last(), p.match)
+	require.Equal(t, c.log.Last(), p.match)
 	sendEight()
 	require.Len(t, p.inflight, 8, "it has caught up, and gets the whole window again")
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -39,7 +40,7 @@ type Core struct {
 	isUndecided   bool                  // see [Core.suspendFounding]
 	reconfigured  uint64                // counts the changes of the configuration in force
 
-	log         raftLog
+	log         raftlog.Log
 	commitIndex proto.Index
 	marked      proto.Index       // the last entry that was appended as a mark for a comparison; it may have been replaced
 	ending      error             // why this node stops once its removal is on disk; nil if it does not
@@ -171,7 +172,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 		votedDisk:   state.HardState.VotedDisk,
 		joined:      state.HardState.Joined,
 		startedAt:   now,
-		log:         newLog(state),
+		log:         raftlog.New(state),
 		ballots:     map[proto.NodeID]ballot{},
 	}
 	if err := cmp.Or(proto.CheckStorageState(state), c.learned.Unmarshal(state.HardState.Learned)); err != nil {
@@ -396,7 +397,7 @@ func (c *Core) becomeLeader(now time.Duration) {
 	if first, isNew := c.firstConfiguration(); isNew {
 		c.appendConfiguration(now, first)
 	} else {
-		c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})
+		c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})
 	}
 	for _, p := range c.peers {
 		p.granted = c.ballots[p.id].granted
@@ -415,12 +416,12 @@ func (c *Core) noteChange() uint64 {
 // nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
 // write is under way: changes then gather for the next one. The event SaveDone must follow.
 func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
-	if c.isWriting || c.writingChange == c.lastChange && c.log.isSubmitted() {
+	if c.isWriting || c.writingChange == c.lastChange && c.log.IsSubmitted() {
 		return proto.SaveBatch{}, false
 	}
 	var batch proto.SaveBatch
-	batch.Compacted, batch.Entries = c.log.nextWrite()
-	batch.Commit = min(c.commitIndex, c.log.submitted) // the storage never has a commit index beyond its log
+	batch.Compacted, batch.Entries = c.log.NextWrite()
+	batch.Commit = min(c.commitIndex, c.log.Submitted()) // the storage never has a commit index beyond its log
 	if c.writingChange != c.lastChange {
 		c.forgetConfigurations(batch.Commit)
 		batch.HardState = &proto.HardState{
@@ -430,11 +431,11 @@ func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
 			Joined:         c.joined,
 			Removed:        c.removed,
 			Learned:        c.learned.Marshal(),
-			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e proto.ConfigurationEntry) bool { return e.Index > c.log.submitted }),
+			Configurations: slices.DeleteFunc(c.configurationEntries(), func(e proto.ConfigurationEntry) bool { return e.Index > c.log.Submitted() }),
 		}
 	}
 	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
-	if c.configuration.Index > c.log.submitted {
+	if c.configuration.Index > c.log.Submitted() {
 		c.noteChange() // the next write includes it, together with its entry
 	}
 	return batch, true
@@ -445,7 +446,7 @@ func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
 func (c *Core) handleSaveDone(now time.Duration) {
 	c.isWriting = false
 	c.durableChange = c.writingChange
-	c.log.written()
+	c.log.Written()
 	if c.ending != nil && c.endingAfter <= c.durableChange {
 		_ = c.fail(c.ending)
 	}
@@ -459,7 +460,7 @@ func (c *Core) handleSaveDone(now time.Duration) {
 
 // isDurable reports whether a promise is durable.
 func (c *Core) isDurable(p promise) bool {
-	return p.change <= c.durableChange && p.index <= c.log.durable
+	return p.change <= c.durableChange && p.index <= c.log.Durable()
 }
 
 // promised returns the promise of the current hard state, and of the log up to index.

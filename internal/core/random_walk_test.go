@@ -202,7 +202,7 @@ func (w *walk) finish() {
 		case o.err == nil:
 			require.Equal(w.t, 1, n, "%s was acknowledged and is gone", w.texts[i])
 			require.Equal(w.t, "did "+w.texts[i], string(o.result.Response))
-			if term, kept := w.core(w.leader()).log.term(o.result.Index); kept {
+			if term, kept := w.core(w.leader()).log.Term(o.result.Index); kept {
 				require.Equal(w.t, o.result.Term, term)
 			}
 		default:

@@ -162,7 +162,7 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 // entries of earlier leaders. Until that ends it answers no caller.
 func (d *Driver) wasElectedBehind() bool {
 	c := d.core
-	term, _ := c.log.term(d.applied + 1)
+	term, _ := c.log.Term(d.applied + 1)
 	return c.role == proto.Leader && c.namedIn != c.currentTerm && term < c.currentTerm
 }
 

@@ -17,10 +17,10 @@ func (d *Driver) ReadyAck() ReadyAck {
 		return ReadyAck{}
 	}
 	r := &d.appendReplies[0]
-	if r.term != c.currentTerm || r.promise.index > c.log.writing || !d.isApplierServed() {
+	if r.term != c.currentTerm || r.promise.index > c.log.Writing() || !d.isApplierServed() {
 		return ReadyAck{}
 	}
-	if c.log.bytesAfter(c.log.durable) > min(smallBatchBytes, c.room.belowCeiling()/64) {
+	if c.log.BytesAfter(c.log.Durable()) > min(smallBatchBytes, c.room.belowCeiling()/64) {
 		return ReadyAck{}
 	}
 	return ReadyAck{r.respond, r.response}
@@ -29,7 +29,7 @@ func (d *Driver) ReadyAck() ReadyAck {
 // isWritingOnlyEntries reports whether the hard state is durable, and the write under way has the rest of the log.
 func (d *Driver) isWritingOnlyEntries() bool {
 	c := d.core
-	return c.isWriting && c.durableChange == c.lastChange && c.log.isSubmitted() && d.budget.unsaved == nil
+	return c.isWriting && c.durableChange == c.lastChange && c.log.IsSubmitted() && d.budget.unsaved == nil
 }
 
 // NoteAckTaken records that the last [ReadyAck] is being sent. It keeps its place until SaveDone, so that no later one

@@ -41,7 +41,7 @@ func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 		r.measure(512<<20, "b")
 		d.Allow(busyAllowance)
 		r.sendCommand("x")
-		require.Equal(t, d.core.log.last(), d.ReadyAck().Response.(*proto.AppendResponse).Match, name)
+		require.Equal(t, d.core.log.Last(), d.ReadyAck().Response.(*proto.AppendResponse).Match, name)
 		change(r, d)
 		require.Nil(t, d.ReadyAck().Respond, name)
 	}

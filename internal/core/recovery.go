@@ -15,13 +15,13 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	if r := c.configuration.Restore; r.IsDecided() { // it may have been acknowledged, and its snapshot must follow the new term
 		alone.Restore = proto.Restore{From: r.From, To: proto.RestoredID(r.To.Index, term)}
 	}
-	next, err := proto.DecodeConfiguration(c.log.last()+1, alone.Encode())
+	next, err := proto.DecodeConfiguration(c.log.Last()+1, alone.Encode())
 	if err != nil {
 		return err
 	}
 	c.currentTerm = term
 	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
-	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
+	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone = false
 	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.LacksSessions() // those that it lacks end
 	if c.withholdsState() {
@@ -52,10 +52,10 @@ func (c *Core) Departing() *proto.Member {
 // LastApplicable returns the last entry that a durable state machine can have applied. The entries of recoveries
 // are no commands, and must not hide that the entries at their indexes were lost.
 func (c *Core) LastApplicable() proto.Index {
-	last := c.log.last()
+	last := c.log.Last()
 	for ; last > c.snapshot.Index; last-- {
-		term, _ := c.log.term(last)
-		if before, ok := c.log.term(last - 1); !ok || proto.HistoryOf(before) == proto.HistoryOf(term) {
+		term, _ := c.log.Term(last)
+		if before, ok := c.log.Term(last - 1); !ok || proto.HistoryOf(before) == proto.HistoryOf(term) {
 			break
 		}
 	}
@@ -64,7 +64,7 @@ func (c *Core) LastApplicable() proto.Index {
 
 // LacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
 func (c *Core) LacksSessions() bool {
-	return c.learned.KeepsSessions && c.snapshot.Index < c.log.compacted.Index
+	return c.learned.KeepsSessions && c.snapshot.Index < c.log.Compacted().Index
 }
 
 // SaveAll saves what the storage lacks, for a core that no driver steps.
@@ -82,7 +82,7 @@ func (c *Core) SaveAll(save func(proto.SaveBatch) error) error {
 }
 
 // LastTerm returns the term of the last entry.
-func (c *Core) LastTerm() proto.Term { return c.log.lastTerm() }
+func (c *Core) LastTerm() proto.Term { return c.log.LastTerm() }
 
 // LastSnapshot returns the last entry that the newest snapshot covers, or the zero value.
 func (c *Core) LastSnapshot() proto.EntryID { return c.snapshot }

@@ -54,7 +54,7 @@ func (c *Core) endRemoved(err error) {
 // noteAdded makes an empty founder that has given its disk up forget that, once a leader calls the disk that it has
 // drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {
-	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.last() == FoundingIndex {
+	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.Last() == FoundingIndex {
 		c.removed, c.founded = false, c.noteChange()
 	}
 }

@@ -140,7 +140,7 @@ func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
 	r.change("a", 0, r.adds("d"))
 	r.drain()
 	r.pass(electionTimeout)
-	require.Equal(t, r.core("a").log.last(), r.core("a").peer("d").match)
+	require.Equal(t, r.core("a").log.Last(), r.core("a").peer("d").match)
 }
 
 // M2: a member is removed and added again at once, while it runs. It answers the leader's question

@@ -85,7 +85,7 @@ func TestW1ReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
 		r.drain()
 	}
 	r.takeSnapshot("a")
-	require.Greater(t, r.core("a").log.compacted.Index, proto.Index(4))
+	require.Greater(t, r.core("a").log.Compacted().Index, proto.Index(4))
 	r.heal()
 	r.pass(2 * heartbeatInterval)
 	require.Equal(t, 1, r.snapshotsReceived)

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -36,18 +37,18 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
 		var entries proto.Entries
 		switch {
-		case c.log.isCached(p.next):
-			entries = c.log.from(p.next, c.batchBytes(p))
+		case c.log.IsCached(p.next):
+			entries = c.log.From(p.next, c.batchBytes(p))
 		case !p.probing && now < c.due(p) && c.majorityIsAhead(now, p):
 			p.paced = true
 			return
 		case !p.probing:
 			p.reading = true
-			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.cachedFrom() - 1, c.readBytes(p)})
+			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.CachedFrom() - 1, c.readBytes(p)})
 			return
 		}
 		announce := min(c.notice.index, p.match) > p.sentCommit && len(p.inflight) == 0
-		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.last()) {
+		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.Last()) {
 			return
 		}
 		c.sendEntries(now, p, entries)
@@ -55,7 +56,7 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 }
 
 // lacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
-func (c *Core) lacksCompacted(p *progress) bool { return p.next < c.log.firstKept() }
+func (c *Core) lacksCompacted(p *progress) bool { return p.next < c.log.FirstKept() }
 
 // due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
 // to a follower.
@@ -63,13 +64,13 @@ func (c *Core) due(p *progress) time.Duration {
 	if p.transfer != nil {
 		return p.transfer.pace.due(0, c.snapshotRate())
 	}
-	return p.pace.due(c.log.grown, c.snapshotRate())
+	return p.pace.due(c.log.Grown(), c.snapshotRate())
 }
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
 // that case a slow follower delays no commit.
 func (c *Core) majorityIsAhead(now time.Duration, follower *progress) bool {
-	matched := c.quorumValue(uint64(c.log.durable), func(p *progress) uint64 {
+	matched := c.quorumValue(uint64(c.log.Durable()), func(p *progress) uint64 {
 		if p != follower && now < p.contact+c.settings.ElectionTimeout {
 			return uint64(p.match)
 		}
@@ -80,9 +81,9 @@ func (c *Core) majorityIsAhead(now time.Duration, follower *progress) bool {
 
 // sendEntries sends a follower the next entries that it needs, or a message without entries.
 func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries) {
-	prevTerm, ok := c.log.term(p.next - 1)
+	prevTerm, ok := c.log.Term(p.next - 1)
 	if !ok {
-		panic(fmt.Sprintf("raft: next index %d of %s is not in the log from %d to %d", p.next, p.id, c.log.firstKept(), c.log.last()))
+		panic(fmt.Sprintf("raft: next index %d of %s is not in the log from %d to %d", p.next, p.id, c.log.FirstKept(), c.log.Last()))
 	}
 	message := &proto.AppendEntries{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm,
@@ -109,12 +110,12 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 		return
 	}
 	p.reading = false
-	if e.First < c.log.firstKept() {
+	if e.First < c.log.FirstKept() {
 		return // it needs a snapshot
 	}
 	err := e.Err
 	if err == nil {
-		err = c.log.terms.Check(e.Entries, e.First, e.Last)
+		err = c.log.Terms().Check(e.Entries, e.First, e.Last)
 	}
 	switch {
 	case errors.Is(err, proto.ErrCompacted):
@@ -125,7 +126,7 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.retryAt:
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
-		p.pace.spend(now, entries.Size(), c.log.grown, c.snapshotRate(), c.inflightBytes())
+		p.pace.spend(now, entries.Size(), c.log.Grown(), c.snapshotRate(), c.inflightBytes())
 	}
 }
 
@@ -145,9 +146,9 @@ func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
 	if c.role != proto.Leader {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
-	c.addToSpareBatch(now, len(e.body)+runBytes)
-	c.log.appendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.last() + 1, Count: e.count, Body: e.body}.WithChecksum())
-	c.room.spend(int64(len(e.body) + runOverhead))
+	c.addToSpareBatch(now, len(e.body)+raftlog.RunBytes)
+	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: e.count, Body: e.body}.WithChecksum())
+	c.room.spend(int64(len(e.body) + raftlog.RunOverhead))
 	c.notice.noteCommand(now, c.commitIndex, c.noticeDelay())
 }
 
@@ -164,14 +165,14 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		c.rejectAppend(r, respond, FoundingIndex, FoundingTerm)
 		return
 	}
-	if r.PrevLogIndex < c.log.compacted.Index {
+	if r.PrevLogIndex < c.log.Compacted().Index {
 		var err error
 		if entries, err = c.afterCompacted(r); err != nil {
 			c.replyError(respond, err)
 			return
 		}
-	} else if !c.log.matches(r.PrevLogIndex, r.PrevLogTerm) {
-		index, term := c.log.lastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
+	} else if !c.log.Matches(r.PrevLogIndex, r.PrevLogTerm) {
+		index, term := c.log.LastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
 		c.info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
 			r.PrevLogTerm, index)
 		c.rejectAppend(r, respond, index, term)
@@ -195,7 +196,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		}
 	}
 	c.commitTo(min(r.LeaderCommit, last))
-	if !c.leaderCommit.isConfirmed && c.log.matches(r.LeaderCommit, r.Term) {
+	if !c.leaderCommit.isConfirmed && c.log.Matches(r.LeaderCommit, r.Term) {
 		c.leaderCommit.confirm(r.LeaderCommit)
 	}
 	if lacksRoom {
@@ -216,7 +217,7 @@ func (c *Core) rejectAppend(r *proto.AppendEntries, respond proto.Responder, ind
 // ones, and the entry before them, are committed, so both logs agree on them (§3.6.3, Leader
 // Completeness). This is checked by the term of the last compacted entry, which no earlier one exceeds.
 func (c *Core) afterCompacted(r *proto.AppendEntries) (proto.Entries, error) {
-	compacted, entries, last := c.log.compacted, r.Entries, proto.EntryID{Index: r.PrevLogIndex, Term: r.PrevLogTerm}
+	compacted, entries, last := c.log.Compacted(), r.Entries, proto.EntryID{Index: r.PrevLogIndex, Term: r.PrevLogTerm}
 	if covered := proto.EntriesUpTo(entries, compacted.Index); len(proto.RunsOf(covered)) > 0 {
 		last = proto.EntryID{Index: proto.LastIndex(covered), Term: proto.RunsOf(covered)[len(proto.RunsOf(covered))-1].Term}
 	}
@@ -230,11 +231,11 @@ func (c *Core) afterCompacted(r *proto.AppendEntries) (proto.Entries, error) {
 // left alone, because a late message must not remove the entries that came after it.
 func (c *Core) missing(entries proto.Entries) proto.Entries {
 	for i, r := range proto.RunsOf(entries) {
-		if c.log.matches(r.Last(), r.Term) {
+		if c.log.Matches(r.Last(), r.Term) {
 			continue // and so does everything before it (Log Matching)
 		}
 		known := 0
-		for c.log.matches(r.First+proto.Index(known), r.Term) {
+		for c.log.Matches(r.First+proto.Index(known), r.Term) {
 			known++
 		}
 		if known == 0 {
@@ -253,11 +254,11 @@ func (c *Core) appendFresh(from proto.NodeID, fresh proto.Entries) error {
 	if first <= c.commitIndex {
 		return c.refuseToReplace(from, first)
 	}
-	if first <= c.log.last() {
-		c.info("replace entries", from, "entries %d to %d conflict with its own", first, c.log.last())
+	if first <= c.log.Last() {
+		c.info("replace entries", from, "entries %d to %d conflict with its own", first, c.log.Last())
 		c.rollBack(first)
 	}
-	if err := c.log.replaceFrom(fresh); err != nil {
+	if err := c.log.ReplaceFrom(fresh); err != nil {
 		panic(err) // impossible, since the entries follow one that the log has
 	}
 	return c.adoptFrom(fresh)
@@ -273,7 +274,7 @@ func (c *Core) refuseToReplace(from proto.NodeID, index proto.Index) error {
 // applied.
 func (c *Core) commitTo(index proto.Index) {
 	before := c.commitIndex
-	c.commitIndex = max(before, min(index, c.log.last()))
+	c.commitIndex = max(before, min(index, c.log.Last()))
 	if before <= FoundingIndex && c.commitIndex > FoundingIndex && c.configuration.Founding > 0 {
 		c.founded = c.noteChange()
 	}
@@ -307,15 +308,15 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 	if stale {
 		return
 	}
-	index, _ := c.log.lastPossibleMatch(r.ConflictIndex, r.ConflictTerm)
+	index, _ := c.log.LastPossibleMatch(r.ConflictIndex, r.ConflictTerm)
 	c.info("probe follower", e.From, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
 	p.probe(min(index+1, r.PrevLogIndex))
 }
 
 // acknowledged records that a follower durably has the leader's log up to match.
 func (c *Core) acknowledged(now time.Duration, p *progress, match proto.Index) {
-	if match > c.log.last() {
-		c.info("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.last())
+	if match > c.log.Last() {
+		c.info("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.Last())
 		return
 	}
 	p.removeUpTo(match)
@@ -334,8 +335,8 @@ func (c *Core) acknowledged(now time.Duration, p *progress, match proto.Index) {
 // disk has the log. Only an entry of the current term is committed by counting, and it commits all
 // entries before it (§3.6.2).
 func (c *Core) advanceCommit(now time.Duration) {
-	index := c.storedByMajority(c.log.durable)
-	if index > c.commitIndex && c.log.matches(index, c.currentTerm) {
+	index := c.storedByMajority(c.log.Durable())
+	if index > c.commitIndex && c.log.Matches(index, c.currentTerm) {
 		c.commitTo(index)
 		c.notice.noteCommit(now)
 		c.chooseSpares()
@@ -362,7 +363,7 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 		p.lastError = proto.ErrorText(e.Err)
 	}
 	if errors.Is(e.Err, proto.ErrOverloaded) {
-		p.narrow(c.log.last())
+		p.narrow(c.log.Last())
 	}
 	p.mayHaveRestarted = true
 	p.probeAgain()

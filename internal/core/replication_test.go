@@ -24,8 +24,8 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 		r.propose("a", strings.Repeat("x", 100))
 		r.drain()
 	}
-	last := r.core("c").log.last()
-	require.Equal(t, last, r.core("a").log.last())
+	last := r.core("c").log.Last()
+	require.Equal(t, last, r.core("a").log.Last())
 	r.crash("a")
 	r.elect("b")
 	r.pass(2 * heartbeatInterval)
@@ -41,7 +41,7 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 		}
 	}
 	r.pass(10 * heartbeatInterval)
-	require.Equal(t, r.core("b").log.last(), r.core("a").log.last())
+	require.Equal(t, r.core("b").log.Last(), r.core("a").log.Last())
 	require.LessOrEqual(t, sent, 3)
 }
 
@@ -65,7 +65,7 @@ func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
 			for _, id := range []proto.NodeID{"a", "c"} {
 				r.do("b", heartbeatAnswered(id, c.currentTerm, &proto.HeartbeatResponse{Term: c.currentTerm, Incarnation: r.node(id).incarnation}, nil))
 			}
-			r.acknowledge("b", "c", c.log.last())
+			r.acknowledge("b", "c", c.log.Last())
 			require.Less(t, r.now, began+time.Minute)
 		}
 		return r.now - began
@@ -85,7 +85,7 @@ func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
 		require.Equal(t, n, p.slow)
 		r.propose("b", fmt.Sprint("x", n))
 		r.do("b")
-		r.acknowledge("b", "a", c.log.last())
+		r.acknowledge("b", "a", c.log.Last())
 	}
 	require.Zero(t, p.slow)
 	require.Empty(t, r.peerTrouble("b", "a"))
@@ -98,14 +98,14 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	r.core("b").settings.MaxBatchBytes = 1
 	c := r.core("b")
 	p := c.peer("a")
-	r.acknowledge("b", "a", c.log.last())
+	r.acknowledge("b", "a", c.log.Last())
 	r.do("b")
-	r.acknowledge("b", "a", c.log.last()) // the message that announced the commit index
+	r.acknowledge("b", "a", c.log.Last()) // the message that announced the commit index
 	for i := range 4 {
 		r.propose("b", fmt.Sprint(i))
 	}
 	r.do("b")
-	last := c.log.last()
+	last := c.log.Last()
 	require.Len(t, p.inflight, 4)
 	takeSent[*proto.AppendEntries](r, "b", "a")
 
@@ -142,7 +142,7 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 		r := follower(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
 		d.verify = false
-		last := d.core.log.last()
+		last := d.core.log.Last()
 		runs := testenv.Size(50, 200)
 		var messages [][]byte
 		for i := range runs + 1 { // one more is made

@@ -30,7 +30,7 @@ type ReadDamaged struct {
 
 func (ReadDamaged) isEvent() {}
 
-func (d *Driver) noteDamage() { d.rescue.upTo, d.rescue.isSaved = max(1, d.core.log.last()), false }
+func (d *Driver) noteDamage() { d.rescue.upTo, d.rescue.isSaved = max(1, d.core.log.Last()), false }
 
 func (d *Driver) handleScrubDone(e ScrubDone) {
 	if d.core.settings.Repairs {
@@ -144,7 +144,7 @@ func (d *Driver) isRescueDue(now time.Duration) bool {
 		return false
 	}
 	if r.hasBegun {
-		return !r.isSaved || at >= min(r.upTo, c.log.last())
+		return !r.isSaved || at >= min(r.upTo, c.log.Last())
 	}
 	contact, _ := c.LeaderContact(now)
 	return !r.isSaved && now >= max(contact, c.startedAt)+2*c.settings.ElectionTimeout
@@ -161,7 +161,7 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	for _, read := range r.reads {
 		c.abandonRead(read)
 	}
-	if r.reads = nil; at >= min(r.upTo, c.log.last()) {
+	if r.reads = nil; at >= min(r.upTo, c.log.Last()) {
 		d.rescue, d.damage = rescue{droppedBy: change}, nil
 	}
 }
@@ -199,7 +199,7 @@ func (d *Driver) LastCapture(applied proto.Index) *CaptureTask {
 	c := d.core
 	d.applied = applied
 	at, _ := d.snapshotLimit()
-	if at == 0 || at < max(c.snapshot.Index, c.log.compacted.Index) || d.isAhead() || !c.knowsConfigurationAt(at) {
+	if at == 0 || at < max(c.snapshot.Index, c.log.Compacted().Index) || d.isAhead() || !c.knowsConfigurationAt(at) {
 		return nil
 	}
 	d.scheduleCapture(0)
@@ -211,5 +211,5 @@ func (d *Driver) LastCapture(applied proto.Index) *CaptureTask {
 func (d *Driver) LastCompaction(saved proto.SnapshotMetadata) (proto.SaveBatch, bool) {
 	c := d.core
 	isRecorded := len(saved.Sessions) == 0 || !c.settings.DurableMachine || c.learned.KeepsSessions && c.lastChange == c.durableChange
-	return proto.SaveBatch{Compacted: saved.EntryID, Commit: saved.Index}, saved.Index <= c.log.durable && !c.withholdsState() && isRecorded
+	return proto.SaveBatch{Compacted: saved.EntryID, Commit: saved.Index}, saved.Index <= c.log.Durable() && !c.withholdsState() && isRecorded
 }

@@ -38,19 +38,19 @@ const maxResolutions = 1 << 12
 // index has a committed entry of a later term, or a later index one of an earlier term.
 func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
 	if id.Index > c.commitIndex {
-		last, _ := c.log.term(c.commitIndex)
+		last, _ := c.log.Term(c.commitIndex)
 		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.
 		return false, last > id.Term && !c.configuration.Restore.IsDecided(), nil
 	}
-	term, known := c.log.term(id.Index)
+	term, known := c.log.Term(id.Index)
 	switch {
 	case known:
 		return term == id.Term, true, nil
-	case c.log.compacted.Term < id.Term:
+	case c.log.Compacted().Term < id.Term:
 		return false, true, nil
 	default:
 		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d",
-			c.settings.ID, proto.ErrCompacted, id.Index, c.log.firstKept())
+			c.settings.ID, proto.ErrCompacted, id.Index, c.log.FirstKept())
 	}
 }
 

@@ -49,7 +49,7 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 		return
 	}
 	waitsForLeader := c.role == proto.Follower && c.leader != "" && c.currentTerm < decision.Restore.To.Term
-	isReady := decision.Index <= min(d.applied, c.commitIndex, c.log.durable)
+	isReady := decision.Index <= min(d.applied, c.commitIndex, c.log.Durable())
 	if waitsForLeader || !isReady || d.hasView() || now < d.rebuild.retryAt {
 		return
 	}
@@ -58,7 +58,7 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 	to := after.Restore.To
 	job := &RebuildJob{
 		Metadata: proto.SnapshotMetadata{EntryID: to, Configuration: proto.ConfigurationEntry{Index: to.Index, Data: after.Encode()}},
-		First:    decision.Restore.From + 1, Last: decision.Index, Terms: c.log.terms,
+		First:    decision.Restore.From + 1, Last: decision.Index, Terms: c.log.Terms(),
 	}
 	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
 }
@@ -114,11 +114,11 @@ func (c *Core) resumeLeading(now time.Duration) {
 	if !c.resumption.isDue || c.isInstalling() {
 		return
 	}
-	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.lastTerm() && c.mayLead() {
+	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.LastTerm() && c.mayLead() {
 		c.info("start election", "", "it has led the restore")
 		c.becomeCandidate(now)
 		c.namedIn = c.currentTerm
-		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.last()})
+		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.Last()})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -156,7 +157,7 @@ func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 		d.endRestore(0, nil)
 	default:
 		d.finishChange() // its caller is to learn the index of its own configuration
-		call.began = d.proposeRestore(now, proto.Restore{From: d.core.log.last() + 1})
+		call.began = d.proposeRestore(now, proto.Restore{From: d.core.log.Last() + 1})
 	}
 }
 
@@ -213,7 +214,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	}
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
-		if err := d.refusalForRoom(now, len(entry)+runOverhead); err != nil {
+		if err := d.refusalForRoom(now, len(entry)+raftlog.RunOverhead); err != nil {
 			if call.lacksRoomAt = cmp.Or(call.lacksRoomAt, now); now >= call.lacksRoomAt+2*c.settings.ElectionTimeout {
 				d.failRestore(call, err) // a measurement without pieces under way has confirmed it
 			}
@@ -230,9 +231,9 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 			}
 			return
 		}
-		call.to = proto.RestoredID(max(c.log.last(), call.Last), c.currentTerm)
+		call.to = proto.RestoredID(max(c.log.Last(), call.Last), c.currentTerm)
 		call.decision = d.proposeRestore(now, proto.Restore{From: call.began.Index, To: call.to})
-	case !call.reading && c.log.last() < min(d.applied, c.log.durable)+restoreWindow:
+	case !call.reading && c.log.Last() < min(d.applied, c.log.Durable())+restoreWindow:
 		call.reading, d.work.Piece = true, call
 	}
 }
@@ -242,7 +243,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 func (d *Driver) finishRestore(call *RestoreCall) {
 	c := d.core
 	isLeading := c.role == proto.Leader && c.currentTerm == call.decision.Term
-	call.isCommitted = call.isCommitted || call.decision.Index <= c.commitIndex && c.log.matches(call.decision.Index, call.decision.Term)
+	call.isCommitted = call.isCommitted || call.decision.Index <= c.commitIndex && c.log.Matches(call.decision.Index, call.decision.Term)
 	switch {
 	case !call.isCommitted && !isLeading:
 		d.failRestore(call, errLeadershipLost)

@@ -115,7 +115,7 @@ func TestNextLeaderAppendsNoCommandToADecidedRestore(t *testing.T) {
 	require.Equal(t, decided, r.core(next).configuration)
 	require.Zero(t, r.node(next).driver.ProposalRoom())
 	require.ErrorIs(t, r.propose(next, "dequeued as a candidate")[0].err, proto.ErrNotAccepted)
-	require.Equal(t, decided.Index+1, r.core(next).log.last())
+	require.Equal(t, decided.Index+1, r.core(next).log.Last())
 }
 
 // Its entries would be more up-to-date than the snapshot that another member already has.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -18,7 +19,7 @@ import (
 type inspection struct {
 	commitIndex  proto.Index
 	reconfigured uint64
-	log          raftLog
+	log          raftlog.Log
 }
 
 func (n *rigNode) inspect() {
@@ -52,8 +53,8 @@ func (n *rigNode) checkLeader() {
 	}
 	r.leaders[c.currentTerm] = n.id
 	for i := len(r.committed) - 1; i >= 0; i-- {
-		if e := r.committed[i]; e.in < c.currentTerm && proto.Index(i)+1 >= c.log.compacted.Index {
-			r.must(c.log.matches(proto.Index(i)+1, e.term), "G4: leader %s of term %d lacks entry %d@%d, committed in term %d\n%s", n.id,
+		if e := r.committed[i]; e.in < c.currentTerm && proto.Index(i)+1 >= c.log.Compacted().Index {
+			r.must(c.log.Matches(proto.Index(i)+1, e.term), "G4: leader %s of term %d lacks entry %d@%d, committed in term %d\n%s", n.id,
 				c.currentTerm, i+1, e.term, e.in, r)
 			return
 		}
@@ -64,21 +65,21 @@ func (n *rigNode) checkLeader() {
 // and the term before it, so by induction everything before it.
 func (n *rigNode) checkLog() {
 	r, log := n.rig, &n.driver.core.log
-	known := log.compacted.Index
+	known := log.Compacted().Index
 	if n.lastInspection != nil {
-		known = max(known, min(n.lastInspection.log.last(), log.last()))
-		for known > log.compacted.Index {
-			before, _ := n.lastInspection.log.term(known)
-			if log.matches(known, before) {
+		known = max(known, min(n.lastInspection.log.Last(), log.Last()))
+		for known > log.Compacted().Index {
+			before, _ := n.lastInspection.log.Term(known)
+			if log.Matches(known, before) {
 				break
 			}
 			known--
 		}
-		if known == log.last() {
+		if known == log.Last() {
 			return
 		}
 	}
-	before, _ := log.term(known)
+	before, _ := log.Term(known)
 	for entry := range r.stored(n.id, known+1).All() {
 		p := entryPosition{entry.Index, entry.Term}
 		what := content{before, entry.Kind, string(entry.Data)}
@@ -93,19 +94,19 @@ func (n *rigNode) checkLog() {
 // checkCommitted is G3: what is committed anywhere never changes.
 func (n *rigNode) checkCommitted() {
 	r, c := n.rig, n.driver.core
-	from := max(1, c.log.compacted.Index)
+	from := max(1, c.log.Compacted().Index)
 	if n.lastInspection != nil {
 		from = max(from, n.lastInspection.commitIndex+1)
 	}
 	for i := from; i <= c.commitIndex; i++ {
-		term, _ := c.log.term(i)
+		term, _ := c.log.Term(i)
 		if i > proto.Index(len(r.committed)) {
 			r.committed = append(r.committed, commitment{term, c.currentTerm})
 		}
 		r.must(r.committed[i-1].term == term, "G3: %s commits entry %d of another term\n%s", n.id, i, r)
 	}
 	if c.commitIndex > 0 {
-		r.must(c.log.matches(c.commitIndex, r.committed[c.commitIndex-1].term), "G3: %s lost a committed entry", n.id)
+		r.must(c.log.Matches(c.commitIndex, r.committed[c.commitIndex-1].term), "G3: %s lost a committed entry", n.id)
 	}
 }
 
@@ -139,8 +140,8 @@ func (n *rigNode) checkRequest(request Request) {
 			return
 		}
 		lead(m.Term)
-		log := newLog(saved)
-		r.must(log.matches(m.LastLogIndex, m.LastLogTerm), "G8: candidate %s speaks of entry %d@%d, which its disk does not have", n.id,
+		log := raftlog.New(saved)
+		r.must(log.Matches(m.LastLogIndex, m.LastLogTerm), "G8: candidate %s speaks of entry %d@%d, which its disk does not have", n.id,
 			m.LastLogIndex, m.LastLogTerm)
 	case *proto.Heartbeat:
 		lead(m.Term)
@@ -161,11 +162,11 @@ func (n *rigNode) checkEntries(m *proto.AppendEntries) {
 	r, log := n.rig, &n.driver.core.log
 	invalid := proto.CheckRequest(m)
 	r.must(invalid == nil, "%s sends invalid entries: %v", n.id, invalid)
-	r.must(log.matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex,
+	r.must(log.Matches(m.PrevLogIndex, m.PrevLogTerm), "L8: %s sends entries behind %d@%d, which is not in its log", n.id, m.PrevLogIndex,
 		m.PrevLogTerm)
 	before := m.PrevLogTerm
 	for entry := range m.Entries.All() {
-		r.must(log.matches(entry.Index, entry.Term), "L8: %s sends entry %d@%d, which is not in its log", n.id, entry.Index, entry.Term)
+		r.must(log.Matches(entry.Index, entry.Term), "L8: %s sends entry %d@%d, which is not in its log", n.id, entry.Index, entry.Term)
 		if seen, ok := r.entries[entryPosition{entry.Index, entry.Term}]; ok {
 			what := content{before, entry.Kind, string(entry.Data)}
 			r.must(seen == what, "G2: %s sends %v at %d@%d, where there was %v", n.id, what, entry.Index, entry.Term, seen)
@@ -192,16 +193,16 @@ func (n *rigNode) checkAnswer(to proto.NodeID, response proto.PeerResponse) {
 	case *proto.AppendResponse:
 		term = m.Term
 		if m.Success {
-			log := newLog(saved)
-			have, _ := n.driver.core.log.term(m.Match)
-			r.must(m.Match < log.compacted.Index || log.matches(m.Match, have),
+			log := raftlog.New(saved)
+			have, _ := n.driver.core.log.Term(m.Match)
+			r.must(m.Match < log.Compacted().Index || log.Matches(m.Match, have),
 				"G8: %s acknowledges entry %d@%d, which its disk does not have", n.id, m.Match, have)
 		}
 	case *proto.SnapshotResponse:
 		term = m.Term
-		log := newLog(saved)
-		have, _ := n.driver.core.log.term(m.Match)
-		r.must(m.Match <= log.compacted.Index || log.matches(m.Match, have),
+		log := raftlog.New(saved)
+		have, _ := n.driver.core.log.Term(m.Match)
+		r.must(m.Match <= log.Compacted().Index || log.Matches(m.Match, have),
 			"G8: %s acknowledges a snapshot up to entry %d@%d, which its disk does not have", n.id, m.Match, have)
 	}
 	r.must(term <= saved.HardState.Term, "G8: %s answers from a term that its disk does not know", n.id)
@@ -250,9 +251,9 @@ func (r *rig) requireEqual() {
 			continue
 		}
 		c := r.core(id)
-		require.Equal(r.t, leader.log.last(), c.log.last(), "last entry of %s\n%s", id, r)
-		require.Equal(r.t, leader.log.lastTerm(), c.log.lastTerm(), "last term of %s", id)
-		require.Equal(r.t, c.log.last(), c.commitIndex, "commit index of %s\n%s", id, r)
+		require.Equal(r.t, leader.log.Last(), c.log.Last(), "last entry of %s\n%s", id, r)
+		require.Equal(r.t, leader.log.LastTerm(), c.log.LastTerm(), "last term of %s", id)
+		require.Equal(r.t, c.log.Last(), c.commitIndex, "commit index of %s\n%s", id, r)
 		require.Equal(r.t, c.commitIndex, r.nodes[id].driver.applied, "applied index of %s", id)
 		require.Equal(r.t, r.commands, r.nodes[id].machine.commands, "commands of %s", id)
 	}
@@ -262,9 +263,9 @@ func (r *rig) requireEqual() {
 // committed or not, and is dropped with that entry. Those before the last committed ones may be forgotten.
 func (n *rigNode) checkConfigurations() {
 	r, c := n.rig, n.driver.core
-	if was := n.lastInspection; was != nil && was.reconfigured == c.reconfigured && was.log.compacted == c.log.compacted &&
-		c.log.matches(was.log.last(), was.log.lastTerm()) {
-		for entry := range r.stored(n.id, was.log.last()+1).All() { // those before are as they were
+	if was := n.lastInspection; was != nil && was.reconfigured == c.reconfigured && was.log.Compacted() == c.log.Compacted() &&
+		c.log.Matches(was.log.Last(), was.log.LastTerm()) {
+		for entry := range r.stored(n.id, was.log.Last()+1).All() { // those before are as they were
 			r.must(!proto.IsConfiguration(entry.Kind), "M3: %s does not know the configuration of entry %d", n.id, entry.Index)
 		}
 		if c.commitIndex > was.commitIndex {
@@ -273,7 +274,7 @@ func (n *rigNode) checkConfigurations() {
 		return
 	}
 	var want []proto.ConfigurationEntry
-	for entry := range r.stored(n.id, c.log.firstKept()).All() {
+	for entry := range r.stored(n.id, c.log.FirstKept()).All() {
 		if proto.IsConfiguration(entry.Kind) {
 			want = append(want, proto.ConfigurationEntry{Index: entry.Index, Data: entry.Data})
 		}
@@ -283,7 +284,7 @@ func (n *rigNode) checkConfigurations() {
 		first := have[0].Index
 		require.True(r.t, first <= c.commitIndex || len(want) == 0 || first <= want[0].Index, "M3: the first configuration of %s", n.id)
 		want = slices.DeleteFunc(want, func(e proto.ConfigurationEntry) bool { return e.Index < first })
-		have = slices.DeleteFunc(have, func(e proto.ConfigurationEntry) bool { return e.Index <= c.log.compacted.Index })
+		have = slices.DeleteFunc(have, func(e proto.ConfigurationEntry) bool { return e.Index <= c.log.Compacted().Index })
 	}
 	require.True(r.t, slices.EqualFunc(want, have, func(a, b proto.ConfigurationEntry) bool {
 		return a.Index == b.Index && string(a.Data) == string(b.Data)

@@ -141,8 +141,8 @@ func (r *rig) propose(id proto.NodeID, commands ...string) []*outcome {
 func (r *rig) terms(id proto.NodeID) string {
 	log := &r.core(id).log
 	var words []string
-	for i := log.firstKept(); i <= log.last(); i++ {
-		words = append(words, fmt.Sprint(log.terms.Term(i)))
+	for i := log.FirstKept(); i <= log.Last(); i++ {
+		words = append(words, fmt.Sprint(log.Terms().Term(i)))
 	}
 	return strings.Join(words, " ")
 }
@@ -151,13 +151,13 @@ func (r *rig) terms(id proto.NodeID) string {
 // storage.
 func (r *rig) stored(id proto.NodeID, first proto.Index) proto.Entries {
 	n, log := r.nodes[id], &r.core(id).log
-	from := log.cachedFrom()
+	from := log.CachedFrom()
 	if first >= from {
-		return log.from(first, math.MaxInt)
+		return log.From(first, math.MaxInt)
 	}
 	entries, err := n.storage.Entries(first, from-1, math.MaxInt)
 	require.NoError(r.t, err)
-	return proto.EntriesOfRuns(append(slices.Clip(proto.RunsOf(entries)), log.runs...))
+	return proto.EntriesOfRuns(append(slices.Clip(proto.RunsOf(entries)), proto.RunsOf(log.Cached())...))
 }
 
 func termsOf(entries proto.Entries) string {
@@ -214,7 +214,7 @@ func (r *rig) String() string {
 		}
 		c := r.core(id)
 		fmt.Fprintf(&b, "\n  %s: %s in term %d of %q, log up to %d@%d, durable %d, commit %d, %d peers: %s",
-			id, c.role, c.currentTerm, c.leader, c.log.last(), c.log.lastTerm(), c.log.durable, c.commitIndex, len(c.peers), r.reason(id))
+			id, c.role, c.currentTerm, c.leader, c.log.Last(), c.log.LastTerm(), c.log.Durable(), c.commitIndex, len(c.peers), r.reason(id))
 	}
 	return b.String()
 }

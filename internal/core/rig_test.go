@@ -12,11 +12,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
+	"github.com/raft/raft/internal/test/inside"
 )
 
 // The times of every rig.
@@ -292,10 +294,10 @@ func (r *rig) startAt(id proto.NodeID, s nodeState) {
 
 // warm puts the whole log into memory, as if it had come from a leader.
 func (n *rigNode) warm() {
-	log := &n.driver.core.log
-	log.runs = slices.Clip(proto.RunsOf(storedEntries(n.storage)))
-	for _, r := range log.runs {
-		log.cachedBytes += runWeight(r)
+	log, runs := &n.driver.core.log, slices.Clip(proto.RunsOf(storedEntries(n.storage)))
+	*inside.Field[[]proto.EntryRun](log, "runs") = runs
+	for _, r := range runs {
+		*inside.Field[int](log, "cachedBytes") += len(r.Body) + raftlog.RunBytes
 	}
 	n.lastInspection.log = *clone(log)
 }

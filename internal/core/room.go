@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -30,15 +31,14 @@ type room struct {
 }
 
 const (
-	runOverhead   = 96 // what a run takes on the disk beyond its entries, if it is written alone
-	entryOverhead = 8  // what an entry takes beyond its data, at most
+	entryOverhead = 8 // what an entry takes beyond its data, at most
 )
 
 // LogBytes returns how much of the disk the batch takes.
-func (b *CommandBatch) LogBytes() int { return len(b.Body) + runOverhead }
+func (b *CommandBatch) LogBytes() int { return len(b.Body) + raftlog.RunOverhead }
 
 func logBytes(entries proto.Entries) int64 {
-	return int64(entries.Size() + runOverhead*len(proto.RunsOf(entries)))
+	return int64(entries.Size() + raftlog.RunOverhead*len(proto.RunsOf(entries)))
 }
 
 // stated returns HeartbeatResponse.Room.
@@ -96,7 +96,7 @@ func (c *Core) fitting(entries proto.Entries) proto.Entries {
 	}
 	var bytes int64
 	for e := range entries.All() {
-		size, most := int64(len(e.Data)+entryOverhead+runOverhead), limit
+		size, most := int64(len(e.Data)+entryOverhead+raftlog.RunOverhead), limit
 		if e.Kind == proto.EntryNoop || proto.IsConfiguration(e.Kind) {
 			most = r.physical + r.reserve/2
 		}

@@ -144,7 +144,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 		}
 		return
 	}
-	if progress := c.commitIndex + c.log.compacted.Index; !wasBlocked || progress != a.progress {
+	if progress := c.commitIndex + c.log.Compacted().Index; !wasBlocked || progress != a.progress {
 		a.blockedAt, a.progress = now, progress
 	}
 	if c.room.isLimited && a.next > min(c.room.commands, c.room.belowCeiling()) {
@@ -191,7 +191,7 @@ const stuckCommandTimeouts = 10
 // longer, because a snapshot may still bring room.
 func (d *Driver) resignIfStuck(now time.Duration) {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
-	isStuck, wait := c.commitIndex < c.log.last(), timeout
+	isStuck, wait := c.commitIndex < c.log.Last(), timeout
 	if c.committedInTerm() && !c.ConfigurationAt(c.commitIndex).Restore.IsUnderWay() {
 		wait = stuckCommandTimeouts * timeout
 	}
@@ -209,7 +209,7 @@ type resignationRequested struct{}
 func (resignationRequested) isEvent() {}
 
 func (c *Core) resign(now time.Duration) {
-	c.info("step down", "", "no majority has room for the entries up to %d", c.log.last())
+	c.info("step down", "", "no majority has room for the entries up to %d", c.log.Last())
 	c.becomeFollower(now, c.currentTerm, "")
 	c.electionDeadline += 4 * c.settings.ElectionTimeout
 }

@@ -79,7 +79,7 @@ func (d *Driver) compactsBySync() bool {
 
 // growth returns how much the entries after the last compaction may add to the state. It assumes that a command
 // adds no more than its own size.
-func (d *Driver) growth() int64 { return d.sinceSnapshot() + d.core.log.bytesAfter(d.applied) }
+func (d *Driver) growth() int64 { return d.sinceSnapshot() + d.core.log.BytesAfter(d.applied) }
 
 // copies is how often each byte of a command counts against the room: in the log, and in two snapshots. A snapshot
 // may cover a part of a file of the log, which then stays until the next one is written.
@@ -108,7 +108,7 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	since, need := d.sinceSnapshot(), d.snapshotNeed()+d.growth()
 	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
 	unused -= c.allowance.OthersRoom
-	b.growth, b.grown = d.growth(), c.log.grown
+	b.growth, b.grown = d.growth(), c.log.Grown()
 	b.isTight = (unused-need)/copies < max(since, r.wanted, disk.Reserve)
 	unused += disk.Recycled
 	if b.keptFor != c.snapshot.Index {
@@ -192,11 +192,11 @@ func (d *Driver) makeRoom(now time.Duration) {
 	if b.isTight && b.disk.Older > 0 && b.changes == 0 && !b.dropping && now >= b.dropAt {
 		b.dropping, d.work.Room.DropOlderThan = true, c.snapshot
 	}
-	before := c.log.compacted
-	if covered := min(max(p.covered, c.snapshot.Index), d.applied, c.log.durable); covered > before.Index && !d.isAhead() {
+	before := c.log.Compacted()
+	if covered := min(max(p.covered, c.snapshot.Index), d.applied, c.log.Durable()); covered > before.Index && !d.isAhead() {
 		d.trimLog(now, p.markAt(covered))
 	}
-	if c.log.compacted != before {
+	if c.log.Compacted() != before {
 		b.fullAt = now // files are freed after the next write
 	}
 }
@@ -217,7 +217,7 @@ func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.In
 	switch c := d.core; {
 	case !c.room.isFull && d.logShare().IsLong, // a follower that lags by more than half of the log must not keep it long
 		c.withholdsState() && d.exceedsLogShare(): // nor must the entries that stand in for snapshots keep it full
-		return covered, max(keep, (c.log.firstKept()+covered)/2)
+		return covered, max(keep, (c.log.FirstKept()+covered)/2)
 	case !c.room.isFull:
 		return upTo, keep
 	case now < d.budget.fullAt+c.settings.ElectionTimeout/4 || c.withholdsState():
@@ -255,7 +255,7 @@ func (d *Driver) awaitsRoom() bool { return d.budget.dropping || d.budget.change
 // isMakingRoom reports whether work is under way that frees room.
 func (d *Driver) isMakingRoom(now time.Duration) bool {
 	c, p := d.core, &d.compaction
-	awaitsCommit := c.role == proto.Leader && d.applied < c.log.last() // a snapshot follows
+	awaitsCommit := c.role == proto.Leader && d.applied < c.log.Last() // a snapshot follows
 	return c.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
 }
 
@@ -303,7 +303,7 @@ func (d *Driver) advanceRoom(now time.Duration) {
 	if b.dueAt = min(b.dueAt, now+interval); now < b.dueAt && b.changes == 0 && r.spent-b.unwritten < max(1, b.step) {
 		return
 	}
-	b.unwritten = c.log.bytesAfter(c.log.durable)
+	b.unwritten = c.log.BytesAfter(c.log.Durable())
 	b.measuring, b.dueAt, r.spent = true, now+interval, b.unwritten
 	d.work.Room.Measure, d.work.Room.ReleaseRecycled = true, b.isTight
 }

@@ -30,9 +30,9 @@ func (d *Driver) repeatWrite() {
 	if w.unsaved == nil || w.overtaking > 0 {
 		return
 	}
-	to := log.compacted
-	isPending := to.Index > log.submittedCompaction || w.unsaved.Compacted.Index > 0
-	if isPending && to.Index <= log.durable && w.unsaved.Entries.Len() > 0 {
+	to := log.Compacted()
+	isPending := to.Index > log.SubmittedCompaction() || w.unsaved.Compacted.Index > 0
+	if isPending && to.Index <= log.Durable() && w.unsaved.Entries.Len() > 0 {
 		w.overtaking, d.work.Save = to.Index, &proto.SaveBatch{Compacted: to}
 		return
 	}
@@ -48,5 +48,6 @@ func (d *Driver) handleSaveDone(now time.Duration) {
 		return
 	}
 	w.unsaved.Compacted = proto.EntryID{}
-	d.core.log.submittedCompaction, w.overtaking = w.overtaking, 0
+	d.core.log.NoteCompactionWritten(w.overtaking)
+	w.overtaking = 0
 }

@@ -20,12 +20,12 @@ func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
 		}
 		r.stall("b")
 		if isInThatWrite {
-			r.core("b").log.compact(to)
+			r.core("b").log.Compact(to)
 		}
 		answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(21, 10)), LeaderCommit: 20})
 		require.Equal(t, isInThatWrite, refuse().Compacted == to)
 		if !isInThatWrite {
-			r.core("b").log.compact(to)
+			r.core("b").log.Compact(to)
 		}
 
 		r.measure(512<<10, "b")
@@ -35,7 +35,7 @@ func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
 		require.Equal(t, &proto.SaveBatch{Compacted: to}, b.saving)
 		r.finishWrite("b")
 		require.Nil(t, answer.response, "the entry is not durable yet")
-		require.EqualValues(t, 20, r.core("b").log.durable)
+		require.EqualValues(t, 20, r.core("b").log.Durable())
 
 		r.measure(512<<10, "b")
 		require.EqualValues(t, 21, b.saving.Entries.First())

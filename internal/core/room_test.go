@@ -87,11 +87,11 @@ func TestD10FullClusterElectsALeaderThatRefusesCommands(t *testing.T) {
 	r.measure(0, r.ids...)
 	r.elect("a")
 	require.True(t, r.core("a").committedInTerm(), "its first entry uses the reserve")
-	last := r.core("a").log.last()
+	last := r.core("a").log.Last()
 	refused := r.propose("a", "x")[0]
 	require.ErrorIs(t, refused.err, proto.ErrDiskFull)
 	require.ErrorIs(t, refused.err, proto.ErrNotAccepted)
-	require.Equal(t, last, r.core("a").log.last())
+	require.Equal(t, last, r.core("a").log.Last())
 	require.Contains(t, r.reason("a"), "the disk is full")
 }
 

@@ -211,9 +211,9 @@ func stateLine(r *rig, id proto.NodeID) string {
 	if c.votedFor != "" {
 		add("vote %s", c.votedFor)
 	}
-	add("log %s", logText(c.log.compacted, c.log.terms, c.log.last()))
-	if c.log.durable < c.log.last() {
-		add("on disk %d", c.log.durable)
+	add("log %s", logText(c.log.Compacted(), c.log.Terms(), c.log.Last()))
+	if c.log.Durable() < c.log.Last() {
+		add("on disk %d", c.log.Durable())
 	}
 	if c.snapshot.Index > 0 {
 		add("snapshot %d@%d", c.snapshot.Index, c.snapshot.Term)
@@ -385,7 +385,7 @@ func (r *rig) entriesAt(places []entryPosition) proto.Entries {
 
 func (r *rig) entryAt(p entryPosition) proto.LogEntry {
 	for _, id := range r.ids {
-		if !r.up(id) || !r.core(id).log.matches(p.index, p.term) || p.index < r.core(id).log.firstKept() {
+		if !r.up(id) || !r.core(id).log.Matches(p.index, p.term) || p.index < r.core(id).log.FirstKept() {
 			continue
 		}
 		for entry := range r.stored(id, p.index).All() {

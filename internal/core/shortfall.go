@@ -49,7 +49,7 @@ func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
 	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.otherDisk:
 		return true
 	default:
-		isFirstLeader := c.log.newest.First <= FoundingIndex+1
+		isFirstLeader := c.log.LastTermStart() <= FoundingIndex+1
 		return p.restsUntil != Never && (now >= p.contact+c.settings.ElectionTimeout || p.answered == 0 && !isFirstLeader)
 	}
 }
@@ -73,6 +73,6 @@ func (d *Driver) mayVoteWithoutLog(p *progress) bool {
 	}
 	needsSnapshot := p.transfer != nil || p.awaitsTransfer
 	isSilent := p.probing && (p.lastError != "" || p.otherDisk || d.sleep.isAsleep || c.links().To(p.id).IsAbsent)
-	wasLearner := slot.Added < slot.Generation && slot.Added < c.log.newest.First
+	wasLearner := slot.Added < slot.Generation && slot.Added < c.log.LastTermStart()
 	return p.match < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.match < slot.Generation
 }

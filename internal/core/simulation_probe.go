@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -37,23 +38,23 @@ func (p Probe) Changes() (last, durable uint64) {
 
 // The log and the snapshots.
 
-func (p Probe) Compacted() proto.EntryID               { return p.d.core.log.compacted }
-func (p Probe) Last() proto.Index                      { return p.d.core.log.last() }
-func (p Probe) lastTerm() proto.Term                   { return p.d.core.log.lastTerm() }
-func (p Probe) CachedFrom() proto.Index                { return p.d.core.log.cachedFrom() }
-func (p Probe) Cached(index proto.Index) proto.Entries { return p.d.core.log.from(index, 1) }
+func (p Probe) Compacted() proto.EntryID               { return p.d.core.log.Compacted() }
+func (p Probe) Last() proto.Index                      { return p.d.core.log.Last() }
+func (p Probe) lastTerm() proto.Term                   { return p.d.core.log.LastTerm() }
+func (p Probe) CachedFrom() proto.Index                { return p.d.core.log.CachedFrom() }
+func (p Probe) Cached(index proto.Index) proto.Entries { return p.d.core.log.From(index, 1) }
 func (p Probe) Snapshot() proto.Index                  { return p.d.core.snapshot.Index }
 func (p Probe) IsReceiving() bool                      { return p.d.core.incoming != nil }
 
 // TermAt returns the term of an entry, or 0 if the log does not know it.
 func (p Probe) TermAt(index proto.Index) proto.Term {
-	term, _ := p.d.core.log.term(index)
+	term, _ := p.d.core.log.Term(index)
 	return term
 }
 
 // IsAheadOf reports whether this log is more up-to-date than another one.
 func (p Probe) IsAheadOf(other Probe) bool {
-	return p.d.core.log.moreUpToDate(other.Last(), other.lastTerm())
+	return p.d.core.log.MoreUpToDate(other.Last(), other.lastTerm())
 }
 
 // CapturedSnapshot returns the last entry of the view that is open, unless that is for a checksum or a backup.
@@ -132,12 +133,12 @@ func (p Probe) UnfinishedBytes() int   { return p.d.unfinishedBytes }
 func (p Probe) CachedBytes() (cached, most int) {
 	log, most := &p.d.core.log, p.d.settings.LogCacheBytes
 	switch {
-	case len(log.runs) == 0 || log.runs[0].Last() > log.durable:
+	case len(proto.RunsOf(log.Cached())) == 0 || proto.RunsOf(log.Cached())[0].Last() > log.Durable():
 		return 0, most
-	case log.runs[0].Last() > p.d.applied:
-		return log.cachedBytes, unappliedCaches*(most+1) - 1 // the log rounds
+	case proto.RunsOf(log.Cached())[0].Last() > p.d.applied:
+		return log.CachedBytes(), raftlog.UnappliedCaches*(most+1) - 1 // the log rounds
 	default:
-		return log.cachedBytes, most
+		return log.CachedBytes(), most
 	}
 }
 

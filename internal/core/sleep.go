@@ -93,13 +93,13 @@ func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.role == proto.Follower && c.currentTerm == n.Term && c.leader == n.Peer && c.leaderDisk == n.LeaderDisk && !c.failover.isGone
 	isInformed := c.leaderCommit.isConfirmed && d.reconfiguration.announced == c.configuration.Index
-	return follows && isInformed && c.settings.Incarnation == n.FollowerDisk && c.log.last() == n.Last && d.isAtRest()
+	return follows && isInformed && c.settings.Incarnation == n.FollowerDisk && c.log.Last() == n.Last && d.isAtRest()
 }
 
 // isAtRest reports whether the whole log is committed and applied, and this node has no trouble that heartbeats report.
 func (d *Driver) isAtRest() bool {
-	c, last := d.core, d.core.log.last()
-	isDone := d.applied == last && c.commitIndex == last && c.log.durable == last && c.isConfigurationFinal() && !c.configuration.Restore.IsUnderWay()
+	c, last := d.core, d.core.log.Last()
+	isDone := d.applied == last && c.commitIndex == last && c.log.Durable() == last && c.isConfigurationFinal() && !c.configuration.Restore.IsUnderWay()
 	return isDone && c.penalty == noPenalty && !c.room.isFull && len(c.diverged) == 0 && c.ending == nil &&
 		len(d.survey.foreign) == 0 && !c.leaderSeesOtherCluster
 }

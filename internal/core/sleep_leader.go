@@ -68,7 +68,7 @@ func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
 		d.wakeLeader()
 		return false
 	}
-	if news := (leaderNews{c.currentTerm, c.log.last(), c.supported, c.readRound}); news != s.news {
+	if news := (leaderNews{c.currentTerm, c.log.Last(), c.supported, c.readRound}); news != s.news {
 		d.wakeLeader()
 		s.news, s.since, s.round, c.newsRound = news, now, c.round, c.round+1
 	}
@@ -107,7 +107,7 @@ func (s *leaderSleep) stateOf(id proto.NodeID) restState {
 }
 
 func (c *Core) isFitToSleep(p *progress) bool {
-	return p.match == c.log.last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
+	return p.match == c.log.Last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
 }
 
 // isCalledRarely reports whether an idle leader omits a heartbeat, because a sleeping one would send no pulse either. The

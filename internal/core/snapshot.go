@@ -38,7 +38,7 @@ type snapshotTransfer struct {
 func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 	t := p.transfer
 	away := now >= p.contact+c.settings.ElectionTimeout
-	if t != nil && !t.busy && t.id != c.snapshot && (t.next == 0 || away && t.id.Index < c.log.compacted.Index) {
+	if t != nil && !t.busy && t.id != c.snapshot && (t.next == 0 || away && t.id.Index < c.log.Compacted().Index) {
 		c.endTransfer(p) // the follower has nothing of it yet, or would need a newer one after it
 		t = nil
 	}
@@ -50,7 +50,7 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 		if !c.maySendSnapshot() {
 			return
 		}
-		if c.snapshot.Index < c.log.compacted.Index {
+		if c.snapshot.Index < c.log.Compacted().Index {
 			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
 			return
 		}
@@ -60,7 +60,7 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
 		p.transfer = t
 		c.info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next,
-			c.log.firstKept(), t.id.Index)
+			c.log.FirstKept(), t.id.Index)
 	}
 	if t.busy || now < max(c.due(p), p.retryAt) {
 		return
@@ -216,7 +216,7 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replyError(e.Respond, err)
 		return
 	}
-	if c.log.matches(r.LastIndex, r.LastTerm) && IsSameFounding(r.Founding, c.configuration.Founding) {
+	if c.log.Matches(r.LastIndex, r.LastTerm) && IsSameFounding(r.Founding, c.configuration.Founding) {
 		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
 	if r.LastIndex <= c.commitIndex {
@@ -230,7 +230,7 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 	}
 	if c.transferOf(r) == nil {
 		c.incoming = &snapshotTransfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
-		c.info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.last())
+		c.info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.Last())
 	}
 	c.partial = r.LastIndex
 	c.out.Chunks = append(c.out.Chunks, e)
@@ -297,7 +297,7 @@ func (c *Core) handleChunkStored(now time.Duration, e ChunkStored) {
 			t.moved += uint64(len(e.Chunk.Request.Data))
 			c.noteProgress(now, "receiving snapshot", t)
 		}
-		c.replySnapshot(e.Chunk, e.Next, min(c.commitIndex, c.log.durable))
+		c.replySnapshot(e.Chunk, e.Next, min(c.commitIndex, c.log.Durable()))
 	default:
 		c.incoming = nil
 		if err := c.Install(now, *e.Complete); err != nil {
@@ -329,7 +329,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	if err != nil {
 		return c.fail(fmt.Errorf("raft: node %s: snapshot of entry %d: %w", c.settings.ID, s.Index, err))
 	}
-	if c.log.matches(s.Index, s.Term) {
+	if c.log.Matches(s.Index, s.Term) {
 		if !IsSameFounding(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
 			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
 				proto.ErrWrongCluster, c.settings.ID, s.Index))
@@ -341,12 +341,12 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 		return c.fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data",
 			c.settings.ID, c.currentTerm, s.Index))
 	}
-	c.info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.last())
+	c.info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
 	c.becomeFollower(now, c.currentTerm, c.leader)
 	if s.Term > c.currentTerm { // only at a start, if the term was not on disk yet
 		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
 	}
-	c.log.compact(s.EntryID)
+	c.log.Compact(s.EntryID)
 	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
 	c.putInForce(configuration)
 	c.commitIndex, c.earlier = s.Index, nil
@@ -376,8 +376,8 @@ func (c *Core) compactLog(now time.Duration, upTo, keep proto.Index) {
 			upTo = min(upTo, max(needs, keep))
 		}
 	}
-	if term, ok := c.log.term(upTo); ok && upTo > c.log.compacted.Index {
-		c.log.compact(proto.EntryID{Index: upTo, Term: term})
+	if term, ok := c.log.Term(upTo); ok && upTo > c.log.Compacted().Index {
+		c.log.Compact(proto.EntryID{Index: upTo, Term: term})
 	}
 }
 

@@ -102,15 +102,15 @@ func TestS1InstallIsAtomic(t *testing.T) {
 		check: func(r *rig) {
 			b, log := r.node("b"), &r.core("b").log
 			if len(b.storedSnapshots()) == 0 {
-				require.Equal(r.t, proto.EntryID{}, log.compacted)
+				require.Equal(r.t, proto.EntryID{}, log.Compacted())
 				require.Equal(r.t, old, r.terms("b"))
 				require.Equal(r.t, old, r.saved("b"))
 				r.requireApplied("b", old)
 			} else {
 				require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, b.storedSnapshots())
-				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, log.compacted)
-				require.Equal(r.t, proto.Index(8), log.last())
-				require.Equal(r.t, proto.Index(8), log.durable)
+				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, log.Compacted())
+				require.Equal(r.t, proto.Index(8), log.Last())
+				require.Equal(r.t, proto.Index(8), log.Durable())
 				require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, loaded(b.storage).Compacted)
 				r.requireApplied("b", terms)
 			}
@@ -181,7 +181,7 @@ func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 		},
 		check: func(r *rig) {
 			require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").storedSnapshots())
-			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, r.core("b").log.compacted)
+			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, r.core("b").log.Compacted())
 			r.requireApplied("b", terms+" 2 2")
 		},
 	})
@@ -217,9 +217,9 @@ func TestS11TakingIsAtomic(t *testing.T) {
 			newest := b.storedSnapshots()[0]
 			require.Contains(r.t, []proto.EntryID{{Index: 10, Term: 1}, {Index: 20, Term: 1}}, newest)
 			require.Equal(r.t, newest, r.core("b").snapshot)
-			require.Contains(r.t, []proto.EntryID{{Index: 5, Term: 1}, {Index: 16, Term: 1}}, log.compacted)
-			require.LessOrEqual(r.t, log.compacted.Index, newest.Index)
-			require.GreaterOrEqual(r.t, log.last(), proto.Index(20))
+			require.Contains(r.t, []proto.EntryID{{Index: 5, Term: 1}, {Index: 16, Term: 1}}, log.Compacted())
+			require.LessOrEqual(r.t, log.Compacted().Index, newest.Index)
+			require.GreaterOrEqual(r.t, log.Last(), proto.Index(20))
 			r.requireApplied("b", terms+" 2")
 			files := b.disk.Files()
 			for name, content := range foreign {
@@ -527,7 +527,7 @@ func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
 		},
 		run: send,
 		check: func(r *rig) {
-			if r.core("b").log.compacted.Index == 0 {
+			if r.core("b").log.Compacted().Index == 0 {
 				require.Equal(r.t, "a b x", r.membersOf("b"))
 				require.Equal(r.t, proto.Index(5), r.core("b").configuration.Index)
 			} else {

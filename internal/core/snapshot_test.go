@@ -303,7 +303,7 @@ func withReplacedLog(t *testing.T, cache int) (r *rig, first, others []*outcome)
 	r.pass(2 * electionTimeout) // nothing is kept for b any more
 	index := r.takeSnapshot("a")
 	r.drain()
-	require.Greater(t, r.core("a").log.firstKept(), proto.Index(6))
+	require.Greater(t, r.core("a").log.FirstKept(), proto.Index(6))
 	r.heal()
 	r.pass(4 * heartbeatInterval)
 	require.Equal(t, index, r.core("b").snapshot.Index)
@@ -407,7 +407,7 @@ func TestSnapshotWaitsForTheDisk(t *testing.T) {
 	r.stall("a")
 	r.propose("a", "x", "y")
 	r.drain()
-	require.Greater(t, r.node("a").driver.applied, r.core("a").log.durable)
+	require.Greater(t, r.node("a").driver.applied, r.core("a").log.Durable())
 	taken := proto.Index(0)
 	r.wantSnapshot("a", func(index proto.Index, err error) {
 		require.NoError(t, err)
@@ -466,7 +466,7 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 		require.Equal(t, proto.Index(31), r.node("b").driver.applied)
 		change(r, r.core("b").peer("a"))
 		require.Equal(t, proto.Index(31), r.takeSnapshot("b"))
-		return r.core("b").log.compacted.Index
+		return r.core("b").log.Compacted().Index
 	}
 	require.Equal(t, proto.Index(8), compacted(func(*rig, *progress) {}), "a is there, and has that much")
 	require.Equal(t, proto.Index(30), compacted(func(r *rig, _ *progress) {
@@ -512,7 +512,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 	} {
 		r := follower(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
 		c := r.core("b")
-		c.log.compact(proto.EntryID{Index: 2, Term: 2})
+		c.log.Compact(proto.EntryID{Index: 2, Term: 2})
 		late := clone(c) // it has committed the entries while the chunks were stored
 		request := &proto.InstallSnapshot{Header: proto.Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
 		c.handleInstallSnapshot(r.now, proto.SnapshotChunk{Request: request})

@@ -49,7 +49,7 @@ func (c *Core) addToSpareBatch(now time.Duration, bytes int) {
 		if !c.allowance.IsBusy || c.prefersSomeFollower() {
 			return
 		}
-		b.dueAt, b.first, b.bytes = now+min(spareRoundTrips*b.roundTrip, c.settings.HeartbeatInterval), c.log.last()+1, 0
+		b.dueAt, b.first, b.bytes = now+min(spareRoundTrips*b.roundTrip, c.settings.HeartbeatInterval), c.log.Last()+1, 0
 	}
 	b.bytes += bytes
 	if pace := now - c.notice.commandAt; now+pace*3/2 >= b.dueAt || b.bytes > c.maxSpare {

@@ -39,7 +39,7 @@ func (r *rig) commitWithSlow(slow proto.NodeID, takes time.Duration) {
 
 // unsent returns how many entries a has not sent to a follower.
 func (r *rig) unsent(to proto.NodeID) int {
-	return int(r.core("a").log.last() + 1 - r.core("a").peer(to).next)
+	return int(r.core("a").log.Last() + 1 - r.core("a").peer(to).next)
 }
 
 func TestSpareFollowerGetsSeveralBatchesAtOnce(t *testing.T) {
@@ -126,7 +126,7 @@ func TestSpareBatchIsNotCompacted(t *testing.T) {
 		r.commitWithSlow("c", roundTrip)
 	}
 	r.do("a", RoomMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
-	require.Equal(t, d.core.log.last(), r.takeSnapshot("a"))
+	require.Equal(t, d.core.log.Last(), r.takeSnapshot("a"))
 	require.Equal(t, 7, r.unsent("c"))
-	require.Equal(t, d.core.peer("c").next, d.core.log.firstKept())
+	require.Equal(t, d.core.peer("c").next, d.core.log.FirstKept())
 }

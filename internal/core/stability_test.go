@@ -122,7 +122,7 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 			r.nodes[old].frozen = false
 			write(old, fmt.Sprint("after ", round)) // the first thing that it is asked
 			r.passUntil(10*electionTimeout, "one leader", func() bool {
-				return r.leader() != "" && r.core(r.leader()).commitIndex == r.core(r.leader()).log.last()
+				return r.leader() != "" && r.core(r.leader()).commitIndex == r.core(r.leader()).log.Last()
 			})
 		}
 		elections := float64(r.core(r.leader()).currentTerm - before)

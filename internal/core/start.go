@@ -41,7 +41,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	if d.core.settings.DurableMachine {
 		c.commitTo(found.Applied) // a state machine is given only committed entries
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
-		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.log.compacted.Index, c.snapshot.Index))}
+		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.log.Compacted().Index, c.snapshot.Index))}
 	}
 }
 

@@ -16,8 +16,8 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 	s := proto.Status{
 		ID: c.settings.ID, Role: c.role, Term: c.currentTerm,
 		Leader: c.leader, LeaderAddress: d.leaderAddress(),
-		CommitIndex: c.commitIndex, AppliedIndex: applied, DurableIndex: c.log.durable,
-		LastIndex:          c.log.last(),
+		CommitIndex: c.commitIndex, AppliedIndex: applied, DurableIndex: c.log.Durable(),
+		LastIndex:          c.log.Last(),
 		Members:            append([]proto.Member(nil), c.configuration.Members...),
 		ConfigurationIndex: c.configuration.Index, Joint: c.configuration.IsJoint(),
 		SnapshotIndex: c.snapshot.Index, SnapshotBytes: d.compaction.size,
@@ -29,8 +29,8 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 	}
 	s.Fingerprint, s.Founding = c.clusterIdentity()
 	d.explain(now, &s, shortage)
-	if c.log.last() >= c.log.firstKept() {
-		s.FirstIndex = c.log.firstKept()
+	if c.log.Last() >= c.log.FirstKept() {
+		s.FirstIndex = c.log.FirstKept()
 	}
 	for _, p := range c.peers {
 		s.Peers = append(s.Peers, proto.PeerStatus{
@@ -68,7 +68,7 @@ func (d *Driver) lastErrorOf(p *progress) string {
 		return "it needs a snapshot, and this node sends none until its state agrees with a majority"
 	}
 	if c := d.core; c.lacksCompacted(p) && p.transfer == nil {
-		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.firstKept())
+		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.FirstKept())
 	}
 	lastError := cmp.Or(p.stuck, p.lastError)
 	if p.disk == proto.AnyFounder && !p.removed {
@@ -175,13 +175,13 @@ func (d *Driver) addBallots(s *proto.Status) {
 // addLag says what a leader's uncommitted entries wait for.
 func (d *Driver) addLag(now time.Duration, s *proto.Status) {
 	c := d.core
-	last := c.log.last()
+	last := c.log.Last()
 	if c.commitIndex == last {
 		return
 	}
 	s.Addf(proto.CauseUncommitted, "entries %d to %d wait for %s", c.commitIndex+1, last, c.configuration.DescribeQuorum())
-	if c.log.durable < last {
-		s.Addf(proto.CauseUncommitted, "this node's disk has them up to %d", c.log.durable)
+	if c.log.Durable() < last {
+		s.Addf(proto.CauseUncommitted, "this node's disk has them up to %d", c.log.Durable())
 	}
 	for _, p := range c.peers {
 		if p.match >= last {

@@ -65,7 +65,7 @@ func (c *Core) penaltyOf(now time.Duration, p *progress) penalty {
 		seen = penaltySilent
 	case c.lacksCompacted(p):
 		seen = penaltyUnready
-	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.cachedFrom()):
+	case p.mayHaveRestarted, p.match < c.commitIndex && (isOverdue || p.probing || p.next < c.log.CachedFrom()):
 		seen = penaltySlow
 	}
 	return max(seen, c.knownPenalty(p))

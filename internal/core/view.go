@@ -31,8 +31,8 @@ func (c *Core) View() coreView {
 	return coreView{
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
 		Header: c.header(c.leader, c.leaderDisk), Configuration: c.configuration, Reconfigured: c.reconfigured,
-		First: c.log.firstKept(), Last: c.log.last(), Durable: c.log.durable, Commit: c.commitIndex,
-		Terms: c.log.terms, Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
+		First: c.log.FirstKept(), Last: c.log.Last(), Durable: c.log.Durable(), Commit: c.commitIndex,
+		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
 		KeepsSessions: c.learned.KeepsSessions,
 	}
 }

@@ -23,7 +23,8 @@ var mayImport = map[string]string{
 	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire",
 	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
 	"procedure": "core proto",
-	"core":      "proto crc32c prefetch quorum wire",
+	"core":      "proto crc32c prefetch quorum wire raftlog",
+	"raftlog":   "proto crc32c",
 	"store":     "proto backup guard snapshot vfs wal wire",
 	"proto":     "crc32c guard quorum session wire",
 

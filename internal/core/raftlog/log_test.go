@@ -1,9 +1,10 @@
-package core
+package raftlog
 
 import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// modelLog is the simplest possible raftLog: a slice of all entries, including compacted ones, with flags for
+// modelLog is the simplest possible Log: a slice of all entries, including compacted ones, with flags for
 // submitted, being written and durable.
 type modelLog struct {
 	compacted proto.Index
@@ -67,7 +68,7 @@ func upTo(marks []bool) proto.Index {
 	return proto.Index(n)
 }
 
-// lastPossibleMatch tries every index.
+// LastPossibleMatch tries every index.
 func (w *modelLog) lastPossibleMatch(index proto.Index, term proto.Term) proto.Index {
 	best := min(index, w.compacted)
 	for i := w.compacted + 1; i <= min(index, w.last()); i++ {
@@ -102,23 +103,23 @@ func (w *modelLog) state() proto.StorageState {
 	return state
 }
 
-func requireLog(t *testing.T, w *modelLog, l *raftLog) {
+func requireLog(t *testing.T, w *modelLog, l *Log) {
 	t.Helper()
-	l.checkInvariants(func(ok bool, format string, args ...any) { require.True(t, ok, format, args) })
+	l.CheckInvariants(func(ok bool, format string, args ...any) { require.True(t, ok, format, args) })
 	bytes := 0
 	for _, r := range l.runs {
 		bytes += len(r.Body) + 64
 	}
-	require.Equal(t, w.state(), proto.StorageState{Compacted: l.compacted, Terms: append([]proto.TermStart(nil), l.terms...), Last: l.last()})
-	require.Equal(t, append([]proto.LogEntry(nil), w.entries[l.cachedFrom()-1:]...), entriesOf(proto.EntriesOfRuns(l.runs)))
+	require.Equal(t, w.state(), proto.StorageState{Compacted: l.compacted, Terms: append([]proto.TermStart(nil), l.terms...), Last: l.Last()})
+	require.Equal(t, append([]proto.LogEntry(nil), w.entries[l.CachedFrom()-1:]...), entriesOf(proto.EntriesOfRuns(l.runs)))
 	require.Equal(t, bytes, l.cachedBytes)
-	require.Equal(t, w.term(w.last()), l.lastTerm())
+	require.Equal(t, w.term(w.last()), l.LastTerm())
 	require.Equal(t, upTo(w.submitted), l.submitted)
 	require.Equal(t, upTo(w.durable), l.durable)
 }
 
 // newLogAndModel returns a log as it is loaded from a storage, compacted or not, and its model.
-func newLogAndModel(random *rand.Rand) (*modelLog, raftLog) {
+func newLogAndModel(random *rand.Rand) (*modelLog, Log) {
 	w := &modelLog{}
 	if random.IntN(3) > 0 {
 		w.append(w.fresh(random, 1, random.IntN(12))...)
@@ -128,13 +129,13 @@ func newLogAndModel(random *rand.Rand) (*modelLog, raftLog) {
 	}
 	state := w.state()
 	state.Terms = slices.Clone(state.Terms)
-	return w, newLog(state)
+	return w, New(state)
 }
 
 func TestLogEqualsItsModel(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 40) {
-		random := newRandom(seed)
+		random := rand.New(rand.NewPCG(seed, 0x7261))
 		w, l := newLogAndModel(random)
 		requireLog(t, w, &l)
 		writing := false
@@ -143,7 +144,7 @@ func TestLogEqualsItsModel(t *testing.T) {
 			case 0, 1: // a leader appends
 				for _, e := range w.fresh(random, w.last()+1, 1+random.IntN(3)) {
 					w.append(e)
-					l.appendRun(proto.RunsOf(proto.MakeEntries(e))[0])
+					l.AppendRun(proto.RunsOf(proto.MakeEntries(e))[0])
 				}
 			case 2: // a follower is given entries, in place of others or not
 				first := w.last() + 1
@@ -153,7 +154,7 @@ func TestLogEqualsItsModel(t *testing.T) {
 				entries := w.fresh(random, first, 1+random.IntN(5))
 				w.truncate(first)
 				w.append(entries...)
-				require.NoError(t, l.replaceFrom(proto.MakeEntries(entries...)))
+				require.NoError(t, l.ReplaceFrom(proto.MakeEntries(entries...)))
 			case 3:
 				if !writing && w.last() > w.compacted {
 					index := w.compacted + 1 + proto.Index(random.IntN(int(w.last()-w.compacted)))
@@ -161,17 +162,17 @@ func TestLogEqualsItsModel(t *testing.T) {
 					l.truncate(index)
 				}
 			case 4:
-				if !writing && l.submitted < l.last() {
+				if !writing && l.submitted < l.Last() {
 					want := w.entries[l.submitted:]
 					w.submit()
-					_, handed := l.nextWrite()
+					_, handed := l.NextWrite()
 					require.Equal(t, want, entriesOf(handed))
 					writing = true
 				}
 			case 5:
 				if writing {
 					w.written()
-					l.written()
+					l.Written()
 					writing = false
 				}
 			case 6:
@@ -182,7 +183,7 @@ func TestLogEqualsItsModel(t *testing.T) {
 			requireLog(t, w, &l)
 			c := l
 			c.runs, c.terms = slices.Clip(c.runs), slices.Clip(c.terms)
-			c.appendRun(proto.EntryRun{Term: 99, First: c.last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
+			c.AppendRun(proto.EntryRun{Term: 99, First: c.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
 			c.truncate(w.compacted + 1)
 			requireLog(t, w, &l)
 		}
@@ -191,10 +192,10 @@ func TestLogEqualsItsModel(t *testing.T) {
 
 // requireEviction requires that as few runs leave the memory, from the front, as
 // the bound asks for, and none that is not durable.
-func requireEviction(t *testing.T, l *raftLog, maxBytes int) {
+func requireEviction(t *testing.T, l *Log, maxBytes int) {
 	t.Helper()
 	before := slices.Clone(l.runs)
-	l.evict(maxBytes, l.last())
+	l.Evict(maxBytes, l.Last())
 	n := len(before) - len(l.runs)
 	require.Equal(t, append([]proto.EntryRun(nil), before[n:]...), append([]proto.EntryRun(nil), l.runs...))
 	bytes := 0
@@ -217,32 +218,32 @@ func entriesOf(entries proto.Entries) []proto.LogEntry {
 }
 
 // requireLookups compares the log's answers with the model's.
-func requireLookups(t *testing.T, random *rand.Rand, w *modelLog, l *raftLog) {
+func requireLookups(t *testing.T, random *rand.Rand, w *modelLog, l *Log) {
 	t.Helper()
 	for index := proto.Index(0); index <= w.last()+2; index++ {
-		term, ok := l.term(index)
+		term, ok := l.Term(index)
 		require.Equal(t, index >= w.compacted && index <= w.last(), ok)
 		if ok {
 			require.Equal(t, w.term(index), term)
-			require.True(t, l.matches(index, term))
+			require.True(t, l.Matches(index, term))
 		}
-		require.False(t, l.matches(index, 77))
+		require.False(t, l.Matches(index, 77))
 		for term := range proto.Term(8) {
-			got, have := l.lastPossibleMatch(index, term)
+			got, have := l.LastPossibleMatch(index, term)
 			require.Equal(t, w.lastPossibleMatch(index, term), got, "agreement of %d@%d", index, term)
 			if got >= w.compacted {
 				require.Equal(t, w.term(got), have)
 			}
 			up := w.term(w.last()) > term || w.term(w.last()) == term && w.last() > index
-			require.Equal(t, up, l.moreUpToDate(index, term))
+			require.Equal(t, up, l.MoreUpToDate(index, term))
 		}
-		if index >= l.cachedFrom() {
+		if index >= l.CachedFrom() {
 			requireFrom(t, w, l, index, random.IntN(60))
 			if index <= w.last() {
 				requireFrom(t, w, l, index, wire.EntrySize(len(w.entries[index-1].Data)))
 			}
 		}
-		start := int(l.cachedFrom()) - 1
+		start := int(l.CachedFrom()) - 1
 		end := max(start, min(int(index), len(w.entries)))
 		require.Equal(t, append([]proto.LogEntry(nil), w.entries[start:end]...), entriesOf(proto.EntriesUpTo(proto.EntriesOfRuns(l.runs), index)))
 	}
@@ -251,9 +252,9 @@ func requireLookups(t *testing.T, random *rand.Rand, w *modelLog, l *raftLog) {
 // requireFrom requires that from returns consecutive entries of the log from
 // index on, one at least, no more bytes than allowed but for that one, and as
 // many as fit if they are of one run.
-func requireFrom(t *testing.T, w *modelLog, l *raftLog, index proto.Index, maxBytes int) {
+func requireFrom(t *testing.T, w *modelLog, l *Log, index proto.Index, maxBytes int) {
 	t.Helper()
-	part := l.from(index, maxBytes)
+	part := l.From(index, maxBytes)
 	list := entriesOf(part)
 	if index > w.last() {
 		require.Empty(t, list)
@@ -273,69 +274,127 @@ func requireFrom(t *testing.T, w *modelLog, l *raftLog, index proto.Index, maxBy
 }
 
 // cachedLog returns a log of entries that are durable and in memory.
-func cachedLog(entries proto.Entries) raftLog {
-	var l raftLog
+func cachedLog(entries proto.Entries) Log {
+	var l Log
 	for _, r := range proto.RunsOf(entries) {
-		l.appendRun(r)
+		l.AppendRun(r)
 	}
-	l.nextWrite()
-	l.written()
+	l.NextWrite()
+	l.Written()
 	return l
 }
 
 func TestLogRefusesEntriesThatDoNotContinueIt(t *testing.T) {
 	l := cachedLog(proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand}))
-	require.ErrorIs(t, l.replaceFrom(proto.MakeEntries(proto.LogEntry{Term: 1, Index: 3, Kind: proto.EntryCommand})), proto.ErrInvalidMessage)
-	require.ErrorIs(t, l.replaceFrom(proto.Entries{}), proto.ErrInvalidMessage)
-	require.Equal(t, proto.Index(1), l.last())
+	require.ErrorIs(t, l.ReplaceFrom(proto.MakeEntries(proto.LogEntry{Term: 1, Index: 3, Kind: proto.EntryCommand})), proto.ErrInvalidMessage)
+	require.ErrorIs(t, l.ReplaceFrom(proto.Entries{}), proto.ErrInvalidMessage)
+	require.Equal(t, proto.Index(1), l.Last())
 }
 
 // What is sent shares memory with the log, and must not change with it.
 func TestLogNeverChangesWhatItHasGivenAway(t *testing.T) {
-	r := newRig(t, "a")
-	l := cachedLog(r.log("1 1 1 1"))
-	l.appendRun(proto.RunsOf(entry(5, 2))[0])
-	l.appendRun(proto.RunsOf(entry(6, 2))[0])
-	given := l.from(1, 1<<20)
+	l := cachedLog(firstEntries(4))
+	l.AppendRun(proto.RunsOf(entry(5, 2))[0])
+	l.AppendRun(proto.RunsOf(entry(6, 2))[0])
+	given := l.From(1, 1<<20)
 	before := entriesOf(given)
-	require.NoError(t, l.replaceFrom(entry(6, 3)))
-	require.NoError(t, l.replaceFrom(entry(3, 4)))
-	l.appendRun(proto.RunsOf(entry(4, 4))[0])
+	require.NoError(t, l.ReplaceFrom(entry(6, 3)))
+	require.NoError(t, l.ReplaceFrom(entry(3, 4)))
+	l.AppendRun(proto.RunsOf(entry(4, 4))[0])
 	require.Equal(t, before, entriesOf(given))
-	require.Equal(t, "1 1 4 4", termsOf(proto.EntriesOfRuns(l.runs)))
+	require.Equal(t, proto.TermStarts{{First: 1, Term: 1}, {First: 3, Term: 4}}, l.terms)
+	require.Equal(t, 4, l.Cached().Len())
 }
 
 // The write of an entry ends after the entry was replaced: that says nothing
 // about the new one, not even if both have the same bytes.
 func TestLogWriteOfAReplacedEntryDoesNotCount(t *testing.T) {
-	r := newRig(t, "a")
-	l := cachedLog(r.log("1 1"))
-	l.appendRun(proto.RunsOf(entry(3, 2))[0])
-	l.appendRun(proto.RunsOf(entry(4, 2))[0])
-	l.nextWrite() // 3@2 and 4@2 are being written
-	require.NoError(t, l.replaceFrom(entry(4, 3)))
-	require.NoError(t, l.replaceFrom(entry(4, 2))) // not that a correct leader would
-	l.written()
+	l := cachedLog(firstEntries(2))
+	l.AppendRun(proto.RunsOf(entry(3, 2))[0])
+	l.AppendRun(proto.RunsOf(entry(4, 2))[0])
+	l.NextWrite() // 3@2 and 4@2 are being written
+	require.NoError(t, l.ReplaceFrom(entry(4, 3)))
+	require.NoError(t, l.ReplaceFrom(entry(4, 2))) // not that a correct leader would
+	l.Written()
 	require.Equal(t, proto.Index(3), l.durable)
 	require.Equal(t, proto.Index(3), l.submitted)
-	l.nextWrite()
+	l.NextWrite()
 	require.Equal(t, proto.Index(3), l.durable)
-	require.NoError(t, l.replaceFrom(entry(2, 5)))
+	require.NoError(t, l.ReplaceFrom(entry(2, 5)))
 	require.Equal(t, proto.Index(1), l.durable)
-	l.written()
+	l.Written()
 	require.Equal(t, proto.Index(1), l.durable)
-	_, handed := l.nextWrite()
+	_, handed := l.NextWrite()
 	require.Equal(t, 1, handed.Len())
 }
 
 // A write of entries that a snapshot has replaced makes nothing durable: neither the snapshot nor later entries at
 // the same indexes.
 func TestOldWriteMakesNoSnapshotDurable(t *testing.T) {
-	var l raftLog
-	l.appendRun(proto.EntryRun{Term: 1, First: 1, Count: 10, Body: bytes.Repeat(proto.AppendEntry(nil, proto.EntryCommand, []byte("x")), 10)})
-	l.nextWrite()
-	l.compact(proto.EntryID{Index: 5, Term: 2})
-	l.written()
+	var l Log
+	l.AppendRun(proto.EntryRun{Term: 1, First: 1, Count: 10, Body: bytes.Repeat(proto.AppendEntry(nil, proto.EntryCommand, []byte("x")), 10)})
+	l.NextWrite()
+	l.Compact(proto.EntryID{Index: 5, Term: 2})
+	l.Written()
 	require.Equal(t, proto.Index(4), l.durable)
-	require.Equal(t, proto.Index(5), l.last())
+	require.Equal(t, proto.Index(5), l.Last())
+}
+
+// F5: the memory of evicted entries is freed, whatever their sizes.
+func TestF5EvictedEntriesAreFree(t *testing.T) {
+	const bound = 1 << 20
+	total := testenv.Size(12<<20, 64<<20)
+	for _, size := range []int{100, 10_000, 3 << 20} {
+		var l Log
+		given := proto.Entries{}
+		before := testenv.HeapBytes()
+		for written := 0; written < total; written += size {
+			l.AppendRun(proto.EntryRun{Term: 1, First: l.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
+			if l.Last() == 1 {
+				given = l.From(1, 1)
+			}
+			l.NextWrite()
+			l.Written()
+			l.Evict(bound, l.Last())
+		}
+		require.LessOrEqual(t, testenv.HeapBytes()-before, 4*bound, "of %d bytes in entries of %d", total, size)
+		require.Equal(t, 1, given.Len())
+		runtime.KeepAlive(&l)
+	}
+}
+
+// F5: unapplied entries stay in memory unless the state machine is far behind.
+func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
+	const bound, size = 1 << 10, 100
+	var l Log
+	for l.cachedBytes <= UnappliedCaches*bound-size {
+		l.AppendRun(proto.EntryRun{Term: 1, First: l.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
+		l.NextWrite()
+		l.Written()
+		l.Evict(bound, 3)
+		require.True(t, l.cachedBytes <= bound || l.CachedFrom() <= 4, "from %d on", l.CachedFrom())
+	}
+	require.Equal(t, proto.Index(4), l.CachedFrom())
+	for range 100 {
+		l.AppendRun(proto.EntryRun{Term: 1, First: l.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryCommand, make([]byte, size))})
+		l.NextWrite()
+		l.Written()
+		l.Evict(bound, 3)
+		require.Less(t, l.cachedBytes, (UnappliedCaches+1)*bound)
+	}
+	l.Evict(bound, l.Last())
+	require.LessOrEqual(t, l.cachedBytes, bound)
+}
+
+func entry(index proto.Index, term proto.Term) proto.Entries {
+	return proto.MakeEntries(proto.LogEntry{Term: term, Index: index, Kind: proto.EntryCommand, Data: fmt.Appendf(nil, "%d@%d", index, term)})
+}
+
+// firstEntries returns a log of term 1.
+func firstEntries(last proto.Index) proto.Entries {
+	var entries []proto.LogEntry
+	for index := range last {
+		entries = append(entries, entriesOf(entry(index+1, 1))...)
+	}
+	return proto.MakeEntries(entries...)
 }
