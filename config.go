@@ -431,9 +431,9 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
 			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
-			Lease: c.lease(), DiskStallLimit: c.DiskStallLimit,
+			Lease:         c.lease(),
 			MaxBatchBytes: c.MaxBatchBytes, MaxInflightBytes: c.MaxInflightBytes, MaxInflightMessages: 1,
-			SnapshotRate: c.SnapshotRate, ChunkBytes: 256 << 10,
+			ChunkBytes: 256 << 10,
 		},
 		Driver: replica.DriverSettings{
 			MaxApplyBytes: 4 * c.MaxBatchBytes, MaxUnappliedBytes: c.MaxUnappliedBytes, LogCacheBytes: c.LogCacheBytes,
@@ -441,6 +441,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			Peers: c.Peers, AsksToVote: c.asksToJoin(),
 			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
 			StatesAddress: transport.IsSpecific(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
+			DiskStallLimit: c.DiskStallLimit, SnapshotRate: c.SnapshotRate,
 		},
 		Procedures: procedure.Settings{
 			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},

@@ -164,7 +164,7 @@ func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
 // because Config.Peers may name no other member. A replica without peers heeds only a call that could have opened it.
 func (d *Driver) recordCallingLeader(h proto.Header, address string, isInvitation bool) {
 	a, c := &d.addresses, d.core
-	mayAsk := len(a.configured) > 0 || c.isHosted && isInvitation
+	mayAsk := len(a.configured) > 0 || d.isHosted && isInvitation
 	if mayAsk && c.configuration.Index == 0 && (c.isNew() || h.Fingerprint == c.settings.Fingerprint) {
 		a.newLeader, a.changed = proto.Member{ID: h.From, Address: address}, true
 		a.recordAdvertised(h.From, address) // in case it is in Peers with another address
@@ -202,7 +202,7 @@ func (d *Driver) findLeader(beat *proto.Heartbeat) {
 func (d *Driver) pingLeader(id proto.NodeID, disk uint64) {
 	c := d.core
 	question := &proto.VoteRequest{Header: c.header(id, disk), Term: c.currentTerm + 1, PreVote: true, Address: c.settings.Address}
-	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
+	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm})
 }
 
 // UpdateAddresses returns the addresses that the transport is to use, or nil if it has them
@@ -223,7 +223,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 			book[id] = address
 		}
 	}
-	for _, p := range c.peers {
+	for _, p := range d.followers {
 		if address := a.current[p.id]; address != "" {
 			book[p.id] = address
 		}
@@ -320,5 +320,20 @@ func (d *Driver) forgetNonMembers() {
 	if d.core.configuration.Index > 0 {
 		maps.DeleteFunc(d.rejected, func(id proto.NodeID, _ string) bool { return isUnused(id) })
 		maps.DeleteFunc(d.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return isUnused(id) })
+	}
+}
+
+// FoundersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
+type FoundersNamed struct{ Members []proto.Member }
+
+func (FoundersNamed) isEvent() {}
+
+func (a *addresses) recordFounders(members []proto.Member) {
+	if len(a.founders) > 2*proto.MaxContacts || a.founders == nil {
+		a.founders = map[proto.NodeID]string{}
+	}
+	for _, m := range members {
+		a.changed = a.changed || a.founders[m.ID] != m.Address
+		a.founders[m.ID] = m.Address
 	}
 }

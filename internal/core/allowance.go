@@ -1,9 +1,6 @@
 package core
 
 import (
-	"cmp"
-	"math"
-	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core/raftlog"
@@ -46,12 +43,7 @@ type HostState struct {
 }
 
 // SeeHost sets what the next steps know of the host. It must be at least as new as their events.
-func (d *Driver) SeeHost(s HostState) { d.core.host = s }
-
-// mayBeCalledSoon reports whether a host that is no founder may have a replica of this group that has not called yet.
-func (c *Core) mayBeCalledSoon(isFounder func(proto.NodeID) bool) bool {
-	return slices.ContainsFunc(c.host.Unasked, func(id proto.NodeID) bool { return !isFounder(id) })
-}
+func (d *Driver) SeeHost(s HostState) { d.host = s }
 
 // Demand is what a replica uses of the budgets of its host, or waits for.
 type Demand struct {
@@ -73,33 +65,31 @@ type Demand struct {
 
 // Allow limits the steps that follow.
 func (d *Driver) Allow(a Allowance) {
-	c := d.core
-	if taken := a.OthersRoom - c.allowance.OthersRoom; taken > 0 && d.budget.disk.Total > 0 { // only a measurement gives room back
-		c.room.shrink(taken / copies)
-		d.admission.granted = min(d.admission.granted, max(0, c.room.commands))
+	if taken := a.OthersRoom - d.allowance.OthersRoom; taken > 0 && d.budget.disk.Total > 0 { // only a measurement gives room back
+		d.room.shrink(taken / copies)
+		d.admission.granted = min(d.admission.granted, max(0, d.room.commands))
 	}
-	c.allowance, c.isHosted = a, true
-	c.maxSpare = min(smallBatchBytes, d.cacheBytes()/2) // it must stay in memory
-	c.room.allLogs, c.room.ceiling, c.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
+	d.allowance, d.isHosted = a, true
+	d.room.allLogs, d.room.ceiling, d.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
 	if d.mustGrowLog() {
-		c.room.ceiling = 0
+		d.room.ceiling = 0
 	}
-	d.admission.granted = min(d.admission.granted, c.room.belowCeiling())
+	d.admission.granted = min(d.admission.granted, d.room.belowCeiling())
 }
 
 // Demand returns what the last step has left in use or waiting.
 func (d *Driver) Demand(now time.Duration) Demand {
 	c, p := d.core, &d.compaction
 	demand := Demand{CachedBytes: c.log.CachedBytes(), ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
-	demand.Writes = c.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
+	demand.Writes = d.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
-	demand.Elects = c.place.isWanted || c.place.isUsed
-	demand.IsUrgent = c.place.isWanted && (now < c.place.urgentUntil || len(d.sleep.rollCalls) > 0)
+	demand.Elects = d.place.isWanted || d.place.isUsed
+	demand.IsUrgent = d.place.isWanted && (now < d.place.urgentUntil || len(d.sleep.rollCalls) > 0)
 	demand.Unwritten = c.log.BytesAfter(c.log.Durable())
 	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.log.Grown()-d.budget.grown); c.role != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
-	for _, p := range c.peers {
+	for _, p := range d.followers {
 		demand.Sends = demand.Sends || p.transfer != nil || p.awaitsTransfer
 		demand.IsFeeding = demand.IsFeeding || p.transfer != nil || p.reading || p.paced
 	}
@@ -111,75 +101,43 @@ const fewLacking = 8
 
 // roomPollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
 // lack it at once, and their measurements must leave the processors to the snapshots that free some.
-func (c *Core) roomPollInterval() time.Duration {
+func (d *Driver) roomPollInterval() time.Duration {
+	c := d.core
 	eager := c.settings.HeartbeatInterval / 4
-	return min(eager*time.Duration(max(fewLacking, c.allowance.Lacking))/fewLacking, c.settings.ElectionTimeout/2)
+	return min(eager*time.Duration(max(fewLacking, d.allowance.Lacking))/fewLacking, c.settings.ElectionTimeout/2)
 }
 
 // mayCapture reports whether the host allows a snapshot. A backup needs no permission, because its caller bounds it.
 func (d *Driver) mayCapture() bool {
-	return !d.core.isHosted || d.core.allowance.MayWrite || len(d.compaction.backups) > 0
+	return !d.isHosted || d.allowance.MayWrite || len(d.compaction.backups) > 0
 }
 
 // awaitsTurnToWrite reports whether a snapshot is due and could begin soon. A replica whose state machine
 // hangs must not keep others waiting.
 func (d *Driver) awaitsTurnToWrite(now time.Duration) bool {
-	return d.core.isHosted && !d.isApplierStuck(now) && !d.triesBackup() && d.needsCapture(now)
+	return d.isHosted && !d.isApplierStuck(now) && !d.triesBackup() && d.needsCapture(now)
 }
 
 func (d *Driver) isApplierStuck(now time.Duration) bool {
 	return d.applying && now >= d.applyingSince+d.core.settings.ElectionTimeout
 }
 
-// mayBeginTransfer reports whether the host allows a snapshot to be sent to a follower.
-func (c *Core) mayBeginTransfer(now time.Duration, p *progress) bool {
-	if !c.isHosted {
-		return true
-	}
-	p.awaitsTransfer = now >= p.retryAt
-	return p.awaitsTransfer && c.allowance.MaySend && !slices.ContainsFunc(c.peers, func(other *progress) bool { return other.transfer != nil })
-}
-
-// yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
-// The follower keeps what has arrived.
-func (c *Core) yieldStuckTransfer(now time.Duration, p *progress) {
-	t, timeout := p.transfer, c.settings.ElectionTimeout
-	if t == nil || !c.isHosted || t.busy {
-		return
-	}
-	if now >= p.contact+timeout || p.lastError != "" && now >= max(t.since, t.answered)+2*timeout || p.otherDisk || p.removed {
-		c.endTransfer(p)
-		p.retryAt = now + timeout
-	}
-}
-
 // noticeDelay returns how long a leader waits for a command that can carry its commit index to the followers. On a busy
 // host its callers wait for a processor.
-func (c *Core) noticeDelay() time.Duration {
-	if c.allowance.IsBusy {
+func (d *Driver) noticeDelay() time.Duration {
+	c := d.core
+	if d.allowance.IsBusy {
 		return max(noticeDelay, c.settings.HeartbeatInterval)
 	}
 	return noticeDelay
 }
 
-// mayOmitHeartbeats reports whether entries have just shown what a round of heartbeats would. Heartbeats say more than
-// that, and do not queue behind entries, so there are still several in each election timeout.
-func (c *Core) mayOmitHeartbeats(now time.Duration) bool {
-	interval := c.settings.HeartbeatInterval
-	if !c.allowance.IsBusy || c.settings.Lease > 0 || now+interval > c.heartbeatAt+c.settings.ElectionTimeout*9/20 {
-		return false
-	}
-	return !slices.ContainsFunc(c.peers, func(p *progress) bool {
-		return now >= p.lastAck+2*interval || p.answered < p.asked || p.lastError != "" || p.removed || p.otherDisk
-	})
-}
-
 // cacheBytes returns the bound on applied entries in memory.
 func (d *Driver) cacheBytes() int {
-	if !d.core.isHosted {
+	if !d.isHosted {
 		return d.settings.LogCacheBytes
 	}
-	return min(d.settings.LogCacheBytes, d.core.allowance.CacheBytes/raftlog.UnappliedCaches)
+	return min(d.settings.LogCacheBytes, d.allowance.CacheBytes/raftlog.UnappliedCaches)
 }
 
 // smallBatchBytes is the size up to which the bytes of a batch cost less than its messages and steps.
@@ -194,28 +152,16 @@ const busyCacheBytes = 128 << 10
 func (d *Driver) evictNeedless() {
 	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
 	if d.sleep.isAsleep { // it would not notice that others need the memory
-		c.log.EvictUpTo(needless, 0)
+		c.evictUpTo(needless, 0)
 	}
-	if !c.allowance.IsBusy || c.allowance.MayKeepNeedless || c.log.CachedBytes() <= limit {
+	if !d.allowance.IsBusy || d.allowance.MayKeepNeedless || c.log.CachedBytes() <= limit {
 		return
 	}
-	for _, p := range c.peers {
+	for _, p := range d.followers {
 		needless = min(needless, p.match)
 	}
-	c.log.EvictUpTo(needless, limit/2)
+	c.evictUpTo(needless, limit/2)
 }
-
-func (c *Core) inflightBytes() int {
-	return min(c.settings.MaxInflightBytes, cmp.Or(c.allowance.InflightBytes, c.settings.MaxInflightBytes))
-}
-
-// readBytes bounds the entries that are read for a follower at once. Its host takes one batch of each group in any case,
-// and many groups may catch up at the same moment.
-func (c *Core) readBytes(p *progress) int {
-	return min(c.batchBytes(p), cmp.Or(c.allowance.InflightBytes, math.MaxInt))
-}
-
-func (c *Core) snapshotRate() int { return cmp.Or(c.allowance.SnapshotRate, c.settings.SnapshotRate) }
 
 // logShare returns what the last measurement says about this replica's part of a shared log. A compaction
 // outdates that.
@@ -230,7 +176,7 @@ func (d *Driver) logShare() proto.LogShare {
 // is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
 // shows otherwise, because a compaction may free little.
 func (d *Driver) exceedsLogShare() bool {
-	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing || d.core.room.isAtCeiling()
+	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing || d.room.isAtCeiling()
 	return isFull && d.isBoundByLogShare()
 }
 
@@ -240,3 +186,16 @@ func (d *Driver) isBoundByLogShare() bool { return d.couldCompact() && !d.mustGr
 // mustGrowLog reports whether the log must reach some later entry before it can be compacted: the end of a restore, or
 // what a repaired state machine has kept.
 func (d *Driver) mustGrowLog() bool { return d.core.configuration.Restore.IsUnderWay() || d.isAhead() }
+
+// yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
+// The follower keeps what has arrived.
+func (d *Driver) yieldStuckTransfer(now time.Duration, p *follower) {
+	c := d.core
+	t, timeout := p.transfer, c.settings.ElectionTimeout
+	if t == nil || !d.isHosted || t.busy {
+		return
+	}
+	if now >= p.contact+timeout || p.lastError != "" && now >= max(t.since, t.answered)+2*timeout || p.otherDisk || p.removed {
+		d.step(now, TransferAbandoned{To: p.id, RetryAt: now + timeout})
+	}
+}

@@ -120,7 +120,7 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 			r.measure(0, c.wasFull...)
 			r.pass(2 * heartbeatInterval)
 			r.measure(512<<10, "c", "c") // the first may not show its snapshot
-			require.False(t, r.core("c").room.isFull)
+			require.False(t, r.driver("c").room.isFull)
 			r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 20, Lacking: c.lacking})
 			r.node("a").driver.budget.lacked = c.lacked
 			r.measure(0, "a")

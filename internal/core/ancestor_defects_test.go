@@ -12,7 +12,7 @@ import (
 
 // 1: a candidate of an earlier term gets the vote, whatever its log.
 func TestSeedDefect01VoteForAnEarlierTermOrAShorterLog(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 3", term: 5, vote: "c"})
+	r := following(t, nodeState{log: "1 1 3", term: 5, vote: "c"})
 	require.False(t, r.askVote("a", "b", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 4}).VoteGranted)
 	require.Equal(t, proto.NodeID("c"), r.core("b").votedFor)
 	require.False(t, r.askVote("a", "b", proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 2}).VoteGranted, "a longer log of an earlier term")
@@ -48,7 +48,7 @@ func TestSeedDefect02VotesOutliveTheirElection(t *testing.T) {
 
 // 3: a heartbeat of any term succeeds, and sets the term back.
 func TestSeedDefect03HeartbeatOfLowerTerm(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 5})
+	r := following(t, nodeState{log: "1 1", term: 5})
 	response := r.askHeartbeat("a", "b", proto.Heartbeat{Term: 4, Commit: 2})
 	require.Equal(t, proto.Term(5), response.Term, "which ends a's leadership")
 	require.Equal(t, proto.Term(5), r.core("b").currentTerm)
@@ -59,7 +59,7 @@ func TestSeedDefect03HeartbeatOfLowerTerm(t *testing.T) {
 // 4: heartbeats carry what was known at the election, and uncommitted entries
 // as committed.
 func TestSeedDefect04HeartbeatsCarryWhatIsCommittedNow(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2, commit: 1})
+	r := following(t, nodeState{log: "1 1", term: 2, commit: 1})
 	r.appoint("b")
 	r.finishWrite("b")
 	require.Zero(t, takeSent[*proto.Heartbeat](r, "b", "a")[0].Commit)
@@ -121,7 +121,7 @@ func TestSeedDefect07ManyCommandsOneAfterAnother(t *testing.T) {
 // 8: several entries in one message end in one slot, the rest stays, and the
 // commit index moves one by one.
 func TestSeedDefect08ManyEntriesInOneMessage(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2 2 2 2 2 2", term: 3})
+	r := following(t, nodeState{log: "1 1 2 2 2 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 3 3 3", 3), LeaderCommit: 5})
 	require.Equal(t, proto.Index(5), response.Match)
 	require.Equal(t, "1 1 3 3 3", r.terms("b"))

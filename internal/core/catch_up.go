@@ -43,8 +43,8 @@ func (u *catchUp) restart(now time.Duration, c *Core, pause time.Duration) {
 // checkCatchUp sets u.isReady. The error says why the learner cannot catch up.
 func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
-	p := c.peer(u.id)
-	u.noteProgress(now, c, p)
+	p := d.follower(u.id)
+	u.noteProgress(now, d, p)
 	isBehind := p.match < u.target || p.answered <= u.heartbeat
 	switch took := now - u.since; {
 	case p.otherDisk:
@@ -71,12 +71,12 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 
 // noteProgress records when a learner gets further. The time in which there is no snapshot to send does
 // not count against it.
-func (u *catchUp) noteProgress(now time.Duration, c *Core, p *progress) {
+func (u *catchUp) noteProgress(now time.Duration, d *Driver, p *follower) {
 	received := uint64(p.match)
 	if p.transfer != nil {
 		received += p.transfer.next
 	}
-	if received != u.received || p.transfer == nil && c.lacksCompacted(p) {
+	if received != u.received || p.transfer == nil && d.lacksCompacted(p) {
 		u.received, u.receivedAt = received, now
 	}
 }

@@ -98,7 +98,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 		err = cmp.Or(c.checkWorking(now, next), c.checkSnapshotsAvailable(now, next))
 	}
 	if err == nil {
-		err = c.checkUnderstood(now, next)
+		err = d.checkUnderstood(now, next)
 	}
 	return next, err
 }
@@ -154,7 +154,6 @@ func (d *Driver) advanceMembership(now time.Duration) {
 	}
 	d.reconcile(now)
 	r.observations = slices.DeleteFunc(r.observations, func(o observation) bool { return d.finishObservation(now, o) })
-	d.forgetLearned()
 }
 
 // finishChange ends the wait for a change once its last configuration is committed.

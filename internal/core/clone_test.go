@@ -76,7 +76,7 @@ func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 				return
 			}
 			require.Equal(t, hashes[n.id], inside.Digest(clones[n.id]), "seed %d: stepping the original changed the clone", seed)
-			clones[n.id].core.electionDeadline = s.wait
+			clones[n.id].core.timer.deadline = s.wait
 			before := inside.Digest(n.driver)
 			require.Equal(t, describe(out), describe(clones[n.id].Advance(s.now, s.events, s.batches)), "seed %d", seed)
 			require.Equal(t, before, inside.Digest(n.driver), "seed %d: stepping the clone changed the original", seed)

@@ -39,24 +39,27 @@ func (n *commitNotice) noteCommit(now time.Duration) {
 
 // expectWaiters makes notices prompt for an election timeout. A member that forwards reads or commands waits
 // until it has applied them.
-func (c *Core) expectWaiters(now time.Duration) {
-	c.notice.promptUntil = now + c.settings.ElectionTimeout
-	if c.notice.isBusy {
-		c.releaseNotice()
+func (d *Driver) expectWaiters(now time.Duration) {
+	c := d.core
+	d.notice.promptUntil = now + c.settings.ElectionTimeout
+	if d.notice.isBusy {
+		d.releaseNotice()
 	}
 }
 
-func (c *Core) releaseNotice() {
-	c.notice.index, c.notice.dueAt, c.notice.isBusy = c.commitIndex, 0, false
+func (d *Driver) releaseNotice() {
+	c := d.core
+	d.notice.index, d.notice.dueAt, d.notice.isBusy = c.commitIndex, 0, false
 }
 
 // scheduleNotice ends a batch of steps. It lets the next one send the commit index, or withholds it.
-func (c *Core) scheduleNotice(now time.Duration) {
-	switch n := &c.notice; {
+func (d *Driver) scheduleNotice(now time.Duration) {
+	c := d.core
+	switch n := &d.notice; {
 	case n.index == c.commitIndex:
 	case !n.isBusy || n.index < c.configuration.Index || c.handover != nil:
-		c.releaseNotice()
+		d.releaseNotice()
 	case n.dueAt == 0:
-		n.dueAt = now + c.noticeDelay()
+		n.dueAt = now + d.noticeDelay()
 	}
 }

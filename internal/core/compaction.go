@@ -359,7 +359,7 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
 	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
 	upTo, keep = d.boundsWhileFull(now, upTo, keep, covered)
-	if b := &d.core.spare; b.dueAt > 0 { // followers have had no chance to get these entries
+	if b := &d.spare; b.dueAt > 0 { // followers have had no chance to get these entries
 		keep = min(keep, b.first-1)
 	}
 	if d.core.withholdsState() && len(p.waiters) == 0 { // it can give a lagging voter only entries

@@ -30,8 +30,8 @@ func DescribeComparison(r proto.Comparison) string {
 	}
 }
 
-// comparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
-const comparisonMark = "compare"
+// markBytes is the size of the entry of a mark.
+var markBytes = len(proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark)))
 
 // ChecksumSource says where the checksums of a state machine come from.
 type ChecksumSource uint8
@@ -87,7 +87,7 @@ func (d *Driver) isComparisonDue(now time.Duration) bool {
 
 func (d *Driver) nextComparison() time.Duration {
 	interval := min(d.settings.CompareInterval, Never/2)
-	if d.core.recompare {
+	if d.recompare {
 		interval = min(interval, 10*d.core.settings.ElectionTimeout)
 	}
 	return d.comparison.since + interval
@@ -98,7 +98,7 @@ func (d *Driver) owesComparison() bool {
 	c := d.core
 	hasMissed := func(r followerRest) bool { return r.state == agreed && d.comparison.sums[r.id].Index < c.marked }
 	isIncomplete := d.comparison.sums[c.settings.ID].Index < c.marked || slices.ContainsFunc(d.sleep.leading.peers, hasMissed)
-	return d.comparison.source != NoChecksums && len(c.peers) > 0 && (c.marked != c.log.Last() || c.recompare || c.hasNewState || isIncomplete)
+	return d.comparison.source != NoChecksums && len(d.followers) > 0 && (c.marked != c.log.Last() || d.recompare || d.hasNewState || isIncomplete)
 }
 
 // advanceComparison does what is due by time.
@@ -107,10 +107,14 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	if p.source == NoChecksums {
 		return
 	}
+	if c.withholdsState() { // a comparison may clear it
+		d.recompare = d.recompare || slices.ContainsFunc(d.followers, func(p *follower) bool {
+			return d.lacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk && now < p.contact+c.settings.ElectionTimeout
+		})
+	}
 	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, raftlog.RunOverhead) == nil {
-		d.step(now, commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
-		c.marked, p.since, c.recompare = c.log.Last(), now, false
-		c.hasNewState = false
+		d.append(now, markBytes, markProposed{})
+		p.since, d.recompare, d.hasNewState = now, false, false
 	}
 	if p.waitUntil > 0 && now >= p.waitUntil {
 		p.waitUntil = 0
@@ -118,11 +122,11 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	}
 }
 
-// updateDiverged passes the members that are known to differ to the core. It drops those that were removed or
+// updateDiverged lists the members that are known to differ. It drops those that were removed or
 // replaced since.
 func (d *Driver) updateDiverged() {
 	c, r := d.core, &d.comparison.result
-	if c.diverged = nil; len(r.Differing) == 0 && !c.IsDiverged() {
+	if d.diverged = nil; len(r.Differing) == 0 && !c.IsDiverged() {
 		return
 	}
 	isGone := func(id proto.NodeID) bool {
@@ -132,7 +136,7 @@ func (d *Driver) updateDiverged() {
 	if slices.ContainsFunc(r.Differing, isGone) {
 		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
 	}
-	c.diverged = d.comparisonResult().Differing
+	d.diverged = d.comparisonResult().Differing
 }
 
 // comparisonResult returns the last result, with this node among the differing exactly if its record
@@ -183,11 +187,6 @@ func (d *Driver) scheduleChecksum(now time.Duration) bool {
 	return true
 }
 
-// wasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
-func (c *Core) wasMemberAt(index proto.Index) bool {
-	return c.knowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
-}
-
 // learnSource records what the first view shows.
 func (p *comparison) learnSource(view proto.SnapshotView) {
 	if p.source != UnknownChecksum || view == nil {
@@ -229,10 +228,10 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 // sendSum sends this node's checksum to a member, with what this node has found about that member.
 func (d *Driver) sendSum(to proto.NodeID, own proto.StateChecksum) {
 	c := d.core
-	own.ReceiverDiffersAt = c.differsAt(to)
+	own.ReceiverDiffersAt = d.differsAt(to)
 	call := &proto.ForwardRequest{Header: c.header(to, c.configuration.Disk(to)), Kind: proto.ForwardChecksum, Payload: own.Marshal()}
 	d.work.Requests = append(d.work.Requests,
-		Request{To: to, Message: call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
+		Request{To: to, Message: call, Term: c.currentTerm, Timeout: 2 * c.settings.ElectionTimeout})
 }
 
 // handleChecksum records the checksum of a member, and answers with the latest of this node.
@@ -295,11 +294,11 @@ func (d *Driver) evaluateChecksums(now time.Duration) {
 	}
 	found := findings{}
 	for _, id := range o.Differing {
-		if found[id] = c.findings[id]; slices.Contains(o.outvoted, id) {
+		if found[id] = d.findings[id]; slices.Contains(o.outvoted, id) {
 			found[id] = o.Index
 		}
 	}
-	p.result, p.waitUntil, c.findings = o.Comparison, 0, found
+	p.result, p.waitUntil, d.findings = o.Comparison, 0, found
 	if slices.Contains(o.outvoted, self) {
 		d.noteDiffering(now, o.Index)
 	} else if slices.Contains(o.confirmed, self) {

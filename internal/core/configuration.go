@@ -211,3 +211,8 @@ func (c *Core) memberDisks() []proto.Contact {
 	}
 	return roster
 }
+
+// wasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
+func (c *Core) wasMemberAt(index proto.Index) bool {
+	return c.knowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
+}

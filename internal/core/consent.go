@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -95,14 +96,19 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && c.mayBeCalledSoon(first.IsVoter):
-		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.host.Unasked)
+	case c.learned.Consent.Attempt == 0 && mayBeCalledSoon(c.conditions.Unheard, first.IsVoter):
+		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
 	isFirst = first.Members[0].ID == id
 	if first.Origins[id].Disk != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
 		call.Step = proto.FoundAsk
 	}
 	return call, isFirst, nil
+}
+
+// mayBeCalledSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
+func mayBeCalledSoon(unheard []proto.NodeID, isFounder func(proto.NodeID) bool) bool {
+	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isFounder(id) })
 }
 
 // foundByConsent begins the log with the configuration that this node has consented to. That names the disks, so
@@ -119,19 +125,4 @@ func (c *Core) foundByConsent(now time.Duration) {
 		c.beganAlone, c.learned.IsAlone = true, true
 	}
 	c.info("found cluster", "", "all have consented: %s", c.configuration)
-}
-
-// FoundersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
-type FoundersNamed struct{ Members []proto.Member }
-
-func (FoundersNamed) isEvent() {}
-
-func (a *addresses) recordFounders(members []proto.Member) {
-	if len(a.founders) > 2*proto.MaxContacts || a.founders == nil {
-		a.founders = map[proto.NodeID]string{}
-	}
-	for _, m := range members {
-		a.changed = a.changed || a.founders[m.ID] != m.Address
-		a.founders[m.ID] = m.Address
-	}
 }

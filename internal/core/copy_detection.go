@@ -120,3 +120,11 @@ func (c *Core) checkName(request proto.PeerRequest) error {
 	}
 	return nil
 }
+
+// keepFirstName records the cluster name that a disk is about to give up, if that is the first. The fingerprint is a
+// hash of the name at the founding, so Node.Found needs it to recognize its list.
+func (c *Core) keepFirstName() {
+	if l := &c.learned; l.FirstName == "" && l.LastUse.Cluster != c.settings.Cluster && !c.isNew() {
+		l.FirstName = l.LastUse.Cluster // recordName has it saved
+	}
+}

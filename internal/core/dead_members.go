@@ -13,18 +13,18 @@ import (
 
 // isDead reports whether a member has not answered this leader for RemoveDeadAfter. Time in which this process was
 // paused does not count.
-func (d *Driver) isDead(now time.Duration, p *progress) bool {
+func (d *Driver) isDead(now time.Duration, p *follower) bool {
 	return !p.removed && p.disk != proto.AwaitedDisk && now >= d.deadAt(p)
 }
 
-func (d *Driver) deadAt(p *progress) time.Duration {
-	return max(p.contact, d.core.awakeSince) + min(max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout), Never/2)
+func (d *Driver) deadAt(p *follower) time.Duration {
+	return max(p.contact, d.awakeSince) + min(max(d.settings.RemoveDeadAfter, d.core.settings.ElectionTimeout), Never/2)
 }
 
 // deadMembers returns the members that are to be removed. A replacement may have the address of one of them, and
 // must become a learner before the swap.
 func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
-	for _, p := range d.core.peers {
+	for _, p := range d.followers {
 		if d.settings.RemoveDeadAfter > 0 && d.isDead(now, p) {
 			dead = append(dead, p.id)
 		}
@@ -32,27 +32,14 @@ func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
 	return dead
 }
 
-// displacedMembers returns the members whose address was given to a later member. A new leader does not know yet
-// that they are dead.
-func displacedMembers(c proto.Configuration) (ids []proto.NodeID) {
-	for _, m := range c.Members {
-		if slices.ContainsFunc(c.Members, func(other proto.Member) bool {
-			return other.ID != m.ID && other.Address == m.Address && c.Origins[other.ID].Added >= c.Origins[m.ID].Added
-		}) {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
-}
-
 func (d *Driver) removeDeadLearner(now time.Duration) {
 	c := d.core
 	if d.settings.RemoveDeadAfter == 0 {
 		return
 	}
-	i := slices.IndexFunc(c.peers, func(p *progress) bool { return d.isDead(now, p) && !c.configuration.Slot(p.id).HoldsVote() })
+	i := slices.IndexFunc(d.followers, func(p *follower) bool { return d.isDead(now, p) && !c.configuration.Slot(p.id).HoldsVote() })
 	if i >= 0 {
-		_ = d.tryRemoval(now, ChangeRequested{}, c.peers[i])
+		_ = d.tryRemoval(now, ChangeRequested{}, d.followers[i])
 	}
 }
 
@@ -62,13 +49,13 @@ func (d *Driver) removeDeadLearner(now time.Duration) {
 // A member that gets its own vote back replaces no voter.
 func (d *Driver) promoteOrSwap(now time.Duration, u *catchUp, s proto.Slot, promotion ChangeRequested) (err error) {
 	c := d.core
-	silent := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool {
+	silent := slices.DeleteFunc(slices.Clone(d.followers), func(p *follower) bool {
 		return p.answered > u.heartbeat || p.removed || !c.configuration.Slot(p.id).HoldsVote()
 	})
 	if len(silent) == 0 || s.HoldsVote() {
 		return d.tryChange(now, promotion, nil)
 	}
-	slices.SortStableFunc(silent, func(a, b *progress) int { return cmp.Compare(a.contact, b.contact) })
+	slices.SortStableFunc(silent, func(a, b *follower) int { return cmp.Compare(a.contact, b.contact) })
 	for _, p := range silent {
 		if !d.isDead(now, p) {
 			return nil
@@ -81,7 +68,7 @@ func (d *Driver) promoteOrSwap(now time.Duration, u *catchUp, s proto.Slot, prom
 }
 
 // tryRemoval makes a change together with the removal of a dead member.
-func (d *Driver) tryRemoval(now time.Duration, e ChangeRequested, dead *progress) error {
+func (d *Driver) tryRemoval(now time.Duration, e ChangeRequested, dead *follower) error {
 	c := d.core
 	before := c.configuration.Index
 	e.Changes = append(slices.Clip(e.Changes), proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: dead.id}})

@@ -48,16 +48,16 @@ func (d *Driver) Deferrable() Deferrable {
 	if c.role != proto.Leader {
 		return Deferrable{Applied: isApplying && c.isWriting}
 	}
-	if !c.notice.isBusy || c.handover != nil || d.ProposalRoom() <= 0 {
+	if !d.notice.isBusy || c.handover != nil || d.ProposalRoom() <= 0 {
 		return Deferrable{}
 	}
 	may := Deferrable{
 		Applied: isApplying && c.settings.Lease == 0, // readers rely on the lease only while all is applied
-		Saved:   c.isWriting && c.writeChangesNothing(),
+		Saved:   c.isWriting && d.writeChangesNothing(),
 	}
-	if c.hasSentAll() {
+	if d.hasSentAll() {
 		may.Acked = proto.EntryID{Index: c.commitIndex, Term: c.currentTerm}
-		may.FirstAck = c.allowance.IsBusy && may.Saved && c.log.Durable() <= c.commitIndex && c.lacksAcks()
+		may.FirstAck = d.allowance.IsBusy && may.Saved && c.log.Durable() <= c.commitIndex && d.lacksAcks()
 	}
 	return may
 }
@@ -75,20 +75,23 @@ func (d *Driver) awaitsApplier() bool {
 
 // writeChangesNothing reports whether the end of a leader's write commits nothing, lets no message leave, and starts
 // no other write.
-func (c *Core) writeChangesNothing() bool {
-	return c.log.IsSubmitted() && c.durableChange == c.lastChange && (c.lacksAcks() || c.storedByMajority(c.log.Submitted()) <= c.commitIndex)
+func (d *Driver) writeChangesNothing() bool {
+	c := d.core
+	return c.log.IsSubmitted() && c.durableChange == c.lastChange && (d.lacksAcks() || c.storedByMajority(c.log.Submitted()) <= c.commitIndex)
 }
 
 // lacksAcks reports whether a commit needs a follower, and none has anything beyond the commit index. That is cheaper to
 // see than a majority.
-func (c *Core) lacksAcks() bool {
-	return len(c.configuration.Incoming) > 1 && !slices.ContainsFunc(c.peers, func(p *progress) bool { return p.match > c.commitIndex })
+func (d *Driver) lacksAcks() bool {
+	c := d.core
+	return len(c.configuration.Incoming) > 1 && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.match > c.commitIndex })
 }
 
 // hasSentAll reports whether no entry waits for room in a follower's window.
-func (c *Core) hasSentAll() bool {
-	for _, p := range c.peers {
-		if p.probing || p.next <= c.log.Last() && !c.awaitsSpareBatch(p) {
+func (d *Driver) hasSentAll() bool {
+	c := d.core
+	for _, p := range d.followers {
+		if p.probing || p.next <= c.log.Last() && !d.awaitsSpareBatch(p) {
 			return false
 		}
 	}

@@ -28,7 +28,7 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 			r.acknowledge("a", "c", d.core.log.Last())
 		},
 		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
-		"no command may follow":  func(r *rig, d *Driver) { d.core.expectWaiters(r.now) },
+		"no command may follow":  func(r *rig, d *Driver) { d.expectWaiters(r.now) },
 	} {
 		r, d := writingLeader(t)
 		require.True(t, d.Deferrable().Saved, name)

@@ -103,42 +103,7 @@ func (d *Driver) askForDisk(id proto.NodeID, number proto.Index) {
 	if s := c.configuration.Slot(id); s.IsVacant && d.searchOf(id).number == number {
 		question.Added = s.Generation
 	}
-	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm, role: c.role})
-}
-
-// handleDiskQuery answers a leader that is about to add this node. Only here the names of the
-// clusters are compared, because a node that waits to be added has no fingerprint.
-func (d *Driver) handleDiskQuery(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
-	c, h := d.core, r.Header
-	joins := c.settings.Fingerprint == [16]byte{}
-	if joins {
-		h.Fingerprint = [16]byte{}
-	}
-	h.Disk = c.settings.Incarnation
-	err := c.checkHeader(h)
-	if own, asks := c.settings.Cluster, r.Cluster; err == nil && joins && proto.NamesDiffer(own, asks) {
-		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, c.settings.ID, own, h.From, asks)
-	}
-	if err == nil {
-		if joins && c.learned.AskedBy != r.Fingerprint {
-			c.learned.NoteAsker(r.Fingerprint)
-			c.noteChange()
-		}
-		c.recordCluster(h.From, proto.ListedMembers(r))
-		c.abandonFounding(r.Header, proto.ListedMembers(r))
-		if r.Added > 0 && c.configuration.Index == 0 { // the vacancy may be for a disk that is lost too
-			d.noteMissed(now)
-			d.recordCallingLeader(r.Header, r.Address, r.Cluster == c.settings.Cluster)
-		}
-	}
-	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
-		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
-	}
-	if err != nil {
-		d.refuse(now, h.From, respond, err)
-		return
-	}
-	c.answerVote(respond, &proto.VoteResponse{PreVote: true})
+	d.work.Requests = append(d.work.Requests, Request{To: id, Message: question, Term: c.currentTerm})
 }
 
 // diskInAnswer returns the disk that a node has named, or why it cannot be added.
@@ -202,7 +167,7 @@ func (d *Driver) hasMoved(q *diskQuery, id proto.NodeID) bool {
 // hasTriedAddress reports whether a question has gone to the address that a query names. A host stays at the address
 // of its other groups until calls have failed there, for up to two election timeouts, and may then try a third one.
 func (d *Driver) hasTriedAddress(now time.Duration, q *diskQuery) bool {
-	return !d.core.isHosted || now >= q.began+5*d.core.settings.ElectionTimeout
+	return !d.isHosted || now >= q.began+5*d.core.settings.ElectionTimeout
 }
 
 // endDiskQuery forgets a query, and with it the addresses of its newcomers.

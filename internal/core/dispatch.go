@@ -8,22 +8,26 @@ import (
 
 // Each switch here asserts its last type, so a message without a rule panics with the name of its type.
 
-// handleRequest dispatches a request to its rule.
-func (c *Core) handleRequest(now time.Duration, e *RequestReceived) {
+// handleRequest dispatches a request to its rule. It returns the response to entries or to a heartbeat, unless that is an error.
+func (c *Core) handleRequest(now time.Duration, e *RequestReceived) proto.PeerResponse {
 	switch r := e.Request.(type) {
 	case *proto.VoteRequest:
 		c.handleVoteRequest(now, r, e.Respond)
 	case *proto.Heartbeat:
 		c.handleHeartbeat(now, r, e.Respond)
+		return c.held.replies[len(c.held.replies)-1].response
 	case *proto.AppendEntries:
+		before := len(c.held.appendReplies)
 		c.handleAppendEntries(now, r, e.Respond)
+		if len(c.held.appendReplies) > before {
+			return c.held.appendReplies[before].response
+		}
 	case *proto.InstallSnapshot:
 		c.handleInstallSnapshot(now, proto.SnapshotChunk{Request: r, Respond: e.Respond})
-	case *proto.ForwardRequest:
-		c.handleFoundCall(now, r, e.Respond)
 	default:
 		c.handleTimeoutNow(now, r.(*proto.TimeoutNow), e.Respond)
 	}
+	return nil
 }
 
 // handleAnswer dispatches a response by the type of its request.

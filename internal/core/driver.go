@@ -7,22 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Driver is the deterministic layer between the core and the goroutines of a node. It checks
-// incoming messages, holds back outgoing ones until what they promise is durable, and tracks the
-// callers that wait. It hands out at most one write and one task for the applier at a time. Like
+// Driver is the deterministic layer between the core and the goroutines of a node. It decides what is
+// preferable, and tracks the callers that wait. It hands out at most one write and one task for the applier at a time. Like
 // the core it is stepped, by [Driver.Advance]. It has no goroutine and no channel.
 type Driver struct {
 	core     *Core
 	verify   bool // check invariants after every step
 	settings DriverSettings
-
-	// Messages that wait until their promise is durable, each list in order. See [Driver.release].
-	appendReplies []reply
-	replies       []reply
-	requests      []Request
 
 	waiting       []WaitingRun  // callers whose proposals are in this leader's log, by index
 	applied       proto.Index   // after a repair it is ahead of the log for a while
@@ -31,7 +26,7 @@ type Driver struct {
 	applyingSince time.Duration // when it got that
 	handedOut     proto.Index   // the last entry given to the applier; callers may get their results before applied says so
 
-	holdsCalls bool // calls wait until this node leads, see [Core.isAboutToLead]
+	holdsCalls bool // calls wait until this node leads, see [Driver.isAboutToServe]
 
 	// A leader may consent to a repair of this node at any moment, or has done so. The node reports a penalty
 	// meanwhile, so that no leader withdraws the consent.
@@ -52,6 +47,25 @@ type Driver struct {
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise
 
+	tenure                            // zero unless this node leads
+	attempts map[string]time.Duration // when it last gave up leadership, by the name of the reason
+
+	isHosted  bool
+	allowance Allowance // zero without a host
+	host      HostState // likewise
+	place     electionPlace
+	order     order
+
+	penalty      penalty // of this node
+	leaderCommit leaderCommit
+	version      versionDigest // of this node
+	supported    supportReport
+
+	diverged         []proto.NodeID // members whose state is known to differ
+	findings         findings
+	divergenceReport divergenceReport // the latest, in a heartbeat or in an answer to one
+
+	room            room
 	sleep           sleep
 	backlog         backlog
 	survey          clusterSurvey
@@ -85,6 +99,9 @@ type DriverSettings struct {
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration
+	DiskStallLimit    time.Duration
+	SnapshotRate      int  // bytes per second to one follower
+	Balances          bool // leadership goes to the voter with the first rank
 
 	Checksums        ChecksumSource
 	CompareInterval  time.Duration
@@ -153,6 +170,7 @@ func (w WaitingRun) last() proto.Index { return w.First + proto.Index(len(w.Prop
 // Work is what one call of Advance asks the goroutines to do.
 type Work struct {
 	ImmediateEffects
+	Messages
 	Peers             map[proto.NodeID]string // the addresses of other nodes; nil: unchanged
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
@@ -161,9 +179,7 @@ type Work struct {
 	Piece             *RestoreCall // whose next piece is to be read
 	Room              RoomWork
 	DamagedReads      []Event // for followers; this leader is to hand over because of them, see [ReadDamaged]
-	Requests          []Request
 	Notices           []proto.RoutedNotice
-	Replies           []reply
 	Failed            []FailedRun
 	Outcomes          []waitOutcome
 	SlowReadNotifiers []func() // notify readers that their reads are slow
@@ -218,32 +234,6 @@ func FailAll(runs []FailedRun, end func(Caller, error)) {
 	}
 }
 
-// The events of the driver, in addition to those of the core.
-type (
-	// EntriesApplied reports that the state machine has applied the entries of the current task up to Index.
-	EntriesApplied struct {
-		Index proto.Index
-		Bytes int  // of applied entries that no earlier event has counted
-		Done  bool // the whole task is applied
-	}
-	// SnapshotRestored reports that the state machine has restored a snapshot.
-	SnapshotRestored struct {
-		ID      proto.EntryID
-		Size    uint64
-		SyncErr error // why a DurableStateMachine has not made it durable
-	}
-	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
-	PartialRemoved struct{}
-	// ScrubDone reports the end of a pass over the files.
-	ScrubDone struct{ Damage error }
-	// RepairAsked sets Driver.asksForRepair.
-	RepairAsked struct{ IsUnderWay bool }
-	// ConsentWithheld reports that a member has asked for a repair while this leader withholds its state.
-	ConsentWithheld struct{}
-	// NodeFailed reports an error of a goroutine that stops the node.
-	NodeFailed struct{ Err error }
-)
-
 // NewDriver returns a driver for a core.
 func NewDriver(c *Core, settings DriverSettings) *Driver {
 	d := &Driver{
@@ -252,9 +242,14 @@ func NewDriver(c *Core, settings DriverSettings) *Driver {
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		admission: admission{granted: math.MaxInt64},
 	}
-	c.version = digestOf(settings.Version)
-	d.holdsCalls = c.isAboutToLead(0) || d.isAboutToFound(0)
+	d.version = digestOf(settings.Version)
+	d.holdsCalls = d.isAboutToServe(0)
 	return d
+}
+
+// isAboutToServe reports whether this node is about to lead. It holds calls until then, because no other node could take them.
+func (d *Driver) isAboutToServe(now time.Duration) bool {
+	return (d.core.isAboutToLead(now) || d.isAboutToFound(now)) && !d.diskHangs(now, d.core.settings.ElectionTimeout)
 }
 
 // Advance handles the events in order, then the time that has passed, then the batches of
@@ -266,13 +261,14 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 		d.handle(now, event)
 	}
 	d.advanceReadiness(now)
-	d.resumeTransfer(now) // before the core hands over by priority
-	d.step(now, tick{})
-	d.holdsCalls = d.holdsCalls && (d.core.isAboutToLead(now) || d.isAboutToFound(now))
+	d.resumeTransfer(now)
+	d.tick(now)
+	d.holdsCalls = d.holdsCalls && d.isAboutToServe(now)
 	for _, b := range batches {
 		d.propose(now, b)
 	}
 	d.advanceAdmission(now)
+	d.considerHandover(now)
 	d.advanceRescue(now)
 	d.advanceRoom(now)
 	d.advanceMembership(now)
@@ -281,17 +277,11 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.advanceReads(now)
 	d.askForCommit(now)
 	d.advanceSurvey(now)
+	d.renewSupportReport()
 	d.advanceComparison(now)
 	d.finishResolutions(now)
 	d.advanceSleep(now)
-	d.core.recordName()
-	effects := d.core.finish(now)
-	d.releasePlace(now)
-	d.collect(effects)
-	if batch, ok := d.core.nextWrite(now); ok {
-		d.work.Save = placed(&d.spareSave, batch)
-	}
-	d.release()
+	d.finish(now)
 	d.work.Peers = d.UpdateAddresses()
 	if !d.applying {
 		d.applyingSince = now
@@ -299,27 +289,72 @@ func (d *Driver) Advance(now time.Duration, events []Event, batches []*CommandBa
 	d.schedule(now)
 	d.setSleepAlarm(now)
 	d.evictNeedless()
-	d.core.log.Evict(d.cacheBytes(), d.applied)
+	d.core.evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
 	out := d.work
 	d.work = Work{}
 	return out
 }
 
+// tick lets the core do what is due by time.
+func (d *Driver) tick(now time.Duration) {
+	d.place.isWanted = false
+	if now >= d.core.heartbeatDue {
+		d.limitFollowers(now)
+	}
+	d.step(now, tick{})
+	if d.notice.dueAt > 0 && now >= d.notice.dueAt {
+		d.releaseNotice()
+	}
+}
+
+// finish ends a batch of steps, and takes over what the core wants written and sent.
+func (d *Driver) finish(now time.Duration) {
+	c := d.core
+	for _, p := range d.followers {
+		d.yieldStuckTransfer(now, p)
+	}
+	d.advanceSpareBatch(now)
+	d.limitFollowers(now)
+	c.setConditions(d.conditions(now))
+	d.work.ImmediateEffects = c.finish(now)
+	if c.role == proto.Leader {
+		d.scheduleNotice(now)
+	}
+	if d.work.Campaigns {
+		d.takePlace(now)
+	}
+	d.releasePlace(now)
+	d.compaction.isAwaited = d.work.WantsSnapshot
+	if batch, ok := c.nextWrite(now); ok {
+		d.work.Save = placed(&d.spareSave, batch)
+	}
+	c.release(&d.work.Messages)
+	d.writeReports(&d.work.Messages)
+}
+
 // Deadline returns when the driver must be advanced at the latest.
 func (d *Driver) Deadline() time.Duration {
-	next := d.sleep.alarm
-	if d.isUnused() {
-		next = Never
-	} else if !d.sleep.isAsleep {
-		next = d.core.deadline()
+	next := earliest(d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline(), d.diskQueryDeadline())
+	switch {
+	case d.isUnused():
+		return next
+	case d.sleep.isAsleep:
+		return min(next, d.sleep.alarm)
+	default:
+		return min(next, d.core.deadline(), earliest(d.notice.dueAt, d.spare.dueAt, d.placeDeadline()))
 	}
-	for _, at := range [...]time.Duration{d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline(), d.diskQueryDeadline()} {
+}
+
+// earliest returns the first of the times that are not 0, or Never.
+func earliest(times ...time.Duration) time.Duration {
+	first := Never
+	for _, at := range times {
 		if at > 0 {
-			next = min(next, at)
+			first = min(first, at)
 		}
 	}
-	return next
+	return first
 }
 
 // Reuse takes back the work that Advance returned, once it is carried out. Later work reuses its memory.
@@ -339,31 +374,68 @@ func (d *Driver) Reclaim(w Work) {
 	d.work.Replies = nil
 }
 
-// step passes one event to the core and ends the waits that fail because of it. If verify is set,
-// it checks the invariants.
+// step passes one event to the core.
 func (d *Driver) step(now time.Duration, event Event) {
-	wasLeader, committed := d.core.role == proto.Leader, d.core.commitIndex
-	var before stateSummary
-	if d.verify {
-		before = d.core.summary()
-	}
+	before := d.beginStep(now)
 	d.core.step(now, event)
+	d.endStep(now, &before)
+}
+
+// beforeStep is what endStep needs to know of the state before a step.
+type beforeStep struct {
+	wasLeader bool
+	commit    proto.Index
+	summary   stateSummary // if verify is set
+}
+
+func (d *Driver) beginStep(now time.Duration) beforeStep {
+	c := d.core
+	c.setConditions(d.conditions(now))
+	before := beforeStep{wasLeader: c.role == proto.Leader, commit: c.commitIndex}
 	if d.verify {
-		d.core.checkInvariants()
-		checkStep(before, d.core)
+		before.summary = c.summary()
 	}
-	if wasLeader && d.core.role != proto.Leader {
+	return before
+}
+
+// endStep follows what a step has changed, and ends the waits that fail because of it. If verify is set, it checks the
+// invariants.
+func (d *Driver) endStep(now time.Duration, before *beforeStep) {
+	c := d.core
+	if d.verify {
+		c.checkInvariants()
+		checkStep(before.summary, c)
+	}
+	switch isLeader := c.role == proto.Leader; {
+	case isLeader && !before.wasLeader:
+		d.tenure = tenure{electedAt: now, notice: commitNotice{index: c.commitIndex}}
+		d.updateFollowers()
+	case isLeader:
+		d.updateFollowers()
+		if c.commitIndex > before.commit {
+			d.notice.noteCommit(now)
+			d.chooseSpares()
+		}
+	case before.wasLeader:
 		// Entries that this leader had not committed may or may not survive. The present commit
 		// index does not tell, because the step that ended the leadership may have committed a
 		// successor's entries at these indexes.
-		d.failFrom(committed+1, errLeadershipLost)
-		d.unfinished, d.unfinishedBytes = nil, 0
+		d.failFrom(before.commit+1, errLeadershipLost)
+		d.tenure, d.unfinished, d.unfinishedBytes = tenure{}, nil, 0
 		d.endLeadership(d.notLeader())
 	}
-	d.endReplacedWaits(d.core.log.Compacted().Index)
+	d.endReplacedWaits(c.log.Compacted().Index)
 	if d.verify {
 		d.checkWaiting()
 	}
+}
+
+// append has a leader append entries of that many bytes.
+func (d *Driver) append(now time.Duration, bytes int, proposal Event) {
+	d.addToSpareBatch(now, bytes+raftlog.RunBytes)
+	d.step(now, proposal)
+	d.room.spend(int64(bytes + raftlog.RunOverhead))
+	d.notice.noteCommand(now, d.core.commitIndex, d.noticeDelay())
 }
 
 // checkWaiting panics if a caller waits for an entry that the log does not hold.
@@ -373,109 +445,6 @@ func (d *Driver) checkWaiting() {
 			panic(fmt.Sprintf("raft: invariant broken on %s: callers wait for entries %d to %d of term %d, which are not in its log",
 				d.core.settings.ID, w.First, w.last(), w.Term))
 		}
-	}
-}
-
-// handle handles one event. Events for the core are checked first and then passed on.
-func (d *Driver) handle(now time.Duration, event Event) {
-	switch e := event.(type) {
-	case *RequestReceived:
-		d.receiveRequest(now, e)
-	case *ResponseReceived:
-		d.receiveResult(now, e)
-	case AppendLost:
-		d.noteRefusal(now, e.To, e.Err)
-		d.step(now, event)
-	case SaveDone:
-		d.handleSaveDone(now)
-	case *EntriesApplied:
-		d.applied = e.Index
-		d.applying, d.compaction.fresh = !e.Done, false
-		d.advanceMark(e.Bytes)
-		d.finishBatches()
-	case SnapshotRestored:
-		d.handleRestored(e)
-		d.finishBatches()
-	case EntriesCompacted:
-		d.handleEntriesCompacted(e)
-	case RestoreFailed:
-		d.handleRestoreFailed(now, e.Err)
-	case StateCaptured:
-		d.handleCaptured(now, e)
-	case ChecksumComputed:
-		d.applying = false
-		d.handleChecksumComputed(now, e)
-	case StateSynced:
-		d.handleSynced(now, e)
-	case SnapshotWritten:
-		d.handleSnapshotWritten(now, e)
-	case SnapshotRequested:
-		d.handleSnapshotRequested(e)
-	case BackupRequested:
-		d.compaction.backups = append(d.compaction.backups, e.Target)
-	case ChangeRequested:
-		d.handleChangeRequested(now, e)
-	case ChangeCancelled:
-		d.handleChangeCancelled(e)
-	case DiskRequested:
-		d.handleDiskRequested(now, e)
-	case ObservationRequested:
-		d.handleObservationRequested(now, e)
-	case *IntentAwaited:
-		d.handleIntentAwaited(now, e)
-	case IntentWaitCancelled:
-		d.handleIntentWaitCancelled(e)
-	case RoomMeasured:
-		d.handleRoomMeasured(now, proto.DiskRoom(e))
-	case RoomChanged:
-		d.noteFilesChanged()
-	case NoticeReceived:
-		d.handleNotice(now, proto.RoutedNotice(e))
-	case PeerReturned:
-		d.handlePeerReturned(now, e)
-	case OlderDropped:
-		d.handleOlderDropped(now, e)
-	case SaveRefused:
-		d.handleSaveRefused(e.Batch)
-	case PartialRemoved:
-	case ScrubDone:
-		d.handleScrubDone(e)
-	case ReadDamaged:
-		d.handleReadDamaged(now, e)
-	case JoinAsked:
-		d.handleJoinAsked(e)
-	case AddressInUse:
-		d.addresses.recordInUse(e)
-	case FoundersNamed:
-		d.addresses.recordFounders(e.Members)
-	case RepairAsked:
-		d.asksForRepair = e.IsUnderWay
-	case ConsentWithheld:
-		d.consentWithheldUntil = now + 2*d.core.settings.ElectionTimeout
-	case TransferRequested:
-		d.handleTransferRequested(now, e)
-	case LeaveRequested:
-		d.handleLeaveRequested(now, e)
-	case *ReadWait:
-		d.handleRead(now, e)
-	case ReadCancelled:
-		d.handleReadCancelled(e)
-	case ResolveRequested:
-		d.handleResolveRequested(e)
-	case ResolveCancelled:
-		d.handleResolveCancelled(e)
-	case *RestoreCall:
-		d.handleRestoreCall(e)
-	case RestoreCancelled:
-		d.failRestore(e.Call, e.Cause)
-	case TrialEnded:
-		d.handleTrialEnded(e)
-	case PieceRead:
-		d.handlePieceRead(e)
-	case NodeFailed:
-		_ = d.core.fail(e.Err)
-	default:
-		d.step(now, event)
 	}
 }
 
@@ -516,7 +485,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	if c.role != proto.Leader {
-		c.noteCallerWithoutLeader(now)
+		d.noteCallerWithoutLeader(now)
 		err := &proto.NotLeaderError{Leader: c.leader, Address: d.leaderAddress()}
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
 		return
@@ -529,7 +498,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	first := c.log.Last() + 1
-	d.step(now, commandsProposed{len(b.Proposals), b.Body})
+	d.append(now, len(b.Body), commandsProposed{len(b.Proposals), b.Body})
 	b.Appended = proto.EntryID{Index: first, Term: c.currentTerm}
 	d.waiting = enqueue(d.waiting, WaitingRun{first, c.currentTerm, b.Proposals})
 	d.unfinished = enqueue(d.unfinished, batchSize{c.log.Last(), b.Size()})
@@ -562,82 +531,6 @@ func (d *Driver) failFrom(index proto.Index, cause error) {
 		d.waiting[i].Proposals = w.Proposals[:keep]
 	}
 	d.waiting = slices.DeleteFunc(d.waiting, func(w WaitingRun) bool { return len(w.Proposals) == 0 })
-}
-
-// collect takes over the effects of the core.
-func (d *Driver) collect(e effects) {
-	d.requests = append(d.requests, e.requests...)
-	for _, r := range e.replies {
-		if beat, ok := r.response.(*proto.HeartbeatResponse); ok {
-			beat.Handicap = uint8(d.core.penalty) // only here does it reflect the heartbeat itself
-			beat.DiskFull, beat.Room = d.core.room.isFull, d.core.room.stated()
-		}
-		if _, ok := r.response.(*proto.AppendResponse); ok {
-			d.appendReplies = append(d.appendReplies, r)
-		} else {
-			d.replies = append(d.replies, r)
-		}
-	}
-	d.core.out.requests, d.core.out.replies = cleared(e.requests), cleared(e.replies)
-	d.boundHeldReplies(&d.replies, maxHeldReplies)
-	d.boundHeldReplies(&d.appendReplies, proto.MaxWindow)
-	d.work.ImmediateEffects = e.ImmediateEffects
-	d.compaction.isAwaited = e.wantSnapshot
-}
-
-// maxHeldReplies bounds the replies that wait for the disk. Peers give up and ask again long before a
-// hung disk answers, so the replies would pile up. Replies to AppendEntries have the bound
-// MaxWindow, because a leader may have a whole window under way.
-const maxHeldReplies = 1024
-
-// boundHeldReplies answers the oldest replies with an error if there are more than most.
-func (d *Driver) boundHeldReplies(replies *[]reply, most int) {
-	for n := len(*replies) - most; n > 0; n-- {
-		err := fmt.Errorf("raft: node %s: too many answers wait for its disk", d.core.settings.ID)
-		d.work.Replies = append(d.work.Replies, reply{respond: (*replies)[0].respond, err: err})
-		*replies = (*replies)[1:]
-	}
-}
-
-// release moves the held messages whose [promise] is durable into the work, which sends them. Every message of the
-// core leaves through here, or as a [ReadyAck].
-//
-//   - A request is dropped if the term or this node's role has changed since it was made. For example, a
-//     candidate's request may describe entries that a leader has replaced since.
-//   - A reply of an earlier term is replaced by one that only states the new term, because the peer waits for an
-//     answer.
-//   - Replies to AppendEntries keep their order. Any other message may overtake those that still wait.
-func (d *Driver) release() {
-	c := d.core
-	d.requests = slices.DeleteFunc(d.requests, func(r Request) bool {
-		stale := r.Term != c.currentTerm || r.role != c.role
-		ready := !stale && c.isDurable(r.promise)
-		if ready {
-			d.work.Requests = append(d.work.Requests, r)
-		}
-		return stale || ready
-	})
-	d.replies = slices.DeleteFunc(d.replies, func(r reply) bool {
-		return d.releaseReply(r)
-	})
-	sent := 0
-	for sent < len(d.appendReplies) && d.releaseReply(d.appendReplies[sent]) {
-		sent++
-	}
-	d.appendReplies = slices.Delete(d.appendReplies, 0, sent)
-}
-
-// releaseReply hands out a reply if it may leave. An error is valid in any term.
-func (d *Driver) releaseReply(r reply) bool {
-	c := d.core
-	if r.term != c.currentTerm && r.err == nil {
-		r.response, r.promise = c.staleResponse(r.response), c.promised(0)
-	}
-	if !c.isDurable(r.promise) {
-		return false
-	}
-	d.work.Replies = append(d.work.Replies, r)
-	return true
 }
 
 // schedule gives the applier its next task, one at a time.
@@ -711,12 +604,7 @@ func ClaimWaiting(waiting *[]WaitingRun, index proto.Index) []WaitingRun {
 // commands that are in the log.
 func (d *Driver) Stop(cause error) Work {
 	err := proto.StoppedError(d.core.settings.ID, cause)
-	for _, r := range slices.Concat(d.replies, d.appendReplies) {
-		d.work.Replies = append(d.work.Replies, reply{respond: r.respond, err: err})
-	}
-	for _, e := range d.core.failover.held {
-		d.work.Replies = append(d.work.Replies, reply{respond: e.Respond, err: err})
-	}
+	d.work.Replies = append(d.work.Replies, d.core.refuseAll(err)...)
 	for _, chunk := range d.work.Chunks {
 		d.work.Replies = append(d.work.Replies, reply{respond: chunk.Respond, err: err})
 	}

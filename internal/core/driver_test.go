@@ -37,7 +37,7 @@ func TestLateWriteDoesNotAcknowledgeWhatReplacedIt(t *testing.T) {
 
 // A vote request that waits for the disk does not outlive its candidacy.
 func TestVoteRequestDoesNotOutliveItsCandidacy(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	r.now += electionTimeout / 2
@@ -78,7 +78,7 @@ func TestFailureStopsTheNode(t *testing.T) {
 
 // Answers to entries come in the order of the entries; heartbeats pass them.
 func TestAppendAnswersKeepTheirOrder(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	first := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	second := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2})
@@ -102,13 +102,13 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	for range proto.MaxWindow {
 		r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1})
 	}
-	require.Len(t, d.appendReplies, proto.MaxWindow, "all that the largest window allows")
+	require.Len(t, d.core.held.appendReplies, proto.MaxWindow, "all that the largest window allows")
 	for range 2 * maxHeldReplies {
 		r.ask("c", "b", &proto.Heartbeat{Term: 3})
 		r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1})
 	}
-	require.Len(t, d.replies, maxHeldReplies)
-	require.Len(t, d.appendReplies, proto.MaxWindow)
+	require.Len(t, d.core.held.replies, maxHeldReplies)
+	require.Len(t, d.core.held.appendReplies, proto.MaxWindow)
 }
 
 // Entries that accumulate while a disk hangs are written in bounded pieces.
@@ -142,7 +142,7 @@ func TestWritesAreBounded(t *testing.T) {
 // A candidate's own vote may be durable before its whole log, if that does not fit into one write. Its requests
 // wait for the rest.
 func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	r.timeOut("b")
 	r.node("b").driver.verify = false    // which would copy it all for each step

@@ -3,8 +3,6 @@ package core
 import (
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -12,90 +10,63 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// drawElectionWait returns a random wait from [ElectionTimeout, 2*ElectionTimeout). Each wait is
-// drawn anew, so that nodes that campaigned together do not keep doing so (§3.4).
-//
-// With up to three voters, short waits are likelier than long ones. At most two voters remain when
-// the leader fails. The first of them campaigns about a tenth sooner that way, and they collide so
-// rarely that even the slowest elections are faster. More voters would collide too often.
-func (c *Core) drawElectionWait() time.Duration {
-	timeout := c.settings.ElectionTimeout
-	share := rand.New(&c.random).Float64()
-	if c.configuration.Voters() <= 3 {
-		share *= math.Sqrt(share)
-	}
-	return timeout + time.Duration(share*float64(timeout))
-}
-
-// handleProcessPaused extends the election wait if it ended while this process was paused, because
-// heartbeats from that time may still be unread. It does so only once, since a machine may be slow
-// for long.
-func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
-	if c.role == proto.Leader && e.Late >= c.settings.ElectionTimeout/2 {
-		c.awakeSince = now
-	}
-	if c.role == proto.Leader || c.soleVoter() || now < c.electionDeadline || c.electionDeadline == c.secondWait {
-		return
-	}
-	c.electionDeadline = now + c.drawElectionWait()
-	c.secondWait = c.electionDeadline
-	c.warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
-}
-
-// campaign starts a pre-election, or an election at once if this node alone is a majority. The node forgets its
-// leader even if it does not campaign.
+// campaign follows the end of the election wait (§3.4). It starts a pre-election (§9.6), or an election at once if there is
+// nobody to ask. The node forgets its leader even if it does not campaign.
 func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
-	if !c.mayLead() {
-		c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
-		if c.removed && c.ending == nil && !c.settings.Join {
-			_ = c.fail(c.removedError())
-			return
-		}
-		if c.Counts(c.configuration) && !c.takePlace(now) {
-			return
-		}
-		c.electionDeadline = now + c.drawElectionWait()
-		if c.Counts(c.configuration) { // this node may have moved, and the request tells the others its address
-			c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
-		}
-		return
-	}
-	if c.diskHangs(now, c.settings.ElectionTimeout) {
-		c.electionDeadline = now + c.drawElectionWait()
-		c.info("do not campaign", "", "the election wait is over, but the disk has not answered for %v", c.diskWait(now))
-		return
-	}
-	if c.isInstalling() {
-		c.electionDeadline = now + c.drawElectionWait()
-		c.info("do not campaign", "", "the election wait is over, but a snapshot is taking the place of the log")
-		return
-	}
-	if c.soleVoter() {
+	switch {
+	case !c.mayLead():
+		c.waitWithoutVote(now)
+	case c.obstacle() != "":
+		c.restartTimer(now, usualWait)
+		c.info("do not campaign", "", "the election wait is over, but %s", c.obstacle())
+	case c.soleVoter():
 		c.startElection(now)
-		return
-	}
-	if hadLeader && c.electionPenalty() > noPenalty {
-		// The waits of all other voters end within this time, even if they have received one more heartbeat.
-		c.electionDeadline = max(now+c.settings.ElectionTimeout, c.askedAgainBy) + c.settings.HeartbeatInterval
+	case hadLeader && c.conditions.Reluctance > 0:
+		c.restartTimer(now, reluctantWait)
 		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
-		return
-	}
-	if !c.takePlace(now) {
-		return
-	}
-	if now < c.unanimousUntil && c.currentTerm == FoundingTerm {
+	case !c.getsTurn():
+	case c.hasPreVotesOfFounders(now):
 		c.startElection(now)
-		return
+	default:
+		c.startPreElection(now)
 	}
+}
+
+// obstacle returns why a voter cannot campaign at present, or "".
+func (c *Core) obstacle() string {
+	if c.conditions.Obstacle == "" && c.isInstalling() {
+		return "a snapshot is taking the place of the log"
+	}
+	return c.conditions.Obstacle
+}
+
+// waitWithoutVote is [Core.campaign] for a node that may not lead. One that was removed stops. A learner may have moved, so it
+// asks for pre-votes only to tell the others its address.
+func (c *Core) waitWithoutVote(now time.Duration) {
+	c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
+	switch {
+	case c.removed && c.ending == nil && !c.settings.Join:
+		_ = c.fail(c.removedError())
+	case !c.Counts(c.configuration):
+		c.restartTimer(now, usualWait)
+	case c.getsTurn():
+		c.restartTimer(now, usualWait)
+		c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
+	}
+}
+
+// startPreElection asks whether the voters would grant their votes in the next term (§9.6).
+func (c *Core) startPreElection(now time.Duration) {
 	switch c.role {
 	case proto.Follower:
 		c.info("ask for pre-votes", "", "no leader was heard from for a whole election wait")
 	case proto.Candidate:
 		c.info("ask for pre-votes", "", "the election of term %d was not won", c.currentTerm)
 	}
-	c.becomePreCandidate(now)
+	c.becomePreCandidate()
+	c.restartTimer(now, usualWait)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 
@@ -103,23 +74,23 @@ func (c *Core) campaign(now time.Duration) {
 // its log. The candidate takes this node for a voter, so it may be unable to win without it. This node asks the voters
 // of its own configuration, does not count itself, and hands over once it has committed an entry (§4.2.2).
 //
-// On a host it needs no place, because the candidate has one.
+// It does not wait for its turn, because the candidate has had one.
 func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	isOtherDisk := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
-	if c.role != proto.Follower || c.mayLead() || isOtherDisk || c.ending != nil || c.diskHangs(now, c.settings.ElectionTimeout) {
+	if c.role != proto.Follower || c.mayLead() || isOtherDisk || c.ending != nil || c.conditions.Obstacle != "" {
 		return
 	}
 	c.info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
-	c.becomePreCandidate(now)
+	c.becomePreCandidate()
+	c.restartTimer(now, usualWait)
 	c.postponeStop(now)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 
 // isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
-// its own vote, or whether it resumes leading after a restore. The driver holds calls until then, because no other node
-// could take them.
+// its own vote, or whether it resumes leading after a restore.
 func (c *Core) isAboutToLead(now time.Duration) bool {
-	return c.leader == "" && (c.soleVoter() || now < c.resumption.until) && c.ending == nil && !c.diskHangs(now, c.settings.ElectionTimeout)
+	return c.leader == "" && (c.soleVoter() || now < c.resumption.until) && c.ending == nil
 }
 
 // mayLead reports whether this node is a voter, or was one until a change that is not known to be
@@ -179,7 +150,7 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //     waiting for a timeout and this one is the better candidate, see [Core.yieldToEarlyCandidate].
 //
 // [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
-// cluster, node or disk does not get here: [Driver.acceptsRequest] answers it with an error.
+// cluster, node or disk does not get here: [Core.checkRequest] answers it with an error.
 //
 // The response leaves once the term and the vote are durable. A pre-vote changes neither.
 func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
@@ -214,7 +185,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 			c.noteChange()
 		}
 		c.becomeFollower(now, c.currentTerm, c.leader)
-		c.electionDeadline = now + c.drawElectionWait()
+		c.restartTimer(now, usualWait)
 		c.info("grant vote", r.From, "its log is at least as up-to-date")
 	}
 	c.answerVote(respond, response)
@@ -247,15 +218,6 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 	}
 }
 
-// letAskAgain records that this node has refused a voter only because it is quiet. The voter may have missed the
-// leader's last heartbeat. If this node has a penalty by the time of [Core.campaign], it waits for the voter's next
-// attempt. The quiet period bounds the delay.
-func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
-	if c.role == proto.Follower && c.configuration.IsVoter(r.From) && !c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
-		c.askedAgainBy = now + 2*c.settings.ElectionTimeout
-	}
-}
-
 func (c *Core) refuseVote(r *proto.VoteRequest, respond proto.Responder, refusal proto.VoteRefusal) {
 	if !r.PreVote {
 		c.info("refuse vote", r.From, "%s", aboutThisNode.Replace(refusalReason(refusal, c.leader)))
@@ -281,7 +243,7 @@ func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e
 		c.info("become follower", e.From, "it is in term %d", response.Term)
 		c.becomeFollower(now, response.Term, "")
 		if asking {
-			c.electionDeadline = now // ask again at once, in the new term
+			c.restartTimer(now, noWait) // ask again at once, in the new term
 		}
 		return
 	}
@@ -360,7 +322,7 @@ func (c *Core) countVotes(now time.Duration) {
 		return
 	}
 	if c.role == proto.PreCandidate {
-		if !c.defersElection(now) {
+		if !c.givesWay(now) {
 			c.startElection(now)
 		}
 		return
@@ -375,6 +337,9 @@ func (c *Core) countVotes(now time.Duration) {
 	c.info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
 	c.becomeLeader(now)
 }
+
+// hasAllBallots reports whether all other voters have answered, or have failed to.
+func (c *Core) hasAllBallots() bool { return len(c.ballots) >= c.configuration.Voters()-1 }
 
 // hasVoteOf reports whether a voter has granted its vote or pre-vote. The node's own vote counts
 // once it is durable, if this node counts at all.

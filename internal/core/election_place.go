@@ -22,38 +22,40 @@ type electionPlace struct {
 }
 
 // takePlace reports whether an election may begin. Otherwise the replica turns again once it has a place.
-func (c *Core) takePlace(now time.Duration) bool {
-	p := &c.place
-	p.isWanted, p.isUsed, p.isDecided, p.since = c.allowance.LacksPlace, c.isHosted && !c.allowance.LacksPlace, false, now
+func (d *Driver) takePlace(now time.Duration) bool {
+	p := &d.place
+	p.isWanted, p.isUsed, p.isDecided, p.since = d.allowance.LacksPlace, d.isHosted && !d.allowance.LacksPlace, false, now
 	return !p.isWanted
 }
 
 // placeEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
 // moment, which bounds the rate of hopeless ones.
-func (c *Core) placeEnd() time.Duration {
-	if c.place.isDecided {
-		return c.place.since + drowsyTimeouts*c.settings.ElectionTimeout
+func (d *Driver) placeEnd() time.Duration {
+	c := d.core
+	if d.place.isDecided {
+		return d.place.since + drowsyTimeouts*c.settings.ElectionTimeout
 	}
-	if c.role == proto.Follower || c.role == proto.PreCandidate && len(c.ballots) >= c.configuration.Voters()-1 {
-		return c.place.since + 2*c.settings.HeartbeatInterval
+	if c.role == proto.Follower || c.role == proto.PreCandidate && c.hasAllBallots() {
+		return d.place.since + 2*c.settings.HeartbeatInterval
 	}
-	return c.place.since + c.settings.ElectionTimeout
+	return d.place.since + c.settings.ElectionTimeout
 }
 
 // drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its place.
 const drowsyTimeouts = 3
 
 func (d *Driver) releasePlace(now time.Duration) {
-	c, p := d.core, &d.core.place
+	c, p := d.core, &d.place
 	if !p.isUsed {
 		return
 	}
 	p.isDecided = p.isDecided || c.leader != "" && (c.role != proto.Leader || c.handover == nil && c.committedInTerm())
-	p.isUsed = now < c.placeEnd() && !(p.isDecided && (d.sleep.isAsleep || c.hasWorked() || c.leader == ""))
+	p.isUsed = now < d.placeEnd() && !(p.isDecided && (d.sleep.isAsleep || d.hasWorked() || c.leader == ""))
 }
 
 // hasWorked reports whether the present term has seen commands, changes or reads.
-func (c *Core) hasWorked() bool {
+func (d *Driver) hasWorked() bool {
+	c := d.core
 	last := c.log.Last()
 	if last == c.marked {
 		last--
@@ -62,24 +64,23 @@ func (c *Core) hasWorked() bool {
 }
 
 // noteCallerWithoutLeader lets the group's election pass those that nobody waits for.
-func (c *Core) noteCallerWithoutLeader(now time.Duration) {
-	if c.isHosted {
-		c.place.urgentUntil = now + 2*c.settings.ElectionTimeout
+func (d *Driver) noteCallerWithoutLeader(now time.Duration) {
+	c := d.core
+	if d.isHosted {
+		d.place.urgentUntil = now + 2*c.settings.ElectionTimeout
 	}
 }
 
-// followerDeadline is [Core.deadline] for a node that does not lead.
-func (c *Core) followerDeadline() time.Duration {
-	switch p, f := &c.place, &c.failover; {
-	case p.isWanted && len(f.held) > 0:
-		return f.heldUntil
-	case p.isWanted: // the driver's waits have bounds too
-		return p.since + 2*c.settings.ElectionTimeout
-	case c.role == proto.Candidate && c.unanimousUntil > 0:
-		return f.before(c.unanimousUntil)
-	case p.isUsed:
-		return f.before(min(c.electionDeadline, c.placeEnd()))
+// placeDeadline returns when a node that does not lead has to look after its place, or 0.
+func (d *Driver) placeDeadline() time.Duration {
+	switch c := d.core; {
+	case c.role == proto.Leader:
+		return 0
+	case d.place.isWanted: // the driver's waits have bounds too
+		return d.place.since + 2*c.settings.ElectionTimeout
+	case d.place.isUsed:
+		return d.placeEnd()
 	default:
-		return f.before(c.electionDeadline)
+		return 0
 	}
 }

@@ -52,7 +52,7 @@ func TestRestartedNodeStaysQuiet(t *testing.T) {
 		require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 		r.now++
 		require.True(t, r.askVote("a", "b", request).VoteGranted)
-		require.GreaterOrEqual(t, r.core("b").electionDeadline, electionTimeout, "nor does it campaign before")
+		require.GreaterOrEqual(t, r.core("b").timer.deadline, electionTimeout, "nor does it campaign before")
 	}
 }
 
@@ -63,10 +63,10 @@ func TestVoterWithPenaltyCampaignsLast(t *testing.T) {
 	b := r.core("b")
 	shortest := b.leaderContact + electionTimeout
 	longestOfOthers := b.leaderContact + b.settings.HeartbeatInterval + 2*electionTimeout
-	b.penalty = penaltySlow
+	b.setConditions(Conditions{Reluctance: 1})
 	b.campaign(shortest)
 	require.Equal(t, proto.Follower, b.role)
-	require.GreaterOrEqual(t, b.electionDeadline, longestOfOthers)
+	require.GreaterOrEqual(t, b.timer.deadline, longestOfOthers)
 }
 
 // A pre-vote for an earlier term may have come from a voter whose log has grown
@@ -112,15 +112,15 @@ func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 			r.elect("a")
 			b := r.core("b")
 			shortest := b.leaderContact + electionTimeout
-			b.electionDeadline, r.now = shortest, shortest-1
+			b.timer.deadline, r.now = shortest, shortest-1
 			request := proto.VoteRequest{Term: b.currentTerm + 1, LastLogIndex: b.log.Last() - test.lacks, LastLogTerm: b.log.LastTerm(), PreVote: true}
 			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
-			require.Equal(t, shortest, b.electionDeadline, "a fit voter keeps its deadline")
+			require.Equal(t, shortest, b.timer.deadline, "a fit voter keeps its deadline")
 
-			b.penalty = penaltySlow
+			b.setConditions(Conditions{Reluctance: 1})
 			b.campaign(shortest)
 			require.Equal(t, proto.Follower, b.role)
-			require.Equal(t, test.waits, b.electionDeadline > r.now+2*electionTimeout, "the end of the candidate's longest wait")
+			require.Equal(t, test.waits, b.timer.deadline > r.now+2*electionTimeout, "the end of the candidate's longest wait")
 		})
 	}
 }

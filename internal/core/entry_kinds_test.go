@@ -27,12 +27,12 @@ func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.pass(heartbeatInterval)
-	for _, p := range r.core("a").peers {
+	for _, p := range r.driver("a").followers {
 		require.Equal(t, proto.LastKind, p.lastKind)
 	}
-	require.Equal(t, proto.LastKind, r.core("a").commonKind())
-	r.core("a").peers[1].lastKind = 0
-	require.Equal(t, proto.EntryCloseSession, r.core("a").commonKind())
+	require.Equal(t, proto.LastKind, r.driver("a").commonKind())
+	r.driver("a").followers[1].lastKind = 0
+	require.Equal(t, proto.EntryCloseSession, r.driver("a").commonKind())
 }
 
 // An id with a colon is added only once all members understand it. Further ones need no check.
@@ -40,7 +40,7 @@ func TestAddressesAsIDs(t *testing.T) {
 	r := withJoiners(t, "a b c", "db1:7000 db2:7000")
 	add := func(id proto.NodeID) *decision { return r.change("a", 0, r.adds(id)) }
 	r.pass(heartbeatInterval)
-	p := r.core("a").peers[1]
+	p := r.driver("a").followers[1]
 	p.lastKind = 0 // version 0.1.0
 	o := add("db1:7000")
 	require.ErrorIs(t, o.err, proto.ErrUnsupported)

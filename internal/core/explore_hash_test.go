@@ -156,14 +156,14 @@ func (x *explorer) sumsOf(m *exploredNode) sums {
 	for _, p := range c.peers {
 		s.add(append([]uint64{self, 4, nameWord(p.id)}, p.words()...)...)
 	}
-	for _, r := range m.driver.requests {
+	for _, r := range m.driver.core.held.requests {
 		l := x.internMessage(envelope{from: m.self(), to: numberOf(r.To), request: r.Message})
 		s.addAround(l.sums, self, 5, m.whenDurable(r.promise.change), uint64(r.promise.index), uint64(r.role), uint64(r.Term))
 	}
-	for _, r := range m.driver.replies {
+	for _, r := range m.driver.core.held.replies {
 		x.addReply(&s, m, r, 6, 0)
 	}
-	for i, r := range m.driver.appendReplies { // these leave in their order
+	for i, r := range m.driver.core.held.appendReplies { // these leave in their order
 		x.addReply(&s, m, r, 7, i)
 	}
 	return s
@@ -190,6 +190,7 @@ func (m *exploredNode) processWords() []uint64 {
 		uint64(c.log.Last()), uint64(c.log.Durable()), uint64(c.log.Submitted()),
 		proto.BoolToUint(m.removed), proto.BoolToUint(c.belonged), proto.BoolToUint(c.joined), proto.BoolToUint(c.removed),
 		proto.BoolToUint(c.ending != nil), m.whenDurable(c.endingAfter), proto.BoolToUint(c.departure > 0), proto.BoolToUint(c.isUndecided),
+		uint64(len(m.driver.attempts)),
 	}
 	if c.votedFor != "" && c.votedFor != c.settings.ID {
 		words = append(words, proto.BoolToUint(isSecond(c.votedDisk)))

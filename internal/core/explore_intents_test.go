@@ -57,7 +57,7 @@ func (s *intentScenario) changeLeader() {
 	s.passUntil(10*electionTimeout, "the next leader", func() bool {
 		for _, id := range Without(s.ids, next) {
 			if s.up(id) {
-				s.core(id).electionDeadline = s.now + electionTimeout
+				s.core(id).timer.deadline = s.now + electionTimeout
 			}
 		}
 		return s.leader() == next

@@ -187,7 +187,7 @@ func (x *explorer) prepare(p *process, c choice) (events []Event, batches []*Com
 		p.storage = x.blank(numberOf(raftCore.settings.ID), raftCore.settings.Incarnation+exploredNodes)
 		x.reboot(p)
 	case timedOut:
-		raftCore.electionDeadline = stepTime
+		raftCore.timer.deadline = stepTime
 	case beatDue:
 		raftCore.heartbeatDue = stepTime
 	case lostQuorum:
@@ -280,7 +280,7 @@ func (x *explorer) reboot(p *process) {
 	settings := Settings{
 		ID: state.HardState.ID, Address: "address " + string(state.HardState.ID), Fingerprint: state.HardState.Fingerprint,
 		Incarnation:       state.HardState.Incarnation,
-		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
+		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
 		MaxBatchBytes: 1, MaxInflightBytes: 1 << 20, MaxInflightMessages: x.window, Join: true,
 	}
 	if x.ignoresDisks() {
@@ -290,7 +290,7 @@ func (x *explorer) reboot(p *process) {
 	if err != nil {
 		panic(err)
 	}
-	p.driver = NewDriver(raftCore, DriverSettings{MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20})
+	p.driver = NewDriver(raftCore, DriverSettings{MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * electionTimeout})
 	p.driver.verify = true
 	p.saving, p.applied = nil, p.driver.applied
 }
@@ -341,7 +341,7 @@ func (p *process) followUp() []Event {
 
 // stopTime forgets when things happened, and puts off what is due.
 func stopTime(c *Core) {
-	c.electionDeadline, c.heartbeatDue, c.preferAt = never, never, never
+	c.timer.deadline, c.heartbeatDue = never, never
 	if c.departure > 0 {
 		c.departure = never
 	}
@@ -361,8 +361,11 @@ func stopTime(c *Core) {
 // here waits have no length.
 func clearPenalties(d *Driver) {
 	c := d.core
-	d.backlog, c.leaderCommit = backlog{first: FoundingIndex, currentUntil: never, movedAt: stepTime}, leaderCommit{}
-	for _, p := range c.peers {
+	d.backlog, d.leaderCommit = backlog{first: FoundingIndex, currentUntil: never, movedAt: stepTime}, leaderCommit{}
+	if c.role != proto.Leader {
+		d.attempts = nil
+	}
+	for _, p := range d.followers {
 		p.penalty, p.mayHaveRestarted, p.lastError = noPenalty, false, ""
 	}
 }

@@ -43,9 +43,9 @@ func countsOldTerms(_ *explorer, p *process) {
 // answersAtOnce is a node that grants and acknowledges before its disk has the data.
 func answersAtOnce(x *explorer, p *process) {
 	d := p.driver
-	x.postReplies(p, d.replies)
-	x.postReplies(p, d.appendReplies)
-	d.replies, d.appendReplies = nil, nil
+	x.postReplies(p, d.core.held.replies)
+	x.postReplies(p, d.core.held.appendReplies)
+	d.core.held.replies, d.core.held.appendReplies = nil, nil
 }
 
 // countsNewVotersOnly is a leader that ends a joint phase without the old voters (§4.3).

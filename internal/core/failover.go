@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -43,26 +44,20 @@ func (c *Core) watchedTerm() proto.Term {
 }
 
 // handleLeaderEnded ends this node's quiet period. The survivors ask for pre-votes in turns, so that they do not
-// split the vote. A survivor with a higher penalty gets a later turn.
+// split the vote. A more reluctant survivor gets a later turn.
 func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	if e.Term != c.watchedTerm() {
 		return
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
-	f.turn += time.Duration(int(c.electionPenalty())*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
-	for _, m := range c.configuration.Members {
-		if m.ID != c.leader && c.configuration.IsVoter(m.ID) && c.precedes(m.ID, c.settings.ID) {
+	f.turn += time.Duration(c.conditions.Reluctance*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	for _, id := range c.conditions.Ahead {
+		if id != c.leader && c.configuration.IsVoter(id) {
 			f.turn += c.settings.ElectionTimeout / turnsPerTimeout
 		}
 	}
 	c.info("give up on leader", c.leader, "it closed its connections, and its address refuses new ones")
-}
-
-// precedes reports whether one member's turn comes before another's: by priority, then by rank.
-func (c *Core) precedes(one, other proto.NodeID) bool {
-	a, b := c.priorityOf(one), c.priorityOf(other)
-	return a > b || a == b && CompareRanks(c.settings.Group, one, other) < 0
 }
 
 // delayEarlyVote delays the answer to an early request for up to a heartbeat interval, and reports whether
@@ -85,7 +80,7 @@ func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond p
 func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bool {
 	if c.role == proto.PreCandidate {
 		_, hasAnswered := c.ballots[r.From]
-		if !hasAnswered && r.LastLogIndex == c.log.Last() && r.LastLogTerm == c.log.LastTerm() && c.precedes(c.settings.ID, r.From) {
+		if !hasAnswered && r.LastLogIndex == c.log.Last() && r.LastLogTerm == c.log.LastTerm() && !slices.Contains(c.conditions.Ahead, r.From) {
 			return false
 		}
 		c.becomeFollower(now, c.currentTerm, "")
@@ -108,18 +103,16 @@ func (c *Core) advanceFailover(now time.Duration) {
 		return
 	}
 	f.turn = 0
-	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || !c.isFitToLead(now) {
+	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || c.obstacle() != "" {
 		return
 	}
-	if !c.takePlace(now) {
+	if !c.getsTurn() {
 		f.turn = now
 		return
 	}
 	f.tried = f.term
 	c.info("ask for pre-votes", c.leader, "it is gone")
-	deadline := c.electionDeadline
-	c.becomePreCandidate(now)
-	c.electionDeadline = deadline
+	c.becomePreCandidate()
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true, Early: true}, promise{})
 }
 
@@ -132,9 +125,4 @@ func (f *failover) before(deadline time.Duration) time.Duration {
 		deadline = min(deadline, f.turn)
 	}
 	return deadline
-}
-
-// isFitToLead reports whether this node may campaign before its election wait is over.
-func (c *Core) isFitToLead(now time.Duration) bool {
-	return c.mayLead() && !c.isInstalling() && !c.diskHangs(now, c.settings.ElectionTimeout)
 }

@@ -3,7 +3,6 @@ package core
 import (
 	"crypto/sha256"
 	"maps"
-	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -57,7 +56,7 @@ type FoundingRequested struct {
 	First   proto.SaveBatch // the result of Bootstrap
 	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
 
-	HasListened bool // its host has waited for a live leader already
+	HasListened bool // its process has waited for a live leader already
 	HasPreVotes bool // all other founders have just accepted its invitation, so none of them knows a leader
 }
 
@@ -66,16 +65,8 @@ func (c *Core) isNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// isAboutToFound reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
-// may exist. The driver holds calls meanwhile, as it does for an only voter.
-func (d *Driver) isAboutToFound(now time.Duration) bool {
-	c, peers := d.core, d.settings.Peers
-	return c.settings.AsksToJoin && len(peers) == 1 && peers[c.settings.ID] != "" && c.leader == "" && c.ending == nil &&
-		!c.diskHangs(now, c.settings.ElectionTimeout) && c.isNew() && d.MembershipView(now).KnowsNone
-}
-
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader,
-// unless its host has done that.
+// unless that has been done.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	if !c.isNew() || c.settings.NeverFounds {
 		return
@@ -83,33 +74,40 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.learned.Invited, c.joined = e.Invited, false
 	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
 	c.noteBeginning()
-	c.hastenFirstElection(now, e.HasListened)
+	if e.HasListened { // a new disk has promised no leader to be quiet
+		c.quietUntil = now
+	}
 	if e.HasPreVotes {
 		c.unanimousUntil = now + 2*c.settings.HeartbeatInterval
 	}
 	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
-// hastenFirstElection lets the founder with the first rank campaign as soon as the others may vote, if they have
-// begun within a heartbeat interval of it. They keep their election waits, so they do not split the vote. The wait
-// after its start still holds, unless the host has listened in its place. A sole founder keeps its wait, because no
-// voter could tell it of a living leader.
-func (c *Core) hastenFirstElection(now time.Duration, hasListened bool) {
-	s := &c.settings
-	earliest := max(c.quietUntil+s.HeartbeatInterval, c.startedAt+s.ElectionTimeout)
-	if hasListened { // a new disk has promised no leader to be quiet
-		c.quietUntil, earliest = now, now
+// FirstTurnGiven follows a FoundingRequested on the founder that is to campaign before the others.
+type FirstTurnGiven struct{ HasListened bool }
+
+// handleFirstTurnGiven lets this founder campaign as soon as the others may vote, if they have begun within a heartbeat
+// interval of it. They keep their election waits, so they do not split the vote. The wait after its start still holds, unless
+// something has listened in its place. A sole founder keeps its wait, because no voter could tell it of a living leader.
+func (c *Core) handleFirstTurnGiven(now time.Duration, e FirstTurnGiven) {
+	switch {
+	case c.soleVoter():
+	case e.HasListened:
+		c.timer.hasten(now)
+	default:
+		c.timer.hasten(max(c.quietUntil+c.settings.HeartbeatInterval, c.startedAt+c.settings.ElectionTimeout))
 	}
-	isPreceded := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return c.precedes(m.ID, s.ID) })
-	if s.Group != 0 && !c.soleVoter() && !isPreceded && !c.host.IsDraining {
-		c.electionDeadline = min(c.electionDeadline, earliest)
-	}
+}
+
+// hasPreVotesOfFounders reports whether all other founders have just said that they know no leader.
+func (c *Core) hasPreVotesOfFounders(now time.Duration) bool {
+	return now < c.unanimousUntil && c.currentTerm == FoundingTerm
 }
 
 // awaitsAllVotes reports whether a founder with a majority waits a moment for the other votes. Its first entry then
 // names all disks, which saves an entry for each late one.
 func (c *Core) awaitsAllVotes(now time.Duration) bool {
-	return now < c.unanimousUntil && len(c.ballots) < c.configuration.Voters()-1
+	return now < c.unanimousUntil && !c.hasAllBallots()
 }
 
 // endUnanimity lets a majority decide once that moment is over.
@@ -161,23 +159,16 @@ func (c *Core) namesOtherDisk() bool {
 	return false
 }
 
-// founderResponded reports that a founding member has answered this leader, and that the configuration does not name
-// its disk.
-type founderResponded struct {
-	id   proto.NodeID
-	disk uint64
-}
-
-// handleFounderResponded names the disk of a founding member. From then on this disk counts, and no
+// nameFounder names the disk of a founding member that has answered this leader. From then on this disk counts, and no
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
-func (c *Core) handleFounderResponded(now time.Duration, e founderResponded) {
+func (c *Core) nameFounder(now time.Duration, id proto.NodeID, disk uint64) {
 	if c.hasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
 		return // the founder answers the next leader too
 	}
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
-	next.Origins[e.id] = proto.Origin{Disk: e.disk}
+	next.Origins[id] = proto.Origin{Disk: disk}
 	size := len(next.Encode())
 	for _, entry := range c.configurationEntries() {
 		size += len(entry.Data)

@@ -13,15 +13,16 @@ import (
 // nothing about the log beyond what the follower has acknowledged.
 func (c *Core) sendHeartbeats(now time.Duration) { c.sendHeartbeatsTo(now, c.peers) }
 
-// sendDueHeartbeats is sendHeartbeats without the followers that rest, see [followerRest] and [Core.isCalledRarely].
+// heartbeatsRequested makes a leader start a round to all peers at once.
+type heartbeatsRequested struct{}
+
+// sendDueHeartbeats is sendHeartbeats without the followers whose next heartbeat is later.
 func (c *Core) sendDueHeartbeats(now time.Duration) {
 	peers := c.peers
-	if rests := func(p *progress) bool { return now < p.restsUntil || c.isCalledRarely(now, p) }; slices.ContainsFunc(peers, rests) {
+	if isLater := func(p *progress) bool { return now < p.limit.HeartbeatAt }; slices.ContainsFunc(peers, isLater) {
 		peers = nil
 		for _, p := range c.peers {
-			if rests(p) {
-				p.slack = c.links().Period
-			} else {
+			if !isLater(p) {
 				peers = append(peers, p)
 			}
 		}
@@ -31,14 +32,14 @@ func (c *Core) sendDueHeartbeats(now time.Duration) {
 
 func (c *Core) sendHeartbeatsTo(now time.Duration, peers []*progress) {
 	interval := c.settings.HeartbeatInterval
-	if c.heartbeatDue = now + interval; c.host.Links != nil { // the leaders of a host share their writes to a socket
+	c.heartbeatDue = now + interval
+	if c.conditions.AlignsHeartbeats {
 		c.heartbeatDue -= now % interval
 	}
-	if c.renewSupportReport(); len(peers) == 0 && len(c.peers) > 0 {
+	if len(peers) == 0 && len(c.peers) > 0 {
 		return
 	}
 	c.beginRound(now)
-	c.heartbeatAt = now
 	for _, p := range peers {
 		c.sendHeartbeat(now, p)
 	}
@@ -52,7 +53,7 @@ func (c *Core) beginRound(now time.Duration) {
 
 // sendHeartbeat sends a heartbeat of the current round.
 func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
-	if p.disk == proto.AwaitedDisk { // a [diskSearch] asks it instead
+	if p.disk == proto.AwaitedDisk { // the driver asks it for its disk instead
 		return
 	}
 	var members []proto.Contact
@@ -66,15 +67,10 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 		p.removalRound = c.round
 	}
 	p.ask(now, c.round)
-	common := c.supported.of(c.configuration)
 	c.send(p.id, &proto.Heartbeat{
 		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.Address, Contacts: p.contacts, Configuration: c.configuration.Index,
-		LeaderCommit: c.statedCommit(), OtherCluster: c.leaderSeesOtherCluster, DiffersAt: c.differsAt(p.id),
-
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
-		Interval: uint64(c.settings.HeartbeatInterval), Timeout: uint64(c.settings.ElectionTimeout),
-		CommonKind: uint64(common.kind), CommonVersion: uint64(common.version),
 	}, promise{})
 }
 
@@ -82,19 +78,12 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 // the leader's term. That entry came from the leader, so the whole log matches the leader's (§3.5,
 // Log Matching). Any other log may have entries that the leader does not have.
 func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond proto.Responder) {
-	response := &proto.HeartbeatResponse{Round: r.Round, Incarnation: c.settings.Incarnation, Address: c.settings.Address, LastKind: proto.LastKind}
-	response.Interval, response.Timeout = uint64(c.settings.HeartbeatInterval), uint64(c.settings.ElectionTimeout)
-	response.Version = uint64(c.version)
+	response := &proto.HeartbeatResponse{Round: r.Round, Incarnation: c.settings.Incarnation, Address: c.settings.Address}
 	if !r.NoLease {
 		response.Quiet = uint64(c.settings.ElectionTimeout)
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
-		c.leaderCommit.record(r.LeaderCommit)
-		c.leaderSeesOtherCluster = r.OtherCluster
-		c.supported = supportReportIn(r)
-		c.recordDivergenceReport(r.From, r.DiffersAt)
-		response.DiffersAt = c.differsAt(r.From)
 		if r.Match > c.log.Last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
@@ -151,7 +140,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
 	c.leaderContact, c.hasLeaderContact = now, true
 	c.failover.end()
-	c.electionDeadline = now + c.drawElectionWait()
+	c.restartTimer(now, usualWait)
 	return true
 }
 
@@ -161,7 +150,7 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.HeartbeatResponse)
 	if response == nil {
 		if p := c.peer(e.From); p != nil && e.Term == c.currentTerm {
-			p.lastError, p.mayHaveRestarted = proto.ErrorText(e.Err), true
+			p.lastError = proto.ErrorText(e.Err)
 		}
 		return
 	}
@@ -169,24 +158,30 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	if p := c.peer(e.From); p != nil {
-		p.contact, p.slack, p.lastError = now, 0, ""
-		if response.Round >= p.answered {
-			c.recordPenalty(p, penalty(response.Handicap))
-			c.recordFullness(now, p, response.DiskFull)
-			p.room = response.Room
-		}
+		p.contact, p.lastError = now, ""
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
-		p.lastKind, p.version = response.LastKind, versionDigest(response.Version)
-		p.isHasty = response.Timeout < uint64(c.settings.ElectionTimeout)
-		if !p.removed {
-			c.recordDivergenceReport(p.id, response.DiffersAt)
-		}
-		if c.readRound == 0 || response.Round > c.readRound { // reads may start thousands of rounds in a second
+		if c.isAfterReads(response.Round) {
 			p.retryAt = now // it is reachable, so try again what was lost
 		}
 		p.knowsRemoval = p.removalRound > 0 && response.Round >= p.removalRound
 		c.renewLease()
+	}
+}
+
+// isAfterReads reports whether a round has begun after the last one for reads. Those may come thousands of times in a second.
+func (c *Core) isAfterReads(round uint64) bool { return c.readRound == 0 || round > c.readRound }
+
+// FollowerHeard reports that a follower was alive at a time, although it got no heartbeat. That answers no round, so it
+// confirms no read and renews no lease.
+type FollowerHeard struct {
+	ID proto.NodeID
+	At time.Duration
+}
+
+func (c *Core) handleFollowerHeard(e FollowerHeard) {
+	if p := c.peer(e.ID); p != nil {
+		p.contact = max(p.contact, e.At)
 	}
 }
 
@@ -202,16 +197,6 @@ func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Ter
 	return true
 }
 
-// checkQuorum makes a leader step down if it had no contact with a majority for an election timeout
-// (§6.2). The others may have elected a new leader, and clients must learn that their commands may
-// never be committed.
-func (c *Core) checkQuorum(now time.Duration) {
-	if since := c.majorityContact(now); now >= since+c.settings.ElectionTimeout {
-		c.info("step down", "", "no majority was in contact for %v", now-since)
-		c.becomeFollower(now, c.currentTerm, "")
-	}
-}
-
 // majorityContact returns when a majority last answered this leader.
 func (c *Core) majorityContact(now time.Duration) time.Duration {
 	return time.Duration(c.quorumValue(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
@@ -223,25 +208,4 @@ func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
 		return c.majorityContact(now), true
 	}
 	return max(c.leaderContact, c.ledUntil), c.hasLeaderContact || c.ledUntil > 0
-}
-
-// checkDisk makes a leader step down if its own disk does not answer. Its followers could still
-// commit entries, but the leader would contribute nothing.
-func (c *Core) checkDisk(now time.Duration) {
-	if c.diskHangs(now, c.settings.DiskStallLimit) {
-		c.info("step down", "", "the disk has not answered for %v", c.diskWait(now))
-		c.becomeFollower(now, c.currentTerm, "")
-	}
-}
-
-func (c *Core) diskHangs(now, limit time.Duration) bool {
-	return (c.isWriting || c.host.Stall > 0) && c.diskWait(now) >= limit
-}
-
-// diskWait returns how long the write under way has taken. On a host it may be that of another group.
-func (c *Core) diskWait(now time.Duration) time.Duration {
-	if c.isWriting {
-		return max(now-c.writingSince, c.host.Stall)
-	}
-	return c.host.Stall
 }

@@ -170,11 +170,11 @@ func TestSuccessorMustHaveAnswered(t *testing.T) {
 	}
 	voters := slices.DeleteFunc(slices.Clone(c.peers), func(p *progress) bool { return !p.granted })
 	require.Len(t, voters, 1, "one vote has made it the leader")
-	require.Equal(t, voters[0].id, c.bestSuccessor(r.now))
+	require.Equal(t, voters[0].id, r.driver("a").bestSuccessor(r.now))
 	voters[0].granted = false
-	require.Empty(t, c.bestSuccessor(r.now))
+	require.Empty(t, r.driver("a").bestSuccessor(r.now))
 	c.peer("c").match = 1
-	require.Equal(t, proto.NodeID("c"), c.bestSuccessor(r.now))
+	require.Equal(t, proto.NodeID("c"), r.driver("a").bestSuccessor(r.now))
 }
 
 // The leader goes by its own finding, also if the member does not report it.
@@ -182,7 +182,7 @@ func TestLeaderPrefersASuccessorThatHasNotDiverged(t *testing.T) {
 	for diverged, other := range map[proto.NodeID]proto.NodeID{"b": "c", "c": "b"} {
 		r := withJoiners(t, "a b c", "d")
 		r.pass(heartbeatInterval)
-		r.core("a").diverged = []proto.NodeID{diverged}
-		require.Equal(t, other, r.core("a").bestSuccessor(r.now))
+		r.driver("a").diverged = []proto.NodeID{diverged}
+		require.Equal(t, other, r.driver("a").bestSuccessor(r.now))
 	}
 }

@@ -60,12 +60,3 @@ func (c *Core) leaseEnd() time.Duration {
 	}
 	return l.since + c.settings.Lease
 }
-
-// leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
-// may not.
-func (d *Driver) leaseEnd() time.Duration {
-	if d.core.settings.Lease == 0 || d.applied < d.core.commitIndex || d.hidesState() {
-		return 0
-	}
-	return d.core.leaseEnd()
-}

@@ -131,7 +131,7 @@ func TestOnlyDurableEntriesLeaveTheMemory(t *testing.T) {
 // whose log agrees with b's in the first entry. None of b's log is in memory,
 // but for its no-op, entry 6 of term 3.
 func withPendingRead(t *testing.T) (*rig, LogRead) {
-	r := follower(t, nodeState{log: "1 1 1 2 2", term: 2, cold: true})
+	r := following(t, nodeState{log: "1 1 1 2 2", term: 2, cold: true})
 	r.node("b").readsStalled = true
 	r.appoint("b")
 	r.finishWrite("b")

@@ -49,7 +49,7 @@ func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequ
 			r.observations = append(r.observations, o)
 		}
 		if e.ID == d.core.settings.ID {
-			d.core.sendHeartbeats(now)
+			d.step(now, heartbeatsRequested{})
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (d *Driver) finishObservation(now time.Duration, o observation) bool {
 func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err error) {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	stillLeads := c.confirmedRound() > o.round // otherwise another leader may have changed what the caller has seen
-	switch p := c.peer(o.ID); {
+	switch p := d.follower(o.ID); {
 	case c.configuration.Vacancy(o.ID).ID != "":
 		return true, fmt.Errorf("%w: the disk of %s is being replaced", proto.ErrChangeInProgress, o.ID)
 	case o.Goal == DiskKnown && o.ID == c.settings.ID:
@@ -84,7 +84,7 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", proto.ErrMemberExists, o.ID)
 	case o.Goal == DiskSilent:
 		return now >= o.since+2*timeout, nil
-	case c.isDispensable(now, o):
+	case d.isDispensable(now, o):
 		return true, nil
 	case now >= o.since+2*timeout:
 		return true, fmt.Errorf("%w: without %s no majority works and has the log up to entry %d", proto.ErrInvalidChange, o.ID, o.last)
@@ -99,14 +99,15 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 // If the member votes, members that are learners only for a repair count against that majority. Vacancies do not,
 // because one may never be filled. A member without a vote takes nothing more away. While the member still votes,
 // a diverged voter cannot replace it, because that voter may stop at any moment.
-func (c *Core) isDispensable(now time.Duration, o observation) bool {
-	works := c.configuration.IsVoter(o.ID) && now < c.peer(o.ID).contact+c.settings.ElectionTimeout
+func (d *Driver) isDispensable(now time.Duration, o observation) bool {
+	c := d.core
+	works := c.configuration.IsVoter(o.ID) && now < d.follower(o.ID).contact+c.settings.ElectionTimeout
 	last := max(o.last, c.configuration.Index) // a crash must not bring back voters that need the member
 	votes, staying := 0, 0
 	for _, m := range c.configuration.Members {
 		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.configuration.IsVoter(o.ID) && c.configuration.Slot(m.ID).HoldsVote()))
-		switch p := c.peer(m.ID); {
-		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && c.knownPenalty(p) == penaltyDiverged:
+		switch p := d.follower(m.ID); {
+		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && d.knownPenalty(p) == penaltyDiverged:
 		case p == nil && c.log.Durable() >= last, p != nil && p.answered > o.round && p.match >= last:
 			staying++
 		}
@@ -119,6 +120,6 @@ func RemovedError(id proto.NodeID) error {
 	return fmt.Errorf("%w: %q was taken out meanwhile", proto.ErrUnknownMember, id)
 }
 
-func (d *Driver) otherDiskError(p *progress) error {
+func (d *Driver) otherDiskError(p *follower) error {
 	return fmt.Errorf("%w: %s does not count: %s", proto.ErrOtherDisk, p.id, proto.OrUnknown(d.lastErrorOf(p)))
 }

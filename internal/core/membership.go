@@ -127,37 +127,6 @@ func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
 	return slices.EqualFunc(c.Members, other.Members, proto.EqualMembers)
 }
 
-// commonKind returns the last kind of entries that all members understand. A leader appends no later kind. A
-// member that has not reported its kinds is assumed to run version 0.1.0.
-func (c *Core) commonKind() proto.EntryKind {
-	common := proto.LastKind
-	for _, p := range c.peers {
-		if !p.removed && p.disk != proto.AwaitedDisk {
-			common = min(common, max(p.lastKind, proto.EntryCloseSession))
-		}
-	}
-	return common
-}
-
-// checkUnderstood returns an error if a change brings in ids that a member does not understand. A member that
-// has not answered this leader yet may still say that it does.
-func (c *Core) checkUnderstood(now time.Duration, next proto.Configuration) error {
-	if next.Kind() <= max(c.configuration.Kind(), c.commonKind()) {
-		return nil
-	}
-	for _, p := range c.peers {
-		switch {
-		case p.removed || p.disk == proto.AwaitedDisk || p.lastKind >= next.Kind():
-		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
-			return errTooEarly
-		default:
-			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first",
-				proto.ErrInvalidChange, proto.ErrUnsupported, p.id)
-		}
-	}
-	return nil
-}
-
 // committedInTerm reports whether a leader has committed an entry of its own term.
 func (c *Core) committedInTerm() bool {
 	term, ok := c.log.Term(c.commitIndex)
@@ -243,8 +212,8 @@ func (c *Core) updatePeers(now time.Duration) {
 }
 
 // configurationCommitted continues a change once its entry is committed. It ends a joint phase,
-// even if an earlier leader began it (§4.3). A leader that is not a voter any more hands over
-// (§4.2.2).
+// even if an earlier leader began it (§4.3). A leader that is not a voter any more steps down
+// soon, unless its driver has it hand over (§4.2.2).
 func (c *Core) configurationCommitted(now time.Duration) {
 	switch {
 	case c.role != proto.Leader || c.configuration.Index > c.commitIndex || !c.committedInTerm():
@@ -253,8 +222,5 @@ func (c *Core) configurationCommitted(now time.Duration) {
 		c.appendConfiguration(now, afterJoint(c.configuration))
 	case !c.isVoterOf(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.HeartbeatInterval // until then it tells all members
-		if to := c.bestSuccessor(now); to != "" && c.handover == nil {
-			c.startHandover(now, handoverRequested{to: to})
-		}
 	}
 }

@@ -49,7 +49,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	mayExist := c.settings.NeverFounds || s.IsMissed || c.mayBeCalledSoon(d.isInPeers)
+	mayExist := c.settings.NeverFounds || s.IsMissed || mayBeCalledSoon(d.host.Unasked, d.isInPeers)
 	s.KnowsNone = c.isNew() && !mayExist && len(s.Survivors) == 0 ||
 		c.isLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 	for _, founder := range c.learned.Invited {
@@ -73,4 +73,12 @@ func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] !
 func expectsFounder(c proto.Configuration, founder proto.Contact) bool {
 	s := c.Slot(founder.ID)
 	return s.IsMember() && s.Added == 0 && !proto.DisksDiffer(s.Disk, founder.Incarnation)
+}
+
+// isAboutToFound reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
+// may exist. The driver holds calls meanwhile, as it does for an only voter.
+func (d *Driver) isAboutToFound(now time.Duration) bool {
+	c, peers := d.core, d.settings.Peers
+	return c.settings.AsksToJoin && len(peers) == 1 && peers[c.settings.ID] != "" && c.leader == "" && c.ending == nil &&
+		c.isNew() && d.MembershipView(now).KnowsNone
 }

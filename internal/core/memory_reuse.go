@@ -1,6 +1,8 @@
 package core
 
-import "slices"
+import (
+	"github.com/raft/raft/internal/prefetch"
+)
 
 // Helpers that spare a command its allocations and cache misses.
 
@@ -26,15 +28,6 @@ func placed[T any](spare **T, value T) *T {
 	return p
 }
 
-// enqueue appends to a queue whose front is cut off as it is used. With append alone, a queue that is mostly empty
-// would need a new array for each element.
-func enqueue[T any](queue []T, element T) []T {
-	if len(queue) == cap(queue) {
-		queue = slices.Grow(queue, 32)
-	}
-	return append(queue, element)
-}
-
 // put and drop keep a map nil while it is empty. A look into it then touches no memory, which counts for maps that each
 // message consults.
 
@@ -49,4 +42,25 @@ func drop[K comparable, V any](m *map[K]V, key K) {
 	if delete(*m, key); len(*m) == 0 {
 		*m = nil
 	}
+}
+
+// Shed frees the empty queues that the driver keeps for reuse. It changes no state.
+func (d *Driver) Shed() {
+	d.waiting, d.unfinished = nilIfEmpty(d.waiting), nilIfEmpty(d.unfinished)
+	d.spareSave, d.spareTask = nil, nil
+	d.core.shed()
+}
+
+// PrefetchParts begins to load what most steps use outside the Driver and the Core themselves. It changes nothing.
+func (d *Driver) PrefetchParts() {
+	prefetch.First(d.waiting)
+	prefetch.First(d.unfinished)
+	prefetch.First(d.work.Requests)
+	prefetch.First(d.work.Replies)
+	prefetch.Value(d.spareSave)
+	prefetch.Value(d.spareTask)
+	for _, p := range d.followers {
+		prefetch.Value(p)
+	}
+	d.core.prefetchParts()
 }

@@ -14,47 +14,45 @@ import (
 // and a response names the disk that sent it. The sender of a request need not be a member, because
 // terms and logs decide what the request achieves (thesis §4.1).
 
-// receiveRequest passes on a request that is meant for this node and its disk.
-func (d *Driver) receiveRequest(now time.Duration, e *RequestReceived) {
-	if question, ok := e.Request.(*proto.VoteRequest); ok && question.Disk == proto.WhichDisk {
-		d.handleDiskQuery(now, question, e.Respond)
-		return
-	}
+// receiveRequest handles a request if it is meant for this node and its disk. Otherwise it returns why not, and leaves the
+// answer to its caller. So it does with the forwarded calls that it accepts, except those of Node.Found.
+//
+// response is the answer to entries or to a heartbeat that waits in the outbox, or nil. The driver may add reports to it.
+func (c *Core) receiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
+	vote, isVote := e.Request.(*proto.VoteRequest)
 	call, isCall := e.Request.(*proto.ForwardRequest)
-	if id := d.core.settings.ID; isCall && call.Kind == proto.ForwardStatus && d.core.settings.Fingerprint == [16]byte{} {
-		err := fmt.Errorf("%w: %s has no data, and waits to be added", proto.ErrOtherDisk, id)
-		d.work.Replies = append(d.work.Replies, reply{respond: e.Respond, err: err})
-		return
+	switch {
+	case isVote && vote.Disk == proto.WhichDisk:
+		return nil, c.handleDiskQuery(vote, e.Respond)
+	case isCall && call.Kind == proto.ForwardFound: // neither end need belong to a cluster
+		c.handleFoundCall(now, call, e.Respond)
+		return nil, nil
 	}
-	if isCall && call.Kind == proto.ForwardFound { // neither end need belong to a cluster
-		d.step(now, e)
-		return
+	if err := c.checkRequest(now, e); err != nil || isCall {
+		return nil, err
 	}
-	if !d.acceptsRequest(now, e) {
-		return
-	}
-	if len(d.sleep.leading.peers) > 0 {
-		d.noteCaller(now, e.Request)
-	}
-	if isCall {
-		d.handleForward(now, call, e.Respond)
-		return
-	}
-	d.step(now, e)
+	return c.handleRequest(now, e), nil
 }
 
-// acceptsRequest reports whether a request is meant for this node and its disk. It refuses any other.
-func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
-	c, h, invalid := d.core, proto.HeaderOf(e.Request), proto.CheckRequest(e.Request)
-	if call, ok := e.Request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
+// headerOf returns the header of a request, with what the request means where it states nothing.
+func (c *Core) headerOf(request proto.PeerRequest) proto.Header {
+	h := proto.HeaderOf(request)
+	if call, ok := request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
 	}
+	if beat, ok := request.(*proto.Heartbeat); ok && h.Disk == 0 {
+		h.Disk = legacyDiskIn(beat, c.settings.ID)
+	}
+	return h
+}
+
+// checkRequest returns an error unless a request is meant for this node and its disk. The node draws its conclusions if the
+// request shows that its cluster has gone on without this disk.
+func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
+	h, invalid := c.headerOf(e.Request), proto.CheckRequest(e.Request)
 	beat, isBeat := e.Request.(*proto.Heartbeat)
 	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.isNew() {
 		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
-	}
-	if isBeat && h.Disk == 0 {
-		h.Disk = legacyDiskIn(beat, c.settings.ID)
 	}
 	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
 		c.joinCluster(now, h, e.Request)
@@ -75,62 +73,40 @@ func (d *Driver) acceptsRequest(now time.Duration, e *RequestReceived) bool {
 		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
-	if err != nil {
-		if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
-			d.noteMissed(now)
-			c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
-		}
-		if isBeat && invalid == nil && errors.Is(err, proto.ErrOtherDisk) {
-			disk, isListed := proto.FindDisk(beat.Members, c.settings.ID)
-			d.recordCallingLeader(h, beat.LeaderAddress, isListed && disk != proto.AwaitedDisk && beat.Cluster == c.settings.Cluster)
-			if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
-				c.recordDivergenceReport(h.From, beat.DiffersAt)
-			}
-		}
-		d.refuse(now, h.From, e.Respond, err)
-		return false
+	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
+		c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 	}
-	d.accept(h.From)
-	if address := addressIn(e.Request); address != "" && address != d.addresses.lastAdvertised[h.From] {
-		if _, member := c.configuration.Member(h.From); member && c.checkAnswer(h.From, h.Incarnation) == nil {
-			d.addresses.recordAdvertised(h.From, address)
-		}
-	}
-	if r := &d.reconfiguration; isBeat && beat.Term >= c.currentTerm {
-		r.ledSince = min(cmp.Or(r.ledSince, beat.Configuration), beat.Configuration)
-	}
-	if isBeat {
-		d.checkTimeouts(h.From, beat.Interval, beat.Timeout)
-	}
-	if isBeat && beat.Term == c.currentTerm {
-		d.reconfiguration.announced = beat.Configuration
-		d.findLeader(beat)
-	}
-	return true
+	return err
 }
 
-// noteMissed records that a cluster has counted on another disk of this node.
-func (d *Driver) noteMissed(now time.Duration) {
-	d.missedUntil = now + 10*d.core.settings.ElectionTimeout
-}
-
-// refuse answers a request with an error.
-func (d *Driver) refuse(now time.Duration, from proto.NodeID, respond proto.Responder, err error) {
-	d.work.Replies = append(d.work.Replies, reply{respond: respond, err: err})
-	d.refused++
-	d.reject(now, from, err)
-}
-
-// addressIn returns where the sender of a request listens, or "" if the request does not say.
-func addressIn(request proto.PeerRequest) string {
-	switch r := request.(type) {
-	case *proto.VoteRequest:
-		return r.Address
-	case *proto.Heartbeat:
-		return r.LeaderAddress
-	default:
-		return ""
+// handleDiskQuery answers a leader that is about to add this node. Only here the names of the
+// clusters are compared, because a node that waits to be added has no fingerprint.
+func (c *Core) handleDiskQuery(r *proto.VoteRequest, respond proto.Responder) error {
+	h := r.Header
+	joins := c.settings.Fingerprint == [16]byte{}
+	if joins {
+		h.Fingerprint = [16]byte{}
 	}
+	h.Disk = c.settings.Incarnation
+	err := c.checkHeader(h)
+	if own, asks := c.settings.Cluster, r.Cluster; err == nil && joins && proto.NamesDiffer(own, asks) {
+		err = fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q", proto.ErrWrongCluster, c.settings.ID, own, h.From, asks)
+	}
+	if err == nil {
+		if joins && c.learned.AskedBy != r.Fingerprint {
+			c.learned.NoteAsker(r.Fingerprint)
+			c.noteChange()
+		}
+		c.recordCluster(h.From, proto.ListedMembers(r))
+		c.abandonFounding(r.Header, proto.ListedMembers(r))
+	}
+	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
+		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
+	}
+	if err == nil {
+		c.answerVote(respond, &proto.VoteResponse{PreVote: true})
+	}
+	return err
 }
 
 // carriesLog reports whether a request has entries or a snapshot. A leader sends those to removed members too,
@@ -254,89 +230,71 @@ func (c *Core) isReplaced(r *proto.Heartbeat) bool {
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
 }
 
-// receiveResult passes on the answers to this node's requests. A response counts only if it comes
-// from the disk that the configuration names.
-func (d *Driver) receiveResult(now time.Duration, e *ResponseReceived) {
-	vote, isVote := e.Request.(*proto.VoteRequest)
-	_, isBeat := e.Request.(*proto.Heartbeat)
-	call, isCall := e.Request.(*proto.ForwardRequest)
-	switch {
-	case isCall && call.Kind == proto.ForwardChecksum:
-		d.handleChecksumAnswer(now, e)
-	case isCall && call == d.backlog.question:
-		d.handleCommitAnswer(e)
-	case isCall && call.Kind == proto.ForwardStatus:
-		d.handleSurveyAnswer(e)
-	case isCall:
-		d.handleForwardAnswer(call, e)
-	case isVote && vote.Disk == proto.WhichDisk:
-		d.handleDiskAnswer(now, vote.LastLogIndex, e)
-	case e.Response != nil:
-		d.receiveResponse(now, e)
-	case isVote:
-		d.addresses.recordResult(e.From, e.Err, 1)
-		d.step(now, e)
-	case isBeat:
-		d.addresses.recordResult(e.From, e.Err, triesPerAddress)
-		d.noteRefusal(now, e.From, e.Err)
-		d.step(now, e)
-	default:
-		d.step(now, e)
-	}
+// Receipt says what has become of a response.
+type Receipt struct {
+	IsOfMember bool  // a member has answered with the disk that the configuration names
+	Counts     bool  // the response was passed to its rule
+	Refusal    error // why a member does not count
 }
 
-// receiveResponse passes on a member's response if it comes from the disk that the configuration
-// names. When a founding member first responds to a leader, the leader enters its disk into the
-// configuration before the response counts.
-func (d *Driver) receiveResponse(now time.Duration, e *ResponseReceived) {
-	c, from := d.core, e.From
-	p := c.peer(from)
-	term, incarnation, address := proto.ResponderOf(e.Response)
-	if !c.isMember(from, p) {
-		if p != nil && term <= proto.MaxTerm { // a removed member that must still learn of its removal
-			d.step(now, e)
+// receiveResponse handles the result of a request. A member's response counts only if it comes from the disk that the
+// configuration names. When a founding member first responds to a leader, the leader enters its disk into the configuration
+// before the response counts.
+func (c *Core) receiveResponse(now time.Duration, e *ResponseReceived) Receipt {
+	if e.Response == nil {
+		c.handleAnswer(now, e)
+		return Receipt{}
+	}
+	p := c.peer(e.From)
+	term, incarnation, _ := proto.ResponderOf(e.Response)
+	if !c.isMember(e.From, p) {
+		counts := p != nil && term <= proto.MaxTerm // a removed member that must still learn of its removal
+		if counts {
+			c.handleAnswer(now, e)
 		}
-		return
+		return Receipt{Counts: counts}
 	}
 	var err error
 	if p == nil || p.disk != incarnation { // which is the disk that the configuration names
-		err = c.checkAnswer(from, incarnation)
+		err = c.checkAnswer(e.From, incarnation)
 	}
 	if term > proto.MaxTerm { // the core would adopt it
 		err = fmt.Errorf("%w: answer of term %d", proto.ErrInvalidMessage, term)
 	}
 	if err != nil && p.isNewAt(now, c.settings.ElectionTimeout) {
-		return
+		return Receipt{}
 	}
 	if p != nil {
 		p.otherDisk = err != nil
 	}
-	d.addresses.recordResult(from, err, triesPerAddress)
 	if err != nil {
-		d.reject(now, from, err)
-		return
-	}
-	d.accept(from)
-	d.addresses.recordAdvertised(from, address)
-	if beat, ok := e.Response.(*proto.HeartbeatResponse); ok && beat.Timeout > 0 {
-		d.checkTimeouts(from, beat.Interval, beat.Timeout)
-	}
-	vote, isVote := e.Response.(*proto.VoteResponse)
-	if isVote {
-		d.recordReportedLeader(vote)
+		return Receipt{Refusal: err}
 	}
 	// A response to a vote request does not name the disk, because it may come from a node of another
 	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
+	_, isVote := e.Response.(*proto.VoteResponse)
 	if p != nil && p.disk == proto.AnyFounder && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
-		d.step(now, founderResponded{from, incarnation})
+		c.nameFounder(now, e.From, incarnation)
 		if p.disk == proto.AnyFounder {
 			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
-				d.step(now, &ResponseReceived{From: from, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
+				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
 			}
-			return // it does not count until the configuration names its disk
+			return Receipt{IsOfMember: true} // it does not count until the configuration names its disk
 		}
 	}
-	d.step(now, e)
+	c.handleAnswer(now, e)
+	return Receipt{IsOfMember: true, Counts: true}
+}
+
+// noteOtherDisk records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
+// The member may stop after that, and not say so again.
+func (c *Core) noteOtherDisk(now time.Duration, from proto.NodeID, err error) bool {
+	p := c.peer(from)
+	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.isNewAt(now, c.settings.ElectionTimeout) {
+		return false
+	}
+	p.otherDisk = true
+	return true
 }
 
 // isMember reports whether a peer is a member. If it has a progress, that spares the search.
@@ -346,54 +304,4 @@ func (c *Core) isMember(id proto.NodeID, p *progress) bool {
 	}
 	_, isMember := c.configuration.Member(id)
 	return isMember
-}
-
-// noteRefusal records that a member refuses a leader's requests because it has another disk. The
-// member may stop after that, and not say so again.
-func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
-	p := d.core.peer(from)
-	if s := &d.survey; p != nil && !p.removed && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
-		s.refusing = append(slices.Clip(s.refusing), from)
-	}
-	if p != nil && errors.Is(err, proto.ErrOtherDisk) && !p.isNewAt(now, d.core.settings.ElectionTimeout) {
-		p.otherDisk = true
-		d.reject(now, from, err)
-	}
-}
-
-// LogInterval is the least time between two log lines about the same refused peer. A peer may be
-// refused and accepted by turns, for example if another process uses its name too.
-const LogInterval = time.Minute
-
-// reject records why a peer is refused. It logs each reason once, until the peer is accepted again.
-func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
-	reason := proto.ErrorText(err)
-	if !d.isRelevantPeer(from) || d.rejected[from] == reason {
-		return
-	}
-	if d.core.configuration.Index == 0 { // any number of clusters may call a node that waits to be added
-		clear(d.rejected)
-		if len(d.loggedAt) == MaxQueuedChanges {
-			clear(d.loggedAt)
-		}
-	}
-	put(&d.rejected, from, reason)
-	if last, ok := d.loggedAt[from]; ok && now < last+LogInterval {
-		return
-	}
-	d.loggedAt[from] = now
-	d.core.warn("turn peer away", from, "%s", reason)
-}
-
-// isRelevantPeer reports whether it matters that a peer is refused. It does for another member, for the
-// leader, and for any caller of a node that waits to be added.
-func (d *Driver) isRelevantPeer(id proto.NodeID) bool {
-	_, member := d.core.configuration.Member(id)
-	waits := d.core.configuration.Index == 0 && proto.IsValidID(id)
-	return id != d.core.settings.ID && (member || waits || id != "" && id == d.core.leader)
-}
-
-// accept forgets why a peer was refused.
-func (d *Driver) accept(from proto.NodeID) {
-	drop(&d.rejected, from)
 }

@@ -236,3 +236,16 @@ func CheckMembers(c proto.Configuration, displaced ...proto.NodeID) error {
 		return nil
 	}
 }
+
+// displacedMembers returns the members whose address was given to a later member. A new leader does not know yet
+// that they are dead.
+func displacedMembers(c proto.Configuration) (ids []proto.NodeID) {
+	for _, m := range c.Members {
+		if slices.ContainsFunc(c.Members, func(other proto.Member) bool {
+			return other.ID != m.ID && other.Address == m.Address && c.Origins[other.ID].Added >= c.Origins[m.ID].Added
+		}) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}

@@ -25,6 +25,8 @@ type clusterSurvey struct {
 	refusing []proto.NodeID // members that have refused this leader since the last survey, as another cluster would
 	foreign  []proto.NodeID // those of another cluster, sorted
 
+	leaderSeesOther bool // this node's leader, or this node as one, has found another cluster
+
 	isNews bool          // foreign has grown since the last warning
 	warnAt time.Duration // no further one before
 }
@@ -44,7 +46,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 		c.warn("found another cluster", "", "%s", s.finding())
 	}
 	if c.role == proto.Leader {
-		c.leaderSeesOtherCluster = len(s.foreign) > 0
+		d.survey.leaderSeesOther = len(s.foreign) > 0
 	}
 	if now < s.dueAt || d.sleep.isAsleep {
 		return
@@ -59,7 +61,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 		call := &proto.ForwardRequest{Header: c.header(id, 0), Kind: proto.ForwardStatus}
 		call.Founding = c.ConfigurationAt(c.commitIndex).Founding // an uncommitted one may still be replaced
 		s.asking, d.addresses.changed = append(s.asking, id), true
-		d.work.Requests = append(d.work.Requests, Request{To: id, Message: call, Term: c.currentTerm, role: c.role, Timeout: 4 * timeout})
+		d.work.Requests = append(d.work.Requests, Request{To: id, Message: call, Term: c.currentTerm, Timeout: 4 * timeout})
 	}
 }
 
@@ -69,7 +71,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	c, timeout := d.core, d.core.settings.ElectionTimeout
 	_, isMember := c.configuration.Member(id)
-	switch p := c.peer(id); {
+	switch p := d.follower(id); {
 	case id == c.settings.ID || id == c.leader:
 		return false
 	case !isMember:
@@ -77,7 +79,7 @@ func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	case p != nil:
 		return now >= p.contact+timeout || !p.hasResponded() && slices.Contains(d.survey.foreign, id)
 	default:
-		return now >= d.survey.ledAt+4*timeout || c.leaderSeesOtherCluster || c.leaderCommit.isOmitted
+		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther || d.leaderCommit.isOmitted
 	}
 }
 

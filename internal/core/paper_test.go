@@ -15,8 +15,8 @@ import (
 // One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the sections that complete it. A stub
 // is a member that the test answers for.
 
-// follower returns a rig in which b is a follower with two stubs, a and c.
-func follower(t *testing.T, s nodeState) *rig {
+// following returns a rig in which b is a follower with two stubs, a and c.
+func following(t *testing.T, s nodeState) *rig {
 	r := newRig(t, "a b c")
 	r.startAt("b", s)
 	return r
@@ -25,7 +25,7 @@ func follower(t *testing.T, s nodeState) *rig {
 // leading returns a rig in which b leads two stubs, a and c, in the term
 // after the one given, and has sent them nothing yet.
 func leading(t *testing.T, s nodeState) *rig {
-	r := follower(t, s)
+	r := following(t, s)
 	r.appoint("b")
 	r.take("b", "a")
 	r.take("b", "c")
@@ -40,7 +40,7 @@ func TestPaperCurrentTermIsDurableBeforeAnAnswer(t *testing.T) {
 		"append":    &proto.AppendEntries{Term: 7, PrevLogIndex: 9, PrevLogTerm: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := follower(t, nodeState{log: "1 1", term: 5})
+			r := following(t, nodeState{log: "1 1", term: 5})
 			r.stall("b")
 			answer := r.ask("a", "b", request)
 			require.Equal(t, proto.Term(7), r.core("b").currentTerm)
@@ -55,7 +55,7 @@ func TestPaperCurrentTermIsDurableBeforeAnAnswer(t *testing.T) {
 
 // Figure 3.1, persistent state: votedFor is on disk before the vote leaves.
 func TestPaperVoteIsDurableBeforeItLeaves(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 5})
+	r := following(t, nodeState{log: "1 1", term: 5})
 	r.stall("b")
 	answer := r.ask("a", "b", &proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1})
 	require.Equal(t, proto.NodeID("a"), r.core("b").votedFor)
@@ -68,7 +68,7 @@ func TestPaperVoteIsDurableBeforeItLeaves(t *testing.T) {
 // Figure 3.1, persistent state: entries are on disk before they are
 // acknowledged.
 func TestPaperEntriesAreDurableBeforeTheyAreAcknowledged(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.stall("b")
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	require.Equal(t, "1 1 2", r.terms("b"))
@@ -80,7 +80,7 @@ func TestPaperEntriesAreDurableBeforeTheyAreAcknowledged(t *testing.T) {
 
 // Figure 3.1, persistent state: term, vote and log survive a restart.
 func TestPaperStateSurvivesARestart(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	r.now += 2 * electionTimeout
 	require.True(t, r.askVote("c", "b", proto.VoteRequest{Term: 6, LastLogIndex: 3, LastLogTerm: 2}).VoteGranted)
@@ -112,7 +112,7 @@ func TestPaperProgressStartsAnewWithEachElection(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 1: a leader of an earlier term is
 // refused (§3.3), and learns the term.
 func TestPaperAppendOfAnEarlierTermIsRefused(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 5})
+	r := following(t, nodeState{log: "1 1", term: 5})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 4, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 4), LeaderCommit: 3})
 	require.False(t, response.Success)
 	require.Equal(t, proto.Term(5), response.Term)
@@ -134,7 +134,7 @@ func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
 			if prev.term == 1 {
 				log = "1 1 2"
 			}
-			r := follower(t, nodeState{log: log, term: 3})
+			r := following(t, nodeState{log: log, term: 3})
 			response := r.askAppend("a", "b",
 				proto.AppendEntries{Term: 3, PrevLogIndex: prev.index, PrevLogTerm: prev.term, Entries: entry(prev.index+1, 3), LeaderCommit: 9})
 			require.False(t, response.Success)
@@ -149,7 +149,7 @@ func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 3: at a conflict, the entry and all
 // that follow it are removed (§3.5).
 func TestPaperConflictRemovesAllThatFollows(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2 2 2", term: 3})
+	r := following(t, nodeState{log: "1 1 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 3)})
 	require.True(t, response.Success)
 	require.Equal(t, proto.Index(3), response.Match)
@@ -160,7 +160,7 @@ func TestPaperConflictRemovesAllThatFollows(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rules 3 and 4: nothing is removed where
 // nothing conflicts; what is there already is not appended again.
 func TestPaperOnlyNewEntriesAreAppended(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2 2 2", term: 3})
+	r := following(t, nodeState{log: "1 1 2 2 2", term: 3})
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: r.tail("1 1 2", 2)})
 	require.Equal(t, proto.Index(3), response.Match)
 	require.Equal(t, "1 1 2 2 2", r.terms("b"))
@@ -172,7 +172,7 @@ func TestPaperOnlyNewEntriesAreAppended(t *testing.T) {
 // Figure 3.1, AppendEntries, receiver rule 5: the leader's commit index holds
 // as far as the last new entry (§3.5).
 func TestPaperCommitIndexIsTheLeadersUpToTheLastNewEntry(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 2 2", 3), LeaderCommit: 3})
 	require.Equal(t, proto.Index(3), r.core("b").commitIndex)
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 4, PrevLogTerm: 2, Entries: r.tail("1 1 2 2 2", 5), LeaderCommit: 99})
@@ -182,7 +182,7 @@ func TestPaperCommitIndexIsTheLeadersUpToTheLastNewEntry(t *testing.T) {
 // Figure 3.1, RequestVote, receiver rule 1: a candidate of an earlier term is
 // refused (§3.3).
 func TestPaperVoteOfAnEarlierTermIsRefused(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 5})
+	r := following(t, nodeState{log: "1 1", term: 5})
 	response := r.askVote("a", "b", proto.VoteRequest{Term: 4, LastLogIndex: 9, LastLogTerm: 4})
 	require.False(t, response.VoteGranted)
 	require.Equal(t, proto.RefusalStaleTerm, response.Refusal)
@@ -193,7 +193,7 @@ func TestPaperVoteOfAnEarlierTermIsRefused(t *testing.T) {
 // Figure 3.1, RequestVote, receiver rule 2: one vote per term, the first come
 // (§3.4); the same candidate may ask again.
 func TestPaperOneVotePerTerm(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 5})
+	r := following(t, nodeState{log: "1 1", term: 5})
 	request := proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1}
 	require.True(t, r.askVote("a", "b", request).VoteGranted)
 	response := r.askVote("c", "b", request)
@@ -222,7 +222,7 @@ func TestPaperVoteNeedsAnUpToDateLog(t *testing.T) {
 	} {
 		for _, pre := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s against %d@%d, pre-vote %v", c.own, c.index, c.term, pre), func(t *testing.T) {
-				r := follower(t, nodeState{log: c.own, term: 4})
+				r := following(t, nodeState{log: c.own, term: 4})
 				response := r.askVote("a", "b", proto.VoteRequest{Term: 5, LastLogIndex: c.index, LastLogTerm: c.term, PreVote: pre})
 				require.Equal(t, c.grant, response.VoteGranted)
 				require.Equal(t, pre, response.PreVote)
@@ -237,7 +237,7 @@ func TestPaperVoteNeedsAnUpToDateLog(t *testing.T) {
 // Figure 3.1, all servers: what is committed is applied, in the order of the
 // log, each entry once.
 func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 2 2 2", 3), LeaderCommit: 4})
 	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@2"}, r.node("b").machine.commands)
@@ -304,7 +304,7 @@ func TestPaperAnswerFromALaterTermMakesAFollower(t *testing.T) {
 
 // inRole returns a rig in which b has a given role.
 func inRole(t *testing.T, role proto.Role) *rig {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	switch role {
 	case proto.PreCandidate:
 		r.timeOut("b")
@@ -321,8 +321,8 @@ func inRole(t *testing.T, role proto.Role) *rig {
 // Figure 3.1, followers: an election wait without a sign of a leader ends in a
 // candidacy; here, in asking whether it could be won (§9.6).
 func TestPaperFollowerCampaignsWhenItsWaitIsOver(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
-	deadline := r.core("b").electionDeadline
+	r := following(t, nodeState{log: "1 1", term: 2})
+	deadline := r.core("b").timer.deadline
 	r.now = deadline - 1
 	r.do("b")
 	require.Equal(t, proto.Follower, r.core("b").role)
@@ -351,14 +351,14 @@ func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 		{"pre-vote refused", &proto.VoteRequest{Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := follower(t, nodeState{log: "1 1", term: 2})
-			before := r.core("b").electionDeadline
+			r := following(t, nodeState{log: "1 1", term: 2})
+			before := r.core("b").timer.deadline
 			r.now = before - heartbeatInterval
 			r.ask("a", "b", c.request)
 			if c.restarts {
-				require.GreaterOrEqual(t, r.core("b").electionDeadline, r.now+electionTimeout)
+				require.GreaterOrEqual(t, r.core("b").timer.deadline, r.now+electionTimeout)
 			} else {
-				require.Equal(t, before, r.core("b").electionDeadline)
+				require.Equal(t, before, r.core("b").timer.deadline)
 			}
 		})
 	}
@@ -367,7 +367,7 @@ func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 // Figure 3.1, candidates: a candidacy increments currentTerm, votes for itself,
 // restarts the wait and asks all others (§3.4).
 func TestPaperCandidateAsksForVotes(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2", term: 3})
+	r := following(t, nodeState{log: "1 1 2", term: 3})
 	r.timeOut("b")
 	r.take("b", "a")
 	r.take("b", "c")
@@ -377,7 +377,7 @@ func TestPaperCandidateAsksForVotes(t *testing.T) {
 	require.Equal(t, proto.Candidate, c.role)
 	require.Equal(t, proto.Term(4), c.currentTerm)
 	require.Equal(t, proto.NodeID("b"), c.votedFor)
-	require.GreaterOrEqual(t, c.electionDeadline, r.now+electionTimeout)
+	require.GreaterOrEqual(t, c.timer.deadline, r.now+electionTimeout)
 	require.Empty(t, r.take("b", "a"), "its own vote is not on disk yet")
 	r.finishWrite("b")
 	for _, other := range []proto.NodeID{"a", "c"} {
@@ -407,7 +407,7 @@ func TestPaperMajorityOfVotesMakesALeader(t *testing.T) {
 
 // Figure 3.1, candidates: an own vote that is not durable does not count.
 func TestPaperOwnVoteCountsOnceItIsDurable(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.timeOut("b")
 	r.grant("b")
 	r.grantFrom("b", "a")
@@ -439,7 +439,7 @@ func TestPaperCandidateTriesAgain(t *testing.T) {
 	r := inRole(t, proto.Candidate)
 	r.finishWrite("b")
 	require.Equal(t, proto.Term(3), r.core("b").currentTerm)
-	r.now = r.core("b").electionDeadline
+	r.now = r.core("b").timer.deadline
 	r.do("b")
 	require.Equal(t, proto.PreCandidate, r.core("b").role)
 	r.grant("b")
@@ -449,7 +449,7 @@ func TestPaperCandidateTriesAgain(t *testing.T) {
 
 // Figure 3.1, leaders: heartbeats at once and then periodically, so that no other node campaigns (§3.4).
 func TestPaperLeaderSendsHeartbeats(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.appoint("b")
 	for round := range uint64(4) {
 		for _, other := range []proto.NodeID{"a", "c"} {
@@ -487,7 +487,7 @@ func TestPaperLeaderAnswersACommandOnceItIsApplied(t *testing.T) {
 // Figure 3.1, leaders: a follower whose nextIndex is not beyond the last entry
 // is sent what starts there (§3.5).
 func TestPaperLeaderSendsFromNextIndexOn(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2", term: 2})
+	r := following(t, nodeState{log: "1 1 2", term: 2})
 	r.appoint("b")
 	m := takeSent[*proto.AppendEntries](r, "b", "a")
 	require.Len(t, m, 1)
@@ -564,7 +564,7 @@ func TestPaperLeaderOnlyAppends(t *testing.T) {
 
 // §3.6.3, State Machine Safety: a committed entry is not replaced. A node that is asked to replace one stops.
 func TestPaperCommittedEntryIsNotReplaced(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1 2", term: 2, commit: 3})
+	r := following(t, nodeState{log: "1 1 2", term: 2, commit: 3})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entry(2, 3)})
 	require.Error(t, answer.err)
 	require.False(t, r.up("b"))
@@ -574,7 +574,7 @@ func TestPaperCommittedEntryIsNotReplaced(t *testing.T) {
 
 // §9.6: a pre-vote changes neither the term nor the vote, on either side.
 func TestPaperPreVoteChangesNothing(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2, vote: "c"})
+	r := following(t, nodeState{log: "1 1", term: 2, vote: "c"})
 	r.timeOut("b")
 	for _, other := range []proto.NodeID{"a", "c"} {
 		requests := takeSent[*proto.VoteRequest](r, "b", other)
@@ -585,7 +585,7 @@ func TestPaperPreVoteChangesNothing(t *testing.T) {
 	require.Equal(t, proto.Term(2), r.core("b").currentTerm)
 	require.Equal(t, proto.NodeID("c"), r.core("b").votedFor)
 
-	r = follower(t, nodeState{log: "1 1", term: 2, vote: "c"})
+	r = following(t, nodeState{log: "1 1", term: 2, vote: "c"})
 	response := r.askVote("a", "b", proto.VoteRequest{Term: 9, LastLogIndex: 2, LastLogTerm: 1, PreVote: true})
 	require.True(t, response.VoteGranted)
 	require.Equal(t, proto.Term(2), response.Term)
@@ -623,7 +623,7 @@ func TestPaperPreVoteIsNoVote(t *testing.T) {
 func TestPaperFollowerOfALiveLeaderIgnoresCandidates(t *testing.T) {
 	for _, pre := range []bool{false, true} {
 		t.Run(fmt.Sprintf("pre-vote %v", pre), func(t *testing.T) {
-			r := follower(t, nodeState{log: "1 1", term: 2})
+			r := following(t, nodeState{log: "1 1", term: 2})
 			r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 			request := proto.VoteRequest{Term: 9, LastLogIndex: 9, LastLogTerm: 2, PreVote: pre}
 			r.now += electionTimeout - 1
@@ -652,7 +652,7 @@ func TestPaperLeaderIgnoresCandidates(t *testing.T) {
 // §3.10 with §4.2.3: the quiet period does not delay an election that the leader has asked for. There is still one
 // vote per term.
 func TestPaperTransferOverridesTheQuietButNotTheVote(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
 	request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, Transfer: true}
 	require.True(t, r.askVote("c", "b", request).VoteGranted)
@@ -722,24 +722,24 @@ func TestPaperElectionWaitsAreSpreadOut(t *testing.T) {
 
 // §3.4: each wait is drawn anew, and nodes draw differently.
 func TestPaperElectionWaitIsDrawnAnewEachTime(t *testing.T) {
-	r := follower(t, nodeState{log: "1 1", term: 2})
+	r := following(t, nodeState{log: "1 1", term: 2})
 	seen := map[time.Duration]bool{}
 	for range 50 {
 		r.now += heartbeatInterval
 		r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
-		seen[r.core("b").electionDeadline-r.now] = true
+		seen[r.core("b").timer.deadline-r.now] = true
 	}
 	for range 50 {
-		r.now = r.core("b").electionDeadline
+		r.now = r.core("b").timer.deadline
 		r.do("b")
-		seen[r.core("b").electionDeadline-r.now] = true
+		seen[r.core("b").timer.deadline-r.now] = true
 	}
 	require.Len(t, seen, 100)
 
 	cluster := newCluster(t, "a b c d e")
 	first := map[time.Duration]bool{}
 	for _, id := range cluster.ids {
-		first[cluster.core(id).electionDeadline] = true
+		first[cluster.core(id).timer.deadline] = true
 	}
 	require.Len(t, first, 5)
 }

@@ -17,7 +17,7 @@ type timeouts struct{ interval, election time.Duration }
 // checkTimeouts warns once about a peer whose timeouts do not fit this node's. Releases up to 0.2.0 state none.
 func (d *Driver) checkTimeouts(peer proto.NodeID, interval, election uint64) {
 	theirs := timeouts{time.Duration(min(interval, math.MaxInt64/3)), time.Duration(min(election, math.MaxInt64))}
-	if own := &d.core.settings; theirs == (timeouts{own.HeartbeatInterval, own.ElectionTimeout}) { // the usual case takes no memory
+	if theirs == (timeouts{d.core.settings.HeartbeatInterval, d.core.settings.ElectionTimeout}) { // the usual case takes no memory
 		delete(d.peerTimeouts, peer)
 		return
 	}
@@ -28,13 +28,13 @@ func (d *Driver) checkTimeouts(peer proto.NodeID, interval, election uint64) {
 		clear(d.peerTimeouts)
 	}
 	d.peerTimeouts[peer] = theirs
-	if reason := d.core.settings.misfit(theirs); reason != "" {
+	if reason := misfit(d.core.settings, theirs); reason != "" {
 		d.core.warn("timeouts do not fit", peer, "%s", reason)
 	}
 }
 
 // misfit says why the timeouts of a peer do not fit, or returns "".
-func (s *Settings) misfit(theirs timeouts) string {
+func misfit(s Settings, theirs timeouts) string {
 	switch {
 	case theirs.election == 0:
 		return ""

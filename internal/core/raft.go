@@ -17,10 +17,11 @@ import (
 // states and equal events always lead to equal results. Times are durations since an arbitrary
 // start.
 //
-// The rules of the Raft paper are methods in this file, election.go, replication.go, log.go and configuration.go.
+// The rules of the Raft paper are methods in this file, election.go, heartbeat.go, replication.go and configuration.go.
 type Core struct {
-	settings Settings
-	random   rand.PCG // the only source of randomness
+	settings   Settings
+	conditions Conditions
+	random     rand.PCG // the only source of randomness
 
 	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
 	currentTerm   proto.Term
@@ -51,13 +52,6 @@ type Core struct {
 	incoming    *snapshotTransfer // the snapshot that a leader is sending
 	partial     proto.Index       // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
-	room      room // on the disk; the driver sets it
-	isHosted  bool
-	allowance Allowance // zero without a host
-	host      HostState // likewise
-	place     electionPlace
-	maxSpare  int // bytes of a [spareBatch]; the driver sets it
-
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown
 	leaderAddress    string
@@ -70,57 +64,35 @@ type Core struct {
 	unanimousUntil   time.Duration // a founder expects the votes of all others, see [FoundingRequested]; 0: it does not
 	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
 	failover         failover
-	leaderCommit     leaderCommit
-	version          versionDigest // of this node
-	supported        supportReport
 	resumption       resumption
 
-	leaderSeesOtherCluster bool // see [clusterSurvey]
-	beganAlone             bool // since this start, as the only founder
+	beganAlone bool // since this start, as the only founder
 
-	penalty penalty    // of this node; the driver sets it
 	namedIn proto.Term // the last term in which it campaigned because a caller named it
 
-	diverged         []proto.NodeID   // members whose state is known to differ; the driver sets it
-	findings         findings         // the driver sets it
-	divergenceReport divergenceReport // the latest, in a heartbeat or in an answer to one
-	deferredIn       proto.Term       // the last term in which this node, diverged, let others campaign first
-
-	electionDeadline time.Duration // when to campaign, unless this node leads
-	secondWait       time.Duration // the deadline that was set because this process was paused
-	askedAgainBy     time.Duration // the latest end of a refused candidate's next wait
-	candidacy        uint64        // the change that records a candidate's own vote
-	ballots          map[proto.NodeID]ballot
-	deadlock         string         // why no election can be won, until a leader is known; empty if one can
-	claimed          []proto.NodeID // members for which another disk has asked to join, until a leader is known
+	timer     electionTimer
+	candidacy uint64 // the change that records a candidate's own vote
+	ballots   map[proto.NodeID]ballot
+	deadlock  string         // why no election can be won, until a leader is known; empty if one can
+	claimed   []proto.NodeID // members for which another disk has asked to join, until a leader is known
 
 	leadership // zero unless this node leads
 
-	out effects
+	held outbox
+	out  ImmediateEffects
 }
 
 // leadership is the state that only a leader has, from its election until it steps down.
 type leadership struct {
 	peers        []*progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
-	newsRound    uint64        // the first with the last news of an idle leader on a host; 0: it is not idle
-	heartbeatAt  time.Duration // when the last one did
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
 	lease        lease         // the right to answer reads by the clock
-	notice       commitNotice  // when followers learn the commit index
-	spare        spareBatch    // when followers get entries that a commit does not need them for
 	handover     *handover     // nil if none is under way
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
-	preferAt     time.Duration // no handover to a voter of higher priority before this time
-	yieldAt      time.Duration // no handover because of this node's penalty before this time
-	drainAt      time.Duration // no handover because the host is draining before this time
-	resignAt     time.Duration // no handover because of this node's divergence before this time
-	awakeSince   time.Duration // when the last long pause of this process ended
-	recompare    bool          // a diverged member may have been healed by a restart, so states are compared early
-	hasNewState  bool          // a follower may have restarted since the last mark
 }
 
 // Settings are the parts of Config that the core needs, and the identity of the node.
@@ -135,17 +107,14 @@ type Settings struct {
 	HeartbeatInterval   time.Duration
 	ElectionTimeout     time.Duration
 	Lease               time.Duration // how long a leader answers reads by its clock; 0 if never
-	DiskStallLimit      time.Duration
 	MaxBatchBytes       int
 	MaxInflightBytes    int
 	MaxInflightMessages int
 	Join                bool // the node may start without a configuration and wait until it is added
 	AsksToJoin          bool // with a new disk it asks to be added
-	NeverFounds         bool // its host knows that the group exists, or has existed
-	Balances            bool // leadership goes to the voter with the first rank
+	NeverFounds         bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
-	SnapshotRate        int  // bytes per second to one follower
 	ChunkBytes          int  // the size of a chunk of a snapshot
 }
 
@@ -185,7 +154,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 	c.beginQuietPeriod(now)
 	c.noteBeginning()
 	if c.soleVoter() && c.hasLedAlone() {
-		c.electionDeadline = now
+		c.restartTimer(now, noWait)
 	}
 	c.postponeStop(now)
 	return c, nil
@@ -193,7 +162,8 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 
 // beginQuietPeriod begins the time after a start in which the node neither campaigns nor grants votes.
 func (c *Core) beginQuietPeriod(now time.Duration) {
-	c.electionDeadline, c.quietUntil = now+c.drawElectionWait(), now+c.settings.ElectionTimeout
+	c.restartTimer(now, usualWait)
+	c.quietUntil = now + c.settings.ElectionTimeout
 	if c.currentTerm <= FoundingTerm {
 		c.quietUntil = now + 3*c.settings.HeartbeatInterval
 	}
@@ -206,7 +176,7 @@ func (c *Core) hasLedAlone() bool {
 	return c.votedFor == c.settings.ID && c.configuration.Index <= c.commitIndex
 }
 
-// step handles one event. The time must not be earlier than in the step before.
+// step handles one event. Messages of peers go to receiveRequest and receiveResponse instead. The time must not be earlier than in the step before.
 func (c *Core) step(now time.Duration, event Event) {
 	switch e := event.(type) {
 	case tick:
@@ -215,14 +185,26 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.handleProcessPaused(now, e)
 	case LeaderEnded:
 		c.handleLeaderEnded(now, e)
-	case *RequestReceived:
-		c.handleRequest(now, e)
-	case *ResponseReceived:
-		c.handleAnswer(now, e)
+	case LeaderHeard:
+		c.handleLeaderHeard(e)
+	case FollowerHeard:
+		c.handleFollowerHeard(e)
+	case EntriesDeclined:
+		c.handleEntriesDeclined(e)
+	case TransferAbandoned:
+		c.handleTransferAbandoned(e)
+	case FirstTurnGiven:
+		c.handleFirstTurnGiven(now, e)
+	case heartbeatsRequested:
+		c.sendHeartbeats(now)
+	case markProposed:
+		c.handleMarkProposed()
+	case handoverCancelled:
+		c.endHandover(e.because)
 	case AppendLost:
 		c.handleAppendLost(now, e)
 	case commandsProposed:
-		c.handleProposal(now, e)
+		c.handleProposal(e)
 	case SaveDone:
 		c.handleSaveDone(now)
 	case AppendUnsent:
@@ -239,8 +221,6 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.recordCluster(e.Peer, e.Members)
 	case DiskClaimed:
 		c.handleDiskClaimed(e)
-	case founderResponded:
-		c.handleFounderResponded(now, e)
 	case configurationProposed:
 		c.appendConfiguration(now, e.next)
 	case handoverRequested:
@@ -248,7 +228,7 @@ func (c *Core) step(now time.Duration, event Event) {
 	case rebuilt:
 		c.handleRebuilt(now, e)
 	case resignationRequested:
-		c.resign(now)
+		c.resign(now, e)
 	case roundRequested:
 		c.startRound(now)
 	default:
@@ -257,77 +237,88 @@ func (c *Core) step(now time.Duration, event Event) {
 }
 
 // finish ends a batch of steps. It sends each follower what has become due, merged over the whole
-// batch, and returns the effects of all steps.
-func (c *Core) finish(now time.Duration) effects {
+// batch, and returns the effects of all steps. nextWrite and release follow.
+func (c *Core) finish(now time.Duration) ImmediateEffects {
 	if c.role == proto.Leader {
 		c.advanceHandover(now)
-		c.advanceSpareBatch(now)
 		for _, p := range c.peers {
 			c.replicate(now, p)
 		}
-		c.scheduleNotice(now)
 	}
 	c.endObsoleteTransfer()
+	c.forgetLearned()
+	c.recordName()
 	out := c.out
-	c.out = effects{}
+	c.out = ImmediateEffects{}
 	return out
 }
 
 // tick does what is due by time alone.
 func (c *Core) tick(now time.Duration) {
-	c.place.isWanted = false
+	c.timer.isPostponed = false
 	c.advanceFailover(now)
 	c.resumeLeading(now)
 	c.endUnanimity(now)
-	if c.role == proto.Leader {
-		c.checkQuorum(now)
-		c.checkDisk(now)
+	switch {
+	case c.role == proto.Leader:
+		c.tickAsLeader(now)
+	case now >= c.timer.deadline:
+		c.campaign(now)
 	}
-	if c.role == proto.Leader && c.departure > 0 && now >= c.departure && c.handover == nil {
+}
+
+// tickAsLeader steps down if that is due. Otherwise it keeps in contact with the followers (§3.4).
+func (c *Core) tickAsLeader(now time.Duration) {
+	// The others may have elected a new leader, and clients must learn that their commands may never be committed (§6.2).
+	if silence := now - c.majorityContact(now); silence >= c.settings.ElectionTimeout {
+		c.info("step down", "", "no majority was in contact for %v", silence)
 		c.becomeFollower(now, c.currentTerm, "")
-	}
-	if c.role == proto.Leader {
-		if c.configuration.IsJoint() {
-			c.configurationCommitted(now)
-		}
-		c.forgetRemoved(now)
-		c.preferBetter(now)
-		c.checkStreams(now)
-		if now >= c.heartbeatDue && c.mayOmitHeartbeats(now) {
-			c.heartbeatDue = now + c.settings.HeartbeatInterval
-		} else if now >= c.heartbeatDue {
-			c.sendDueHeartbeats(now)
-		}
-		if c.hedgeAt > 0 && now >= c.hedgeAt {
-			c.hedge(now)
-		}
-		if c.notice.dueAt > 0 && now >= c.notice.dueAt {
-			c.releaseNotice()
-		}
 		return
 	}
-	if now >= c.electionDeadline {
-		c.campaign(now)
+	if c.departure > 0 && now >= c.departure && c.handover == nil { // it is no voter any more (§4.2.2)
+		c.becomeFollower(now, c.currentTerm, "")
+		return
+	}
+	if c.configuration.IsJoint() {
+		c.configurationCommitted(now)
+	}
+	c.forgetRemoved(now)
+	c.checkStreams(now)
+	if now >= c.heartbeatDue {
+		c.sendDueHeartbeats(now)
+	}
+	if c.hedgeAt > 0 && now >= c.hedgeAt {
+		c.hedge(now)
 	}
 }
 
 // deadline returns when the next tick is due.
 func (c *Core) deadline() time.Duration {
-	if c.role != proto.Leader {
-		return c.followerDeadline()
+	switch {
+	case c.role == proto.Leader:
+		return c.leaderDeadline()
+	case c.timer.isPostponed && len(c.failover.held) > 0:
+		return c.failover.heldUntil
+	case c.timer.isPostponed:
+		return Never
+	case c.role == proto.Candidate && c.unanimousUntil > 0:
+		return c.failover.before(c.unanimousUntil)
+	default:
+		return c.failover.before(c.timer.deadline)
 	}
+}
+
+func (c *Core) leaderDeadline() time.Duration {
 	next := c.heartbeatDue // often enough for the checks in tick, too
 	if c.handover != nil {
 		next = min(next, c.handover.deadline)
 	}
-	for _, at := range [...]time.Duration{c.hedgeAt, c.notice.dueAt, c.spare.dueAt} {
-		if at > 0 {
-			next = min(next, at)
-		}
+	if c.hedgeAt > 0 {
+		next = min(next, c.hedgeAt)
 	}
 	for _, p := range c.peers {
 		if t := p.transfer; t != nil && !t.busy && !p.otherDisk || p.paced {
-			next = min(next, max(c.due(p), p.retryAt))
+			next = min(next, max(c.due(p), p.opensAt()))
 		}
 	}
 	return next
@@ -343,7 +334,8 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 		panic(fmt.Sprintf("raft: %s would go back from term %d to %d", c.settings.ID, c.currentTerm, term))
 	}
 	if c.role == proto.Leader {
-		c.ledUntil, c.electionDeadline = c.majorityContact(now), now+c.drawElectionWait()
+		c.ledUntil = c.majorityContact(now)
+		c.restartTimer(now, usualWait)
 	}
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
@@ -362,11 +354,10 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 }
 
 // becomePreCandidate starts a pre-election (§9.6). Nothing durable changes.
-func (c *Core) becomePreCandidate(now time.Duration) {
+func (c *Core) becomePreCandidate() {
 	c.role = proto.PreCandidate
 	c.leader, c.leaderAddress = "", ""
 	clear(c.ballots)
-	c.electionDeadline = now + c.drawElectionWait()
 }
 
 // becomeCandidate starts an election in the next term (§3.4). The node's own vote counts once it is
@@ -378,7 +369,7 @@ func (c *Core) becomeCandidate(now time.Duration) {
 	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
 	c.candidacy = c.noteChange()
 	clear(c.ballots)
-	c.electionDeadline = now + c.drawElectionWait()
+	c.restartTimer(now, usualWait)
 }
 
 // becomeLeader takes over after the node has won an election. It appends an entry of the new term
@@ -390,8 +381,6 @@ func (c *Core) becomeLeader(now time.Duration) {
 	}
 	c.role, c.deadlock, c.claimed = proto.Leader, "", nil
 	c.leader, c.leaderAddress = c.settings.ID, c.settings.Address
-	c.leadership = leadership{preferAt: now + 10*c.settings.ElectionTimeout, yieldAt: now + c.settings.ElectionTimeout}
-	c.releaseNotice()
 	c.failover.end()
 	c.updatePeers(now)
 	if first, isNew := c.firstConfiguration(); isNew {
@@ -458,6 +447,9 @@ func (c *Core) handleSaveDone(now time.Duration) {
 	}
 }
 
+// isSaved reports whether a change of the hard state is durable.
+func (c *Core) isSaved(change uint64) bool { return change <= c.durableChange }
+
 // isDurable reports whether a promise is durable.
 func (c *Core) isDurable(p promise) bool {
 	return p.change <= c.durableChange && p.index <= c.log.Durable()
@@ -471,19 +463,6 @@ func (c *Core) header(to proto.NodeID, disk uint64) proto.Header {
 		Fingerprint: c.settings.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
 		Disk: disk, Founding: c.configuration.Founding,
 	}
-}
-
-func (c *Core) reply(respond proto.Responder, response proto.PeerResponse, p promise) {
-	c.out.replies = append(c.out.replies, reply{respond: respond, response: response, term: c.currentTerm, promise: p})
-}
-
-// replyError refuses a request. An error promises nothing.
-func (c *Core) replyError(respond proto.Responder, err error) {
-	c.out.replies = append(c.out.replies, reply{respond: respond, err: err, term: c.currentTerm})
-}
-
-func (c *Core) send(to proto.NodeID, message proto.PeerRequest, p promise) {
-	c.out.requests = append(c.out.requests, Request{To: to, Message: message, Term: c.currentTerm, role: c.role, promise: p})
 }
 
 // info records a log line about a rare event: the action, and the fact about a peer that led to it.

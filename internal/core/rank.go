@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -28,42 +29,78 @@ func CompareRanks(group proto.GroupID, one, other proto.NodeID) int {
 
 // comparePreferences is negative if one should lead instead of other: because only other's host is draining, by
 // priority, or by rank if the host balances its leaders.
-func (c *Core) comparePreferences(one, other proto.NodeID) int {
+func (d *Driver) comparePreferences(one, other proto.NodeID) int {
+	c := d.core
 	order := cmp.Or(
-		cmp.Compare(proto.BoolToUint(c.isDraining(one)), proto.BoolToUint(c.isDraining(other))),
-		cmp.Compare(c.priorityOf(other), c.priorityOf(one)),
+		cmp.Compare(proto.BoolToUint(d.isDraining(one)), proto.BoolToUint(d.isDraining(other))),
+		cmp.Compare(d.priorityOf(other), d.priorityOf(one)),
 	)
-	if order == 0 && c.settings.Balances {
+	if order == 0 && d.settings.Balances {
 		return CompareRanks(c.settings.Group, one, other)
 	}
 	return order
 }
 
-func (c *Core) isDraining(id proto.NodeID) bool {
+func (d *Driver) isDraining(id proto.NodeID) bool {
+	c := d.core
 	if id == c.settings.ID {
-		return c.host.IsDraining
+		return d.host.IsDraining
 	}
-	return c.links().To(id).IsDraining
+	return d.links().To(id).IsDraining
 }
 
 // electionPenalty makes a replica on a draining host campaign after those that are as fit.
-func (c *Core) electionPenalty() penalty {
-	return c.penalty + penalty(proto.BoolToUint(c.host.IsDraining))
+func (d *Driver) electionPenalty() penalty {
+	return d.penalty + penalty(proto.BoolToUint(d.host.IsDraining))
 }
 
-// isOutranked reports whether another voter is preferred to this leader.
-func (c *Core) isOutranked() bool {
+// isOutranked reports whether another voter is preferred to this leader. That counts once the configuration is committed,
+// so that the call which states it gets its result first.
+func (d *Driver) isOutranked() bool {
+	c := d.core
 	var highest uint8
 	for i := range c.configuration.Members {
 		highest = max(highest, c.configuration.Members[i].Priority)
 	}
-	if highest == 0 && !c.settings.Balances && !c.host.IsDraining {
+	if highest == 0 && !d.settings.Balances && !d.host.IsDraining || !c.isConfigurationFinal() {
 		return false
 	}
 	for _, id := range c.configuration.Incoming {
-		if c.comparePreferences(id, c.settings.ID) < 0 {
+		if d.comparePreferences(id, c.settings.ID) < 0 {
 			return true
 		}
 	}
 	return false
+}
+
+// order is the result of membersAhead for one configuration.
+type order struct {
+	ahead    []proto.NodeID
+	builtFor uint64 // see View.Reconfigured
+}
+
+// membersAhead returns the members whose turn to campaign comes before this node's: by priority, then by rank.
+func (d *Driver) membersAhead() []proto.NodeID {
+	c, o := d.core, &d.order
+	if o.builtFor == c.reconfigured {
+		return o.ahead
+	}
+	*o = order{builtFor: c.reconfigured}
+	own := d.priorityOf(c.settings.ID)
+	for _, m := range c.configuration.Members {
+		if m.Priority > own || m.Priority == own && CompareRanks(c.settings.Group, m.ID, c.settings.ID) < 0 {
+			o.ahead = append(o.ahead, m.ID)
+		}
+	}
+	return o.ahead
+}
+
+// handleFoundingRequested lets the founder with the first rank campaign early.
+func (d *Driver) handleFoundingRequested(now time.Duration, e FoundingRequested) {
+	c := d.core
+	wasNew := c.isNew()
+	d.step(now, e)
+	if wasNew && !c.isNew() && c.settings.Group != 0 && !d.host.IsDraining && len(d.membersAhead()) == 0 {
+		d.step(now, FirstTurnGiven{HasListened: e.HasListened})
+	}
 }

@@ -110,7 +110,7 @@ func (d *Driver) handleRead(now time.Duration, w *ReadWait) {
 	case fresh.known && o.MaxStaleness > 0 && now-fresh.at <= o.MaxStaleness:
 		d.awaitApplied(w, fresh.index)
 	case c.leader == "" && !d.holdsCalls:
-		c.noteCallerWithoutLeader(now)
+		d.noteCallerWithoutLeader(now)
 		d.endWait(w.Done, 0, d.notLeader())
 	case o.Level == proto.ReadLinearizable && c.holdsLease(now):
 		r.renew(proto.ReadLinearizable, now, c.commitIndex)
@@ -242,9 +242,9 @@ func (d *Driver) askLeader(now time.Duration) {
 		return
 	}
 	b := &r.batches[0]
-	b.since, r.call = now, c.readRequest(b.level)
+	b.since, r.call = now, d.readRequest(b.level)
 	d.work.Requests = append(d.work.Requests,
-		Request{To: c.leader, Message: r.call, Term: c.currentTerm, role: c.role, Timeout: 2 * c.settings.ElectionTimeout})
+		Request{To: c.leader, Message: r.call, Term: c.currentTerm, Timeout: 2 * c.settings.ElectionTimeout})
 }
 
 // handleForward answers another member's read. For a command it only says whether this node leads,
@@ -254,7 +254,7 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 		d.work.Replies = append(d.work.Replies, reply{respond: respond, response: response})
 	}
 	if d.core.role == proto.Leader && r.Kind != proto.ForwardChecksum && r.Kind != proto.ForwardStatus {
-		d.core.expectWaiters(now)
+		d.expectWaiters(now)
 	}
 	switch {
 	case r.Kind == proto.ForwardChecksum:
@@ -278,7 +278,8 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 }
 
 // readRequest asks a leader what reads of a level must see.
-func (c *Core) readRequest(level proto.ReadLevel) *proto.ForwardRequest {
+func (d *Driver) readRequest(level proto.ReadLevel) *proto.ForwardRequest {
+	c := d.core
 	return &proto.ForwardRequest{Header: c.header(c.leader, c.leaderDisk), Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)},
 		SenderTerm: c.currentTerm}
 }

@@ -471,7 +471,7 @@ func TestForwardedReads(t *testing.T) {
 	unknown := r.ask("a", "b", &proto.ForwardRequest{Kind: 77})
 	require.ErrorIs(t, unknown.err, proto.ErrUnsupported)
 
-	f := follower(t, nodeState{log: "1 1", term: 2})
+	f := following(t, nodeState{log: "1 1", term: 2})
 	f.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderAddress: "a.example:1"})
 	response := answerOf[*proto.ForwardResponse](f, f.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}))
 	require.Equal(t, proto.CodeNotLeader, response.Code)

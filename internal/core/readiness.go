@@ -49,7 +49,8 @@ func (l *leaderCommit) record(stated proto.Index) {
 
 // statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
 // writes that were acknowledged, until it commits an entry of its term (§6.4).
-func (c *Core) statedCommit() proto.Index {
+func (d *Driver) statedCommit() proto.Index {
+	c := d.core
 	if !c.committedInTerm() {
 		return FoundingIndex
 	}
@@ -57,14 +58,15 @@ func (c *Core) statedCommit() proto.Index {
 }
 
 // highestCommit returns the highest index that this node knows to be committed.
-func (c *Core) highestCommit() proto.Index { return max(c.commitIndex, c.leaderCommit.index) }
+func (d *Driver) highestCommit() proto.Index { return max(d.core.commitIndex, d.leaderCommit.index) }
 
 // reachableCommit returns how far this node can expect to apply. Without a leader no entries arrive.
-func (c *Core) reachableCommit() proto.Index {
+func (d *Driver) reachableCommit() proto.Index {
+	c := d.core
 	if c.leader == "" {
 		return c.commitIndex
 	}
-	return c.highestCommit()
+	return d.highestCommit()
 }
 
 // advanceReadiness updates the facts, and sets this node's penalty.
@@ -72,17 +74,17 @@ func (d *Driver) advanceReadiness(now time.Duration) {
 	d.updateBacklog(now)
 	d.advanceDivergence(now)
 	d.updateDiverged()
-	d.core.penalty = d.ownPenalty(now)
+	d.penalty = d.ownPenalty(now)
 }
 
 func (d *Driver) updateBacklog(now time.Duration) {
 	c, b := d.core, &d.backlog
-	commit := c.reachableCommit()
+	commit := d.reachableCommit()
 	if d.applied != b.applied || d.applied >= commit || d.isRestoring() {
 		b.applied, b.movedAt = d.applied, now
 	}
-	if b.first == 0 && (c.leaderCommit.isConfirmed || c.role == proto.Leader && c.committedInTerm()) {
-		b.first = c.highestCommit()
+	if b.first == 0 && (d.leaderCommit.isConfirmed || c.role == proto.Leader && c.committedInTerm()) {
+		b.first = d.highestCommit()
 	}
 	if c.leader == "" {
 		return
@@ -112,17 +114,17 @@ func (d *Driver) isCatchingUp(applied proto.Index) bool {
 	if d.backlog.first == 0 {
 		return c.leader != "" || applied < c.commitIndex
 	}
-	return applied < min(d.backlog.first, c.reachableCommit())
+	return applied < min(d.backlog.first, d.reachableCommit())
 }
 
 // isStalled reports whether committed entries have waited for long, and none was applied.
 func (d *Driver) isStalled(now time.Duration) bool {
-	return d.applied < d.core.reachableCommit() && now >= d.backlog.movedAt+stallTimeouts*d.core.settings.ElectionTimeout
+	return d.applied < d.reachableCommit() && now >= d.backlog.movedAt+stallTimeouts*d.core.settings.ElectionTimeout
 }
 
 // isSlow reports whether the state machine may lack entries that were committed an election timeout ago.
 func (d *Driver) isSlow(now time.Duration) bool {
-	return d.applied < d.core.reachableCommit() && now >= d.backlog.currentUntil
+	return d.applied < d.reachableCommit() && now >= d.backlog.currentUntil
 }
 
 // ownPenalty rates this node as a leader. Under heavy load a healthy node lags by many entries for a
@@ -130,10 +132,10 @@ func (d *Driver) isSlow(now time.Duration) bool {
 func (d *Driver) ownPenalty(now time.Duration) penalty {
 	c := d.core
 	own := proto.Condition{
-		DiskStalled: c.diskHangs(now, c.settings.ElectionTimeout),
+		DiskStalled: d.diskHangs(now, c.settings.ElectionTimeout),
 		Restoring:   d.isRestoring(),
-		Lag:         proto.LagBetween(d.applied, c.highestCommit()),
-		CatchingUp:  d.isCatchingUp(d.applied) && d.applied < c.highestCommit(),
+		Lag:         proto.LagBetween(d.applied, d.highestCommit()),
+		CatchingUp:  d.isCatchingUp(d.applied) && d.applied < d.highestCommit(),
 		Stalled:     d.isStalled(now),
 		Diverged:    c.IsDiverged(),
 	}
@@ -144,14 +146,14 @@ func (d *Driver) ownPenalty(now time.Duration) penalty {
 	case own.Diverged:
 		return penaltyDiverged
 	case own.DiskStalled, own.Restoring, c.withholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, d.rebuild.retryAt > 0,
-		c.room.isExhausted && d.isLongFull(now) && !d.sharesShortage(now),
+		d.room.isExhausted && d.isLongFull(now) && !d.sharesShortage(now),
 		isSlow && (isBehind || d.wasElectedBehind()):
 		return penaltyUnready
 	case isSlow, isBehind, c.withholdsState(), d.damage != nil, d.isLongFull(now):
 		return penaltySlow
 	case d.rescue.upTo > 0 && c.role != proto.Leader: // so that its leader does not count on this copy
 		return penaltySlow
-	case c.host.IsDraining && c.settings.Group == 0: // its leader may get no pulses
+	case d.host.IsDraining && c.settings.Group == 0: // its leader may get no pulses
 		return penaltySlow
 	default:
 		return noPenalty
@@ -170,11 +172,11 @@ func (d *Driver) wasElectedBehind() bool {
 // heartbeats state no more than this node has acknowledged.
 func (d *Driver) askForCommit(now time.Duration) {
 	c, b := d.core, &d.backlog
-	if !c.leaderCommit.isOmitted || c.role != proto.Follower || c.leader == "" || b.question != nil || now < b.askAt {
+	if !d.leaderCommit.isOmitted || c.role != proto.Follower || c.leader == "" || b.question != nil || now < b.askAt {
 		return
 	}
-	b.question, b.askAt = c.readRequest(proto.ReadLinearizable), now+c.settings.ElectionTimeout
-	d.work.Requests = append(d.work.Requests, Request{To: c.leader, Message: b.question, Term: c.currentTerm, role: c.role})
+	b.question, b.askAt = d.readRequest(proto.ReadLinearizable), now+c.settings.ElectionTimeout
+	d.work.Requests = append(d.work.Requests, Request{To: c.leader, Message: b.question, Term: c.currentTerm})
 }
 
 // handleCommitAnswer records the leader's commit index. After a loss or a refusal the question is
@@ -185,9 +187,9 @@ func (d *Driver) handleCommitAnswer(e *ResponseReceived) {
 	var timeout interface{ Timeout() bool }
 	switch r, ok := e.Response.(*proto.ForwardResponse); {
 	case ok && r.Code == proto.CodeOK:
-		c.leaderCommit.confirm(r.Index)
+		d.leaderCommit.confirm(r.Index)
 	case !ok && !proto.IsRetryable(e.Err) && !errors.As(e.Err, &timeout):
-		c.leaderCommit.confirm(c.commitIndex)
+		d.leaderCommit.confirm(c.commitIndex)
 	}
 }
 
@@ -215,7 +217,7 @@ func (d *Driver) awaitsPromotion() bool {
 // explainReadiness adds the reasons why the node is not ready to a status.
 func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
 	if d.backlog.first > 0 {
-		s.LeaderCommitIndex = d.core.highestCommit()
+		s.LeaderCommitIndex = d.highestCommit()
 	}
 	if d.isCatchingUp(s.AppliedIndex) {
 		s.Addf(proto.CauseCatchingUp, "it is catching up after its start")

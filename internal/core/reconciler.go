@@ -52,14 +52,15 @@ func (d *Driver) loadIntents(now time.Duration) {
 			r.searches = append(r.searches, d.searchFor(now, s, was.searches))
 		}
 		if s.IsMember() && s.Intent.IsPending() && m.ID != c.settings.ID {
-			r.catchUps = append(r.catchUps, c.catchUpFor(now, s, was.catchUps))
+			r.catchUps = append(r.catchUps, d.catchUpFor(now, s, was.catchUps))
 		}
 	}
 	d.reconciler = r
 }
 
 // catchUpFor returns the catch-up of a member: one that is under way, or a new one.
-func (c *Core) catchUpFor(now time.Duration, s proto.Slot, known []catchUp) catchUp {
+func (d *Driver) catchUpFor(now time.Duration, s proto.Slot, known []catchUp) catchUp {
+	c := d.core
 	for _, u := range known {
 		if u.id == s.ID && u.generation == s.Generation {
 			return u
@@ -69,7 +70,7 @@ func (c *Core) catchUpFor(now time.Duration, s proto.Slot, known []catchUp) catc
 	if u.restart(now, c, 0); s.Intent.Stage == proto.StageMayRepair {
 		u.notBefore += repairConsentTimeouts * c.settings.ElectionTimeout
 	} else {
-		c.sendHeartbeats(now) // so that its first round need not wait for the next ones
+		d.step(now, heartbeatsRequested{}) // so that its first round need not wait for the next ones
 	}
 	return u
 }
@@ -102,7 +103,7 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 // refusal.
 func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) error {
 	mayRepair := s.Intent.Stage == proto.StageMayRepair
-	if mayRepair && d.core.peer(s.ID).penalty >= penaltyUnready { // it may hold a ticket, see [Driver.asksForRepair]
+	if mayRepair && d.follower(s.ID).penalty >= penaltyUnready { // it may hold a ticket, see [Driver.asksForRepair]
 		return nil
 	}
 	e := UpdateChange(s.Intended(), proto.Intent{})

@@ -86,3 +86,31 @@ func (c *Core) LastTerm() proto.Term { return c.log.LastTerm() }
 
 // LastSnapshot returns the last entry that the newest snapshot covers, or the zero value.
 func (c *Core) LastSnapshot() proto.EntryID { return c.snapshot }
+
+// resume makes a new core continue with what its node has found: the last entry of an incomplete snapshot, and the last one
+// that a durable state machine has applied. Either may be 0.
+func (c *Core) resume(partial, applied proto.Index) {
+	c.keepFirstName()
+	c.recordName()
+	c.partial = partial
+	if c.settings.DurableMachine {
+		c.commitTo(applied) // a state machine is given only committed entries
+	}
+}
+
+// AbandonedDisk returns the disk that the log names for this node, if the node gave that up as an older
+// copy and ended before a leader agreed to the repair. Otherwise it returns 0.
+func (c *Core) AbandonedDisk() uint64 {
+	named := c.configuration.Origins[c.settings.ID].Disk
+	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin || !proto.DisksDiffer(named, c.settings.Incarnation) {
+		return 0
+	}
+	return named
+}
+
+// HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.
+func HasBeenMember(state proto.StorageState) bool {
+	h := state.HardState
+	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)
+	return err == nil && c.configuration.Index > 0 && (c.removed || c.ConfigurationAt(c.commitIndex).Disk(h.ID) == h.Incarnation)
+}

@@ -64,7 +64,7 @@ func (c *Core) noteAdded(called uint64) {
 // requests more often than that.
 func (c *Core) postponeStop(now time.Duration) {
 	if c.removed {
-		c.electionDeadline = now + 3*c.settings.ElectionTimeout
+		c.restartTimer(now, removedWait)
 	}
 }
 

@@ -1,27 +1,22 @@
 package core
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"time"
 
-	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// replicate sends a follower what it lacks, as far as its window allows.
+// replicate sends a follower what it lacks, as far as its window allows (§3.5). One that lacks compacted entries gets a
+// snapshot (§5.1).
 //
-// Entries that are not in memory are read first, and handleEntriesRead sends them. Until then the
-// follower gets only heartbeats. Such reads are paced unless commands wait for this follower. While
-// a follower is probed nothing is read, because a message without entries is enough to find where
-// the logs agree. A follower that lacks compacted entries gets a snapshot.
-//
-// A new commit index is announced without entries when [commitNotice] allows it.
+// Entries that are not in memory are read first, and handleEntriesRead sends them. While a follower is probed nothing is
+// read, because a message without entries is enough to find where the logs agree.
 func (c *Core) replicate(now time.Duration, p *progress) {
 	p.awaitsTransfer, p.paced = false, false
-	if c.yieldStuckTransfer(now, p); p.disk == proto.AwaitedDisk || p.restsUntil > 0 {
+	if p.disk == proto.AwaitedDisk || now < p.limit.SendAt {
 		return
 	}
 	if c.lacksCompacted(p) && !p.otherDisk {
@@ -31,24 +26,23 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 		return
 	}
 	c.endTransfer(p) // it needs none
-	if c.awaitsSpareBatch(p) {
-		return
-	}
-	for !p.otherDisk && !p.reading && now >= p.retryAt && c.windowHasRoom(p) {
+	for {
+		next := c.openingFor(now, p)
 		var entries proto.Entries
 		switch {
-		case c.log.IsCached(p.next):
-			entries = c.log.From(p.next, c.batchBytes(p))
-		case !p.probing && now < c.due(p) && c.majorityIsAhead(now, p):
-			p.paced = true
+		case now < next.from:
+			p.paced = next.isPaced
 			return
+		case c.log.IsCached(p.next):
+			entries = c.log.From(p.next, next.bytes)
 		case !p.probing:
 			p.reading = true
-			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.CachedFrom() - 1, c.readBytes(p)})
+			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.CachedFrom() - 1, next.bytes})
 			return
 		}
-		announce := min(c.notice.index, p.match) > p.sentCommit && len(p.inflight) == 0
-		if entries.Len() == 0 && !announce && !(p.probing && p.match < c.log.Last()) {
+		lacksCommit := min(c.conditions.AnnouncedCommit, p.match) > p.sentCommit && len(p.inflight) == 0
+		needsProbe := p.probing && p.match < c.log.Last()
+		if entries.Len() == 0 && !lacksCommit && !needsProbe {
 			return
 		}
 		c.sendEntries(now, p, entries)
@@ -57,27 +51,6 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 
 // lacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
 func (c *Core) lacksCompacted(p *progress) bool { return p.next < c.log.FirstKept() }
-
-// due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
-// to a follower.
-func (c *Core) due(p *progress) time.Duration {
-	if p.transfer != nil {
-		return p.transfer.pace.due(0, c.snapshotRate())
-	}
-	return p.pace.due(c.log.Grown(), c.snapshotRate())
-}
-
-// majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
-// that case a slow follower delays no commit.
-func (c *Core) majorityIsAhead(now time.Duration, follower *progress) bool {
-	matched := c.quorumValue(uint64(c.log.Durable()), func(p *progress) uint64 {
-		if p != follower && now < p.contact+c.settings.ElectionTimeout {
-			return uint64(p.match)
-		}
-		return 0
-	})
-	return proto.Index(matched) > follower.match
-}
 
 // sendEntries sends a follower the next entries that it needs, or a message without entries.
 func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries) {
@@ -90,8 +63,7 @@ func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries
 		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
-	r := Request{To: p.id, Message: message, Term: c.currentTerm, role: c.role, Timeout: c.ackTimeout(p, entries.Size())}
-	c.out.requests = append(c.out.requests, r)
+	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	last := p.next - 1 + proto.Index(entries.Len())
 	p.inflight = enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()
@@ -123,87 +95,81 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 		p.retryAt = now + c.settings.HeartbeatInterval
 	case err != nil:
 		_ = c.fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.ID, e.First, e.Last, err))
-	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.retryAt:
+	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.opensAt():
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
-		p.pace.spend(now, entries.Size(), c.log.Grown(), c.snapshotRate(), c.inflightBytes())
+		p.pace.spend(now, entries.Size(), c.log.Grown(), c.conditions.CatchUpRate, c.inflightBytes(p))
 	}
-}
-
-// windowHasRoom reports whether one more message may be sent to a follower.
-func (c *Core) windowHasRoom(p *progress) bool {
-	if len(p.inflight) == 0 {
-		return true
-	}
-	if p.match < p.narrowUpTo && p.bytes >= p.narrowBytes {
-		return false
-	}
-	return !p.probing && len(p.inflight) < c.settings.MaxInflightMessages && p.bytes < c.inflightBytes()
 }
 
 // handleProposal appends commands to the leader's log.
-func (c *Core) handleProposal(now time.Duration, e commandsProposed) {
+func (c *Core) handleProposal(e commandsProposed) {
 	if c.role != proto.Leader {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
-	c.addToSpareBatch(now, len(e.body)+raftlog.RunBytes)
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: e.count, Body: e.body}.WithChecksum())
-	c.room.spend(int64(len(e.body) + raftlog.RunOverhead))
-	c.notice.noteCommand(now, c.commitIndex, c.noticeDelay())
 }
 
-// handleAppendEntries implements the receiver of AppendEntries (§3.5).
+// comparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
+const comparisonMark = "compare"
+
+// markProposed makes a leader append a mark.
+type markProposed struct{}
+
+func (c *Core) handleMarkProposed() {
+	c.handleProposal(commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
+	c.marked = c.log.Last()
+}
+
+// handleAppendEntries implements the receiver of AppendEntries (§3.5, figure 3.1).
 func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, respond proto.Responder) {
 	if !c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.rejectAppend(r, respond, 0, 0)
 		return
 	}
-	c.leaderCommit.raise(r.LeaderCommit)
-	entries := r.Entries
-	isSame := IsSameFounding(r.Founding, c.configuration.Founding)
-	if !isSame && r.PrevLogIndex > FoundingIndex {
+	switch {
+	case r.PrevLogIndex > FoundingIndex && c.isOfOtherFounding(r):
 		c.rejectAppend(r, respond, FoundingIndex, FoundingTerm)
 		return
-	}
-	if r.PrevLogIndex < c.log.Compacted().Index {
-		var err error
-		if entries, err = c.afterCompacted(r); err != nil {
+	case r.PrevLogIndex < c.log.Compacted().Index:
+		if err := c.checkCompacted(r); err != nil {
 			c.replyError(respond, err)
 			return
 		}
-	} else if !c.log.Matches(r.PrevLogIndex, r.PrevLogTerm) {
+	case !c.log.Matches(r.PrevLogIndex, r.PrevLogTerm):
 		index, term := c.log.LastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
 		c.info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
 			r.PrevLogTerm, index)
 		c.rejectAppend(r, respond, index, term)
 		return
 	}
-	last := r.PrevLogIndex + proto.Index(r.Entries.Len())
-	fresh := c.missing(entries)
-	if !isSame { // the founding that this node knows was abandoned, so equal terms prove nothing
-		fresh = proto.EntriesFrom(entries, FoundingIndex+1, math.MaxInt)
-	}
-	c.limitCatchUp(fresh, r.LeaderCommit)
-	taken := c.fitting(fresh)
-	lacksRoom := taken.Len() < fresh.Len()
-	if lacksRoom {
-		last, fresh = fresh.First()-1+proto.Index(taken.Len()), taken
-	}
-	if len(proto.RunsOf(fresh)) > 0 {
+	if fresh := c.freshEntries(r); len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)
 			return
 		}
 	}
+	last := r.PrevLogIndex + proto.Index(r.Entries.Len())
 	c.commitTo(min(r.LeaderCommit, last))
-	if !c.leaderCommit.isConfirmed && c.log.Matches(r.LeaderCommit, r.Term) {
-		c.leaderCommit.confirm(r.LeaderCommit)
-	}
-	if lacksRoom {
-		c.refuseForRoom(respond, last)
-		return
-	}
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
+}
+
+// isOfOtherFounding reports whether the sender's log and this one begin with different attempts to found the cluster. That of
+// this node was abandoned then. The two share only entry 1, and equal terms of later entries prove nothing.
+func (c *Core) isOfOtherFounding(r *proto.AppendEntries) bool {
+	return !IsSameFounding(r.Founding, c.configuration.Founding)
+}
+
+// freshEntries returns the entries of a request that this node appends if it accepts it.
+func (c *Core) freshEntries(r *proto.AppendEntries) proto.Entries {
+	entries := r.Entries
+	if compacted := c.log.Compacted().Index; r.PrevLogIndex < compacted {
+		entries = proto.EntriesFrom(entries, compacted+1, math.MaxInt)
+	}
+	if c.isOfOtherFounding(r) {
+		return proto.EntriesFrom(entries, FoundingIndex+1, math.MaxInt)
+	}
+	return c.missing(entries)
 }
 
 func (c *Core) rejectAppend(r *proto.AppendEntries, respond proto.Responder, index proto.Index, term proto.Term) {
@@ -213,18 +179,18 @@ func (c *Core) rejectAppend(r *proto.AppendEntries, respond proto.Responder, ind
 	}, c.promised(0))
 }
 
-// afterCompacted returns the entries of a late message that are not compacted here. The compacted
+// checkCompacted checks a late message whose first entries are compacted here. The compacted
 // ones, and the entry before them, are committed, so both logs agree on them (§3.6.3, Leader
 // Completeness). This is checked by the term of the last compacted entry, which no earlier one exceeds.
-func (c *Core) afterCompacted(r *proto.AppendEntries) (proto.Entries, error) {
+func (c *Core) checkCompacted(r *proto.AppendEntries) error {
 	compacted, entries, last := c.log.Compacted(), r.Entries, proto.EntryID{Index: r.PrevLogIndex, Term: r.PrevLogTerm}
 	if covered := proto.EntriesUpTo(entries, compacted.Index); len(proto.RunsOf(covered)) > 0 {
 		last = proto.EntryID{Index: proto.LastIndex(covered), Term: proto.RunsOf(covered)[len(proto.RunsOf(covered))-1].Term}
 	}
 	if last.Term > compacted.Term || last.Index == compacted.Index && last.Term != compacted.Term {
-		return proto.Entries{}, c.refuseToReplace(r.From, last.Index)
+		return c.refuseToReplace(r.From, last.Index)
 	}
-	return proto.EntriesFrom(entries, compacted.Index+1, math.MaxInt), nil
+	return nil
 }
 
 // missing returns the entries from the first one on that the log does not have. Those before it are
@@ -291,17 +257,11 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	p.contact, p.lastError, p.stuck = now, "", ""
-	if r.Success || !p.isFull { // it rejects what was sent after the entries that it had no room for
-		p.retryAt = now // its stream has room again
-	}
+	p.retryAt = now // its stream has room again
 	if r.Success {
 		c.noteFastAck(now, p, r.Match)
-		c.timeRoundTrip(now, p, r.Match)
 		p.lastAck = now
 		c.acknowledged(now, p, r.Match)
-		if r.DiskFull {
-			c.pauseForRoom(now, p)
-		}
 		return
 	}
 	stale := r.PrevLogIndex <= p.match || p.probing && r.PrevLogIndex != p.next-1
@@ -338,8 +298,6 @@ func (c *Core) advanceCommit(now time.Duration) {
 	index := c.storedByMajority(c.log.Durable())
 	if index > c.commitIndex && c.log.Matches(index, c.currentTerm) {
 		c.commitTo(index)
-		c.notice.noteCommit(now)
-		c.chooseSpares()
 		c.configurationCommitted(now)
 	}
 }
@@ -349,98 +307,24 @@ func (c *Core) storedByMajority(own proto.Index) proto.Index {
 	return proto.Index(c.quorumValue(uint64(own), func(p *progress) uint64 { return uint64(p.match) }))
 }
 
-// handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat
-// interval first, so that an unreachable peer costs one attempt in each.
-func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
-	p := c.peer(e.To)
-	if p == nil || e.Term != c.currentTerm {
-		return
+// entryOutcome reports whether an entry is committed, and whether that is decided. The term of the
+// committed entry at its index decides. If that term is not known, the entries around it may
+// decide, because terms never decrease along a log. The entry can never be committed if an earlier
+// index has a committed entry of a later term, or a later index one of an earlier term.
+func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
+	if id.Index > c.commitIndex {
+		last, _ := c.log.Term(c.commitIndex)
+		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.
+		return false, last > id.Term && !c.configuration.Restore.IsDecided(), nil
 	}
-	if p.restsUntil == Never && len(p.inflight) == 0 { // an empty stream has broken, as have those of all other sleepers
-		return
-	}
-	if e.Err != nil {
-		p.lastError = proto.ErrorText(e.Err)
-	}
-	if errors.Is(e.Err, proto.ErrOverloaded) {
-		p.narrow(c.log.Last())
-	}
-	p.mayHaveRestarted = true
-	p.probeAgain()
-	p.retryAt = now + c.settings.HeartbeatInterval
-}
-
-// handleAppendUnsent takes back the messages from e.Prev on, because the stream to the follower had
-// no room for them. Earlier messages are in the stream and stay in the window.
-func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
-	p := c.peer(e.To)
-	if p == nil || e.Term != c.currentTerm {
-		return
-	}
-	for n := len(p.inflight); n > 0 && p.inflight[n-1].prev >= e.Prev; n-- {
-		p.bytes -= p.inflight[n-1].bytes
-		p.inflight = p.inflight[:n-1]
-	}
-	p.sentCommit = min(p.sentCommit, e.Prev)
-	p.next = min(p.next, max(p.match, e.Prev)+1)
-	p.lastError = cmp.Or(p.lastError, "its append stream is full")
-	p.retryAt = now + c.settings.HeartbeatInterval
-}
-
-// ackTimeout returns how long a follower may take to acknowledge entries of a given size, from when
-// it acknowledged the entries before them. After that they are sent again. It allows two election
-// timeouts, and the time that a slow link needs for the bytes.
-//
-// If a reachable follower exceeds it, the leader assumes that its link is half as fast. It makes batches a quarter
-// as large and chunks of snapshots half as large, up to maxSlow times. A stream may also be stuck instead of slow,
-// so small messages never wait for much longer.
-func (c *Core) ackTimeout(p *progress, bytes int) time.Duration {
-	const slowLink = 512 << 10 // bytes per second
-	return 2*c.settings.ElectionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
-}
-
-const maxSlow = 6
-
-// batchBytes returns the largest size of the entries in one message to a follower.
-func (c *Core) batchBytes(p *progress) int {
-	if p.isFull {
-		return min(c.settings.MaxBatchBytes, fullFollowerBatch)
-	}
-	return c.settings.MaxBatchBytes >> (2 * p.slow)
-}
-
-// noteFastAck assumes that a follower's link is faster again if it acknowledges in less than an eighth of its
-// timeout.
-func (c *Core) noteFastAck(now time.Duration, p *progress, match proto.Index) {
-	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
-		return
-	}
-	first := p.inflight[0]
-	if took := now - max(first.sent, p.lastAck); 8*took < c.ackTimeout(p, first.bytes) {
-		p.slow--
-	}
-}
-
-// checkStreams gives up on messages that were not acknowledged in time. Their stream may be stuck,
-// or may have lost a message.
-func (c *Core) checkStreams(now time.Duration) {
-	for _, p := range c.peers {
-		if len(p.inflight) == 0 {
-			continue
-		}
-		first := p.inflight[0]
-		waits := now - max(first.sent, p.lastAck)
-		if waits >= c.ackTimeout(p, first.bytes) {
-			logged := p.stuck != "" // do not log it again until the follower acknowledges something
-			p.stuck = fmt.Sprintf("entries up to %d were not acknowledged for %v", first.last, waits)
-			if !logged {
-				c.info("probe follower", p.id, "%s", p.stuck)
-			}
-			p.probeAgain()
-			if now < p.contact+c.settings.ElectionTimeout {
-				p.slow = min(p.slow+1, maxSlow)
-			}
-			c.out.Resets = append(c.out.Resets, p.id)
-		}
+	term, known := c.log.Term(id.Index)
+	switch {
+	case known:
+		return term == id.Term, true, nil
+	case c.log.Compacted().Term < id.Term:
+		return false, true, nil
+	default:
+		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d",
+			c.settings.ID, proto.ErrCompacted, id.Index, c.log.FirstKept())
 	}
 }

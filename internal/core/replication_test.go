@@ -139,7 +139,7 @@ func (r *rig) peerTrouble(leader, peer proto.NodeID) string {
 // there are, from the message until its acknowledgement may leave.
 func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 	allocations := func(count int) float64 {
-		r := follower(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+		r := following(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
 		d.verify = false
 		last := d.core.log.Last()

@@ -65,12 +65,12 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 func (d *Driver) decideDamagedReads(now time.Duration) {
 	c, r := d.core, &d.rescue
 	switch {
-	case c.role != proto.Leader || c.withholdsState() || c.othersAreMajority(now, now-r.readAt):
+	case c.role != proto.Leader || c.withholdsState() || d.othersAreMajority(now, now-r.readAt):
 		for _, read := range r.reads {
 			d.step(now, read)
 		}
 		r.reads = nil
-	case !c.othersAreMajority(now, c.settings.ElectionTimeout):
+	case !d.othersAreMajority(now, c.settings.ElectionTimeout):
 		d.beginRescue("a follower needs the damaged data, and the majority needs this node")
 	}
 }
@@ -83,7 +83,8 @@ func (d *Driver) stateCovers(read Event) bool {
 }
 
 // othersAreMajority reports whether the voters that have answered this leader within a time are a majority without it.
-func (c *Core) othersAreMajority(now, within time.Duration) bool {
+func (d *Driver) othersAreMajority(now, within time.Duration) bool {
+	c := d.core
 	silent := c.silentVoters(now, within, c.configuration)
 	return hasMajorityWithout(c.configuration, append(silent, c.settings.ID), 0)
 }
@@ -97,9 +98,9 @@ func (d *Driver) advanceRescue(now time.Duration) {
 	}
 	switch {
 	case c.withholdsState():
-	case c.isInEveryMajority():
+	case d.isInEveryMajority():
 		d.beginRescue("no majority is possible without this node")
-	case c.role == proto.Leader && !c.hasSoundVoter(now):
+	case c.role == proto.Leader && !d.hasSoundVoter(now):
 		d.beginRescue("no other voter is known to have a good copy")
 	}
 	if len(d.rescue.reads) > 0 && !d.rescue.hasBegun {
@@ -113,7 +114,8 @@ func (d *Driver) beginRescue(reason string) {
 }
 
 // isInEveryMajority reports whether this node is one of at most two voters. Those under repair count, because they return.
-func (c *Core) isInEveryMajority() bool {
+func (d *Driver) isInEveryMajority() bool {
+	c := d.core
 	votes := 0
 	for _, m := range slices.Concat(c.configuration.Members, c.configuration.Vacancies) {
 		votes += int(proto.BoolToUint(c.configuration.Slot(m.ID).HoldsVote()))
@@ -123,10 +125,11 @@ func (c *Core) isInEveryMajority() bool {
 
 // hasSoundVoter reports whether another voter is in contact, needs nothing from this leader's files, and reports no
 // trouble such as damage. A new leader assumes that of each voter for an election timeout.
-func (c *Core) hasSoundVoter(now time.Duration) bool {
-	return slices.ContainsFunc(c.peers, func(p *progress) bool {
+func (d *Driver) hasSoundVoter(now time.Duration) bool {
+	c := d.core
+	return slices.ContainsFunc(d.followers, func(p *follower) bool {
 		isInContact := !p.otherDisk && now < p.contact+c.settings.ElectionTimeout+p.slack
-		return c.configuration.IsVoter(p.id) && isInContact && !p.reading && !c.lacksCompacted(p) && c.knownPenalty(p) == noPenalty
+		return c.configuration.IsVoter(p.id) && isInContact && !p.reading && !d.lacksCompacted(p) && d.knownPenalty(p) == noPenalty
 	})
 }
 
@@ -163,20 +166,6 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	}
 	if r.reads = nil; at >= min(r.upTo, c.log.Last()) {
 		d.rescue, d.damage = rescue{droppedBy: change}, nil
-	}
-}
-
-// abandonRead makes a leader decide anew what a follower needs.
-func (c *Core) abandonRead(read Event) {
-	switch e := read.(type) {
-	case EntriesRead:
-		if p := c.peer(e.peer); p != nil && e.term == c.currentTerm {
-			p.reading = false
-		}
-	case ChunkRead:
-		if p, t := c.transferTo(e.Peer, e.Term, e.ID); t != nil {
-			c.endTransfer(p)
-		}
 	}
 }
 

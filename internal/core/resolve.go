@@ -32,28 +32,6 @@ type (
 // maxResolutions bounds the callers of Node.Resolve that wait.
 const maxResolutions = 1 << 12
 
-// entryOutcome reports whether an entry is committed, and whether that is decided. The term of the
-// committed entry at its index decides. If that term is not known, the entries around it may
-// decide, because terms never decrease along a log. The entry can never be committed if an earlier
-// index has a committed entry of a later term, or a later index one of an earlier term.
-func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
-	if id.Index > c.commitIndex {
-		last, _ := c.log.Term(c.commitIndex)
-		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.
-		return false, last > id.Term && !c.configuration.Restore.IsDecided(), nil
-	}
-	term, known := c.log.Term(id.Index)
-	switch {
-	case known:
-		return term == id.Term, true, nil
-	case c.log.Compacted().Term < id.Term:
-		return false, true, nil
-	default:
-		return false, true, fmt.Errorf("raft: node %s: %w: entry %d of a log that starts at %d",
-			c.settings.ID, proto.ErrCompacted, id.Index, c.log.FirstKept())
-	}
-}
-
 // isOfAnotherHistory reports whether an entry with a later term than this node's is of another history.
 // This log may never reach its index or its term. A leader that was confirmed after the wait began
 // decides: no later term had a leader before that (§6.4). So the driver asks for a confirmed read. The

@@ -19,77 +19,10 @@ import (
 // the same one. Nothing that follows the decision has any effect, so the snapshot may replace it. A node that lacks the
 // decision gets the snapshot from a leader, like any other.
 //
-// This file has what every node does. restore_call.go has the leader's part up to the decision.
-
-// rebuild is a driver's work on the snapshot of a decided restore.
-type rebuild struct {
-	metadata *proto.SnapshotMetadata // of the snapshot that is being written; nil: none
-	retryAt  time.Duration           // no attempt before; 0 unless the last one has failed
-}
-
-// RebuildJob asks for a snapshot of the pieces among some entries. SnapshotWritten reports its end.
-type RebuildJob struct {
-	Metadata    proto.SnapshotMetadata
-	First, Last proto.Index
-	Terms       proto.TermStarts
-}
+// This file has the rules. In package driver, restore_call.go has the leader's part up to the decision, and rebuild.go the rest.
 
 // rebuilt reports that the snapshot of a restore is on disk.
 type rebuilt struct{ proto.SnapshotMetadata }
-
-// rebuildRetryTimeouts is the pause after a snapshot could not be built, in election timeouts.
-const rebuildRetryTimeouts = 2
-
-// advanceRebuild builds the snapshot once the decision is applied, so that all callers from before it have their answers.
-// A follower waits for its leader to do so first, because the snapshot brings a later term, which would depose that.
-func (d *Driver) advanceRebuild(now time.Duration) {
-	c, decision := d.core, &d.core.configuration
-	if !decision.Restore.IsDecided() {
-		d.rebuild.retryAt = 0
-		return
-	}
-	waitsForLeader := c.role == proto.Follower && c.leader != "" && c.currentTerm < decision.Restore.To.Term
-	isReady := decision.Index <= min(d.applied, c.commitIndex, c.log.Durable())
-	if waitsForLeader || !isReady || d.hasView() || now < d.rebuild.retryAt {
-		return
-	}
-	after := *decision
-	after.Restore.From = 0
-	to := after.Restore.To
-	job := &RebuildJob{
-		Metadata: proto.SnapshotMetadata{EntryID: to, Configuration: proto.ConfigurationEntry{Index: to.Index, Data: after.Encode()}},
-		First:    decision.Restore.From + 1, Last: decision.Index, Terms: c.log.Terms(),
-	}
-	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
-}
-
-// hasView reports whether the state is being captured, or a snapshot is being written.
-func (d *Driver) hasView() bool {
-	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing
-}
-
-// handleRebuilt puts the snapshot in place of the log.
-func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
-	c, metadata := d.core, *d.rebuild.metadata
-	d.rebuild = rebuild{}
-	d.noteFilesChanged()
-	switch {
-	case metadata.Index <= c.commitIndex: // a leader's snapshot was faster
-	case e.Err != nil:
-		d.rebuild.retryAt = now + rebuildRetryTimeouts*c.settings.ElectionTimeout
-		if !e.Superseded { // otherwise a leader's snapshot is about to be installed
-			d.compaction.lastError = proto.ErrorText(e.Err)
-			c.warn("cannot complete restore", "", "%s", d.compaction.lastError)
-		}
-	default:
-		d.compaction.lastError = ""
-		d.step(now, rebuilt{metadata})
-		if c.resumption.isDue {
-			d.holdsCalls = true
-			d.reads.holdForNextTerm()
-		}
-	}
-}
 
 // resumption lets the leader that has installed a restore lead on, in the next history.
 type resumption struct {
@@ -155,13 +88,4 @@ func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
 // state machine, so it is good even if that differs.
 func (c *Core) hasRestoredSnapshot() bool {
 	return c.snapshot.Index > 0 && c.snapshot == c.configuration.Restore.To
-}
-
-// snapshotLimit returns the entry that a snapshot of the present state is to cover. That precedes the pieces of a
-// restore, which the log must keep. They have not changed the state.
-func (d *Driver) snapshotLimit() (index proto.Index, isAmidRestore bool) {
-	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() {
-		return r.From, true
-	}
-	return d.applied, false
 }

@@ -122,7 +122,7 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.finishRestore(call)
 	case c.role != proto.Leader || c.currentTerm != call.began.Term:
 		d.failRestore(call, d.notLeader())
-	case !c.majorityHasRoom(now, true):
+	case !d.majorityHasRoom(now, true):
 		d.failRestore(call, d.diskFullError(now))
 	case call.isTried:
 		d.appendPieces(now, call)
@@ -177,7 +177,7 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	if err := c.checkMayChange(0); err != nil {
 		return err
 	}
-	return c.checkSupport(now)
+	return d.checkSupport(now)
 }
 
 // checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
@@ -186,8 +186,8 @@ func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
 	if size > d.measuredRoom(now) {
 		return d.diskFullError(now)
 	}
-	fits := func(p *progress) bool { return p.room == 0 || p.room >= uint64(size) }
-	if c := d.core; slices.ContainsFunc(c.peers, func(p *progress) bool { return !fits(p) }) && !c.isMajority(now, true, fits) {
+	fits := func(p *follower) bool { return p.room == 0 || p.room >= uint64(size) }
+	if slices.ContainsFunc(d.followers, func(p *follower) bool { return !fits(p) }) && !d.isMajority(now, true, fits) {
 		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
 	}
 	return nil
@@ -220,12 +220,12 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 			}
 			return
 		}
-		d.step(now, commandsProposed{1, entry})
+		d.append(now, len(entry), commandsProposed{1, entry})
 		call.piece, call.isWhole, call.lacksRoomAt = nil, piece.IsLast, 0
 	}
 	switch {
 	case call.isWhole:
-		if err := c.checkSupport(now); err != nil { // an update may have begun meanwhile
+		if err := d.checkSupport(now); err != nil { // an update may have begun meanwhile
 			if err != errTooEarly {
 				d.failRestore(call, err)
 			}

@@ -43,50 +43,88 @@ func supportReportIn(h *proto.Heartbeat) supportReport {
 }
 
 // of returns what a heartbeat says about a configuration.
-func (r supportReport) of(c proto.Configuration) support {
-	if r.configuration != c.Index {
+func (r supportReport) of(configuration proto.Index) support {
+	if r.configuration != configuration {
 		return support{}
 	}
 	return r.common
 }
 
 // reportedSupport returns what a member has said, to this leader or else to an earlier one.
-func (c *Core) reportedSupport(p *progress) support {
-	if p.answered > 0 || p.disk == proto.AnyFounder || c.configuration.Origins[p.id].Added > c.supported.configuration {
+func (d *Driver) reportedSupport(p *follower) support {
+	c := d.core
+	if p.answered > 0 || p.disk == proto.AnyFounder || c.configuration.Origins[p.id].Added > d.supported.configuration {
 		return support{p.lastKind, p.version}
 	}
-	return c.supported.common
+	return d.supported.common
 }
 
-// renewSupportReport makes the report for a round of heartbeats.
-func (c *Core) renewSupportReport() {
-	common := support{proto.LastKind, c.version}
-	for _, p := range c.peers {
+// renewSupportReport makes the report for the next heartbeats.
+func (d *Driver) renewSupportReport() {
+	c := d.core
+	if c.role != proto.Leader {
+		return
+	}
+	common := support{proto.LastKind, d.version}
+	for _, p := range d.followers {
 		if p.removed || p.disk == proto.AwaitedDisk {
 			continue
 		}
-		s := c.reportedSupport(p)
+		s := d.reportedSupport(p)
 		common.kind = min(common.kind, s.kind)
 		if s.version != common.version {
 			common.version = mixedVersions
 		}
 	}
-	c.supported = supportReport{common, c.configuration.Index}
+	d.supported = supportReport{common, c.configuration.Index}
 }
 
 // checkSupport returns an error unless every member is known to restore what this leader can.
-func (c *Core) checkSupport(now time.Duration) error {
-	for _, p := range c.peers {
-		switch s := c.reportedSupport(p); {
+func (d *Driver) checkSupport(now time.Duration) error {
+	c := d.core
+	for _, p := range d.followers {
+		switch s := d.reportedSupport(p); {
 		case p.removed || p.disk == proto.AwaitedDisk:
 		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
 			return errTooEarly
 		case s.kind < proto.EntryRestorePiece:
 			return fmt.Errorf("%w: member %s has not said that it can restore a backup: update it, start it, or remove it first",
 				proto.ErrUnsupported, p.id)
-		case s.version != c.version:
+		case s.version != d.version:
 			return fmt.Errorf("%w: member %s has not said that it runs the leader's ApplicationVersion, so its state machine may refuse the backup: "+
 				"finish the update, or start or remove that member first", proto.ErrUnsupported, p.id)
+		}
+	}
+	return nil
+}
+
+// commonKind returns the last kind of entries that all members understand. A leader appends no later kind. A
+// member that has not reported its kinds is assumed to run version 0.1.0.
+func (d *Driver) commonKind() proto.EntryKind {
+	common := proto.LastKind
+	for _, p := range d.followers {
+		if !p.removed && p.disk != proto.AwaitedDisk {
+			common = min(common, max(p.lastKind, proto.EntryCloseSession))
+		}
+	}
+	return common
+}
+
+// checkUnderstood returns an error if a change brings in ids that a member does not understand. A member that
+// has not answered this leader yet may still say that it does.
+func (d *Driver) checkUnderstood(now time.Duration, next proto.Configuration) error {
+	c := d.core
+	if next.Kind() <= max(c.configuration.Kind(), d.commonKind()) {
+		return nil
+	}
+	for _, p := range d.followers {
+		switch {
+		case p.removed || p.disk == proto.AwaitedDisk || p.lastKind >= next.Kind():
+		case p.answered == 0 && now < p.contact+c.settings.ElectionTimeout:
+			return errTooEarly
+		default:
+			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first",
+				proto.ErrInvalidChange, proto.ErrUnsupported, p.id)
 		}
 	}
 	return nil

@@ -189,7 +189,7 @@ func TestRestoreNeedsTheWordOfEveryMember(t *testing.T) {
 	t.Run("one runs an earlier release", func(t *testing.T) {
 		r := restoringCluster(t)
 		r.pass(heartbeatInterval)
-		r.core("a").peer("c").lastKind = proto.EntryWideConfiguration
+		r.driver("a").follower("c").lastKind = proto.EntryWideConfiguration
 		require.ErrorIs(t, refusal(r, "a"), proto.ErrUnsupported)
 	})
 	t.Run("one has never answered", func(t *testing.T) {

@@ -40,7 +40,7 @@ func (r *rig) skipQuietPeriod() {
 	r.now += electionTimeout
 	for _, id := range r.ids {
 		if r.up(id) {
-			r.core(id).electionDeadline = max(r.core(id).electionDeadline, r.now+electionTimeout)
+			r.core(id).timer.deadline = max(r.core(id).timer.deadline, r.now+electionTimeout)
 		}
 	}
 }

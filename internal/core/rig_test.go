@@ -217,6 +217,8 @@ func (r *rig) node(id proto.NodeID) *rigNode { return r.nodes[id] }
 
 func (r *rig) core(id proto.NodeID) *Core { return r.nodes[id].driver.core }
 
+func (r *rig) driver(id proto.NodeID) *Driver { return r.nodes[id].driver }
+
 func rigAddress(id proto.NodeID) string { return string(id) + ".example:1" }
 
 // founders returns Config.Peers of the founding members.
@@ -342,9 +344,9 @@ func (n *rigNode) boot(restarted bool) {
 	settings := Settings{
 		ID: n.id, Address: rigAddress(n.id),
 		Fingerprint: state.HardState.Fingerprint, Incarnation: state.HardState.Incarnation,
-		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
+		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
 		MaxBatchBytes: 1 << 20, MaxInflightBytes: 16 << 20, MaxInflightMessages: 64,
-		SnapshotRate: math.MaxInt, ChunkBytes: 256 << 10, Join: n.joins,
+		ChunkBytes: 256 << 10, Join: n.joins,
 	}
 	if n.rig.tune != nil {
 		n.rig.tune(&settings)
@@ -354,13 +356,14 @@ func (n *rigNode) boot(restarted bool) {
 	require.NoError(n.rig.t, err)
 	if !restarted { // its start is long ago
 		if c.quietUntil = 0; c.soleVoter() {
-			c.electionDeadline = n.rig.now
+			c.timer.deadline = n.rig.now
 		}
 	}
 	require.GreaterOrEqual(n.rig.t, c.currentTerm, n.used, "G6: %s comes back in a term before one that it has used", n.id)
 	store.SnapshotsOf(n).Options.SyncBytes = n.rig.syncBytes
 	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), DriverSettings{
 		MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.maxUnappliedBytes, LogCacheBytes: n.rig.cache,
+		DiskStallLimit: 5 * electionTimeout, SnapshotRate: math.MaxInt,
 		SnapshotEntries: n.rig.snapshotEntries, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trailingEntries,
 	})
 	require.NoError(n.rig.t, err)
@@ -423,7 +426,7 @@ func (n *rigNode) advance(events []Event, batches []*CommandBatch) {
 	if n.driver == nil {
 		return
 	}
-	deadline := n.driver.core.electionDeadline
+	deadline := n.driver.core.timer.deadline
 	w := n.driver.Advance(n.rig.now, events, batches)
 	store.SnapshotsOf(n).SetFingerprint(n.driver.core.settings.Fingerprint) // it may have just been added to a cluster
 	if n.rig.watch != nil {
@@ -593,7 +596,7 @@ func (r *rig) pass(d time.Duration) {
 		next := end
 		for _, id := range r.ids {
 			if r.awake(id) {
-				next = min(next, r.core(id).deadline(), r.nodes[id].chunkDeadline())
+				next = min(next, r.driver(id).Deadline(), r.nodes[id].chunkDeadline())
 			}
 		}
 		for _, p := range r.inFlight {
@@ -603,7 +606,7 @@ func (r *rig) pass(d time.Duration) {
 		}
 		r.now = max(r.now, next)
 		for _, id := range r.ids {
-			if r.awake(id) && r.core(id).deadline() <= r.now {
+			if r.awake(id) && r.driver(id).Deadline() <= r.now {
 				r.do(id)
 			}
 		}
@@ -625,10 +628,11 @@ func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id proto.NodeID) {
 	c := r.core(id)
-	letsOthersCampaign := c.role == proto.Follower && c.leader != "" && c.penalty > noPenalty && c.isFitToLead(r.now)
-	c.electionDeadline = r.now
+	letsOthersCampaign := c.role == proto.Follower && c.leader != "" && r.driver(id).penalty > noPenalty && c.mayLead() && !c.isInstalling() &&
+		!r.driver(id).diskHangs(r.now, electionTimeout)
+	c.timer.deadline = r.now
 	if r.do(id); letsOthersCampaign && r.up(id) && c.role == proto.Follower {
-		c.electionDeadline = r.now
+		c.timer.deadline = r.now
 		r.do(id)
 	}
 }
@@ -639,7 +643,7 @@ func (r *rig) elect(id proto.NodeID) {
 	for _, other := range r.ids {
 		if r.up(other) {
 			c := r.core(other)
-			c.electionDeadline = max(c.electionDeadline, r.now+electionTimeout)
+			c.timer.deadline = max(c.timer.deadline, r.now+electionTimeout)
 		}
 	}
 	r.timeOut(id)

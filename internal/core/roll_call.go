@@ -48,9 +48,9 @@ func (d *Driver) finishRollCalls(now time.Duration) {
 }
 
 func (d *Driver) isRollCallOver(now time.Duration, call rollCall) bool {
-	c, p, slot := d.core, d.core.peer(call.Peer), d.core.configuration.Slot(call.Peer)
+	c, p, slot := d.core, d.follower(call.Peer), d.core.configuration.Slot(call.Peer)
 	switch {
-	case slot.ID == "" || c.links().To(call.Peer).ID == 0:
+	case slot.ID == "" || d.links().To(call.Peer).ID == 0:
 		return true
 	case p != nil && (p.transfer != nil || p.awaitsTransfer) && now < p.contact+c.settings.ElectionTimeout:
 		return false

@@ -74,18 +74,17 @@ func (r *room) shrink(bytes int64) {
 }
 
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
-func (c *Core) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
-	r := &c.room
+func (r *room) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
 	if r.isExempt && r.ceiling > 0 && entries.Len() > 0 && entries.First() <= leaderCommit {
 		first := logBytes(proto.EntriesUpTo(entries, entries.First())) + entryOverhead
 		r.isExempt, r.ceiling = false, max(r.ceiling, r.allLogs+first)
 	}
 }
 
-// fitting returns as many of a leader's entries as this follower has room for, and spends that room. No-ops
+// take returns as many of a leader's entries as this follower has room for, and spends that room. No-ops
 // and configurations may use half of the reserve, so that a full cluster can elect a leader and serve reads.
-func (c *Core) fitting(entries proto.Entries) proto.Entries {
-	r := &c.room
+func (r *room) take(entries proto.Entries, leaderCommit proto.Index) proto.Entries {
+	r.limitCatchUp(entries, leaderCommit)
 	if !r.isLimited || len(proto.RunsOf(entries)) == 0 {
 		return entries
 	}
@@ -111,27 +110,13 @@ func (c *Core) fitting(entries proto.Entries) proto.Entries {
 	return entries
 }
 
-// refuseForRoom answers entries of which this follower has taken only those up to last. The leader sends
-// the log, so an incomplete snapshot only takes room.
-func (c *Core) refuseForRoom(respond proto.Responder, last proto.Index) {
-	if c.partial > 0 {
-		c.partial, c.incoming, c.out.DiscardPartial = 0, nil, true
-	}
-	if c.leaderCommit.isOmitted { // a leader of an earlier release pauses only after an error
-		c.replyError(respond, fmt.Errorf("%w: node %s has no room for entry %d", proto.ErrDiskFull, c.settings.ID, last+1))
-		return
-	}
-	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation, DiskFull: true},
-		c.promised(last))
-}
-
 // isLongFull reports whether the disk has been full for longer than a passing shortage lasts.
 func (d *Driver) isLongFull(now time.Duration) bool {
 	passing := d.core.settings.ElectionTimeout / 2
 	if d.isMakingRoom(now) {
 		passing *= 4
 	}
-	return d.core.room.isFull && now >= d.budget.fullAt+passing
+	return d.room.isFull && now >= d.budget.fullAt+passing
 }
 
 // endReadsWithoutRoom ends the waits for entries that this follower has no room for. A forwarded command has
@@ -162,10 +147,10 @@ func (d *Driver) endReadsWithoutRoom(now time.Duration) {
 func (d *Driver) explainRoom(now time.Duration, s *proto.Status) {
 	c, disk := d.core, &d.budget.disk
 	s.DiskFreeBytes, s.DiskBytes = uint64(disk.Free), uint64(disk.Total)
-	if c.room.isFull || d.budget.unsaved != nil {
+	if d.room.isFull || d.budget.unsaved != nil {
 		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeRoom())
 	}
-	if c.role == proto.Leader && !c.majorityHasRoom(now, true) {
+	if c.role == proto.Leader && !d.majorityHasRoom(now, true) {
 		s.Addf(proto.CauseDiskFull, "no majority of the voters has room for commands")
 	}
 }

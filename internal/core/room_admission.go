@@ -15,17 +15,21 @@ import (
 // fullFollowerBatch bounds the messages to a follower without room, which mostly refuses them.
 const fullFollowerBatch = 4 << 10
 
-// pauseForRoom takes back what a follower has no room for, and offers it again after a heartbeat interval.
-func (c *Core) pauseForRoom(now time.Duration, p *progress) {
-	c.recordFullness(now, p, true)
-	p.probe(p.match + 1)
-	p.retryAt = now + c.settings.HeartbeatInterval
+// noteAck takes back what a follower has no room for. It is offered again with the next heartbeat.
+func (d *Driver) noteAck(now time.Duration, p *follower, lacksRoom bool) {
+	p.pausedUntil = 0
+	if lacksRoom {
+		d.recordFullness(now, p, true)
+		p.pausedUntil = now + d.core.settings.HeartbeatInterval
+		d.step(now, EntriesDeclined{By: p.id})
+	}
 }
 
 // shortageTimeouts is for how many election timeouts a follower that was full is expected to be so again.
 const shortageTimeouts = 10
 
-func (c *Core) recordFullness(now time.Duration, p *progress, isFull bool) {
+func (d *Driver) recordFullness(now time.Duration, p *follower, isFull bool) {
+	c := d.core
 	if p.isFull = isFull; isFull {
 		p.shortUntil = now + shortageTimeouts*c.settings.ElectionTimeout
 	}
@@ -36,21 +40,23 @@ func (c *Core) recordFullness(now time.Duration, p *progress, isFull bool) {
 // all those leaders would fill the logs as fast as the hosts compact them.
 func (d *Driver) sharesShortage(now time.Duration) bool {
 	c := d.core
-	return c.role == proto.Leader && c.allowance.Lacking > fewLacking && d.isMakingRoom(now) &&
-		!c.isMajority(now, false, func(p *progress) bool { return now >= p.shortUntil })
+	return c.role == proto.Leader && d.allowance.Lacking > fewLacking && d.isMakingRoom(now) &&
+		!d.isMajority(now, false, func(p *follower) bool { return now >= p.shortUntil })
 }
 
 // majorityHasRoom reports whether full voters leave a majority in contact, with or without this leader.
-func (c *Core) majorityHasRoom(now time.Duration, withLeader bool) bool {
-	if withLeader && !slices.ContainsFunc(c.peers, func(p *progress) bool { return p.isFull && c.configuration.IsVoter(p.id) }) {
+func (d *Driver) majorityHasRoom(now time.Duration, withLeader bool) bool {
+	c := d.core
+	if withLeader && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.isFull && c.configuration.IsVoter(p.id) }) {
 		return true
 	}
-	return c.isMajority(now, withLeader, func(p *progress) bool { return !p.isFull })
+	return d.isMajority(now, withLeader, func(p *follower) bool { return !p.isFull })
 }
 
 // isMajority reports whether the followers in contact that meet a condition are a majority, with or without this leader.
-func (c *Core) isMajority(now time.Duration, withLeader bool, meets func(*progress) bool) bool {
-	return c.quorumValue(proto.BoolToUint(withLeader), func(p *progress) uint64 {
+func (d *Driver) isMajority(now time.Duration, withLeader bool, meets func(*follower) bool) bool {
+	c := d.core
+	return d.quorumValue(proto.BoolToUint(withLeader), func(p *follower) uint64 {
 		return proto.BoolToUint(meets(p) && now < p.contact+c.settings.ElectionTimeout)
 	}) == 1
 }
@@ -64,8 +70,8 @@ type admission struct {
 	progress  proto.Index   // the sum of the commit index and the compacted one
 	refuses   bool          // the commands have waited long enough
 
-	yieldAt     time.Duration // no handover for lack of room before
-	hasResigned bool          // see [Driver.resignIfStuck]
+	isStuck  bool // see [Driver.checkStuck]; only for one batch of steps
+	wasStuck bool // since this node last had room
 }
 
 // NoteWaiting tells the driver the LogBytes of the first batch that stays in the inbox, or 0.
@@ -85,16 +91,16 @@ func (d *Driver) DiskRoom() int {
 
 // commandRoom returns how many bytes of commands this node may append as a leader.
 func (d *Driver) commandRoom(now time.Duration) int64 {
-	return min(d.measuredRoom(now), d.core.room.belowCeiling())
+	return min(d.measuredRoom(now), d.room.belowCeiling())
 }
 
 // measuredRoom is commandRoom without the ceiling of a host's logs.
 func (d *Driver) measuredRoom(now time.Duration) int64 {
 	switch c := d.core; {
-	case c.room.isExhausted, c.role == proto.Leader && !c.majorityHasRoom(now, true):
+	case d.room.isExhausted, c.role == proto.Leader && !d.majorityHasRoom(now, true):
 		return 0
-	case c.room.isLimited:
-		return max(0, c.room.commands)
+	case d.room.isLimited:
+		return max(0, d.room.commands)
 	default:
 		return math.MaxInt64
 	}
@@ -109,7 +115,7 @@ func (d *Driver) refusalForRoom(now time.Duration, bytes int) error {
 }
 
 func (d *Driver) diskFullError(now time.Duration) error {
-	if c := d.core; !c.majorityHasRoom(now, true) {
+	if c := d.core; !d.majorityHasRoom(now, true) {
 		return fmt.Errorf("%w: no majority of the voters has room, says leader %s", proto.ErrDiskFull, c.settings.ID)
 	}
 	if d.exceedsLogShare() {
@@ -136,80 +142,51 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.settings.ElectionTimeout
 	a.granted = d.commandRoom(now)
-	a.isBlocked, a.refuses = c.role == proto.Leader && a.granted < max(1, a.next), false
+	a.isBlocked, a.refuses, a.isStuck = c.role == proto.Leader && a.granted < max(1, a.next), false, false
 	if !a.isBlocked {
-		a.hasResigned = a.hasResigned && c.room.isFull
+		a.wasStuck = a.wasStuck && d.room.isFull
 		if c.role == proto.Leader {
-			c.room.wanted = 0 // the command that did not fit is gone
+			d.room.wanted = 0 // the command that did not fit is gone
 		}
 		return
 	}
 	if progress := c.commitIndex + c.log.Compacted().Index; !wasBlocked || progress != a.progress {
 		a.blockedAt, a.progress = now, progress
 	}
-	if c.room.isLimited && a.next > min(c.room.commands, c.room.belowCeiling()) {
-		c.room.wanted = a.next
+	if d.room.isLimited && a.next > min(d.room.commands, d.room.belowCeiling()) {
+		d.room.wanted = a.next
 	}
 	wait := timeout / 2
-	if d.yieldForRoom(now) || d.isMakingRoom(now) {
+	mayHandOver := d.othersHaveRoom(now) && (d.room.isExhausted || !d.pausesHandover(now, forLargeCommand))
+	if mayHandOver || d.isMakingRoom(now) {
 		wait = 4 * timeout
 	}
 	a.refuses = now >= a.blockedAt+wait
-	d.resignIfStuck(now)
+	d.checkStuck(now)
 }
 
-// yieldForRoom hands over if this leader is full and a majority of the others is not. It reports whether
-// another node may lead soon. A command may be too large for every member, so a leader that has room for
-// smaller ones yields rarely.
-func (d *Driver) yieldForRoom(now time.Duration) bool {
-	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
-	switch {
-	case !c.room.isFull || !c.majorityHasRoom(now, false) || d.sharesShortage(now):
-		return false
-	case now < a.yieldAt:
-		return c.room.isExhausted
-	case !d.isLongFull(now) || !c.mayResign():
-		return true
-	}
-	if p := c.peer(c.bestSuccessor(now)); p != nil && !p.isFull && c.penaltyOf(now, p) <= penaltySlow {
-		if a.yieldAt = now + 10*timeout; c.room.isExhausted {
-			a.yieldAt = now + timeout
-		}
-		c.warn("give up leadership", p.id, "the disk of this node is full")
-		d.step(now, handoverRequested{to: p.id})
-	}
-	return true
+// othersHaveRoom reports whether commands wait because this leader is full, and a majority of the others is not.
+func (d *Driver) othersHaveRoom(now time.Duration) bool {
+	return d.admission.isBlocked && d.room.isFull && d.majorityHasRoom(now, false) && !d.sharesShortage(now)
 }
 
 // stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.
 const stuckCommandTimeouts = 10
 
-// resignIfStuck lets the others elect a leader, once, if they have no room for the entries that precede this
+// checkStuck has this leader step down, once, if the others have no room for the entries that precede this
 // leader's first one. Until that is committed no read is served (§6.4). A leader with a shorter log can commit.
 // The same holds for pieces of a restore that precede its end, because until then nobody can compact them.
 // Commands that they cannot take block all later entries, also a change of the members. Their callers wait
 // longer, because a snapshot may still bring room.
-func (d *Driver) resignIfStuck(now time.Duration) {
+func (d *Driver) checkStuck(now time.Duration) {
 	c, a, timeout := d.core, &d.admission, d.core.settings.ElectionTimeout
 	isStuck, wait := c.commitIndex < c.log.Last(), timeout
 	if c.committedInTerm() && !c.ConfigurationAt(c.commitIndex).Restore.IsUnderWay() {
 		wait = stuckCommandTimeouts * timeout
 	}
-	if a.hasResigned || !isStuck || now < a.blockedAt+wait || c.majorityHasRoom(now, true) ||
-		!c.isMajority(now, false, func(*progress) bool { return true }) {
+	if a.wasStuck || !isStuck || now < a.blockedAt+wait || d.majorityHasRoom(now, true) ||
+		!d.isMajority(now, false, func(*follower) bool { return true }) {
 		return
 	}
-	a.hasResigned = true
-	d.step(now, resignationRequested{})
-}
-
-// resignationRequested makes a leader step down, and campaign later than the others.
-type resignationRequested struct{}
-
-func (resignationRequested) isEvent() {}
-
-func (c *Core) resign(now time.Duration) {
-	c.info("step down", "", "no majority has room for the entries up to %d", c.log.Last())
-	c.becomeFollower(now, c.currentTerm, "")
-	c.electionDeadline += 4 * c.settings.ElectionTimeout
+	a.isStuck, a.wasStuck = true, true
 }

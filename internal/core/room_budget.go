@@ -96,7 +96,7 @@ func (d *Driver) snapshotNeed() int64 {
 
 // handleRoomMeasured sets the limits of the log.
 func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
-	c, b, r := d.core, &d.budget, &d.core.room
+	c, b, r := d.core, &d.budget, &d.room
 	b.measuring, b.changes = false, max(0, b.changes-1)
 	d.repeatWrite()
 	if disk.Total == 0 && disk.Share.Step == 0 { // the last limits stay, because the system may fail to answer for a moment
@@ -107,7 +107,7 @@ func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
 	}
 	since, need := d.sinceSnapshot(), d.snapshotNeed()+d.growth()
 	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
-	unused -= c.allowance.OthersRoom
+	unused -= d.allowance.OthersRoom
 	b.growth, b.grown = d.growth(), c.log.Grown()
 	b.isTight = (unused-need)/copies < max(since, r.wanted, disk.Reserve)
 	unused += disk.Recycled
@@ -150,7 +150,7 @@ func writableBytes(disk proto.DiskRoom) int64 {
 
 // noteFullness decides whether the disk counts as full, and logs it unless that passes at once.
 func (d *Driver) noteFullness(now time.Duration) {
-	c, b, r := d.core, &d.budget, &d.core.room
+	c, b, r := d.core, &d.budget, &d.room
 	wasFull := r.isFull
 	r.isExhausted = r.commands < r.reserve/4
 	r.isFull = r.isExhausted || r.commands < r.wanted
@@ -215,10 +215,10 @@ func (d *Driver) spareBytes() uint64 {
 // for followers in contact, because they would need a snapshot otherwise.
 func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.Index) (proto.Index, proto.Index) {
 	switch c := d.core; {
-	case !c.room.isFull && d.logShare().IsLong, // a follower that lags by more than half of the log must not keep it long
+	case !d.room.isFull && d.logShare().IsLong, // a follower that lags by more than half of the log must not keep it long
 		c.withholdsState() && d.exceedsLogShare(): // nor must the entries that stand in for snapshots keep it full
 		return covered, max(keep, (c.log.FirstKept()+covered)/2)
-	case !c.room.isFull:
+	case !d.room.isFull:
 		return upTo, keep
 	case now < d.budget.fullAt+c.settings.ElectionTimeout/4 || c.withholdsState():
 		return covered, keep
@@ -244,7 +244,7 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 
 // noteFilesChanged asks for a measurement that begins after this moment.
 func (d *Driver) noteFilesChanged() {
-	if b := &d.budget; d.core.room.isLimited {
+	if b := &d.budget; d.room.isLimited {
 		b.changes = 1 + int(proto.BoolToUint(b.measuring))
 	}
 }
@@ -256,7 +256,7 @@ func (d *Driver) awaitsRoom() bool { return d.budget.dropping || d.budget.change
 func (d *Driver) isMakingRoom(now time.Duration) bool {
 	c, p := d.core, &d.compaction
 	awaitsCommit := c.role == proto.Leader && d.applied < c.log.Last() // a snapshot follows
-	return c.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
+	return d.room.isFull && d.budget.lacked == 0 && (d.awaitsRoom() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
 }
 
 // isCompactionUrgent reports whether the log must be compacted before its usual time.
@@ -273,7 +273,7 @@ func (d *Driver) syncsForRoom(now time.Duration) bool {
 	if !d.compactsBySync() || now < b.syncAt {
 		return false
 	}
-	return b.lacked > 0 && d.sinceSnapshot() >= b.disk.Margin || d.core.room.isFull && p.covered < p.last.index && now >= b.resyncAt
+	return b.lacked > 0 && d.sinceSnapshot() >= b.disk.Margin || d.room.isFull && p.covered < p.last.index && now >= b.resyncAt
 }
 
 // noteSync sets the pauses after a sync of the state machine.
@@ -287,7 +287,7 @@ func (d *Driver) noteSync(now time.Duration, err error) {
 // advanceRoom asks for a measurement if one is due: after an election timeout, after the log has used a part of
 // its room, and often while it lacks room.
 func (d *Driver) advanceRoom(now time.Duration) {
-	c, b, r := d.core, &d.budget, &d.core.room
+	c, b, r := d.core, &d.budget, &d.room
 	if b.measuring || !r.isLimited && b.unsaved == nil {
 		return
 	}
@@ -296,7 +296,7 @@ func (d *Driver) advanceRoom(now time.Duration) {
 	}
 	interval := c.settings.ElectionTimeout
 	if d.lacksRoom() {
-		interval = c.roomPollInterval()
+		interval = d.roomPollInterval()
 	} else if b.disk.Share.Step > 0 && !b.isTight && !b.disk.Share.IsLong { // thousands of replicas measure the same volume
 		interval *= 8
 	}
@@ -309,7 +309,7 @@ func (d *Driver) advanceRoom(now time.Duration) {
 }
 
 func (d *Driver) lacksRoom() bool {
-	r := &d.core.room
+	r := &d.room
 	return r.isFull || r.wanted > r.commands || r.isAtCeiling() || d.budget.unsaved != nil
 }
 

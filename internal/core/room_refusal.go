@@ -48,6 +48,6 @@ func (d *Driver) handleSaveDone(now time.Duration) {
 		return
 	}
 	w.unsaved.Compacted = proto.EntryID{}
-	d.core.log.NoteCompactionWritten(w.overtaking)
+	d.core.noteCompactionWritten(w.overtaking)
 	w.overtaking = 0
 }

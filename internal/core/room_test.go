@@ -77,7 +77,7 @@ func TestD10FullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
 
 func TestFullFollowerAnswersAnEarlierReleaseWithAnError(t *testing.T) {
 	r := fullFollower(t)
-	r.core("b").leaderCommit.isOmitted = true
+	r.driver("b").leaderCommit.isOmitted = true
 	request := &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 30<<10))}
 	require.ErrorIs(t, r.askAndDrain("a", "b", request).err, proto.ErrDiskFull)
 }
@@ -134,7 +134,7 @@ func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
 	began := r.now
 
 	r.pass(heartbeatInterval)
-	r.core("b").room.overdraft = 7000
+	r.driver("b").room.overdraft = 7000
 	r.pass(began + electionTimeout/2 + heartbeatInterval/2 - r.now)
 	r.do("a", tick{})
 	require.Equal(t, before+1, r.core("a").commitIndex)

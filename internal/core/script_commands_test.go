@@ -123,7 +123,7 @@ func (s *script) skip() {
 	for _, id := range s.rig.ids {
 		if s.rig.up(id) && s.rig.core(id).role != proto.Leader {
 			c := s.rig.core(id)
-			c.electionDeadline = max(c.electionDeadline, s.rig.now+electionTimeout)
+			c.timer.deadline = max(c.timer.deadline, s.rig.now+electionTimeout)
 		}
 	}
 }

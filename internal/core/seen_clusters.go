@@ -29,8 +29,8 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 }
 
 // forgetLearned drops the learned facts that the log has superseded.
-func (d *Driver) forgetLearned() {
-	c, l := d.core, &d.core.learned
+func (c *Core) forgetLearned() {
+	l := &c.learned
 	if l.KnownMembers != nil && c.configuration.Index > 0 {
 		l.KnownMembers = nil
 		c.noteChange()

@@ -23,15 +23,15 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 		if c.configuration.Slot(q.id).IsVacant {
 			s.Vacant = q.id
 		}
-		if c.missesVoter(now, q.id) {
+		if d.missesVoter(now, q.id) {
 			s.Missing = q.id
 		}
 	}
-	for _, p := range c.peers {
+	for _, p := range d.followers {
 		if d.mayVoteWithoutLog(p) {
 			s.NewVoter = p.id
 		}
-		if c.missesVoter(now, p.id) {
+		if d.missesVoter(now, p.id) {
 			s.Missing = p.id
 		}
 	}
@@ -41,10 +41,11 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 // missesVoter reports whether a leader lacks the proof that a voter still has its disk, or has got its vote back. A host
 // without its disk cannot know which groups have yet to call it, so only an answer counts. Founders have just answered
 // their first leader. The pulses announce the followers that are left out, see [PeerReturned].
-func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
-	slot, p := c.configuration.Slot(id), c.peer(id)
+func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
+	c := d.core
+	slot, p := c.configuration.Slot(id), d.follower(id)
 	switch {
-	case !slot.HoldsVote() || c.isHostDown(id):
+	case !slot.HoldsVote() || d.isHostDown(id):
 		return false
 	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.otherDisk:
 		return true
@@ -55,24 +56,25 @@ func (c *Core) missesVoter(now time.Duration, id proto.NodeID) bool {
 }
 
 // isHostDown reports whether the pulses to a peer fail, or the calls of this leader if it gets no pulses, as in group 0.
-func (c *Core) isHostDown(id proto.NodeID) bool {
-	if link := c.links().To(id); link.Peer != "" {
+func (d *Driver) isHostDown(id proto.NodeID) bool {
+	c := d.core
+	if link := d.links().To(id); link.Peer != "" {
 		return link.IsAbsent
 	}
-	p := c.peer(id)
+	p := d.follower(id)
 	return p != nil && p.lastError != "" && !p.otherDisk && c.configuration.IsVoter(id) // one that returns refuses calls too
 }
 
 // mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows
 // that of no follower, and trusts a silent one only if an earlier leader has had it as a learner.
-func (d *Driver) mayVoteWithoutLog(p *progress) bool {
+func (d *Driver) mayVoteWithoutLog(p *follower) bool {
 	c := d.core
 	slot := c.configuration.Slot(p.id)
 	if !slot.IsMember() || slot.Role != proto.Voter {
 		return false
 	}
 	needsSnapshot := p.transfer != nil || p.awaitsTransfer
-	isSilent := p.probing && (p.lastError != "" || p.otherDisk || d.sleep.isAsleep || c.links().To(p.id).IsAbsent)
+	isSilent := p.probing && (p.lastError != "" || p.otherDisk || d.sleep.isAsleep || d.links().To(p.id).IsAbsent)
 	wasLearner := slot.Added < slot.Generation && slot.Added < c.log.LastTermStart()
 	return p.match < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.match < slot.Generation
 }

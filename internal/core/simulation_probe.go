@@ -63,12 +63,7 @@ func (p Probe) CapturedSnapshot() (proto.Index, bool) {
 }
 
 // Transfers returns how many snapshots this node is sending.
-func (p Probe) Transfers() (count int) {
-	for _, peer := range p.d.core.peers {
-		count += int(proto.BoolToUint(peer.transfer != nil))
-	}
-	return count
-}
+func (p Probe) Transfers() int { return p.d.core.transfers() }
 
 // The members.
 
@@ -99,8 +94,8 @@ func (p Probe) OutdatedConfigurations() (count int) {
 // MayHandOverTo reports whether this leader could make a member its successor.
 func (p Probe) MayHandOverTo(id proto.NodeID) bool {
 	c := p.d.core
-	peer := c.peer(id)
-	return peer != nil && c.maySucceed(id) && !peer.otherDisk && !c.lacksCompacted(peer)
+	peer := p.d.follower(id)
+	return peer != nil && c.maySucceed(id) && !peer.otherDisk && !p.d.lacksCompacted(peer)
 }
 
 // AcceptsNameOf reports whether the name of a candidate's cluster allows this node to vote for it.
@@ -118,7 +113,7 @@ func (p Probe) Differing() []proto.NodeID          { return p.d.comparisonResult
 func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.members }
 
 // FoundAt returns the last entry at which this node has found a member to differ.
-func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.core.findings[id] }
+func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.findings[id] }
 
 // HasDiffered reports whether a member has said, with its last checksum, that it differed before.
 func (p Probe) HasDiffered(id proto.NodeID) bool { return p.d.comparison.sums[id].DifferedAt > 0 }
@@ -144,7 +139,7 @@ func (p Probe) CachedBytes() (cached, most int) {
 
 // MostInflightBytes returns the most bytes of entries that are under way to one peer.
 func (p Probe) MostInflightBytes() (most int) {
-	for _, peer := range p.d.core.peers {
+	for _, peer := range p.d.followers {
 		most = max(most, peer.bytes)
 	}
 	return most

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"math"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -13,9 +12,6 @@ import (
 //
 // Sleep replaces timers, never evidence. A pulse only moves the time of the last contact. It answers no round, so it
 // neither confirms a read nor renews a lease.
-
-// Never is the deadline of a driver that has nothing to do by time.
-const Never = time.Duration(math.MaxInt64)
 
 // sleep is what a driver knows about the sleep of its group.
 type sleep struct {
@@ -37,10 +33,10 @@ func (NoticeReceived) isEvent() {}
 func (d *Driver) catchUpWithPulses(now time.Duration) {
 	c, s := d.core, &d.sleep
 	if s.following.Sleeps {
-		if link := c.links().From(s.following.Link); link.ID != 0 {
-			c.hearPulse(link.HeardAt)
+		if link := d.links().From(s.following.Link); link.ID != 0 {
+			d.step(now, LeaderHeard{At: link.HeardAt})
 		} else {
-			c.hearPulse(now - c.settings.ElectionTimeout)
+			d.step(now, LeaderHeard{At: now - c.settings.ElectionTimeout})
 			d.wakeFollower()
 		}
 	}
@@ -59,14 +55,7 @@ func (d *Driver) catchUpWithPulses(now time.Duration) {
 
 // lastPulse returns when a sleeping follower has last heard its leader's host, or 0. Procedures ask before the driver has caught up.
 func (d *Driver) lastPulse() time.Duration {
-	return d.core.links().From(d.sleep.following.Link).HeardAt
-}
-
-// hearPulse makes a follower's election wait and its quiet period count from a pulse.
-func (c *Core) hearPulse(at time.Duration) {
-	if at > c.leaderContact {
-		c.leaderContact, c.electionDeadline = at, at+c.drawElectionWait()
-	}
+	return d.links().From(d.sleep.following.Link).HeardAt
 }
 
 func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
@@ -80,7 +69,7 @@ func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
 	if !n.Sleeps {
 		return
 	}
-	agrees := d.matchesOffer(n) && d.core.links().From(n.Link).ID != 0
+	agrees := d.matchesOffer(n) && d.links().From(n.Link).ID != 0
 	if agrees {
 		d.wakeFollower()
 		d.sleep.following = n
@@ -92,7 +81,7 @@ func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
 func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.role == proto.Follower && c.currentTerm == n.Term && c.leader == n.Peer && c.leaderDisk == n.LeaderDisk && !c.failover.isGone
-	isInformed := c.leaderCommit.isConfirmed && d.reconfiguration.announced == c.configuration.Index
+	isInformed := d.leaderCommit.isConfirmed && d.reconfiguration.announced == c.configuration.Index
 	return follows && isInformed && c.settings.Incarnation == n.FollowerDisk && c.log.Last() == n.Last && d.isAtRest()
 }
 
@@ -100,8 +89,8 @@ func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 func (d *Driver) isAtRest() bool {
 	c, last := d.core, d.core.log.Last()
 	isDone := d.applied == last && c.commitIndex == last && c.log.Durable() == last && c.isConfigurationFinal() && !c.configuration.Restore.IsUnderWay()
-	return isDone && c.penalty == noPenalty && !c.room.isFull && len(c.diverged) == 0 && c.ending == nil &&
-		len(d.survey.foreign) == 0 && !c.leaderSeesOtherCluster
+	return isDone && d.penalty == noPenalty && !d.room.isFull && len(d.diverged) == 0 && c.ending == nil &&
+		len(d.survey.foreign) == 0 && !d.survey.leaderSeesOther
 }
 
 func (d *Driver) answerOffer(n proto.RoutedNotice, sleeps bool) {
@@ -119,7 +108,7 @@ func (d *Driver) wakeFollower() {
 // advanceSleep ends the agreements that the steps have outdated, and makes the offers that are due.
 func (d *Driver) advanceSleep(now time.Duration) {
 	s := &d.sleep
-	if d.core.host.Links == nil {
+	if d.host.Links == nil {
 		return
 	}
 	if s.following.Sleeps && !d.matchesOffer(s.following) {
@@ -158,12 +147,13 @@ func (d *Driver) setSleepAlarm(now time.Duration) {
 		return
 	}
 	consider(d.addresses.moved, now+c.settings.HeartbeatInterval)
-	consider(c.isOutranked(), c.nextPreference())
+	handoverAt, isOverdue := d.nextHandover(now)
+	consider(true, handoverAt)
 	consider(d.owesComparison(), max(d.nextComparison(), now+c.settings.ElectionTimeout))
 	for _, r := range s.leading.peers {
-		isPreferred := r.state == agreed && c.configuration.IsVoter(r.id) && c.comparePreferences(r.id, c.settings.ID) < 0
-		consider(isPreferred && now >= c.nextPreference(), now+c.settings.ElectionTimeout) // a late pulse has made it seem silent
-		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(c.peer(r.id)))
+		isPreferred := r.state == agreed && c.configuration.IsVoter(r.id) && d.comparePreferences(r.id, c.settings.ID) < 0
+		consider(isPreferred && isOverdue, now+c.settings.ElectionTimeout) // a late pulse has made it seem silent
+		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(d.follower(r.id)))
 	}
 }
 
@@ -171,7 +161,7 @@ func (d *Driver) setSleepAlarm(now time.Duration) {
 // may wait for their turn.
 func (d *Driver) isUnused() bool {
 	c := d.core
-	return c.currentTerm == 0 && c.isHosted && c.isNew() && !c.removed && !d.holdsCalls && !d.hasOwnWork() && len(d.reads.batches) == 0
+	return c.currentTerm == 0 && d.isHosted && c.isNew() && !c.removed && !d.holdsCalls && !d.hasOwnWork() && len(d.reads.batches) == 0
 }
 
 // hasOwnWork reports whether something is under way that the peers need not know of.
@@ -184,9 +174,9 @@ func (d *Driver) hasOwnWork() bool {
 // noLinks is what a node without a host knows.
 var noLinks proto.Links
 
-func (c *Core) links() *proto.Links {
-	if c.host.Links == nil {
+func (d *Driver) links() *proto.Links {
+	if d.host.Links == nil {
 		return &noLinks
 	}
-	return c.host.Links
+	return d.host.Links
 }

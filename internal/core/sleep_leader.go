@@ -58,7 +58,7 @@ func (d *Driver) isIdleLeader() bool {
 	c, r, k := d.core, &d.reconfiguration, &d.reconciler
 	return c.role == proto.Leader && d.isAtRest() && c.handover == nil && c.departure == 0 && r.postponed == nil && d.restore == nil && !d.admission.isBlocked &&
 		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0 &&
-		!slices.ContainsFunc(c.peers, func(p *progress) bool { return p.reading })
+		!slices.ContainsFunc(d.followers, func(p *follower) bool { return p.reading })
 }
 
 // advanceLeaderSleep reports whether this node sleeps as a leader.
@@ -68,15 +68,15 @@ func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
 		d.wakeLeader()
 		return false
 	}
-	if news := (leaderNews{c.currentTerm, c.log.Last(), c.supported, c.readRound}); news != s.news {
+	if news := (leaderNews{c.currentTerm, c.log.Last(), d.supported, c.readRound}); news != s.news {
 		d.wakeLeader()
-		s.news, s.since, s.round, c.newsRound = news, now, c.round, c.round+1
+		s.news, s.since, s.round, d.newsRound = news, now, c.round, c.round+1
 	}
-	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || c.supported.configuration != c.configuration.Index {
+	if now < s.since+idleIntervals*c.settings.HeartbeatInterval || d.supported.configuration != c.configuration.Index {
 		return false
 	}
 	if s.peers == nil {
-		for _, p := range c.peers {
+		for _, p := range d.followers {
 			if !p.removed {
 				s.peers = append(s.peers, followerRest{id: p.id, since: s.since, round: s.round})
 			}
@@ -85,11 +85,11 @@ func (d *Driver) advanceLeaderSleep(now time.Duration) (isAsleep bool) {
 	for i := range s.peers {
 		d.advanceOffer(now, &s.peers[i])
 	}
-	hasMajority := c.quorumValue(1, func(p *progress) uint64 { return proto.BoolToUint(s.stateOf(p.id) == agreed) }) == 1
+	hasMajority := d.quorumValue(1, func(p *follower) uint64 { return proto.BoolToUint(s.stateOf(p.id) == agreed) }) == 1
 	for i := range s.peers {
 		d.advanceLeavingOut(now, &s.peers[i], hasMajority)
 	}
-	return !slices.ContainsFunc(c.peers, func(p *progress) bool { return p.restsUntil != Never })
+	return !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.restsUntil != Never })
 }
 
 func (s *leaderSleep) restOf(id proto.NodeID) *followerRest {
@@ -106,30 +106,35 @@ func (s *leaderSleep) stateOf(id proto.NodeID) restState {
 	return called
 }
 
-func (c *Core) isFitToSleep(p *progress) bool {
+func (d *Driver) isFitToSleep(p *follower) bool {
+	c := d.core
 	return p.match == c.log.Last() && p.lastError == "" && !p.otherDisk && p.penalty == noPenalty && !p.isFull && !p.mayHaveRestarted
 }
 
-// isCalledRarely reports whether an idle leader omits a heartbeat, because a sleeping one would send no pulse either. The
-// follower has the last news, or its host has just stopped answering. Otherwise thousands of groups on their way to sleep
+// nextRareCall returns until when an idle leader omits heartbeats, because a sleeping one would send no pulse either, or 0. It
+// does if the follower has the last news, or its host has just stopped answering. Otherwise thousands of groups on their way to sleep
 // take half of a busy host from those that have work.
-func (c *Core) isCalledRarely(now time.Duration, p *progress) bool {
-	interval, links := c.settings.HeartbeatInterval, c.links()
-	if c.newsRound == 0 || !c.allowance.IsBusy || c.settings.Lease > 0 || links.Period <= interval || p.removed || p.isHasty {
-		return false
+func (d *Driver) nextRareCall(p *follower) time.Duration {
+	c := d.core
+	interval, links := c.settings.HeartbeatInterval, d.links()
+	if d.newsRound == 0 || !d.allowance.IsBusy || c.settings.Lease > 0 || links.Period <= interval || p.removed || p.isHasty {
+		return 0
 	}
 	link := links.To(p.id)
-	isInformed := c.isFitToSleep(p) && p.answered >= max(p.asked, c.newsRound)
+	isInformed := d.isFitToSleep(p) && p.answered >= max(p.asked, d.newsRound)
 	isDown := p.lastError != "" && link.HeardAt < p.calledAt
-	return link.ID != 0 && (isInformed || isDown) && now < p.calledAt-p.calledAt%interval+links.Period
+	if link.ID == 0 || !isInformed && !isDown {
+		return 0
+	}
+	return p.calledAt - p.calledAt%interval + links.Period
 }
 
 // advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
 func (d *Driver) advanceOffer(now time.Duration, r *followerRest) {
-	c, p := d.core, d.core.peer(r.id)
-	isFit := c.isFitToSleep(p)
-	switch link := c.links().To(r.id); {
-	case r.state == called && isFit && p.answered > r.round && len(p.inflight) == 0 && link.ID != 0:
+	c, p := d.core, d.follower(r.id)
+	isFit := d.isFitToSleep(p)
+	switch link := d.links().To(r.id); {
+	case r.state == called && isFit && p.answered > r.round && !p.awaitsAck() && link.ID != 0:
 		d.sleep.offers++
 		r.state, r.since, r.link, r.offer = offered, now, link.ID, d.sleep.offers
 		d.notifyFollower(r, proto.SleepNotice{Sleeps: true, Last: p.match, LeaderDisk: c.settings.Incarnation, FollowerDisk: p.disk})
@@ -143,7 +148,7 @@ func (d *Driver) advanceOffer(now time.Duration, r *followerRest) {
 // advanceLeavingOut decides which followers are not called. One whose host answers for it with refusals has no timer
 // to keep quiet, and is called once in an election timeout. So is an absent one that may be at either of two addresses.
 func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajority bool) {
-	c, p, link := d.core, d.core.peer(r.id), d.core.links().To(r.id)
+	c, p, link := d.core, d.follower(r.id), d.links().To(r.id)
 	hasSearched := now >= r.since+searchTimeouts*c.settings.ElectionTimeout
 	isSilent := p.lastError != "" || now >= p.contact+c.settings.ElectionTimeout/2
 	mayRest := hasMajority && r.state == called && isSilent && p.transfer == nil
@@ -168,22 +173,24 @@ func (d *Driver) advanceLeavingOut(now time.Duration, r *followerRest, hasMajori
 
 // catchUpWithFollower counts the answers to pulses as contact with a follower that has agreed.
 func (d *Driver) catchUpWithFollower(now time.Duration, r *followerRest) {
-	c, p, link := d.core, d.core.peer(r.id), d.core.links().To(r.id)
+	c, p, link := d.core, d.follower(r.id), d.links().To(r.id)
 	switch {
 	case r.state == offered && link.ID != r.link:
 		d.callAgain(now, r)
 	case r.state == agreed && link.ID == r.link:
-		p.contact, p.slack = max(p.contact, link.HeardAt), c.links().Period
+		d.step(now, FollowerHeard{ID: r.id, At: link.HeardAt})
+		p.slack = d.links().Period
 		if now >= link.HeardAt+c.settings.ElectionTimeout { // a link outlasts such silence only if this process was paused
-			c.awakeSince = now
+			d.awakeSince = now
 		}
 	case r.state == agreed: // a restart ends a link sooner than silence does
-		p.contact, p.mayHaveRestarted = max(p.contact, link.EndedHeardAt, now-c.settings.ElectionTimeout), true
+		d.step(now, FollowerHeard{ID: r.id, At: max(link.EndedHeardAt, now-c.settings.ElectionTimeout)})
+		p.mayHaveRestarted = true
 		if d.callAgain(now, r); link.Peer != "" {
 			r.state, p.restsUntil = leftOut, Never
 		}
 	case r.state == leftOut && !link.IsAbsent: // its silence proves nothing, because it was not asked
-		c.awakeSince = now
+		d.awakeSince = now
 	}
 }
 
@@ -194,15 +201,14 @@ func (d *Driver) handleFollowerNotice(now time.Duration, n proto.RoutedNotice) {
 	case n.Sleeps:
 		r.state = agreed
 	default:
-		d.core.hasNewState = d.core.hasNewState || r.state == agreed
+		d.hasNewState = d.hasNewState || r.state == agreed
 		d.callAgain(now, r)
 	}
 }
 
-// noteCaller has a follower called that shows by a request that it runs, or that it misses its leader.
-func (d *Driver) noteCaller(now time.Duration, request proto.PeerRequest) {
-	r := d.sleep.leading.restOf(proto.HeaderOf(request).From)
-	if _, isVote := request.(*proto.VoteRequest); r != nil && isVote {
+// noteCandidate has a follower called that shows by a request for votes that it runs, or that it misses its leader.
+func (d *Driver) noteCandidate(now time.Duration, id proto.NodeID) {
+	if r := d.sleep.leading.restOf(id); r != nil {
 		d.callAgain(now, r)
 	}
 }
@@ -213,7 +219,7 @@ func (d *Driver) callAgain(now time.Duration, r *followerRest) {
 	if r.link != 0 {
 		d.notifyFollower(r, proto.SleepNotice{})
 	}
-	if p := c.peer(r.id); p != nil {
+	if p := d.follower(r.id); p != nil {
 		p.restsUntil = 0
 	}
 	*r = followerRest{id: r.id, since: now, round: c.round}
@@ -230,6 +236,6 @@ func (d *Driver) wakeLeader() {
 		d.callAgain(0, &s.peers[i])
 	}
 	if s.news.term != 0 {
-		*s, d.core.newsRound = leaderSleep{}, 0
+		*s, d.newsRound = leaderSleep{}, 0
 	}
 }

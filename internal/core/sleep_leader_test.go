@@ -45,7 +45,7 @@ func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
 		return int(c.round - before)
 	}
 	require.Equal(t, 6, rounds())
-	c.allowance.IsBusy = true
+	r.driver("a").allowance.IsBusy = true
 	require.Equal(t, 3, rounds())
 	c.settings.ElectionTimeout *= 2
 	require.Equal(t, 6, rounds(), "for a follower with a shorter timeout")

@@ -9,7 +9,7 @@ import (
 func TestReplicaHasNoTimerUntilItIsAdded(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	d := r.node("b").driver
-	d.core.isHosted = true
+	d.isHosted = true
 	r.do("b")
 	require.Equal(t, Never, d.Deadline())
 
@@ -17,5 +17,5 @@ func TestReplicaHasNoTimerUntilItIsAdded(t *testing.T) {
 	r.change("a", 0, r.addsLearner("b"))
 	r.pass(electionTimeout)
 	require.Less(t, d.Deadline(), r.now+2*electionTimeout)
-	require.Equal(t, noPenalty, d.core.penalty)
+	require.Equal(t, noPenalty, d.penalty)
 }

@@ -51,10 +51,11 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 			return
 		}
 		if c.snapshot.Index < c.log.Compacted().Index {
-			c.out.wantSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
+			c.out.WantsSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
 			return
 		}
-		if !c.mayBeginTransfer(now, p) {
+		p.awaitsTransfer = now >= p.retryAt
+		if !p.awaitsTransfer || c.transfers() >= c.conditions.MaxTransfers {
 			return
 		}
 		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
@@ -68,6 +69,41 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 	t.busy = true
 	c.out.SnapshotReads = append(c.out.SnapshotReads,
 		proto.SnapshotRead{Peer: p.id, Term: c.currentTerm, ID: t.id, Offset: t.next, Bytes: max(1, c.settings.ChunkBytes>>p.slow)})
+}
+
+// transfers returns how many snapshots this node is sending.
+func (c *Core) transfers() (count int) {
+	for _, p := range c.peers {
+		count += int(proto.BoolToUint(p.transfer != nil))
+	}
+	return count
+}
+
+// TransferAbandoned makes a leader stop sending a snapshot. The follower keeps what has arrived.
+type TransferAbandoned struct {
+	To      proto.NodeID
+	RetryAt time.Duration
+}
+
+func (c *Core) handleTransferAbandoned(e TransferAbandoned) {
+	if p := c.peer(e.To); p != nil {
+		c.endTransfer(p)
+		p.retryAt = e.RetryAt
+	}
+}
+
+// abandonRead makes a leader decide anew what a follower needs.
+func (c *Core) abandonRead(read Event) {
+	switch e := read.(type) {
+	case EntriesRead:
+		if p := c.peer(e.peer); p != nil && e.term == c.currentTerm {
+			p.reading = false
+		}
+	case ChunkRead:
+		if p, t := c.transferTo(e.Peer, e.Term, e.ID); t != nil {
+			c.endTransfer(p)
+		}
+	}
 }
 
 // endTransfer ends the transfer to a follower, if there is one.
@@ -116,9 +152,9 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 		Transfer: e.Number, Size: e.Size, Offset: e.Offset, Data: e.Data,
 	}
 	t.sent, t.timeout = now, c.ackTimeout(p, len(e.Data))
-	c.out.requests = append(c.out.requests, Request{To: p.id, Message: message, Term: c.currentTerm, role: c.role, Timeout: t.timeout})
+	c.sendWithin(t.timeout, p.id, message)
 	t.moved += uint64(len(e.Data))
-	t.pace.spend(now, len(e.Data), 0, c.snapshotRate(), 0)
+	t.pace.spend(now, len(e.Data), 0, c.conditions.CatchUpRate, 0)
 }
 
 // delayTransfer tries again, after a heartbeat interval, to read a chunk that could not be read.
@@ -258,6 +294,13 @@ func (c *Core) endObsoleteTransfer() {
 	}
 }
 
+// discardPartial gives up an incomplete snapshot, if there is one.
+func (c *Core) discardPartial() {
+	if c.partial > 0 {
+		c.partial, c.incoming, c.out.DiscardPartial = 0, nil, true
+	}
+}
+
 // transferOf returns the transfer that a chunk belongs to, or nil if that has ended.
 func (c *Core) transferOf(r *proto.InstallSnapshot) *snapshotTransfer {
 	if t := c.incoming; t != nil && t.peer == r.From && t.id == (proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}) {
@@ -380,6 +423,9 @@ func (c *Core) compactLog(now time.Duration, upTo, keep proto.Index) {
 		c.log.Compact(proto.EntryID{Index: upTo, Term: term})
 	}
 }
+
+// noteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.
+func (c *Core) noteCompactionWritten(index proto.Index) { c.log.NoteCompactionWritten(index) }
 
 // noteSessionsIn records whether a stored snapshot has sessions. It is called for each snapshot that this node
 // writes, receives or finds at its start. So the record is saved no later than any compaction that relies on such

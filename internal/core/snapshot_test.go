@@ -510,7 +510,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		{Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
 		{Index: 4, Term: 2}: true, {Index: 9, Term: 2}: true, {Index: 9, Term: 3}: false, {Index: 5, Term: 4}: false,
 	} {
-		r := follower(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
+		r := following(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
 		c := r.core("b")
 		c.log.Compact(proto.EntryID{Index: 2, Term: 2})
 		late := clone(c) // it has committed the entries while the chunks were stored
@@ -523,7 +523,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 			continue
 		}
 		require.ErrorContains(t, c.out.Failure, "conflicts with the committed", last)
-		require.Equal(t, c.out.Failure, c.out.replies[0].err, "it acknowledges nothing")
+		require.Equal(t, c.out.Failure, c.held.replies[0].err, "it acknowledges nothing")
 		require.Equal(t, c.out.Failure, late.out.Failure, last)
 	}
 }

@@ -28,41 +28,46 @@ type spareBatch struct {
 }
 
 // timeRoundTrip is called before an acknowledgement takes effect.
-func (c *Core) timeRoundTrip(now time.Duration, p *progress, match proto.Index) {
-	if c.allowance.IsBusy && match > c.commitIndex && len(p.inflight) > 0 {
-		c.spare.roundTrip = now - p.inflight[0].sent
+func (d *Driver) timeRoundTrip(now time.Duration, p *follower, match proto.Index) {
+	c := d.core
+	if d.allowance.IsBusy && match > c.commitIndex && p.awaitsAck() {
+		d.spare.roundTrip = p.waited(now)
 	}
 }
 
 // chooseSpares follows a commit. The followers that it leaves are a majority, with this leader.
-func (c *Core) chooseSpares() {
-	for _, p := range c.peers {
-		p.isSpare = c.allowance.IsBusy && p.match < c.commitIndex
+func (d *Driver) chooseSpares() {
+	c := d.core
+	for _, p := range d.followers {
+		p.isSpare = d.allowance.IsBusy && p.match < c.commitIndex
 	}
 }
 
 // addToSpareBatch is called before commands are appended. It releases the batch if the next ones, at their present
 // pace, might come too late for it.
-func (c *Core) addToSpareBatch(now time.Duration, bytes int) {
-	b := &c.spare
+func (d *Driver) addToSpareBatch(now time.Duration, bytes int) {
+	c := d.core
+	b := &d.spare
 	if b.dueAt == 0 {
-		if !c.allowance.IsBusy || c.prefersSomeFollower() {
+		if !d.allowance.IsBusy || d.prefersSomeFollower() {
 			return
 		}
 		b.dueAt, b.first, b.bytes = now+min(spareRoundTrips*b.roundTrip, c.settings.HeartbeatInterval), c.log.Last()+1, 0
 	}
 	b.bytes += bytes
-	if pace := now - c.notice.commandAt; now+pace*3/2 >= b.dueAt || b.bytes > c.maxSpare {
+	most := min(smallBatchBytes, d.cacheBytes()/2) // it must stay in memory
+	if pace := now - d.notice.commandAt; now+pace*3/2 >= b.dueAt || b.bytes > most {
 		b.dueAt = 0
 	}
 }
 
 // prefersSomeFollower reports whether a follower has a higher priority than another voter. With a shorter log it
 // would neither be handed leadership nor win an election.
-func (c *Core) prefersSomeFollower() bool {
-	lowest, highest := c.priorityOf(c.settings.ID), uint8(0)
+func (d *Driver) prefersSomeFollower() bool {
+	c := d.core
+	lowest, highest := d.priorityOf(c.settings.ID), uint8(0)
 	for _, id := range c.configuration.Incoming {
-		if priority := c.priorityOf(id); id != c.settings.ID {
+		if priority := d.priorityOf(id); id != c.settings.ID {
 			lowest, highest = min(lowest, priority), max(highest, priority)
 		}
 	}
@@ -70,24 +75,25 @@ func (c *Core) prefersSomeFollower() bool {
 }
 
 // advanceSpareBatch releases the batch when it is due, or when something may wait for a spare follower.
-func (c *Core) advanceSpareBatch(now time.Duration) {
-	if c.spare.dueAt > 0 && (now >= c.spare.dueAt || c.needsAllFollowers()) {
-		c.spare.dueAt = 0
+func (d *Driver) advanceSpareBatch(now time.Duration) {
+	if d.spare.dueAt > 0 && (now >= d.spare.dueAt || d.needsAllFollowers()) {
+		d.spare.dueAt = 0
 	}
 }
 
-func (c *Core) needsAllFollowers() bool {
+func (d *Driver) needsAllFollowers() bool {
+	c := d.core
 	switch {
-	case !c.notice.isBusy: // a follower may have callers that wait
+	case !d.notice.isBusy: // a follower may have callers that wait
 	case c.configuration.Index > c.commitIndex: // the majority may be another one
-	case c.handover != nil || c.penalty > noPenalty: // a successor needs the whole log
+	case c.handover != nil || d.penalty > noPenalty: // a successor needs the whole log
 	default:
-		return slices.ContainsFunc(c.peers, func(p *progress) bool { return !p.isSpare && p.probing })
+		return slices.ContainsFunc(d.followers, func(p *follower) bool { return !p.isSpare && p.probing })
 	}
 	return true
 }
 
 // awaitsSpareBatch reports whether a follower gets nothing until the batch is released.
-func (c *Core) awaitsSpareBatch(p *progress) bool {
-	return p.isSpare && c.spare.dueAt > 0 && p.next >= c.spare.first && !p.probing
+func (d *Driver) awaitsSpareBatch(p *follower) bool {
+	return p.isSpare && d.spare.dueAt > 0 && p.next >= d.spare.first && !p.probing
 }

@@ -80,7 +80,7 @@ func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
 func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 	for name, change := range map[string]func(*rig, *Core){
 		"it is large":         func(r *rig, _ *Core) { r.propose("a", strings.Repeat("x", smallBatchBytes)) },
-		"a member forwards":   func(r *rig, c *Core) { c.expectWaiters(r.now) },
+		"a member forwards":   func(r *rig, _ *Core) { r.driver("a").expectWaiters(r.now) },
 		"a handover begins":   func(r *rig, _ *Core) { r.transfer("a", "c") },
 		"the members change":  func(r *rig, _ *Core) { r.change("a", 0, r.demotes("b")); r.drain() },
 		"the leader is unfit": func(r *rig, _ *Core) { r.do("a", RepairAsked{IsUnderWay: true}) },

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -27,23 +26,22 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		Comparison:   comparisonStatus(d.comparisonResult()),
 		OtherCluster: append([]proto.NodeID(nil), d.survey.foreign...),
 	}
-	s.Fingerprint, s.Founding = c.clusterIdentity()
+	s.Fingerprint, s.Founding = d.clusterIdentity()
 	d.explain(now, &s, shortage)
 	if c.log.Last() >= c.log.FirstKept() {
 		s.FirstIndex = c.log.FirstKept()
 	}
-	for _, p := range c.peers {
-		s.Peers = append(s.Peers, proto.PeerStatus{
-			ID: p.id, Match: p.match, Next: p.next, Replicating: !p.probing,
-			Inflight: len(p.inflight), InflightBytes: p.bytes,
-			LastContact: now - p.contact, RoundTrip: p.took, Trouble: d.lastErrorOf(p), Snapshot: p.transfer.status(now),
-		})
+	for _, p := range d.followers {
+		peer := p.status(now)
+		peer.Trouble = d.lastErrorOf(p)
+		s.Peers = append(s.Peers, peer)
 	}
 	return s
 }
 
 // clusterIdentity returns Status.Fingerprint and Status.Founding.
-func (c *Core) clusterIdentity() (fingerprint, founding string) {
+func (d *Driver) clusterIdentity() (fingerprint, founding string) {
+	c := d.core
 	if c.settings.Fingerprint != [16]byte{} {
 		fingerprint = fmt.Sprintf("%x", c.settings.Fingerprint)
 	}
@@ -54,7 +52,7 @@ func (c *Core) clusterIdentity() (fingerprint, founding string) {
 }
 
 // lastErrorOf says in words what is wrong with a peer.
-func (d *Driver) lastErrorOf(p *progress) string {
+func (d *Driver) lastErrorOf(p *follower) string {
 	if reason := d.rejected[p.id]; reason != "" {
 		return reason
 	}
@@ -64,13 +62,13 @@ func (d *Driver) lastErrorOf(p *progress) string {
 	if p.disk == proto.AwaitedDisk {
 		return strings.TrimPrefix(d.searchOf(p.id).lastError+"; it has not answered since it was added", "; ")
 	}
-	if c := d.core; c.lacksCompacted(p) && c.withholdsState() {
+	if c := d.core; d.lacksCompacted(p) && c.withholdsState() {
 		return "it needs a snapshot, and this node sends none until its state agrees with a majority"
 	}
-	if c := d.core; c.lacksCompacted(p) && p.transfer == nil {
+	if c := d.core; d.lacksCompacted(p) && p.transfer == nil {
 		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.next, c.log.FirstKept())
 	}
-	lastError := cmp.Or(p.stuck, p.lastError)
+	lastError := p.trouble()
 	if p.disk == proto.AnyFounder && !p.removed {
 		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was founded", "; ")
 	}
@@ -82,20 +80,13 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	c, applied := d.core, s.AppliedIndex
 	if shortage != nil {
 		s.Addf(proto.CauseDiskStalled, "the log waits for a free file descriptor: %v", shortage)
-	} else if c.diskHangs(now, c.settings.ElectionTimeout) {
-		s.Addf(proto.CauseDiskStalled, "the disk has not answered for %v", c.diskWait(now).Round(time.Millisecond))
+	} else if d.diskHangs(now, c.settings.ElectionTimeout) {
+		s.Addf(proto.CauseDiskStalled, "the disk has not answered for %v", d.diskWait(now).Round(time.Millisecond))
 	}
-	switch {
-	case c.role == proto.Leader:
+	if c.role == proto.Leader {
 		d.addLag(now, s)
-	case c.role != proto.Follower:
-		s.Causes = append(s.Causes, proto.CauseNoLeader)
-		d.addBallots(s)
-	case c.leader == "" && c.mayLead():
-		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from",
-			max(0, c.electionDeadline-now).Round(time.Millisecond))
-	case c.leader == "":
-		s.Addf(proto.CauseNoLeader, "no leader is known, and this node does not campaign")
+	} else {
+		c.explainElection(now, s)
 	}
 	switch _, member := c.configuration.Member(c.settings.ID); {
 	case c.configuration.Index == 0 && d.settings.Peers[c.settings.ID] != "" && len(d.MembershipView(now).Survivors) > 0:
@@ -110,9 +101,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	case proto.DisksDiffer(c.configuration.Disk(c.settings.ID), c.settings.Incarnation):
 		s.Addf(proto.CauseNotMember, "entry %d, its last configuration, knows it with another disk", c.configuration.Index)
 	}
-	if c.deadlock != "" {
-		s.Addf(proto.CauseMajorityLost, "%s", c.deadlock)
-	}
+	s.AddReason(proto.CauseMajorityLost, c.deadlock)
 	if applied < c.commitIndex {
 		s.Addf(proto.CauseUnapplied, "the state machine has %d committed entries still to apply", c.commitIndex-applied)
 	}
@@ -147,31 +136,6 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	s.AddReason(proto.CauseStatesDiffer, DescribeComparison(d.comparisonResult()))
 }
 
-// addBallots says how the present election or pre-election stands.
-func (d *Driver) addBallots(s *proto.Status) {
-	c := d.core
-	what := "vote"
-	if c.role == proto.PreCandidate {
-		what = "pre-vote"
-	}
-	for _, m := range c.configuration.Members {
-		b, answered := c.ballots[m.ID]
-		switch {
-		case !c.configuration.IsVoter(m.ID):
-		case m.ID == c.settings.ID:
-			if c.role == proto.Candidate && c.candidacy > c.durableChange {
-				s.Addf(proto.CauseNoLeader, "its own vote is not on disk yet")
-			}
-		case !answered:
-			s.Addf(proto.CauseVoteUnanswered, "%s not answered by %s yet", what, m.ID)
-		case b.lost:
-			s.Addf(proto.CauseVoteUnanswered, "%s not answered by %s: %s", what, m.ID, b.reason)
-		case !b.granted:
-			s.Addf(proto.CauseVoteRefused, "%s refused by %s: %s", what, m.ID, b.reason)
-		}
-	}
-}
-
 // addLag says what a leader's uncommitted entries wait for.
 func (d *Driver) addLag(now time.Duration, s *proto.Status) {
 	c := d.core
@@ -183,7 +147,7 @@ func (d *Driver) addLag(now time.Duration, s *proto.Status) {
 	if c.log.Durable() < last {
 		s.Addf(proto.CauseUncommitted, "this node's disk has them up to %d", c.log.Durable())
 	}
-	for _, p := range c.peers {
+	for _, p := range d.followers {
 		if p.match >= last {
 			continue
 		}

@@ -9,5 +9,5 @@ type Tuning struct {
 // Tune replaces these settings, from the next step on.
 func (d *Driver) Tune(t Tuning) {
 	d.settings.SnapshotEntries, d.settings.SnapshotBytes, d.settings.TrailingEntries = t.SnapshotEntries, t.SnapshotBytes, t.TrailingEntries
-	d.core.settings.SnapshotRate = t.SnapshotRate
+	d.settings.SnapshotRate = t.SnapshotRate
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -37,26 +38,51 @@ func (c *Core) View() coreView {
 	}
 }
 
-// View is what other layers may know of a driver and its core.
-type View struct {
-	coreView
-	LeaderAddress string
-	WatchedTerm   proto.Term      // whose leader's process is worth watching; 0: none
-	CommonKind    proto.EntryKind // the last kind of entries that all members understand
-	LeaseEnd      time.Duration   // 0: there is no lease
-
-	IsAsleep        bool
-	Applied         proto.Index
-	Applying        bool // the applier has a task
-	WritingSnapshot bool
-	Damage          error // nil unless the disk is to be repaired
-}
-
-// View returns what other layers may know of the driver.
-func (d *Driver) View() View {
-	return View{
-		coreView: d.core.View(), LeaderAddress: d.leaderAddress(),
-		WatchedTerm: d.core.watchedTerm(), CommonKind: d.core.commonKind(), LeaseEnd: d.leaseEnd(),
-		IsAsleep: d.sleep.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+// explainElection says why a node that does not lead has no leader, if so.
+func (c *Core) explainElection(now time.Duration, s *proto.Status) {
+	switch {
+	case c.role != proto.Follower:
+		s.Causes = append(s.Causes, proto.CauseNoLeader)
+		c.addBallots(s)
+	case c.leader == "" && c.mayLead():
+		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from",
+			max(0, c.timer.deadline-now).Round(time.Millisecond))
+	case c.leader == "":
+		s.Addf(proto.CauseNoLeader, "no leader is known, and this node does not campaign")
 	}
 }
+
+// addBallots says how the present election or pre-election stands.
+func (c *Core) addBallots(s *proto.Status) {
+	what := "vote"
+	if c.role == proto.PreCandidate {
+		what = "pre-vote"
+	}
+	for _, m := range c.configuration.Members {
+		b, answered := c.ballots[m.ID]
+		switch {
+		case !c.configuration.IsVoter(m.ID):
+		case m.ID == c.settings.ID:
+			if c.role == proto.Candidate && c.candidacy > c.durableChange {
+				s.Addf(proto.CauseNoLeader, "its own vote is not on disk yet")
+			}
+		case !answered:
+			s.Addf(proto.CauseVoteUnanswered, "%s not answered by %s yet", what, m.ID)
+		case b.lost:
+			s.Addf(proto.CauseVoteUnanswered, "%s not answered by %s: %s", what, m.ID, b.reason)
+		case !b.granted:
+			s.Addf(proto.CauseVoteRefused, "%s refused by %s: %s", what, m.ID, b.reason)
+		}
+	}
+}
+
+// status returns what a leader shows of a follower, without its trouble.
+func (p *progress) status(now time.Duration) proto.PeerStatus {
+	return proto.PeerStatus{
+		ID: p.id, Match: p.match, Next: p.next, Replicating: !p.probing, Inflight: len(p.inflight), InflightBytes: p.bytes,
+		LastContact: now - p.contact, RoundTrip: p.took, Snapshot: p.transfer.status(now),
+	}
+}
+
+// trouble says what keeps messages from a follower, or returns "".
+func (p *progress) trouble() string { return cmp.Or(p.stuck, p.lastError) }

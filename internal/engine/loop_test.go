@@ -29,7 +29,8 @@ func newStoppedLoop(t testing.TB, client transport.Client) *loop {
 			ScrubInterval: time.Hour, ScrubRate: bytes, Storage: store.NewMemoryStorage(), Logger: zap.NewNop(),
 		},
 		Replica: replica.Settings{
-			Core:     replica.CoreSettings{ID: "a", Address: "address", HeartbeatInterval: interval, ElectionTimeout: timeout, DiskStallLimit: time.Hour},
+			Core:     replica.CoreSettings{ID: "a", Address: "address", HeartbeatInterval: interval, ElectionTimeout: timeout},
+			Driver:   replica.DriverSettings{DiskStallLimit: time.Hour},
 			Founders: peers, MaxPendingBytes: bytes, MaxBatchBytes: bytes,
 		},
 		Machine: replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore),

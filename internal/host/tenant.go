@@ -127,7 +127,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 // was removed would ask to be added again whenever its host starts.
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
-	s.SendNotices, s.SetMembers, s.Core.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
+	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.ReportOlderCopy = t.reportOlderCopy
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk

@@ -22,7 +22,7 @@ func (r *Replica) inheritedRecord() proto.Learned {
 // resumeDivergence returns an error if the record of a new core forbids the start. The replica keeps
 // the record, because the rest of the start may find damage.
 func (r *Replica) resumeDivergence(c *core.Core) error {
-	err := c.ResumeDivergence(r.settings.Driver)
+	err := c.ResumeDivergence(r.settings.Driver.Version, r.settings.Driver.StopOnDivergence)
 	r.keepDivergence(c)
 	return err
 }

@@ -78,8 +78,8 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	peers := map[proto.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 	settings := Settings{
 		Core: core.Settings{ID: "a", Address: "a:1", Repairs: true, HeartbeatInterval: heartbeat,
-			ElectionTimeout: timeout, DiskStallLimit: 5 * timeout},
-		Driver:     core.DriverSettings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20},
+			ElectionTimeout: timeout},
+		Driver:     core.DriverSettings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
 		Procedures: procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
 		Founders:   peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
 	}

@@ -53,15 +53,16 @@ func (n *node) replicaSettings() replica.Settings {
 	s := replica.Settings{
 		Core: core.Settings{
 			ID: n.id, Address: n.address, Cluster: n.settings.cluster, Join: n.joins, Repairs: n.settings.repairs,
-			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
+			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout,
 			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: inflightBytes, MaxInflightMessages: n.settings.window,
-			SnapshotRate: n.settings.snapshotRate, ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
+			ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
 		},
 		Driver: core.DriverSettings{
 			Peers: maps.Clone(n.directory), MaxApplyBytes: 4 << 10, MaxUnappliedBytes: n.settings.unapplied, LogCacheBytes: n.settings.cacheBytes,
 			SnapshotEntries: n.snapshots, SnapshotBytes: 4 << 10, TrailingEntries: n.trailing,
 			Checksums: n.checksums(), CompareInterval: compareInterval, Version: n.version(), StopOnDivergence: n.stopsOnDivergence(),
 			StatesAddress: true, RemoveDeadAfter: n.settings.removeDeadAfter,
+			DiskStallLimit: 5 * electionTimeout, SnapshotRate: n.settings.snapshotRate,
 		},
 		Procedures: procedure.Settings{
 			Self: proto.Member{ID: n.id, Address: n.address}, Cluster: n.settings.cluster, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,

@@ -1,0 +1,24 @@
+package core
+
+import (
+	"fmt"
+	"time"
+)
+
+func (d *Driver) diskHangs(now, limit time.Duration) bool {
+	c := d.core
+	return (c.isWriting || d.host.Stall > 0) && d.diskWait(now) >= limit
+}
+
+// diskWait returns how long the write under way has taken. On a host it may be that of another group.
+func (d *Driver) diskWait(now time.Duration) time.Duration {
+	c := d.core
+	if c.isWriting {
+		return max(now-c.writingSince, d.host.Stall)
+	}
+	return d.host.Stall
+}
+
+func (d *Driver) describeStall(now time.Duration) string {
+	return fmt.Sprintf("the disk has not answered for %v", d.diskWait(now))
+}

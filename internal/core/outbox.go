@@ -1,0 +1,192 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// promise is what must be durable before a message leaves (thesis §3.8). Otherwise a crash could make the node
+// forget what it has told a peer. [Core.release] holds each message until then.
+//
+//   - Every response of the core waits for the hard state, which includes the term and the vote. So a node never votes twice
+//     in a term, and never restarts in an earlier term than it has used.
+//   - A successful AppendResponse and a SnapshotResponse also wait for the log up to the index that they
+//     acknowledge.
+//   - A vote request waits for the new term, the candidate's own vote and its whole log.
+//   - A pre-vote request waits only for the first entry of a cluster that Node.Found has made.
+//   - Errors and the requests of a leader wait for nothing. A leader sends entries while it
+//     writes them, but counts its own copy only once that is durable, see [Core.advanceCommit].
+type promise struct {
+	change uint64      // the hard state up to this change, see [Core.noteChange]
+	index  proto.Index // the log up to this entry
+}
+
+// Request is a message to a peer.
+type Request struct {
+	To      proto.NodeID
+	Message proto.PeerRequest
+	Term    proto.Term
+	role    proto.Role // the sender's role; the request is dropped if that changes
+	promise promise
+
+	Timeout time.Duration // how long to wait for the answer to entries and chunks
+}
+
+// reply is the answer to a peer's request.
+type reply struct {
+	respond  proto.Responder // nil after [Core.noteAckTaken]
+	response proto.PeerResponse
+	err      error      // in place of a response
+	term     proto.Term // the term in which it was made; in a later term it is stale
+	promise  promise
+}
+
+// send passes the reply to the peer.
+func (r reply) send() {
+	if r.respond != nil {
+		r.respond(r.response, r.err)
+	}
+}
+
+// outbox holds messages until their promises are durable, each list in order.
+type outbox struct {
+	requests      []Request
+	replies       []reply
+	appendReplies []reply
+}
+
+func (c *Core) send(to proto.NodeID, message proto.PeerRequest, p promise) {
+	c.held.requests = append(c.held.requests, Request{To: to, Message: message, Term: c.currentTerm, role: c.role, promise: p})
+}
+
+// sendWithin sends a leader's entries or chunk, and says how long to wait for the answer.
+func (c *Core) sendWithin(timeout time.Duration, to proto.NodeID, message proto.PeerRequest) {
+	c.held.requests = append(c.held.requests, Request{To: to, Message: message, Term: c.currentTerm, role: c.role, Timeout: timeout})
+}
+
+func (c *Core) reply(respond proto.Responder, response proto.PeerResponse, p promise) {
+	list := &c.held.replies
+	if _, isOfAppend := response.(*proto.AppendResponse); isOfAppend {
+		list = &c.held.appendReplies
+	}
+	*list = append(*list, reply{respond: respond, response: response, term: c.currentTerm, promise: p})
+}
+
+// replyError refuses a request. An error promises nothing.
+func (c *Core) replyError(respond proto.Responder, err error) {
+	c.held.replies = append(c.held.replies, reply{respond: respond, err: err, term: c.currentTerm})
+}
+
+// Messages are what may leave.
+type Messages struct {
+	Requests []Request
+	Replies  []reply
+}
+
+// release moves the held messages whose [promise] is durable to out. Every message of the
+// core leaves through here, or as a [ReadyAck].
+//
+//   - A request is dropped if the term or this node's role has changed since it was made. For example, a
+//     candidate's request may describe entries that a leader has replaced since.
+//   - A reply of an earlier term is replaced by one that only states the new term, because the peer waits for an
+//     answer.
+//   - Replies to AppendEntries keep their order. Any other message may overtake those that still wait.
+func (c *Core) release(out *Messages) {
+	c.boundReplies(&c.held.replies, maxHeldReplies, out)
+	c.boundReplies(&c.held.appendReplies, proto.MaxWindow, out)
+	c.held.requests = slices.DeleteFunc(c.held.requests, func(r Request) bool {
+		stale := r.Term != c.currentTerm || r.role != c.role
+		ready := !stale && c.isDurable(r.promise)
+		if ready {
+			out.Requests = append(out.Requests, r)
+		}
+		return stale || ready
+	})
+	c.held.replies = slices.DeleteFunc(c.held.replies, func(r reply) bool {
+		return c.releaseReply(r, out)
+	})
+	sent := 0
+	for sent < len(c.held.appendReplies) && c.releaseReply(c.held.appendReplies[sent], out) {
+		sent++
+	}
+	c.held.appendReplies = slices.Delete(c.held.appendReplies, 0, sent)
+}
+
+// releaseReply hands out a reply if it may leave. An error is valid in any term.
+func (c *Core) releaseReply(r reply, out *Messages) bool {
+	if r.term != c.currentTerm && r.err == nil {
+		r.response, r.promise = c.staleResponse(r.response), c.promised(0)
+	}
+	if !c.isDurable(r.promise) {
+		return false
+	}
+	out.Replies = append(out.Replies, r)
+	return true
+}
+
+// maxHeldReplies bounds the replies that wait for the disk. Peers give up and ask again long before a
+// hung disk answers, so the replies would pile up. Replies to AppendEntries have the bound
+// MaxWindow, because a leader may have a whole window under way.
+const maxHeldReplies = 1024
+
+// boundReplies answers the oldest replies with an error if there are more than most.
+func (c *Core) boundReplies(replies *[]reply, most int, out *Messages) {
+	for n := len(*replies) - most; n > 0; n-- {
+		err := fmt.Errorf("raft: node %s: too many answers wait for its disk", c.settings.ID)
+		out.Replies = append(out.Replies, reply{respond: (*replies)[0].respond, err: err})
+		*replies = (*replies)[1:]
+	}
+}
+
+// refuseAcks returns an error in place of each answer to entries or to a chunk that waits for the disk.
+func (c *Core) refuseAcks(err error) (refusals []reply) {
+	refuse := func(r reply) bool {
+		switch r.response.(type) {
+		case *proto.AppendResponse, *proto.SnapshotResponse:
+			refusals = append(refusals, reply{respond: r.respond, err: err})
+			return true
+		default:
+			return false
+		}
+	}
+	c.held.appendReplies, c.held.replies = slices.DeleteFunc(c.held.appendReplies, refuse), slices.DeleteFunc(c.held.replies, refuse)
+	return refusals
+}
+
+// refuseAll returns an error for each request that a node which stops has not answered.
+func (c *Core) refuseAll(err error) (refusals []reply) {
+	for _, r := range slices.Concat(c.held.replies, c.held.appendReplies) {
+		refusals = append(refusals, reply{respond: r.respond, err: err})
+	}
+	for _, e := range c.failover.held {
+		refusals = append(refusals, reply{respond: e.Respond, err: err})
+	}
+	return refusals
+}
+
+// ReadyAck is a follower's acknowledgement that waits for nothing but the write under way. Whoever sees that write
+// succeed may send it, before the driver is advanced or stopped. That saves the follower every second batch of steps.
+type ReadyAck struct {
+	Respond  proto.Responder // nil: there is none
+	Response proto.PeerResponse
+}
+
+// readyAck returns what release would hand out after SaveDone, if that is one acknowledgement and no write would follow.
+func (c *Core) readyAck() ReadyAck {
+	isWritingOnlyEntries := c.isWriting && c.isSaved(c.lastChange) && c.log.IsSubmitted()
+	if len(c.held.appendReplies) != 1 || len(c.held.replies) > 0 || !isWritingOnlyEntries {
+		return ReadyAck{}
+	}
+	r := &c.held.appendReplies[0]
+	if r.term != c.currentTerm || r.promise.index > c.log.Writing() {
+		return ReadyAck{}
+	}
+	return ReadyAck{r.respond, r.response}
+}
+
+// noteAckTaken records that the last [ReadyAck] is being sent. It keeps its place until SaveDone, so that no later one
+// overtakes it.
+func (c *Core) noteAckTaken() { c.held.appendReplies[0].respond = nil }

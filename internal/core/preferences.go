@@ -1,0 +1,87 @@
+package core
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// All that the driver prefers reaches the core through this file.
+
+// conditions returns the preferences for the next step.
+func (d *Driver) conditions(now time.Duration) Conditions {
+	c := d.core
+	conditions := Conditions{
+		Reluctance:   int(d.electionPenalty()),
+		IsLastResort: c.IsDiverged(),
+		IsPostponed:  d.allowance.LacksPlace,
+		Ahead:        d.membersAhead(),
+		Unheard:      d.host.Unasked,
+
+		// The leader may have chosen before it knew of a divergence. One of an earlier release knows no penalties.
+		DeclinesHandover: c.IsDiverged() || d.leaderCommit.isOmitted && d.penalty >= penaltyUnready,
+
+		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
+		AnnouncedCommit:  d.notice.index,
+		MaxTransfers:     math.MaxInt,
+		CatchUpRate:      cmp.Or(d.allowance.SnapshotRate, d.settings.SnapshotRate),
+	}
+	if d.diskHangs(now, c.settings.ElectionTimeout) {
+		conditions.Obstacle = d.describeStall(now)
+	}
+	if h := c.handover; h != nil && h.isNamed {
+		p := d.follower(h.to)
+		conditions.HoldsHandover = p != nil && p.mayHaveRestarted // its next answer says whether it can serve
+	}
+	if d.isHosted {
+		conditions.MaxTransfers = int(proto.BoolToUint(d.allowance.MaySend))
+	}
+	return conditions
+}
+
+// limitFollowers tells the core what it may send to each follower.
+func (d *Driver) limitFollowers(now time.Duration) {
+	for _, p := range d.followers {
+		limit := Limit{SendAt: d.nextEntries(p), Bytes: d.allowance.InflightBytes}
+		if p.isFull {
+			limit.BatchBytes = fullFollowerBatch
+		}
+		if now >= d.core.heartbeatDue {
+			limit.HeartbeatAt = d.nextHeartbeat(now, p)
+		}
+		d.core.setLimit(p.progress, limit)
+	}
+}
+
+// nextEntries returns from when a follower gets entries.
+func (d *Driver) nextEntries(p *follower) time.Duration {
+	switch {
+	case p.restsUntil > 0:
+		return Never
+	case d.awaitsSpareBatch(p):
+		return max(d.spare.dueAt, p.pausedUntil)
+	default:
+		return p.pausedUntil
+	}
+}
+
+// nextHeartbeat returns when a follower needs its next heartbeat. It is called when a round is due.
+func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
+	restsUntil := max(p.restsUntil, d.nextRareCall(p))
+	if now < restsUntil {
+		p.slack = d.links().Period
+	}
+	return max(restsUntil, d.acksSufficeUntil(p))
+}
+
+// acksSufficeUntil returns for how long a follower's acknowledgements show what a heartbeat would. Heartbeats say more than
+// that, and do not queue behind entries, so there are still several in each election timeout.
+func (d *Driver) acksSufficeUntil(p *follower) time.Duration {
+	s := &d.core.settings
+	if !d.allowance.IsBusy || s.Lease > 0 || p.answered < p.asked || p.lastError != "" || p.removed || p.otherDisk {
+		return 0
+	}
+	return min(p.lastAck+2*s.HeartbeatInterval, p.calledAt+s.ElectionTimeout*9/20-s.HeartbeatInterval+1)
+}
