@@ -44,10 +44,10 @@ HOSTS      = ./internal/test/hosts
 SIMULATION = ./internal/test/simulation
 
 # The packages that decide. The simulation must execute most of each of their files.
-DECIDING = ./internal/core,./internal/core/raftlog,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse
+DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse
 
 # The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
-SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog host/pulse ops/health procedure proto proto/quorum sim \
+SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum sim \
 	store/quarantine wire/crc32c test/conventions test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.
@@ -182,7 +182,7 @@ seeds-hosts:
 	$(MAKE) simulation-hosts FIRST_SEED=$$(($(FIRST_SEED) + 1000)) HOST_RUNS=9000
 
 explore:
-	$(ONE_TEST) TestExploration ./internal/core -explore.states=$(STATES)
+	$(ONE_TEST) TestExploration ./internal/driver -explore.states=$(STATES)
 
 # Go fuzzes one target of one package at a time. The targets come from the source, because
 # go test -list builds the tests of every package.

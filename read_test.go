@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -72,12 +72,12 @@ func (c *readers) leader() (leader *Node, followers []*Node) {
 func waitingReads(n *Node) int {
 	refused, last := 0, make(chan struct{})
 	var cancels []func()
-	for i := range core.MaxReads + 1 {
+	for i := range driver.MaxReads + 1 {
 		cancels = append(cancels, n.replica.ReadAlone(proto.ReadOptions{Level: ReadLocal, MinIndex: 1 << 60}, func(_ Index, err error) {
 			if errors.Is(err, ErrOverloaded) {
 				refused++
 			}
-			if i == core.MaxReads {
+			if i == driver.MaxReads {
 				close(last)
 			}
 		}))

@@ -37,11 +37,11 @@ type Limit struct {
 	Bytes       int           // of the entries under way; 0: no limit
 }
 
-// setConditions replaces the conditions.
-func (c *Core) setConditions(conditions Conditions) { c.conditions = conditions }
+// SetConditions replaces the conditions.
+func (c *Core) SetConditions(conditions Conditions) { c.conditions = conditions }
 
-// setLimit replaces the limit of a follower.
-func (c *Core) setLimit(p *progress, limit Limit) { p.limit = limit }
+// SetLimit replaces the limit of a follower.
+func (c *Core) SetLimit(p *Progress, limit Limit) { p.limit = limit }
 
 // Never is a time that does not come.
 const Never = time.Duration(math.MaxInt64)

@@ -15,19 +15,19 @@ func (c *Core) Counts(configuration proto.Configuration) bool {
 	return member && (own.Disk == c.settings.Incarnation || own.Disk == 0 && own.Added == 0 && !c.joined)
 }
 
-// isVoterOf reports whether this node, with its disk, is a voter of a configuration.
-func (c *Core) isVoterOf(configuration proto.Configuration) bool {
+// IsVoterOf reports whether this node, with its disk, is a voter of a configuration.
+func (c *Core) IsVoterOf(configuration proto.Configuration) bool {
 	return c.Counts(configuration) && configuration.IsVoter(c.settings.ID)
 }
 
-// soleVoter reports whether this node alone is a majority.
-func (c *Core) soleVoter() bool {
-	return c.isVoterOf(c.configuration) && c.configuration.Voters() == 1
+// SoleVoter reports whether this node alone is a majority.
+func (c *Core) SoleVoter() bool {
+	return c.IsVoterOf(c.configuration) && c.configuration.Voters() == 1
 }
 
-// quorumValue returns the largest value that a majority has reached. own is the value of this node, if it counts,
+// QuorumValue returns the largest value that a majority has reached. own is the value of this node, if it counts,
 // and the function of returns the values of other members.
-func (c *Core) quorumValue(own uint64, of func(*progress) uint64) uint64 {
+func (c *Core) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
 	if !c.Counts(c.configuration) {
 		own = 0
 	}
@@ -35,14 +35,14 @@ func (c *Core) quorumValue(own uint64, of func(*progress) uint64) uint64 {
 		if id == c.settings.ID {
 			return own
 		}
-		return of(c.peer(id))
+		return of(c.Peer(id))
 	})
 }
 
-// checkAnswer returns an error if a member's answer does not count, because it comes from another
+// CheckAnswer returns an error if a member's answer does not count, because it comes from another
 // disk than the one that the configuration names. Other implementations may send 0, which names no
 // disk and counts.
-func (c *Core) checkAnswer(from proto.NodeID, disk uint64) error {
+func (c *Core) CheckAnswer(from proto.NodeID, disk uint64) error {
 	named := c.configuration.Disk(from)
 	if disk == 0 || disk == named || named == proto.AnyFounder || c.settings.Incarnation == 0 {
 		return nil
@@ -60,7 +60,7 @@ func (c *Core) adopt(next proto.Configuration) {
 		c.earlier = append(slices.Clip(c.earlier), c.configuration)
 	}
 	c.putInForce(next)
-	c.noteChange()
+	c.NoteChange()
 }
 
 // putInForce makes next the configuration in force.
@@ -81,9 +81,9 @@ func (c *Core) adoptFrom(entries proto.Entries) error {
 			continue
 		}
 		if err := proto.CheckKind(entry); err != nil {
-			return c.fail(err)
+			return c.Fail(err)
 		}
-		if entry.Kind == proto.EntryNoop && string(entry.Data) == comparisonMark {
+		if entry.Kind == proto.EntryNoop && string(entry.Data) == ComparisonMark {
 			c.marked = entry.Index
 		}
 		if !proto.IsConfiguration(entry.Kind) {
@@ -91,7 +91,7 @@ func (c *Core) adoptFrom(entries proto.Entries) error {
 		}
 		next, err := proto.DecodeConfiguration(entry.Index, slices.Clone(entry.Data))
 		if err != nil {
-			return c.fail(fmt.Errorf("raft: node %s: %w", c.settings.ID, err))
+			return c.Fail(fmt.Errorf("raft: node %s: %w", c.settings.ID, err))
 		}
 		c.adopt(next)
 	}
@@ -105,7 +105,7 @@ func (c *Core) rollBack(first proto.Index) {
 		last := len(c.earlier) - 1
 		before := c.earlier[last]
 		c.earlier = c.earlier[:last]
-		c.noteChange()
+		c.NoteChange()
 		if before.Founding != c.configuration.Founding {
 			c.founded = c.lastChange
 		}
@@ -123,9 +123,9 @@ func (c *Core) ConfigurationAt(index proto.Index) proto.Configuration {
 	return at
 }
 
-// knowsConfigurationAt reports whether the configuration that is in force at an entry is still
+// KnowsConfigurationAt reports whether the configuration that is in force at an entry is still
 // known.
-func (c *Core) knowsConfigurationAt(index proto.Index) bool {
+func (c *Core) KnowsConfigurationAt(index proto.Index) bool {
 	return c.ConfigurationAt(index).Index <= index
 }
 
@@ -143,8 +143,8 @@ func (c *Core) forgetConfigurations(decided proto.Index) {
 	c.earlier = slices.Clone(c.earlier[max(0, n-2):])
 }
 
-// knownConfigurations yields the earlier configurations, and then the one in force.
-func (c *Core) knownConfigurations(yield func(*proto.Configuration) bool) {
+// KnownConfigurations yields the earlier configurations, and then the one in force.
+func (c *Core) KnownConfigurations(yield func(*proto.Configuration) bool) {
 	for i := range c.earlier {
 		if !yield(&c.earlier[i]) {
 			return
@@ -156,7 +156,7 @@ func (c *Core) knownConfigurations(yield func(*proto.Configuration) bool) {
 // configurationEntries returns the configurations that are still known.
 func (c *Core) configurationEntries() []proto.ConfigurationEntry {
 	var entries []proto.ConfigurationEntry
-	for configuration := range c.knownConfigurations {
+	for configuration := range c.KnownConfigurations {
 		if configuration.Index > 0 {
 			entries = append(entries, proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data})
 		}
@@ -197,9 +197,9 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	return nil
 }
 
-// memberDisks lists the members for a request. It includes those whose removal is not committed, because a founder
+// MemberDisks lists the members for a request. It includes those whose removal is not committed, because a founder
 // that is missing from the list gives up its slot for good.
-func (c *Core) memberDisks() []proto.Contact {
+func (c *Core) MemberDisks() []proto.Contact {
 	roster := c.configuration.MemberDisks()
 	for _, m := range c.ConfigurationAt(c.commitIndex).MemberDisks() {
 		if _, isListed := proto.FindDisk(roster, m.ID); !isListed {
@@ -212,7 +212,7 @@ func (c *Core) memberDisks() []proto.Contact {
 	return roster
 }
 
-// wasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
-func (c *Core) wasMemberAt(index proto.Index) bool {
-	return c.knowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
+// WasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
+func (c *Core) WasMemberAt(index proto.Index) bool {
+	return c.KnowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
 }

@@ -57,7 +57,7 @@ func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respo
 	case after.Consent != before.Consent:
 		c.learned.Consent, c.learned.IsBound = after.Consent, after.IsBound
 		c.revocableAt = now + consentTimeouts*c.settings.ElectionTimeout
-		c.noteChange()
+		c.NoteChange()
 	}
 	c.reply(respond, &proto.ForwardResponse{Payload: c.founder().Marshal()}, c.promised(min(c.log.Last(), FoundingIndex)))
 }
@@ -74,7 +74,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	if r.To != id || proto.GroupID(r.Group) != c.settings.Group {
 		return call, false, fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
 	}
-	if err := call.Unmarshal(r.Payload); err != nil || !c.isNew() {
+	if err := call.Unmarshal(r.Payload); err != nil || !c.IsNew() {
 		return proto.FoundCall{Step: proto.FoundAsk}, false, err
 	}
 	if call.Step != proto.FoundAsk && call.Step != proto.FoundConsent {
@@ -96,7 +96,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && mayBeCalledSoon(c.conditions.Unheard, first.IsVoter):
+	case c.learned.Consent.Attempt == 0 && MayBeCalledSoon(c.conditions.Unheard, first.IsVoter):
 		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
 	isFirst = first.Members[0].ID == id
@@ -106,8 +106,8 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	return call, isFirst, nil
 }
 
-// mayBeCalledSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
-func mayBeCalledSoon(unheard []proto.NodeID, isFounder func(proto.NodeID) bool) bool {
+// MayBeCalledSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
+func MayBeCalledSoon(unheard []proto.NodeID, isFounder func(proto.NodeID) bool) bool {
 	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isFounder(id) })
 }
 
@@ -117,12 +117,12 @@ func (c *Core) foundByConsent(now time.Duration) {
 	consent := c.learned.Consent
 	first, err := consent.Configuration()
 	if err != nil {
-		_ = c.fail(fmt.Errorf("raft: node %s cannot read the members that it has consented to: %w", c.settings.ID, err))
+		_ = c.Fail(fmt.Errorf("raft: node %s cannot read the members that it has consented to: %w", c.settings.ID, err))
 		return
 	}
 	c.beginLog(now, consent.Fingerprint, foundingEntries(first))
-	if len(first.Members) == 1 { // see [Core.isLoneFounder]
+	if len(first.Members) == 1 { // see [Core.IsLoneFounder]
 		c.beganAlone, c.learned.IsAlone = true, true
 	}
-	c.info("found cluster", "", "all have consented: %s", c.configuration)
+	c.Info("found cluster", "", "all have consented: %s", c.configuration)
 }

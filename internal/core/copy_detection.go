@@ -81,7 +81,7 @@ func (c *Core) recordName() {
 	}
 	c.learned.LastUse = c.NameAndAddress()
 	if isKnown || c.settings.Cluster != "" && c.currentTerm > FoundingTerm {
-		c.noteChange()
+		c.NoteChange()
 	}
 }
 
@@ -104,16 +104,16 @@ func (c *Core) markedIfCopy(first proto.Configuration) proto.Configuration {
 	return first
 }
 
-// claimedName returns the name that a candidate states. It is empty unless the node may be a copy.
-func (c *Core) claimedName() string {
+// ClaimedName returns the name that a candidate states. It is empty unless the node may be a copy.
+func (c *Core) ClaimedName() string {
 	if c.learned.LastUse.IsKnown() || !c.mayBeCopy(c.settings.Fingerprint) {
 		return ""
 	}
 	return c.settings.Cluster
 }
 
-// checkName returns an error for a candidate that may be a copy, and has another name than this node.
-func (c *Core) checkName(request proto.PeerRequest) error {
+// CheckName returns an error for a candidate that may be a copy, and has another name than this node.
+func (c *Core) CheckName(request proto.PeerRequest) error {
 	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
 		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy",
 			proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
@@ -124,7 +124,7 @@ func (c *Core) checkName(request proto.PeerRequest) error {
 // keepFirstName records the cluster name that a disk is about to give up, if that is the first. The fingerprint is a
 // hash of the name at the founding, so Node.Found needs it to recognize its list.
 func (c *Core) keepFirstName() {
-	if l := &c.learned; l.FirstName == "" && l.LastUse.Cluster != c.settings.Cluster && !c.isNew() {
+	if l := &c.learned; l.FirstName == "" && l.LastUse.Cluster != c.settings.Cluster && !c.IsNew() {
 		l.FirstName = l.LastUse.Cluster // recordName has it saved
 	}
 }

@@ -15,12 +15,12 @@ func (c *Core) handleRequest(now time.Duration, e *RequestReceived) proto.PeerRe
 		c.handleVoteRequest(now, r, e.Respond)
 	case *proto.Heartbeat:
 		c.handleHeartbeat(now, r, e.Respond)
-		return c.held.replies[len(c.held.replies)-1].response
+		return c.held.replies[len(c.held.replies)-1].Response
 	case *proto.AppendEntries:
 		before := len(c.held.appendReplies)
 		c.handleAppendEntries(now, r, e.Respond)
 		if len(c.held.appendReplies) > before {
-			return c.held.appendReplies[before].response
+			return c.held.appendReplies[before].Response
 		}
 	case *proto.InstallSnapshot:
 		c.handleInstallSnapshot(now, proto.SnapshotChunk{Request: r, Respond: e.Respond})

@@ -20,28 +20,28 @@ func (c *Core) IsDiverged() bool {
 	return v.At > 0 && !v.IsUncertain
 }
 
-// withholdsState reports whether this node gives its state to no member, because it differs or may differ.
-func (c *Core) withholdsState() bool {
+// WithholdsState reports whether this node gives its state to no member, because it differs or may differ.
+func (c *Core) WithholdsState() bool {
 	v := &c.learned.Divergence
 	return v.At > 0 || v.IsUncertain
 }
 
-// isSuspect reports whether a snapshot of an entry may be from the time when the state differed.
-func (c *Core) isSuspect(snapshot proto.Index) bool {
+// IsSuspect reports whether a snapshot of an entry may be from the time when the state differed.
+func (c *Core) IsSuspect(snapshot proto.Index) bool {
 	return snapshot > 0 && snapshot < c.learned.Divergence.AgreedAt
 }
 
-// contradictsState reports whether the log has entries from before a differing state was accepted.
-func (c *Core) contradictsState() bool { return c.log.Compacted().Index < c.learned.AcceptedAt }
+// ContradictsState reports whether the log has entries from before a differing state was accepted.
+func (c *Core) ContradictsState() bool { return c.log.Compacted().Index < c.learned.AcceptedAt }
 
-// recordDivergence changes the durable record. It also ends the snapshot transfers, and takes back
+// RecordDivergence changes the durable record. It also ends the snapshot transfers, and takes back
 // the chunks of this batch of steps.
-func (c *Core) recordDivergence(v proto.Divergence) {
+func (c *Core) RecordDivergence(v proto.Divergence) {
 	if v == c.learned.Divergence {
 		return
 	}
 	c.learned.Divergence = v
-	c.noteChange()
+	c.NoteChange()
 	for _, p := range c.peers {
 		c.endTransfer(p)
 	}
@@ -51,11 +51,11 @@ func (c *Core) recordDivergence(v proto.Divergence) {
 	})
 }
 
-// acceptState clears the record of a state that no comparison can verify.
-func (c *Core) acceptState() {
+// AcceptState clears the record of a state that no comparison can verify.
+func (c *Core) AcceptState() {
 	v := c.learned.Divergence
 	c.learned.AcceptedAt = c.commitIndex
-	c.recordDivergence(proto.Divergence{VoidUpTo: max(v.VoidUpTo, v.AgreedAt)})
+	c.RecordDivergence(proto.Divergence{VoidUpTo: max(v.VoidUpTo, v.AgreedAt)})
 }
 
 // ResumeDivergence applies the settings of a node that starts to its record. It returns an error if
@@ -63,15 +63,15 @@ func (c *Core) acceptState() {
 func (c *Core) ResumeDivergence(version string, stops bool) error {
 	if v := c.learned.Divergence; v.At > 0 && v.Version != version {
 		v.Version, v.IsUncertain, v.VoidUpTo = version, true, max(v.At, c.log.Last())
-		c.recordDivergence(v)
+		c.RecordDivergence(v)
 	}
 	if stops && c.IsDiverged() {
-		return c.divergedError()
+		return c.DivergedError()
 	}
 	return nil
 }
 
-func (c *Core) divergedError() error {
+func (c *Core) DivergedError() error {
 	return fmt.Errorf("%w: node %s, at entry %d: find the cause, then "+proto.DiscardData+" and its state, and add it again; to have it compared again, start it without StopOnDivergence",
 		proto.ErrDiverged, c.settings.ID, c.learned.Divergence.At)
 }
@@ -79,26 +79,26 @@ func (c *Core) divergedError() error {
 // maySendSnapshot reports whether this leader's newest snapshot is fit for a follower. If it is not,
 // a comparison or a newer snapshot may change that.
 func (c *Core) maySendSnapshot() bool {
-	return !c.withholdsState() && !c.isSuspect(c.snapshot.Index) || c.hasRestoredSnapshot()
+	return !c.WithholdsState() && !c.IsSuspect(c.snapshot.Index) || c.HasRestoredSnapshot()
 }
 
-// withholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
-func (c *Core) withholdsNeededSnapshot() bool {
-	return c.withholdsState() && !c.hasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *progress) bool {
-		return c.lacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk
+// WithholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
+func (c *Core) WithholdsNeededSnapshot() bool {
+	return c.WithholdsState() && !c.HasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *Progress) bool {
+		return c.LacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk
 	})
 }
 
-// checkSnapshotsAvailable refuses a change whose majority would wait for a snapshot that this leader withholds.
-func (c *Core) checkSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
-	if !c.withholdsState() || c.log.Compacted().Index == 0 {
+// CheckSnapshotsAvailable refuses a change whose majority would wait for a snapshot that this leader withholds.
+func (c *Core) CheckSnapshotsAvailable(now time.Duration, next proto.Configuration) error {
+	if !c.WithholdsState() || c.log.Compacted().Index == 0 {
 		return nil
 	}
 	lacking := slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
-		p := c.peer(id)
-		return id == c.settings.ID || p != nil && !p.removed && !c.lacksCompacted(p)
+		p := c.Peer(id)
+		return id == c.settings.ID || p != nil && !p.removed && !c.LacksCompacted(p)
 	})
-	if len(lacking) == 0 || hasMajorityWithout(next, append(c.silentVoters(now, c.settings.ElectionTimeout, next), lacking...), 0) {
+	if len(lacking) == 0 || HasMajorityWithout(next, append(c.SilentVoters(now, c.settings.ElectionTimeout, next), lacking...), 0) {
 		return nil
 	}
 	return fmt.Errorf("%w: no working majority would be left, because %s needs a snapshot, and the state of the leader %s differs or is in doubt; transfer leadership first",

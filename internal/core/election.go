@@ -16,16 +16,16 @@ func (c *Core) campaign(now time.Duration) {
 	hadLeader := c.leader != ""
 	c.leader, c.leaderAddress = "", ""
 	switch {
-	case !c.mayLead():
+	case !c.MayLead():
 		c.waitWithoutVote(now)
 	case c.obstacle() != "":
 		c.restartTimer(now, usualWait)
-		c.info("do not campaign", "", "the election wait is over, but %s", c.obstacle())
-	case c.soleVoter():
+		c.Info("do not campaign", "", "the election wait is over, but %s", c.obstacle())
+	case c.SoleVoter():
 		c.startElection(now)
 	case hadLeader && c.conditions.Reluctance > 0:
 		c.restartTimer(now, reluctantWait)
-		c.info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
+		c.Info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 	case !c.getsTurn():
 	case c.hasPreVotesOfFounders(now):
 		c.startElection(now)
@@ -36,7 +36,7 @@ func (c *Core) campaign(now time.Duration) {
 
 // obstacle returns why a voter cannot campaign at present, or "".
 func (c *Core) obstacle() string {
-	if c.conditions.Obstacle == "" && c.isInstalling() {
+	if c.conditions.Obstacle == "" && c.IsInstalling() {
 		return "a snapshot is taking the place of the log"
 	}
 	return c.conditions.Obstacle
@@ -48,7 +48,7 @@ func (c *Core) waitWithoutVote(now time.Duration) {
 	c.becomeFollower(now, c.currentTerm, "") // it may have campaigned in the place of a candidate
 	switch {
 	case c.removed && c.ending == nil && !c.settings.Join:
-		_ = c.fail(c.removedError())
+		_ = c.Fail(c.removedError())
 	case !c.Counts(c.configuration):
 		c.restartTimer(now, usualWait)
 	case c.getsTurn():
@@ -61,9 +61,9 @@ func (c *Core) waitWithoutVote(now time.Duration) {
 func (c *Core) startPreElection(now time.Duration) {
 	switch c.role {
 	case proto.Follower:
-		c.info("ask for pre-votes", "", "no leader was heard from for a whole election wait")
+		c.Info("ask for pre-votes", "", "no leader was heard from for a whole election wait")
 	case proto.Candidate:
-		c.info("ask for pre-votes", "", "the election of term %d was not won", c.currentTerm)
+		c.Info("ask for pre-votes", "", "the election of term %d was not won", c.currentTerm)
 	}
 	c.becomePreCandidate()
 	c.restartTimer(now, usualWait)
@@ -77,46 +77,46 @@ func (c *Core) startPreElection(now time.Duration) {
 // It does not wait for its turn, because the candidate has had one.
 func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	isOtherDisk := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
-	if c.role != proto.Follower || c.mayLead() || isOtherDisk || c.ending != nil || c.conditions.Obstacle != "" {
+	if c.role != proto.Follower || c.MayLead() || isOtherDisk || c.ending != nil || c.conditions.Obstacle != "" {
 		return
 	}
-	c.info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
+	c.Info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
 	c.becomePreCandidate()
 	c.restartTimer(now, usualWait)
 	c.postponeStop(now)
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 }
 
-// isAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
+// IsAboutToLead reports whether this node is the only voter, and only waits for the end of its quiet period or for
 // its own vote, or whether it resumes leading after a restore.
-func (c *Core) isAboutToLead(now time.Duration) bool {
-	return c.leader == "" && (c.soleVoter() || now < c.resumption.until) && c.ending == nil
+func (c *Core) IsAboutToLead(now time.Duration) bool {
+	return c.leader == "" && (c.SoleVoter() || now < c.resumption.until) && c.ending == nil
 }
 
-// mayLead reports whether this node is a voter, or was one until a change that is not known to be
+// MayLead reports whether this node is a voter, or was one until a change that is not known to be
 // committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
 // It then does not count its own vote, and leads only until the change ends.
-func (c *Core) mayLead() bool {
-	return c.isVoterOf(c.configuration) || c.isVoterOf(c.ConfigurationAt(c.commitIndex))
+func (c *Core) MayLead() bool {
+	return c.IsVoterOf(c.configuration) || c.IsVoterOf(c.ConfigurationAt(c.commitIndex))
 }
 
 // startElection campaigns in the next term. The requests are sent once the new term, the node's own
 // vote and its whole log are durable.
 func (c *Core) startElection(now time.Duration) {
 	c.becomeCandidate(now)
-	c.info("start election", "", "a majority would grant its vote")
+	c.Info("start election", "", "a majority would grant its vote")
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm}, promise{c.candidacy, c.log.Last()})
 }
 
 func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
-	request.Cluster = c.claimedName()
+	request.Cluster = c.ClaimedName()
 	if c.joined && c.log.Last() == FoundingIndex { // the receivers conclude that their attempt to found is committed
 		p.index = FoundingIndex
 	}
 	if request.PreVote {
-		members := c.memberDisks()
+		members := c.MemberDisks()
 		request.Members = &members
 	}
 	for _, m := range c.configuration.Members {
@@ -124,7 +124,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 			continue
 		}
 		r := request
-		r.Header = c.header(m.ID, c.configuration.Disk(m.ID))
+		r.Header = c.Header(m.ID, c.configuration.Disk(m.ID))
 		c.send(m.ID, &r, p)
 	}
 }
@@ -162,7 +162,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 		return
 	}
 	if !r.PreVote && r.Term > c.currentTerm {
-		c.info("become follower", r.From, "it campaigns in term %d", r.Term)
+		c.Info("become follower", r.From, "it campaigns in term %d", r.Term)
 		c.becomeFollower(now, r.Term, "")
 	}
 	if r.Term == c.currentTerm && c.votedFor != "" && (c.votedFor != r.From || c.votedDisk != r.Incarnation) {
@@ -182,11 +182,11 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	if !r.PreVote {
 		if c.votedFor == "" {
 			c.votedFor, c.votedDisk = r.From, r.Incarnation
-			c.noteChange()
+			c.NoteChange()
 		}
 		c.becomeFollower(now, c.currentTerm, c.leader)
 		c.restartTimer(now, usualWait)
-		c.info("grant vote", r.From, "its log is at least as up-to-date")
+		c.Info("grant vote", r.From, "its log is at least as up-to-date")
 	}
 	c.answerVote(respond, response)
 }
@@ -205,7 +205,7 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 	switch {
 	case r.Term < c.currentTerm:
 		return proto.RefusalStaleTerm
-	case c.isInstalling():
+	case c.IsInstalling():
 		return proto.RefusalInstalling
 	case r.Transfer || c.failover.isGone:
 		return proto.RefusalNone
@@ -220,7 +220,7 @@ func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteR
 
 func (c *Core) refuseVote(r *proto.VoteRequest, respond proto.Responder, refusal proto.VoteRefusal) {
 	if !r.PreVote {
-		c.info("refuse vote", r.From, "%s", aboutThisNode.Replace(refusalReason(refusal, c.leader)))
+		c.Info("refuse vote", r.From, "%s", aboutThisNode.Replace(DescribeRefusal(refusal, c.leader)))
 	}
 	c.answerVote(respond, &proto.VoteResponse{PreVote: r.PreVote, Refusal: refusal, Leader: c.leader, LeaderAddress: c.leaderAddress})
 }
@@ -240,7 +240,7 @@ func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e
 			return // a late answer of a removed member
 		}
 		asking := c.role == proto.PreCandidate && asked.PreVote
-		c.info("become follower", e.From, "it is in term %d", response.Term)
+		c.Info("become follower", e.From, "it is in term %d", response.Term)
 		c.becomeFollower(now, response.Term, "")
 		if asking {
 			c.restartTimer(now, noWait) // ask again at once, in the new term
@@ -258,7 +258,7 @@ func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e
 	if response.VoteGranted && !asked.PreVote && (response.PreVote || response.Term != c.currentTerm) {
 		return // the vote was granted in another election
 	}
-	c.ballots[e.From] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: refusalReason(response.Refusal, response.Leader)}
+	c.ballots[e.From] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: DescribeRefusal(response.Refusal, response.Leader)}
 	c.countVotes(now)
 }
 
@@ -305,12 +305,12 @@ func (c *Core) checkDeadlock() {
 			lost = append(lost, id)
 		}
 	}
-	if c.deadlock != "" || hasMajorityWithout(c.configuration, lost, 0) {
+	if c.deadlock != "" || HasMajorityWithout(c.configuration, lost, 0) {
 		return
 	}
 	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed",
 		lost, c.settings.ID)
-	c.warn("cannot elect a leader", "", "%s", c.deadlock)
+	c.Warn("cannot elect a leader", "", "%s", c.deadlock)
 }
 
 // countVotes takes the next step once a majority has granted its votes.
@@ -334,12 +334,12 @@ func (c *Core) countVotes(now time.Duration) {
 	for _, m := range c.configuration.Members {
 		granted += int(proto.BoolToUint(c.configuration.IsVoter(m.ID) && c.hasVoteOf(m.ID)))
 	}
-	c.info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
+	c.Info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
 	c.becomeLeader(now)
 }
 
-// hasAllBallots reports whether all other voters have answered, or have failed to.
-func (c *Core) hasAllBallots() bool { return len(c.ballots) >= c.configuration.Voters()-1 }
+// HasAllBallots reports whether all other voters have answered, or have failed to.
+func (c *Core) HasAllBallots() bool { return len(c.ballots) >= c.configuration.Voters()-1 }
 
 // hasVoteOf reports whether a voter has granted its vote or pre-vote. The node's own vote counts
 // once it is durable, if this node counts at all.
@@ -353,8 +353,8 @@ func (c *Core) hasVoteOf(id proto.NodeID) bool {
 // aboutThisNode turns a reason that was written about a peer into one about this node.
 var aboutThisNode = strings.NewReplacer("its ", "this node's ", "it ", "this node ")
 
-// refusalReason describes a refusal in words. "It" is the peer that refused.
-func refusalReason(r proto.VoteRefusal, leader proto.NodeID) string {
+// DescribeRefusal describes a refusal in words. "It" is the peer that refused.
+func DescribeRefusal(r proto.VoteRefusal, leader proto.NodeID) string {
 	switch r {
 	case proto.RefusalNone:
 		return "no reason given"

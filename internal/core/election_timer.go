@@ -71,8 +71,8 @@ func (c *Core) drawElectionWait() time.Duration {
 // hasten ends the wait at a time, unless it ends before.
 func (t *electionTimer) hasten(at time.Duration) { t.deadline = min(t.deadline, at) }
 
-// startClock shifts the waits of a core that was made at time 0, so that they begin now.
-func (c *Core) startClock(now time.Duration) {
+// StartClock shifts the waits of a core that was made at time 0, so that they begin now.
+func (c *Core) StartClock(now time.Duration) {
 	c.timer.deadline += now
 	c.quietUntil += now
 	c.startedAt += now
@@ -88,12 +88,12 @@ func (c *Core) getsTurn() bool {
 // heartbeats from that time may still be unread. It does so only once, since a machine may be slow
 // for long.
 func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
-	if c.role == proto.Leader || c.soleVoter() || now < c.timer.deadline || c.timer.deadline == c.timer.extendedTo {
+	if c.role == proto.Leader || c.SoleVoter() || now < c.timer.deadline || c.timer.deadline == c.timer.extendedTo {
 		return
 	}
 	c.restartTimer(now, usualWait)
 	c.timer.extendedTo = c.timer.deadline
-	c.warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
+	c.Warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
 }
 
 // letAskAgain records that this node has refused a voter only because it is quiet. The voter may have missed the
@@ -112,7 +112,7 @@ func (c *Core) givesWay(now time.Duration) bool {
 		return false
 	}
 	c.timer.gaveWayIn = c.currentTerm
-	c.info("let others campaign first", "", "a majority would grant its vote, but any other voter would serve better")
+	c.Info("let others campaign first", "", "a majority would grant its vote, but any other voter would serve better")
 	c.becomeFollower(now, c.currentTerm, "")
 	c.restartTimer(now, lastResortWait)
 	return true

@@ -24,8 +24,8 @@ type ImmediateEffects struct {
 // LogRead asks for entries that a follower lacks and that are not in memory. They arrive with the
 // event EntriesRead.
 type LogRead struct {
-	peer        proto.NodeID
-	term        proto.Term // in which this node leads
+	Peer        proto.NodeID
+	Term        proto.Term // in which this node leads
 	First, Last proto.Index
 	MaxBytes    int
 }
@@ -45,11 +45,11 @@ type LogLine struct {
 //
 // The events that every command causes are pointers, so that their memory can be reused. The driver does not keep
 // such a pointer.
-type Event interface{ isEvent() }
+type Event interface{ IsEvent() }
 
 // Events of the core.
 type (
-	tick          struct{}                     // time has passed
+	Tick          struct{}                     // time has passed
 	ProcessPaused struct{ Late time.Duration } // this process was paused, so messages may be unread
 	// RequestReceived carries a request of a peer. Respond answers it.
 	RequestReceived struct {
@@ -76,10 +76,10 @@ type (
 		Term proto.Term
 		Prev proto.Index // its PrevLogIndex
 	}
-	// commandsProposed carries commands for a leader to append, encoded as entries without index and term.
-	commandsProposed struct {
-		count int
-		body  []byte
+	// CommandsProposed carries commands for a leader to append, encoded as entries without index and term.
+	CommandsProposed struct {
+		Count int
+		Body  []byte
 	}
 	// SaveDone reports that the pending SaveBatch is durable.
 	SaveDone struct{}
@@ -95,31 +95,31 @@ type (
 	}
 )
 
-func (*ResponseReceived) isEvent()     {}
-func (AppendLost) isEvent()            {}
-func (AppendUnsent) isEvent()          {}
-func (*RequestReceived) isEvent()      {}
-func (ChunkRead) isEvent()             {}
-func (ChunkStored) isEvent()           {}
-func (ClusterSeen) isEvent()           {}
-func (configurationProposed) isEvent() {}
-func (DiskClaimed) isEvent()           {}
-func (EntriesRead) isEvent()           {}
-func (FoundingRequested) isEvent()     {}
-func (handoverRequested) isEvent()     {}
-func (LeaderEnded) isEvent()           {}
-func (commandsProposed) isEvent()      {}
-func (roundRequested) isEvent()        {}
-func (ProcessPaused) isEvent()         {}
-func (tick) isEvent()                  {}
-func (rebuilt) isEvent()               {}
-func (SaveDone) isEvent()              {}
-func (LeaderHeard) isEvent()           {}
-func (FollowerHeard) isEvent()         {}
-func (EntriesDeclined) isEvent()       {}
-func (TransferAbandoned) isEvent()     {}
-func (FirstTurnGiven) isEvent()        {}
-func (heartbeatsRequested) isEvent()   {}
-func (markProposed) isEvent()          {}
-func (handoverCancelled) isEvent()     {}
-func (resignationRequested) isEvent()  {}
+func (*ResponseReceived) IsEvent()     {}
+func (AppendLost) IsEvent()            {}
+func (AppendUnsent) IsEvent()          {}
+func (*RequestReceived) IsEvent()      {}
+func (ChunkRead) IsEvent()             {}
+func (ChunkStored) IsEvent()           {}
+func (ClusterSeen) IsEvent()           {}
+func (ConfigurationProposed) IsEvent() {}
+func (DiskClaimed) IsEvent()           {}
+func (EntriesRead) IsEvent()           {}
+func (FoundingRequested) IsEvent()     {}
+func (HandoverRequested) IsEvent()     {}
+func (LeaderEnded) IsEvent()           {}
+func (CommandsProposed) IsEvent()      {}
+func (RoundRequested) IsEvent()        {}
+func (ProcessPaused) IsEvent()         {}
+func (Tick) IsEvent()                  {}
+func (Rebuilt) IsEvent()               {}
+func (SaveDone) IsEvent()              {}
+func (LeaderHeard) IsEvent()           {}
+func (FollowerHeard) IsEvent()         {}
+func (EntriesDeclined) IsEvent()       {}
+func (TransferAbandoned) IsEvent()     {}
+func (FirstTurnGiven) IsEvent()        {}
+func (HeartbeatsRequested) IsEvent()   {}
+func (MarkProposed) IsEvent()          {}
+func (HandoverCancelled) IsEvent()     {}
+func (ResignationRequested) IsEvent()  {}

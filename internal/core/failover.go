@@ -24,8 +24,8 @@ type failover struct {
 // term. Then it closed its connections, and a new one was refused.
 type LeaderEnded struct{ Term proto.Term }
 
-// turnsPerTimeout is how many turns of survivors fit into an election timeout.
-const turnsPerTimeout = 50
+// TurnsPerTimeout is how many turns of survivors fit into an election timeout.
+const TurnsPerTimeout = 50
 
 // noteHeartbeat records whether the leader relies on this node's quiet period.
 func (f *failover) noteHeartbeat(r *proto.Heartbeat) {
@@ -35,8 +35,8 @@ func (f *failover) noteHeartbeat(r *proto.Heartbeat) {
 // end withdraws the evidence, because there is a leader.
 func (f *failover) end() { f.isGone, f.turn = false, 0 }
 
-// watchedTerm returns the term whose leader is to be watched for the event LeaderEnded, or 0.
-func (c *Core) watchedTerm() proto.Term {
+// WatchedTerm returns the term whose leader is to be watched for the event LeaderEnded, or 0.
+func (c *Core) WatchedTerm() proto.Term {
 	if f := &c.failover; f.watches && !f.isGone && f.term == c.currentTerm && c.leader != "" {
 		return f.term
 	}
@@ -46,25 +46,25 @@ func (c *Core) watchedTerm() proto.Term {
 // handleLeaderEnded ends this node's quiet period. The survivors ask for pre-votes in turns, so that they do not
 // split the vote. A more reluctant survivor gets a later turn.
 func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
-	if e.Term != c.watchedTerm() {
+	if e.Term != c.WatchedTerm() {
 		return
 	}
 	f := &c.failover
 	f.isGone, f.turn = true, now
-	f.turn += time.Duration(c.conditions.Reluctance*c.configuration.Voters()) * c.settings.ElectionTimeout / turnsPerTimeout
+	f.turn += time.Duration(c.conditions.Reluctance*c.configuration.Voters()) * c.settings.ElectionTimeout / TurnsPerTimeout
 	for _, id := range c.conditions.Ahead {
 		if id != c.leader && c.configuration.IsVoter(id) {
-			f.turn += c.settings.ElectionTimeout / turnsPerTimeout
+			f.turn += c.settings.ElectionTimeout / TurnsPerTimeout
 		}
 	}
-	c.info("give up on leader", c.leader, "it closed its connections, and its address refuses new ones")
+	c.Info("give up on leader", c.leader, "it closed its connections, and its address refuses new ones")
 }
 
 // delayEarlyVote delays the answer to an early request for up to a heartbeat interval, and reports whether
 // it does. The sender asks only once, and this node's own evidence may be a moment away.
 func (c *Core) delayEarlyVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) bool {
 	f := &c.failover
-	if !r.Early || c.watchedTerm() == 0 || len(f.held) >= c.configuration.Voters() {
+	if !r.Early || c.WatchedTerm() == 0 || len(f.held) >= c.configuration.Voters() {
 		return false
 	}
 	if len(f.held) == 0 {
@@ -93,7 +93,7 @@ func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bo
 // once in a term. The election wait runs on, so an early attempt that fails delays nothing.
 func (c *Core) advanceFailover(now time.Duration) {
 	f := &c.failover
-	if len(f.held) > 0 && (c.watchedTerm() == 0 || now >= f.heldUntil) {
+	if len(f.held) > 0 && (c.WatchedTerm() == 0 || now >= f.heldUntil) {
 		for _, e := range f.held {
 			c.decideVote(now, e.Request.(*proto.VoteRequest), e.Respond)
 		}
@@ -103,7 +103,7 @@ func (c *Core) advanceFailover(now time.Duration) {
 		return
 	}
 	f.turn = 0
-	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.isVoterOf(c.configuration) || c.obstacle() != "" {
+	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.IsVoterOf(c.configuration) || c.obstacle() != "" {
 		return
 	}
 	if !c.getsTurn() {
@@ -111,7 +111,7 @@ func (c *Core) advanceFailover(now time.Duration) {
 		return
 	}
 	f.tried = f.term
-	c.info("ask for pre-votes", c.leader, "it is gone")
+	c.Info("ask for pre-votes", c.leader, "it is gone")
 	c.becomePreCandidate()
 	c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true, Early: true}, promise{})
 }
@@ -126,3 +126,9 @@ func (f *failover) before(deadline time.Duration) time.Duration {
 	}
 	return deadline
 }
+
+// IsLeaderGone reports whether the process of the last leader is known to have ended.
+func (c *Core) IsLeaderGone() bool { return c.failover.isGone }
+
+// HoldsVotes reports whether early requests for pre-votes wait for an answer.
+func (c *Core) HoldsVotes() bool { return len(c.failover.held) > 0 }

@@ -60,15 +60,15 @@ type FoundingRequested struct {
 	HasPreVotes bool // all other founders have just accepted its invitation, so none of them knows a leader
 }
 
-// isNew reports whether this node waits to be added and has never been called by a cluster.
-func (c *Core) isNew() bool {
+// IsNew reports whether this node waits to be added and has never been called by a cluster.
+func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
 // handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader,
 // unless that has been done.
 func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
-	if !c.isNew() || c.settings.NeverFounds {
+	if !c.IsNew() || c.settings.NeverFounds {
 		return
 	}
 	c.learned.Invited, c.joined = e.Invited, false
@@ -80,7 +80,7 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	if e.HasPreVotes {
 		c.unanimousUntil = now + 2*c.settings.HeartbeatInterval
 	}
-	c.info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+	c.Info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
 // FirstTurnGiven follows a FoundingRequested on the founder that is to campaign before the others.
@@ -91,7 +91,7 @@ type FirstTurnGiven struct{ HasListened bool }
 // something has listened in its place. A sole founder keeps its wait, because no voter could tell it of a living leader.
 func (c *Core) handleFirstTurnGiven(now time.Duration, e FirstTurnGiven) {
 	switch {
-	case c.soleVoter():
+	case c.SoleVoter():
 	case e.HasListened:
 		c.timer.hasten(now)
 	default:
@@ -107,7 +107,7 @@ func (c *Core) hasPreVotesOfFounders(now time.Duration) bool {
 // awaitsAllVotes reports whether a founder with a majority waits a moment for the other votes. Its first entry then
 // names all disks, which saves an entry for each late one.
 func (c *Core) awaitsAllVotes(now time.Duration) bool {
-	return now < c.unanimousUntil && !c.hasAllBallots()
+	return now < c.unanimousUntil && !c.HasAllBallots()
 }
 
 // endUnanimity lets a majority decide once that moment is over.
@@ -123,13 +123,13 @@ func (c *Core) endUnanimity(now time.Duration) {
 // enterCluster gives a new node the fingerprint of its cluster.
 func (c *Core) enterCluster(fingerprint [16]byte) {
 	c.settings.Fingerprint, c.learned.Consent = fingerprint, proto.Consent{}
-	c.founded = c.noteChange()
+	c.founded = c.NoteChange()
 }
 
-// mayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a founding, the
+// MayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a founding, the
 // replacement of an abandoned one, or the return of a stopped founder. Meanwhile this node applies no entry and stores
 // no snapshot, because those could outlast the crash.
-func (c *Core) mayForgetCluster() bool { return c.founded > c.durableChange }
+func (c *Core) MayForgetCluster() bool { return c.founded > c.durableChange }
 
 // beginLog gives a new node its cluster and its first entry.
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
@@ -144,7 +144,7 @@ func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Ent
 
 // noteBeginning records that this node is about to found a cluster of one, if it is.
 func (c *Core) noteBeginning() {
-	if c.soleVoter() && !c.joined && c.log.Last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
+	if c.SoleVoter() && !c.joined && c.log.Last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
 	}
 }
@@ -163,7 +163,7 @@ func (c *Core) namesOtherDisk() bool {
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
 func (c *Core) nameFounder(now time.Duration, id proto.NodeID, disk uint64) {
-	if c.hasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
+	if c.HasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
 		return // the founder answers the next leader too
 	}
 	next := c.configuration
@@ -206,7 +206,12 @@ func (c *Core) namedByVoters() proto.Configuration {
 // mayWaitToBeAdded reports whether this founder can become a node that waits to be added. That is safe as long
 // as it has no entries: from then on its disk counts only where a configuration names it.
 func (c *Core) mayWaitToBeAdded() bool {
-	return (!c.joined || c.isUndecided) && c.isLoneFounder() && c.log.Last() == FoundingIndex && c.role != proto.Candidate
+	return (!c.joined || c.isUndecided) && c.IsLoneFounder() && c.log.Last() == FoundingIndex && c.role != proto.Candidate
+}
+
+// AwaitsFirstElection reports whether this node is a founder that has met no candidate yet.
+func (c *Core) AwaitsFirstElection() bool {
+	return c.IsLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
 }
 
 // suspendFounding keeps a founder from voting and campaigning, because a leader has sent entries to another disk of
@@ -214,7 +219,7 @@ func (c *Core) mayWaitToBeAdded() bool {
 func (c *Core) suspendFounding() {
 	if !c.isUndecided {
 		c.joined, c.isUndecided = true, true
-		c.noteChange()
+		c.NoteChange()
 	}
 }
 
@@ -224,7 +229,7 @@ func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
 	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
 	if isOut && h.Fingerprint == c.settings.Fingerprint && c.mayWaitToBeAdded() {
 		c.joined, c.isUndecided = true, false
-		c.noteChange()
-		c.info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")
+		c.NoteChange()
+		c.Info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")
 	}
 }

@@ -13,13 +13,13 @@ import (
 // nothing about the log beyond what the follower has acknowledged.
 func (c *Core) sendHeartbeats(now time.Duration) { c.sendHeartbeatsTo(now, c.peers) }
 
-// heartbeatsRequested makes a leader start a round to all peers at once.
-type heartbeatsRequested struct{}
+// HeartbeatsRequested makes a leader start a round to all peers at once.
+type HeartbeatsRequested struct{}
 
 // sendDueHeartbeats is sendHeartbeats without the followers whose next heartbeat is later.
 func (c *Core) sendDueHeartbeats(now time.Duration) {
 	peers := c.peers
-	if isLater := func(p *progress) bool { return now < p.limit.HeartbeatAt }; slices.ContainsFunc(peers, isLater) {
+	if isLater := func(p *Progress) bool { return now < p.limit.HeartbeatAt }; slices.ContainsFunc(peers, isLater) {
 		peers = nil
 		for _, p := range c.peers {
 			if !isLater(p) {
@@ -30,7 +30,7 @@ func (c *Core) sendDueHeartbeats(now time.Duration) {
 	c.sendHeartbeatsTo(now, peers)
 }
 
-func (c *Core) sendHeartbeatsTo(now time.Duration, peers []*progress) {
+func (c *Core) sendHeartbeatsTo(now time.Duration, peers []*Progress) {
 	interval := c.settings.HeartbeatInterval
 	c.heartbeatDue = now + interval
 	if c.conditions.AlignsHeartbeats {
@@ -52,14 +52,14 @@ func (c *Core) beginRound(now time.Duration) {
 }
 
 // sendHeartbeat sends a heartbeat of the current round.
-func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
+func (c *Core) sendHeartbeat(now time.Duration, p *Progress) {
 	if p.disk == proto.AwaitedDisk { // the driver asks it for its disk instead
 		return
 	}
 	var members []proto.Contact
 	var cluster string
 	if p.removed || p.otherDisk || p.lastError != "" {
-		members, cluster = c.memberDisks(), c.settings.Cluster
+		members, cluster = c.MemberDisks(), c.settings.Cluster
 	}
 	commit := min(c.commitIndex, p.match)
 	// A removed member can tell that its removal is committed only once it has an entry of this term.
@@ -68,7 +68,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *progress) {
 	}
 	p.ask(now, c.round)
 	c.send(p.id, &proto.Heartbeat{
-		Header: c.header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
+		Header: c.Header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.Address, Contacts: p.contacts, Configuration: c.configuration.Index,
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
 	}, promise{})
@@ -129,11 +129,11 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 		return false
 	}
 	if term == c.currentTerm && (c.role == proto.Leader || c.leader != "" && c.leader != from) {
-		c.info("ignore leader", from, "it claims to lead term %d, which %s leads", term, c.leader)
+		c.Info("ignore leader", from, "it claims to lead term %d, which %s leads", term, c.leader)
 		return false
 	}
 	if c.leader != from || term > c.currentTerm || c.role != proto.Follower {
-		c.info("follow leader", from, "it leads term %d", term)
+		c.Info("follow leader", from, "it leads term %d", term)
 		c.becomeFollower(now, term, from)
 	}
 	c.noteAdded(h.Disk)
@@ -149,7 +149,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.HeartbeatResponse)
 	if response == nil {
-		if p := c.peer(e.From); p != nil && e.Term == c.currentTerm {
+		if p := c.Peer(e.From); p != nil && e.Term == c.currentTerm {
 			p.lastError = proto.ErrorText(e.Err)
 		}
 		return
@@ -157,11 +157,11 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	if c.stepsDownFor(now, e.From, response.Term) || c.role != proto.Leader || e.Term != c.currentTerm || response.Term != c.currentTerm {
 		return
 	}
-	if p := c.peer(e.From); p != nil {
+	if p := c.Peer(e.From); p != nil {
 		p.contact, p.lastError = now, ""
 		p.answer(now, min(response.Round, c.round), c.settings.HeartbeatInterval)
 		p.quiet = time.Duration(min(response.Quiet, math.MaxInt64))
-		if c.isAfterReads(response.Round) {
+		if c.IsAfterReads(response.Round) {
 			p.retryAt = now // it is reachable, so try again what was lost
 		}
 		p.knowsRemoval = p.removalRound > 0 && response.Round >= p.removalRound
@@ -169,8 +169,8 @@ func (c *Core) handleHeartbeatResponse(now time.Duration, e *ResponseReceived) {
 	}
 }
 
-// isAfterReads reports whether a round has begun after the last one for reads. Those may come thousands of times in a second.
-func (c *Core) isAfterReads(round uint64) bool { return c.readRound == 0 || round > c.readRound }
+// IsAfterReads reports whether a round has begun after the last one for reads. Those may come thousands of times in a second.
+func (c *Core) IsAfterReads(round uint64) bool { return c.readRound == 0 || round > c.readRound }
 
 // FollowerHeard reports that a follower was alive at a time, although it got no heartbeat. That answers no round, so it
 // confirms no read and renews no lease.
@@ -180,7 +180,7 @@ type FollowerHeard struct {
 }
 
 func (c *Core) handleFollowerHeard(e FollowerHeard) {
-	if p := c.peer(e.ID); p != nil {
+	if p := c.Peer(e.ID); p != nil {
 		p.contact = max(p.contact, e.At)
 	}
 }
@@ -189,17 +189,17 @@ func (c *Core) handleFollowerHeard(e FollowerHeard) {
 // the term of a removed member, which only needs to learn of its removal. The exception is a voter whose removal
 // is not committed yet: it may have to lead, and takes no entries from a leader of an earlier term.
 func (c *Core) stepsDownFor(now time.Duration, from proto.NodeID, term proto.Term) bool {
-	if term <= c.currentTerm || !c.isMember(from, nil) && !c.maySucceed(from) {
+	if term <= c.currentTerm || !c.isMember(from, nil) && !c.MaySucceed(from) {
 		return false
 	}
-	c.info("become follower", from, "it answers from term %d", term)
+	c.Info("become follower", from, "it answers from term %d", term)
 	c.becomeFollower(now, term, "")
 	return true
 }
 
 // majorityContact returns when a majority last answered this leader.
 func (c *Core) majorityContact(now time.Duration) time.Duration {
-	return time.Duration(c.quorumValue(uint64(now), func(p *progress) uint64 { return uint64(p.contact) }))
+	return time.Duration(c.QuorumValue(uint64(now), func(p *Progress) uint64 { return uint64(p.contact) }))
 }
 
 // LeaderContact returns Status.LeaderContact, and whether there is one.

@@ -10,8 +10,8 @@ import (
 // Tests set it. In programs it stays false.
 var CheckInvariants bool
 
-// checkInvariants panics if the node is in a state that no correct node can reach.
-func (c *Core) checkInvariants() {
+// CheckInvariants panics if the node is in a state that no correct node can reach.
+func (c *Core) CheckInvariants() {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {
 			panic(fmt.Sprintf("raft: invariant broken on %s in term %d: ", c.settings.ID, c.currentTerm) + fmt.Sprintf(format, args...))
@@ -24,7 +24,7 @@ func (c *Core) checkInvariants() {
 	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d",
 		c.durableChange, c.writingChange, c.lastChange)
 	must(c.log.LastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.LastTerm())
-	must(!c.isInstalling() || c.role == proto.Follower, "%s while a snapshot takes the log's place", c.role)
+	must(!c.IsInstalling() || c.role == proto.Follower, "%s while a snapshot takes the log's place", c.role)
 	must(c.commitIndex >= c.log.Compacted().Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.Compacted().Index)
 	c.log.CheckInvariants(must)
 	must((c.role == proto.Leader) == (c.leader == c.settings.ID), "role %s with leader %q", c.role, c.leader)
@@ -32,7 +32,7 @@ func (c *Core) checkInvariants() {
 	must(c.role == proto.Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
-		if p.removed == c.isMember(p.id, nil) || !p.removed && c.checkAnswer(p.id, p.disk) != nil { // receiveResponse relies on both
+		if p.removed == c.isMember(p.id, nil) || !p.removed && c.CheckAnswer(p.id, p.disk) != nil { // ReceiveResponse relies on both
 			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.disk, c.configuration)
 		}
 		bytes := 0
@@ -43,8 +43,8 @@ func (c *Core) checkInvariants() {
 	}
 }
 
-// stateSummary is the part of the state that checkStep compares before and after a step.
-type stateSummary struct {
+// Summary is the part of the state that CheckStep compares before and after a step.
+type Summary struct {
 	term     proto.Term
 	votedFor proto.NodeID
 	role     proto.Role
@@ -53,14 +53,14 @@ type stateSummary struct {
 	hasAsked bool          // a successor may be campaigning
 }
 
-func (c *Core) summary() stateSummary {
+func (c *Core) Summary() Summary {
 	term, _ := c.log.Term(c.commitIndex)
-	return stateSummary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term},
-		proto.EntryID{Index: c.log.Last(), Term: c.log.LastTerm()}, c.hasAskedSuccessor()}
+	return Summary{c.currentTerm, c.votedFor, c.role, proto.EntryID{Index: c.commitIndex, Term: term},
+		proto.EntryID{Index: c.log.Last(), Term: c.log.LastTerm()}, c.HasAskedSuccessor()}
 }
 
-// checkStep panics if a step has changed the state in a way that is never correct.
-func checkStep(before stateSummary, after *Core) {
+// CheckStep panics if a step has changed the state in a way that is never correct.
+func CheckStep(before Summary, after *Core) {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {
 			panic(fmt.Sprintf("raft: step broke an invariant on %s: ", after.settings.ID) + fmt.Sprintf(format, args...))

@@ -10,31 +10,32 @@ import (
 // Leadership transfer (thesis §3.10), the core's part. The leader takes no proposals during a
 // handover. Once its successor has the whole log, the leader asks it to campaign at once.
 
-// handover is a transfer of leadership under way.
-type handover struct {
-	handoverRequested
+// Handover is a transfer of leadership under way.
+type Handover struct {
+	to       proto.NodeID
+	isNamed  bool
 	deadline time.Duration // when the leader gives up and stays
 	sent     bool          // the successor was asked to campaign
 }
 
-// handoverRequested makes the leader hand over to another voter.
-type handoverRequested struct {
-	to      proto.NodeID
-	isNamed bool // a caller has named it; otherwise it is the best successor
+// HandoverRequested makes the leader hand over to another voter.
+type HandoverRequested struct {
+	To      proto.NodeID
+	IsNamed bool // a caller has named it; otherwise it is the best successor
 }
 
-// handoverCancelled makes the leader give up the handover under way.
-type handoverCancelled struct{ because string }
+// HandoverCancelled makes the leader give up the handover under way.
+type HandoverCancelled struct{ Because string }
 
-// maySucceed is [Core.mayLead] for another member. A change may depend on a voter that leaves, because
+// MaySucceed is [Core.MayLead] for another member. A change may depend on a voter that leaves, because
 // that can send what this leader withholds or cannot read.
-func (c *Core) maySucceed(id proto.NodeID) bool {
+func (c *Core) MaySucceed(id proto.NodeID) bool {
 	return c.configuration.IsVoter(id) || c.ConfigurationAt(c.commitIndex).IsVoter(id)
 }
 
-// checkSuccessor returns an error if leadership cannot be handed over to a member. The best successor may be
+// CheckSuccessor returns an error if leadership cannot be handed over to a member. The best successor may be
 // losing its vote, and a named one may not.
-func (c *Core) checkSuccessor(to proto.NodeID, isNamed bool) error {
+func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 	m, known := c.configuration.Member(to)
 	switch {
 	case c.handover != nil:
@@ -45,16 +46,16 @@ func (c *Core) checkSuccessor(to proto.NodeID, isNamed bool) error {
 		return fmt.Errorf("%w: %q", proto.ErrUnknownMember, to)
 	case m.Role != proto.Voter:
 		return fmt.Errorf("%w: %s is a %s", proto.ErrTransferFailed, to, m.Role)
-	case to != c.settings.ID && c.peer(to).otherDisk:
+	case to != c.settings.ID && c.Peer(to).otherDisk:
 		return fmt.Errorf("%w: %s came back with another disk, and does not count", proto.ErrTransferFailed, to)
 	default:
 		return nil
 	}
 }
 
-func (c *Core) startHandover(now time.Duration, e handoverRequested) {
-	c.handover = &handover{handoverRequested: e, deadline: now + c.settings.ElectionTimeout}
-	c.info("hand over leadership", e.to, "it is to lead")
+func (c *Core) startHandover(now time.Duration, e HandoverRequested) {
+	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, deadline: now + c.settings.ElectionTimeout}
+	c.Info("hand over leadership", e.To, "it is to lead")
 }
 
 // advanceHandover asks the successor to campaign once it has the whole log. It gives up after an
@@ -64,9 +65,9 @@ func (c *Core) advanceHandover(now time.Duration) {
 	if h == nil {
 		return
 	}
-	p := c.peer(h.to)
+	p := c.Peer(h.to)
 	switch {
-	case p == nil || !h.sent && !c.maySucceed(h.to):
+	case p == nil || !h.sent && !c.MaySucceed(h.to):
 		c.endHandover(fmt.Sprintf("%s is not a voter any more", h.to))
 	case now >= h.deadline:
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout,
@@ -74,17 +75,20 @@ func (c *Core) advanceHandover(now time.Duration) {
 	case c.conditions.HoldsHandover:
 	case !h.sent && p.match == c.log.Last():
 		h.sent, c.lease.void = true, true
-		c.send(h.to, &proto.TimeoutNow{Header: c.header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
+		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
 	}
 }
 
-// hasAskedSuccessor reports whether a successor may be campaigning. The leader then appends nothing,
+// HasAskedSuccessor reports whether a successor may be campaigning. The leader then appends nothing,
 // because voters with a longer log would refuse it.
-func (c *Core) hasAskedSuccessor() bool { return c.handover != nil && c.handover.sent }
+func (c *Core) HasAskedSuccessor() bool { return c.handover != nil && c.handover.sent }
+
+// WasNamed reports whether this node has campaigned in its term because a caller named it.
+func (c *Core) WasNamed() bool { return c.namedIn == c.currentTerm }
 
 // endHandover gives up a handover, so that this node stays leader.
 func (c *Core) endHandover(reason string) {
-	c.info("keep leadership", c.handover.to, "%s", reason)
+	c.Info("keep leadership", c.handover.to, "%s", reason)
 	c.handover, c.handoverEnd = nil, reason
 }
 
@@ -93,15 +97,15 @@ func (c *Core) endHandover(reason string) {
 // durable, as always.
 func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond proto.Responder) {
 	isAsked := r.Term == c.currentTerm && c.role == proto.Follower && r.From == c.leader
-	starts := isAsked && c.mayLead() && c.obstacle() == "" && !c.conditions.DeclinesHandover
+	starts := isAsked && c.MayLead() && c.obstacle() == "" && !c.conditions.DeclinesHandover
 	if starts {
-		c.info("start election", r.From, "it hands leadership over")
+		c.Info("start election", r.From, "it hands leadership over")
 		c.becomeCandidate(now)
 		if r.Named {
 			c.namedIn = c.currentTerm
 		}
 		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.Last()})
-		if c.soleVoter() {
+		if c.SoleVoter() {
 			c.countVotes(now)
 		}
 	}
@@ -119,7 +123,7 @@ func (c *Core) handleTimeoutNowResponse(now time.Duration, e *ResponseReceived) 
 	}
 	switch {
 	case response == nil:
-		if p := c.peer(e.From); p != nil {
+		if p := c.Peer(e.From); p != nil {
 			p.lastError = proto.ErrorText(e.Err)
 		}
 		c.endHandover(fmt.Sprintf("%s could not be asked: %s", e.From, proto.ErrorText(e.Err)))
@@ -128,16 +132,16 @@ func (c *Core) handleTimeoutNowResponse(now time.Duration, e *ResponseReceived) 
 	}
 }
 
-// resignationRequested makes a leader step down without a successor.
-type resignationRequested struct {
-	because  string
-	abstains bool // it campaigns later than the others
+// ResignationRequested makes a leader step down without a successor.
+type ResignationRequested struct {
+	Because  string
+	Abstains bool // it campaigns later than the others
 }
 
-func (c *Core) resign(now time.Duration, e resignationRequested) {
-	c.info("step down", "", "%s", e.because)
+func (c *Core) resign(now time.Duration, e ResignationRequested) {
+	c.Info("step down", "", "%s", e.Because)
 	c.becomeFollower(now, c.currentTerm, "")
-	if e.abstains {
+	if e.Abstains {
 		c.restartTimer(now, abstainingWait)
 	}
 }

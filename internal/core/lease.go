@@ -36,7 +36,7 @@ func (c *Core) renewLease() {
 	if c.settings.Lease == 0 || l.round == 0 || l.under != c.reconfigured {
 		return
 	}
-	answered := c.quorumValue(c.round, func(p *progress) uint64 { // the leader itself votes for no other node
+	answered := c.QuorumValue(c.round, func(p *Progress) uint64 { // the leader itself votes for no other node
 		if p.quiet >= c.settings.ElectionTimeout {
 			return p.answered
 		}
@@ -47,15 +47,15 @@ func (c *Core) renewLease() {
 	}
 }
 
-// holdsLease reports whether a leader may answer reads by its clock.
-func (c *Core) holdsLease(now time.Duration) bool { return now < c.leaseEnd() }
+// HoldsLease reports whether a leader may answer reads by its clock.
+func (c *Core) HoldsLease(now time.Duration) bool { return now < c.LeaseEnd() }
 
-// leaseEnd returns when the lease ends, or 0 if there is none. The lease is shorter than the quiet
+// LeaseEnd returns when the lease ends, or 0 if there is none. The lease is shorter than the quiet
 // of the voters, by as much as clocks may differ. A leader that is not a voter has none: it leads
 // only until the change that removed it ends.
-func (c *Core) leaseEnd() time.Duration {
+func (c *Core) LeaseEnd() time.Duration {
 	l := c.lease
-	if c.role != proto.Leader || !c.isVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.knowsReadIndex() {
+	if c.role != proto.Leader || !c.IsVoterOf(c.configuration) || !l.held || l.void || l.under != c.reconfigured || !c.knowsReadIndex() {
 		return 0
 	}
 	return l.since + c.settings.Lease

@@ -19,7 +19,7 @@ func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
 		return nil
 	}
 	names, committed := map[proto.NodeID]proto.Origin{}, c.ConfigurationAt(c.commitIndex).Index
-	for one := range c.knownConfigurations {
+	for one := range c.KnownConfigurations {
 		if one.Index >= committed {
 			maps.Copy(names, one.Origins)
 		}
@@ -76,7 +76,7 @@ func (c *Core) savedContacts() []proto.Contact {
 func (c *Core) recordLegacyDisks(r *proto.Heartbeat) {
 	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
 	if isOld && c.fillLegacyDisks(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
-		c.noteChange()
+		c.NoteChange()
 	}
 }
 

@@ -11,22 +11,22 @@ import (
 	"github.com/raft/raft/internal/proto/quorum"
 )
 
-// configurationProposed makes the leader append a configuration that plannedChange has returned.
-type configurationProposed struct{ next proto.Configuration }
+// ConfigurationProposed makes the leader append a configuration that PlannedChange has returned.
+type ConfigurationProposed struct{ Next proto.Configuration }
 
-// errTooEarly means that a change has to wait for one of these:
+// ErrTooEarly means that a change has to wait for one of these:
 //
 //   - The leader commits an entry of its own term. Until then a change of an earlier leader might still come
 //     into force (§4.1, and its erratum).
 //   - The configuration in force is committed, and on the leader's own disk.
 //   - The voters have had time to answer.
-var errTooEarly = errors.New("the change has to wait")
+var ErrTooEarly = errors.New("the change has to wait")
 
-// plannedChange returns the configuration that changes lead to from the one in force, if the leader may append it
+// PlannedChange returns the configuration that changes lead to from the one in force, if the leader may append it
 // now. Only one change is made at a time.
-func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
+func (c *Core) PlannedChange(expected proto.Index, changes []proto.MemberChange, intents map[proto.NodeID]proto.Intent,
 	dead ...proto.NodeID) (proto.Configuration, error) {
-	if err := c.checkMayChange(expected); err != nil {
+	if err := c.CheckMayChange(expected); err != nil {
 		return proto.Configuration{}, err
 	}
 	next, err := ApplyChanges(c.configuration, changes, intents, dead...)
@@ -37,11 +37,11 @@ func (c *Core) plannedChange(expected proto.Index, changes []proto.MemberChange,
 	return next, err
 }
 
-// checkMayChange returns an error unless the leader may append a configuration now.
-func (c *Core) checkMayChange(expected proto.Index) error {
+// CheckMayChange returns an error unless the leader may append a configuration now.
+func (c *Core) CheckMayChange(expected proto.Index) error {
 	switch {
-	case !c.committedInTerm():
-		return errTooEarly
+	case !c.CommittedInTerm():
+		return ErrTooEarly
 	case c.configuration.IsJoint() || !haveSameMembers(c.configuration, c.ConfigurationAt(c.commitIndex)):
 		return fmt.Errorf("%w: the configuration of entry %d is joint or not committed yet",
 			proto.ErrChangeInProgress, c.configuration.Index)
@@ -54,36 +54,36 @@ func (c *Core) checkMayChange(expected proto.Index) error {
 	case expected != 0 && expected != c.configuration.Index:
 		return &proto.ConfigurationMismatchError{Have: c.configuration.Index}
 	case c.configuration.Index > min(c.commitIndex, c.log.Durable()):
-		return errTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
+		return ErrTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
 	default:
 		return nil
 	}
 }
 
-// checkWorking refuses a change after which the cluster would stop, at once or, because of dead
+// CheckWorking refuses a change after which the cluster would stop, at once or, because of dead
 // voters, at the next failure. If dead members were replaced by new ones and never removed, they
 // would pile up until too few voters work. Nodes that are being added count as working, because
 // they have just answered. If the result depends on voters that have not answered a new leader yet,
 // the change waits for them.
-func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
+func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
 	timeout := c.settings.ElectionTimeout
-	dead := c.silentVoters(now, timeout, next)
+	dead := c.SilentVoters(now, timeout, next)
 	mayAnswer := slices.ContainsFunc(dead, func(id proto.NodeID) bool {
-		p := c.peer(id)
+		p := c.Peer(id)
 		return !p.otherDisk && now < p.contact+timeout
 	})
 	after := afterJoint(next)
 	isNew := func(id proto.NodeID) bool {
 		return !c.configuration.IsVoter(id) && !c.configuration.Slot(id).HoldsVote()
 	}
-	longDead := c.silentVoters(now, 10*timeout, after)
-	stops := !hasMajorityWithout(next, dead, 0)
-	isTight := slices.ContainsFunc(after.Incoming, isNew) && len(longDead) > 0 && !hasMajorityWithout(after, longDead, 1)
+	longDead := c.SilentVoters(now, 10*timeout, after)
+	stops := !HasMajorityWithout(next, dead, 0)
+	isTight := slices.ContainsFunc(after.Incoming, isNew) && len(longDead) > 0 && !HasMajorityWithout(after, longDead, 1)
 	switch {
 	case !stops && !isTight:
 		return nil
 	case mayAnswer:
-		return errTooEarly
+		return ErrTooEarly
 	case stops:
 		return fmt.Errorf("%w: no working majority would be left, because %s; set Force to do it anyway",
 			proto.ErrInvalidChange, c.describeSilence(now, dead))
@@ -93,18 +93,18 @@ func (c *Core) checkWorking(now time.Duration, next proto.Configuration) error {
 	}
 }
 
-// silentVoters returns the voters of a configuration that have not answered this leader within timeout,
+// SilentVoters returns the voters of a configuration that have not answered this leader within timeout,
 // or not since it leads, or that do not count.
-func (c *Core) silentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
+func (c *Core) SilentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
 	return slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
-		p := c.peer(id)
-		return id == c.settings.ID || p == nil || p.removed || !p.otherDisk && p.hasResponded() && now < p.contact+timeout
+		p := c.Peer(id)
+		return id == c.settings.ID || p == nil || p.removed || !p.otherDisk && p.HasResponded() && now < p.contact+timeout
 	})
 }
 
-// hasMajorityWithout reports whether a majority works without the dead voters and a number of further ones. A
+// HasMajorityWithout reports whether a majority works without the dead voters and a number of further ones. A
 // joint phase needs a majority of each half.
-func hasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bool {
+func HasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bool {
 	enough := func(voters []proto.NodeID) bool {
 		working := slices.DeleteFunc(slices.Clone(voters), func(id proto.NodeID) bool { return slices.Contains(dead, id) })
 		return len(voters) == 0 || len(working)-more >= quorum.Majority(len(voters))
@@ -114,7 +114,7 @@ func hasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bo
 
 // describeSilence describes why the first of the dead voters does not count.
 func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
-	p := c.peer(dead[0])
+	p := c.Peer(dead[0])
 	if p.otherDisk {
 		return fmt.Sprintf("%s came back with another disk", p.id)
 	}
@@ -127,14 +127,14 @@ func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
 	return slices.EqualFunc(c.Members, other.Members, proto.EqualMembers)
 }
 
-// committedInTerm reports whether a leader has committed an entry of its own term.
-func (c *Core) committedInTerm() bool {
+// CommittedInTerm reports whether a leader has committed an entry of its own term.
+func (c *Core) CommittedInTerm() bool {
 	term, ok := c.log.Term(c.commitIndex)
 	return ok && term == c.currentTerm
 }
 
-// isConfigurationFinal reports whether the configuration in force is committed, and is not joint.
-func (c *Core) isConfigurationFinal() bool {
+// IsConfigurationFinal reports whether the configuration in force is committed, and is not joint.
+func (c *Core) IsConfigurationFinal() bool {
 	return c.configuration.Index <= c.commitIndex && !c.configuration.IsJoint()
 }
 
@@ -169,7 +169,7 @@ func (c *Core) appendConfiguration(now time.Duration, next proto.Configuration) 
 		panic(fmt.Sprintf("raft: %s would enter an invalid configuration: %v", c.settings.ID, err))
 	}
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), data)})
-	c.info("enter configuration", "", "entry %d: %s", next.Index, next)
+	c.Info("enter configuration", "", "entry %d: %s", next.Index, next)
 	c.adopt(next)
 	c.updatePeers(now)
 	c.advanceCommit(now) // a majority may be smaller in it
@@ -183,20 +183,20 @@ func (c *Core) updatePeers(now time.Duration) {
 		before = c.earlier[len(c.earlier)-1]
 	}
 	for _, m := range slices.Concat(c.configuration.Members, before.Members) {
-		p := c.peer(m.ID)
+		p := c.Peer(m.ID)
 		_, member := c.configuration.Member(m.ID)
 		isNamedNow := p != nil && member && p.disk == proto.AwaitedDisk && c.configuration.Disk(m.ID) != proto.AwaitedDisk
 		if m.ID == c.settings.ID || p != nil && (!p.removed || !member) && !isNamedNow {
 			continue
 		}
-		c.peers = slices.DeleteFunc(c.peers, func(other *progress) bool { return other == p })
+		c.peers = slices.DeleteFunc(c.peers, func(other *Progress) bool { return other == p })
 		next := newProgress(m.ID, c.log.Last()+1, now)
 		if next.disk = before.Disk(m.ID); p != nil {
 			next.since = now
 		}
 		c.peers = append(c.peers, next)
 	}
-	slices.SortFunc(c.peers, func(p, q *progress) int { return cmp.Compare(p.id, q.id) })
+	slices.SortFunc(c.peers, func(p, q *Progress) int { return cmp.Compare(p.id, q.id) })
 	for _, p := range c.peers {
 		if _, member := c.configuration.Member(p.id); member {
 			p.disk = c.configuration.Disk(p.id)
@@ -216,11 +216,11 @@ func (c *Core) updatePeers(now time.Duration) {
 // soon, unless its driver has it hand over (§4.2.2).
 func (c *Core) configurationCommitted(now time.Duration) {
 	switch {
-	case c.role != proto.Leader || c.configuration.Index > c.commitIndex || !c.committedInTerm():
-	case c.configuration.IsJoint() && c.hasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
+	case c.role != proto.Leader || c.configuration.Index > c.commitIndex || !c.CommittedInTerm():
+	case c.configuration.IsJoint() && c.HasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
 	case c.configuration.IsJoint():
 		c.appendConfiguration(now, afterJoint(c.configuration))
-	case !c.isVoterOf(c.configuration) && c.departure == 0:
+	case !c.IsVoterOf(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.HeartbeatInterval // until then it tells all members
 	}
 }

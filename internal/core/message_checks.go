@@ -14,11 +14,11 @@ import (
 // and a response names the disk that sent it. The sender of a request need not be a member, because
 // terms and logs decide what the request achieves (thesis §4.1).
 
-// receiveRequest handles a request if it is meant for this node and its disk. Otherwise it returns why not, and leaves the
+// ReceiveRequest handles a request if it is meant for this node and its disk. Otherwise it returns why not, and leaves the
 // answer to its caller. So it does with the forwarded calls that it accepts, except those of Node.Found.
 //
 // response is the answer to entries or to a heartbeat that waits in the outbox, or nil. The driver may add reports to it.
-func (c *Core) receiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
+func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
 	vote, isVote := e.Request.(*proto.VoteRequest)
 	call, isCall := e.Request.(*proto.ForwardRequest)
 	switch {
@@ -34,8 +34,8 @@ func (c *Core) receiveRequest(now time.Duration, e *RequestReceived) (response p
 	return c.handleRequest(now, e), nil
 }
 
-// headerOf returns the header of a request, with what the request means where it states nothing.
-func (c *Core) headerOf(request proto.PeerRequest) proto.Header {
+// HeaderOf returns the header of a request, with what the request means where it states nothing.
+func (c *Core) HeaderOf(request proto.PeerRequest) proto.Header {
 	h := proto.HeaderOf(request)
 	if call, ok := request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
@@ -49,9 +49,9 @@ func (c *Core) headerOf(request proto.PeerRequest) proto.Header {
 // checkRequest returns an error unless a request is meant for this node and its disk. The node draws its conclusions if the
 // request shows that its cluster has gone on without this disk.
 func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
-	h, invalid := c.headerOf(e.Request), proto.CheckRequest(e.Request)
+	h, invalid := c.HeaderOf(e.Request), proto.CheckRequest(e.Request)
 	beat, isBeat := e.Request.(*proto.Heartbeat)
-	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.isNew() {
+	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.IsNew() {
 		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
 	}
 	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
@@ -60,15 +60,15 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	}
 	err := c.checkHeader(h)
 	if err == nil {
-		err = cmp.Or(invalid, c.checkName(e.Request))
-	} else if errors.Is(err, proto.ErrOtherDisk) && c.isLoneFounder() && h.Disk != proto.AwaitedDisk {
+		err = cmp.Or(invalid, c.CheckName(e.Request))
+	} else if errors.Is(err, proto.ErrOtherDisk) && c.IsLoneFounder() && h.Disk != proto.AwaitedDisk {
 		if (carriesLog(e.Request) || h.Disk == proto.AnyFounder) && c.mayWaitToBeAdded() { // a fellow founder knows no more
 			c.suspendFounding()
 		} else {
 			err = c.abandonDisk(err)
 		}
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
-		err = c.fail(err)
+		err = c.Fail(err)
 	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
 		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
 			proto.ErrOtherDisk, h.From, c.settings.ID))
@@ -95,12 +95,12 @@ func (c *Core) handleDiskQuery(r *proto.VoteRequest, respond proto.Responder) er
 	if err == nil {
 		if joins && c.learned.AskedBy != r.Fingerprint {
 			c.learned.NoteAsker(r.Fingerprint)
-			c.noteChange()
+			c.NoteChange()
 		}
 		c.recordCluster(h.From, proto.ListedMembers(r))
 		c.abandonFounding(r.Header, proto.ListedMembers(r))
 	}
-	if err == nil && c.isLoneFounder() { // it may give its disk up at any time
+	if err == nil && c.IsLoneFounder() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
@@ -151,7 +151,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 			return
 		}
 		c.enterCluster(h.Fingerprint)
-		c.info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
+		c.Info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
 	}
 }
 
@@ -176,7 +176,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 			proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
-	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.isLoneFounder()):
+	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.IsLoneFounder()):
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other",
 			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
 	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
@@ -201,17 +201,17 @@ func (c *Core) checkHeader(h proto.Header) error {
 func (c *Core) foundsAgain(r *proto.Heartbeat) bool {
 	disk, isListed := proto.FindDisk(r.Members, c.settings.ID)
 	isMeant := r.To == c.settings.ID && proto.GroupID(r.Group) == c.settings.Group && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
-	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.isLoneFounder() && c.beganAlone
+	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.IsLoneFounder() && c.beganAlone
 }
 
 // IsSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.
 func IsSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 
-// isLoneFounder reports whether this node was about to found a cluster, or has founded one as its
+// IsLoneFounder reports whether this node was about to found a cluster, or has founded one as its
 // only member and has led it alone since. If another node then knows it with another disk, that
 // disk is lost and the cluster exists already. This node must neither vote nor lead.
-func (c *Core) isLoneFounder() bool {
-	isFirst := c.soleVoter() && (c.learned.IsAlone || c.configuration.Index <= FoundingIndex+1) // version 0.2.0 has no record
+func (c *Core) IsLoneFounder() bool {
+	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.configuration.Index <= FoundingIndex+1) // version 0.2.0 has no record
 	if c.commitIndex > FoundingIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
@@ -237,15 +237,15 @@ type Receipt struct {
 	Refusal    error // why a member does not count
 }
 
-// receiveResponse handles the result of a request. A member's response counts only if it comes from the disk that the
+// ReceiveResponse handles the result of a request. A member's response counts only if it comes from the disk that the
 // configuration names. When a founding member first responds to a leader, the leader enters its disk into the configuration
 // before the response counts.
-func (c *Core) receiveResponse(now time.Duration, e *ResponseReceived) Receipt {
+func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	if e.Response == nil {
 		c.handleAnswer(now, e)
 		return Receipt{}
 	}
-	p := c.peer(e.From)
+	p := c.Peer(e.From)
 	term, incarnation, _ := proto.ResponderOf(e.Response)
 	if !c.isMember(e.From, p) {
 		counts := p != nil && term <= proto.MaxTerm // a removed member that must still learn of its removal
@@ -256,12 +256,12 @@ func (c *Core) receiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	}
 	var err error
 	if p == nil || p.disk != incarnation { // which is the disk that the configuration names
-		err = c.checkAnswer(e.From, incarnation)
+		err = c.CheckAnswer(e.From, incarnation)
 	}
 	if term > proto.MaxTerm { // the core would adopt it
 		err = fmt.Errorf("%w: answer of term %d", proto.ErrInvalidMessage, term)
 	}
-	if err != nil && p.isNewAt(now, c.settings.ElectionTimeout) {
+	if err != nil && p.IsNewAt(now, c.settings.ElectionTimeout) {
 		return Receipt{}
 	}
 	if p != nil {
@@ -286,11 +286,11 @@ func (c *Core) receiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	return Receipt{IsOfMember: true, Counts: true}
 }
 
-// noteOtherDisk records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
+// NoteOtherDisk records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
 // The member may stop after that, and not say so again.
-func (c *Core) noteOtherDisk(now time.Duration, from proto.NodeID, err error) bool {
-	p := c.peer(from)
-	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.isNewAt(now, c.settings.ElectionTimeout) {
+func (c *Core) NoteOtherDisk(now time.Duration, from proto.NodeID, err error) bool {
+	p := c.Peer(from)
+	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.IsNewAt(now, c.settings.ElectionTimeout) {
 		return false
 	}
 	p.otherDisk = true
@@ -298,7 +298,7 @@ func (c *Core) noteOtherDisk(now time.Duration, from proto.NodeID, err error) bo
 }
 
 // isMember reports whether a peer is a member. If it has a progress, that spares the search.
-func (c *Core) isMember(id proto.NodeID, p *progress) bool {
+func (c *Core) isMember(id proto.NodeID, p *Progress) bool {
 	if p != nil {
 		return !p.removed
 	}

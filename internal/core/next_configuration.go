@@ -93,9 +93,9 @@ func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.Nod
 	return nil
 }
 
-// checkAmbiguousUpdates returns an error for an update that may or may not mean a demotion. It comes from a caller that
+// CheckAmbiguousUpdates returns an error for an update that may or may not mean a demotion. It comes from a caller that
 // has not said which configuration it has seen, and so may not know that a voter is a learner for a repair.
-func checkAmbiguousUpdates(c proto.Configuration, changes []proto.MemberChange) error {
+func CheckAmbiguousUpdates(c proto.Configuration, changes []proto.MemberChange) error {
 	for _, change := range changes {
 		s := c.Slot(change.Member.ID)
 		if change.Kind == proto.ChangeUpdate && change.Member.Role == proto.Learner && s.Role == proto.Learner && s.HoldsVote() &&

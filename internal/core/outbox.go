@@ -20,7 +20,7 @@ import (
 //   - Errors and the requests of a leader wait for nothing. A leader sends entries while it
 //     writes them, but counts its own copy only once that is durable, see [Core.advanceCommit].
 type promise struct {
-	change uint64      // the hard state up to this change, see [Core.noteChange]
+	change uint64      // the hard state up to this change, see [Core.NoteChange]
 	index  proto.Index // the log up to this entry
 }
 
@@ -35,27 +35,27 @@ type Request struct {
 	Timeout time.Duration // how long to wait for the answer to entries and chunks
 }
 
-// reply is the answer to a peer's request.
-type reply struct {
-	respond  proto.Responder // nil after [Core.noteAckTaken]
-	response proto.PeerResponse
-	err      error      // in place of a response
+// Reply is the answer to a peer's request.
+type Reply struct {
+	Respond  proto.Responder // nil after [Core.NoteAckTaken]
+	Response proto.PeerResponse
+	Err      error      // in place of a response
 	term     proto.Term // the term in which it was made; in a later term it is stale
 	promise  promise
 }
 
-// send passes the reply to the peer.
-func (r reply) send() {
-	if r.respond != nil {
-		r.respond(r.response, r.err)
+// Send passes the reply to the peer.
+func (r Reply) Send() {
+	if r.Respond != nil {
+		r.Respond(r.Response, r.Err)
 	}
 }
 
 // outbox holds messages until their promises are durable, each list in order.
 type outbox struct {
 	requests      []Request
-	replies       []reply
-	appendReplies []reply
+	replies       []Reply
+	appendReplies []Reply
 }
 
 func (c *Core) send(to proto.NodeID, message proto.PeerRequest, p promise) {
@@ -72,21 +72,21 @@ func (c *Core) reply(respond proto.Responder, response proto.PeerResponse, p pro
 	if _, isOfAppend := response.(*proto.AppendResponse); isOfAppend {
 		list = &c.held.appendReplies
 	}
-	*list = append(*list, reply{respond: respond, response: response, term: c.currentTerm, promise: p})
+	*list = append(*list, Reply{Respond: respond, Response: response, term: c.currentTerm, promise: p})
 }
 
 // replyError refuses a request. An error promises nothing.
 func (c *Core) replyError(respond proto.Responder, err error) {
-	c.held.replies = append(c.held.replies, reply{respond: respond, err: err, term: c.currentTerm})
+	c.held.replies = append(c.held.replies, Reply{Respond: respond, Err: err, term: c.currentTerm})
 }
 
 // Messages are what may leave.
 type Messages struct {
 	Requests []Request
-	Replies  []reply
+	Replies  []Reply
 }
 
-// release moves the held messages whose [promise] is durable to out. Every message of the
+// Release moves the held messages whose [promise] is durable to out. Every message of the
 // core leaves through here, or as a [ReadyAck].
 //
 //   - A request is dropped if the term or this node's role has changed since it was made. For example, a
@@ -94,8 +94,8 @@ type Messages struct {
 //   - A reply of an earlier term is replaced by one that only states the new term, because the peer waits for an
 //     answer.
 //   - Replies to AppendEntries keep their order. Any other message may overtake those that still wait.
-func (c *Core) release(out *Messages) {
-	c.boundReplies(&c.held.replies, maxHeldReplies, out)
+func (c *Core) Release(out *Messages) {
+	c.boundReplies(&c.held.replies, MaxHeldReplies, out)
 	c.boundReplies(&c.held.appendReplies, proto.MaxWindow, out)
 	c.held.requests = slices.DeleteFunc(c.held.requests, func(r Request) bool {
 		stale := r.Term != c.currentTerm || r.role != c.role
@@ -105,7 +105,7 @@ func (c *Core) release(out *Messages) {
 		}
 		return stale || ready
 	})
-	c.held.replies = slices.DeleteFunc(c.held.replies, func(r reply) bool {
+	c.held.replies = slices.DeleteFunc(c.held.replies, func(r Reply) bool {
 		return c.releaseReply(r, out)
 	})
 	sent := 0
@@ -116,9 +116,9 @@ func (c *Core) release(out *Messages) {
 }
 
 // releaseReply hands out a reply if it may leave. An error is valid in any term.
-func (c *Core) releaseReply(r reply, out *Messages) bool {
-	if r.term != c.currentTerm && r.err == nil {
-		r.response, r.promise = c.staleResponse(r.response), c.promised(0)
+func (c *Core) releaseReply(r Reply, out *Messages) bool {
+	if r.term != c.currentTerm && r.Err == nil {
+		r.Response, r.promise = c.staleResponse(r.Response), c.promised(0)
 	}
 	if !c.isDurable(r.promise) {
 		return false
@@ -127,26 +127,26 @@ func (c *Core) releaseReply(r reply, out *Messages) bool {
 	return true
 }
 
-// maxHeldReplies bounds the replies that wait for the disk. Peers give up and ask again long before a
+// MaxHeldReplies bounds the replies that wait for the disk. Peers give up and ask again long before a
 // hung disk answers, so the replies would pile up. Replies to AppendEntries have the bound
 // MaxWindow, because a leader may have a whole window under way.
-const maxHeldReplies = 1024
+const MaxHeldReplies = 1024
 
 // boundReplies answers the oldest replies with an error if there are more than most.
-func (c *Core) boundReplies(replies *[]reply, most int, out *Messages) {
+func (c *Core) boundReplies(replies *[]Reply, most int, out *Messages) {
 	for n := len(*replies) - most; n > 0; n-- {
 		err := fmt.Errorf("raft: node %s: too many answers wait for its disk", c.settings.ID)
-		out.Replies = append(out.Replies, reply{respond: (*replies)[0].respond, err: err})
+		out.Replies = append(out.Replies, Reply{Respond: (*replies)[0].Respond, Err: err})
 		*replies = (*replies)[1:]
 	}
 }
 
-// refuseAcks returns an error in place of each answer to entries or to a chunk that waits for the disk.
-func (c *Core) refuseAcks(err error) (refusals []reply) {
-	refuse := func(r reply) bool {
-		switch r.response.(type) {
+// RefuseAcks returns an error in place of each answer to entries or to a chunk that waits for the disk.
+func (c *Core) RefuseAcks(err error) (refusals []Reply) {
+	refuse := func(r Reply) bool {
+		switch r.Response.(type) {
 		case *proto.AppendResponse, *proto.SnapshotResponse:
-			refusals = append(refusals, reply{respond: r.respond, err: err})
+			refusals = append(refusals, Reply{Respond: r.Respond, Err: err})
 			return true
 		default:
 			return false
@@ -156,13 +156,13 @@ func (c *Core) refuseAcks(err error) (refusals []reply) {
 	return refusals
 }
 
-// refuseAll returns an error for each request that a node which stops has not answered.
-func (c *Core) refuseAll(err error) (refusals []reply) {
+// RefuseAll returns an error for each request that a node which stops has not answered.
+func (c *Core) RefuseAll(err error) (refusals []Reply) {
 	for _, r := range slices.Concat(c.held.replies, c.held.appendReplies) {
-		refusals = append(refusals, reply{respond: r.respond, err: err})
+		refusals = append(refusals, Reply{Respond: r.Respond, Err: err})
 	}
 	for _, e := range c.failover.held {
-		refusals = append(refusals, reply{respond: e.Respond, err: err})
+		refusals = append(refusals, Reply{Respond: e.Respond, Err: err})
 	}
 	return refusals
 }
@@ -174,9 +174,9 @@ type ReadyAck struct {
 	Response proto.PeerResponse
 }
 
-// readyAck returns what release would hand out after SaveDone, if that is one acknowledgement and no write would follow.
-func (c *Core) readyAck() ReadyAck {
-	isWritingOnlyEntries := c.isWriting && c.isSaved(c.lastChange) && c.log.IsSubmitted()
+// ReadyAck returns what release would hand out after SaveDone, if that is one acknowledgement and no write would follow.
+func (c *Core) ReadyAck() ReadyAck {
+	isWritingOnlyEntries := c.isWriting && c.IsSaved(c.lastChange) && c.log.IsSubmitted()
 	if len(c.held.appendReplies) != 1 || len(c.held.replies) > 0 || !isWritingOnlyEntries {
 		return ReadyAck{}
 	}
@@ -184,9 +184,9 @@ func (c *Core) readyAck() ReadyAck {
 	if r.term != c.currentTerm || r.promise.index > c.log.Writing() {
 		return ReadyAck{}
 	}
-	return ReadyAck{r.respond, r.response}
+	return ReadyAck{r.Respond, r.Response}
 }
 
-// noteAckTaken records that the last [ReadyAck] is being sent. It keeps its place until SaveDone, so that no later one
+// NoteAckTaken records that the last [ReadyAck] is being sent. It keeps its place until SaveDone, so that no later one
 // overtakes it.
-func (c *Core) noteAckTaken() { c.held.appendReplies[0].respond = nil }
+func (c *Core) NoteAckTaken() { c.held.appendReplies[0].Respond = nil }

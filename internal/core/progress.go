@@ -6,11 +6,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// progress is what a leader knows about one follower (thesis §3.5).
+// Progress is what a leader knows about one follower (thesis §3.5).
 //
 // The leader probes a follower, with one message at a time, until it knows where their logs agree.
 // From then on it sends entries before earlier ones are acknowledged, as far as the window allows.
-type progress struct {
+type Progress struct {
 	id       proto.NodeID
 	disk     uint64          // Header.Disk of messages to it
 	contacts []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
@@ -26,8 +26,8 @@ type progress struct {
 	heartbeatTimes
 	removal
 
-	transfer       *snapshotTransfer // of a snapshot that it needs
-	awaitsTransfer bool              // Conditions.MaxTransfers may delay it
+	transfer       *Transfer // of a snapshot that it needs
+	awaitsTransfer bool      // Conditions.MaxTransfers may delay it
 }
 
 // heartbeatTimes is what a leader knows about a member's answers to heartbeats.
@@ -52,21 +52,21 @@ type removal struct {
 	knowsRemoval bool   // it has answered that round or a later one
 }
 
-func newProgress(id proto.NodeID, next proto.Index, now time.Duration) *progress {
-	return &progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
+func newProgress(id proto.NodeID, next proto.Index, now time.Duration) *Progress {
+	return &Progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
 }
 
-// hasResponded reports whether a member has answered this leader. A vote is not enough, because the
+// HasResponded reports whether a member has answered this leader. A vote is not enough, because the
 // previous leader may have let the voter give its disk up since.
-func (p *progress) hasResponded() bool { return p.answered > 0 || p.match > 0 }
+func (p *Progress) HasResponded() bool { return p.answered > 0 || p.match > 0 }
 
-// isNewAt reports whether a member was added again less than two election timeouts ago. Late
+// IsNewAt reports whether a member was added again less than two election timeouts ago. Late
 // answers may then still come from the disk that it had before.
-func (p *progress) isNewAt(now, electionTimeout time.Duration) bool {
+func (p *Progress) IsNewAt(now, electionTimeout time.Duration) bool {
 	return p != nil && p.since > 0 && now < p.since+2*electionTimeout
 }
 
-func (c *Core) peer(id proto.NodeID) *progress {
+func (c *Core) Peer(id proto.NodeID) *Progress {
 	for _, p := range c.peers {
 		if p.id == id {
 			return p

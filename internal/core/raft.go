@@ -23,7 +23,7 @@ type Core struct {
 	conditions Conditions
 	random     rand.PCG // the only source of randomness
 
-	// Durable state, and how much of it is on disk. Methods that change it call noteChange.
+	// Durable state, and how much of it is on disk. Methods that change it call NoteChange.
 	currentTerm   proto.Term
 	votedFor      proto.NodeID
 	votedDisk     uint64 // the incarnation of the disk of votedFor
@@ -43,14 +43,14 @@ type Core struct {
 
 	log         raftlog.Log
 	commitIndex proto.Index
-	marked      proto.Index       // the last entry that was appended as a mark for a comparison; it may have been replaced
-	ending      error             // why this node stops once its removal is on disk; nil if it does not
-	endingAfter uint64            // the change that records the removal
-	founded     uint64            // the last change that records where this node belongs, see [Core.mayForgetCluster]
-	snapshot    proto.EntryID     // the last entry that the newest snapshot on disk covers; zero if there is none
-	installing  uint64            // the change by which a snapshot replaces the log
-	incoming    *snapshotTransfer // the snapshot that a leader is sending
-	partial     proto.Index       // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
+	marked      proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
+	ending      error         // why this node stops once its removal is on disk; nil if it does not
+	endingAfter uint64        // the change that records the removal
+	founded     uint64        // the last change that records where this node belongs, see [Core.MayForgetCluster]
+	snapshot    proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
+	installing  uint64        // the change by which a snapshot replaces the log
+	incoming    *Transfer     // the snapshot that a leader is sending
+	partial     proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
 	role             proto.Role
 	leader           proto.NodeID // in currentTerm; empty if unknown
@@ -84,13 +84,13 @@ type Core struct {
 
 // leadership is the state that only a leader has, from its election until it steps down.
 type leadership struct {
-	peers        []*progress   // the other members, and recently removed ones, sorted by ID
+	peers        []*Progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
 	lease        lease         // the right to answer reads by the clock
-	handover     *handover     // nil if none is under way
+	handover     *Handover     // nil if none is under way
 	handoverEnd  string        // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 }
@@ -153,7 +153,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 	}
 	c.beginQuietPeriod(now)
 	c.noteBeginning()
-	if c.soleVoter() && c.hasLedAlone() {
+	if c.SoleVoter() && c.hasLedAlone() {
 		c.restartTimer(now, noWait)
 	}
 	c.postponeStop(now)
@@ -176,10 +176,10 @@ func (c *Core) hasLedAlone() bool {
 	return c.votedFor == c.settings.ID && c.configuration.Index <= c.commitIndex
 }
 
-// step handles one event. Messages of peers go to receiveRequest and receiveResponse instead. The time must not be earlier than in the step before.
-func (c *Core) step(now time.Duration, event Event) {
+// Step handles one event. Messages of peers go to ReceiveRequest and ReceiveResponse instead. The time must not be earlier than in the step before.
+func (c *Core) Step(now time.Duration, event Event) {
 	switch e := event.(type) {
-	case tick:
+	case Tick:
 		c.tick(now)
 	case ProcessPaused:
 		c.handleProcessPaused(now, e)
@@ -195,15 +195,15 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.handleTransferAbandoned(e)
 	case FirstTurnGiven:
 		c.handleFirstTurnGiven(now, e)
-	case heartbeatsRequested:
+	case HeartbeatsRequested:
 		c.sendHeartbeats(now)
-	case markProposed:
+	case MarkProposed:
 		c.handleMarkProposed()
-	case handoverCancelled:
-		c.endHandover(e.because)
+	case HandoverCancelled:
+		c.endHandover(e.Because)
 	case AppendLost:
 		c.handleAppendLost(now, e)
-	case commandsProposed:
+	case CommandsProposed:
 		c.handleProposal(e)
 	case SaveDone:
 		c.handleSaveDone(now)
@@ -221,24 +221,24 @@ func (c *Core) step(now time.Duration, event Event) {
 		c.recordCluster(e.Peer, e.Members)
 	case DiskClaimed:
 		c.handleDiskClaimed(e)
-	case configurationProposed:
-		c.appendConfiguration(now, e.next)
-	case handoverRequested:
+	case ConfigurationProposed:
+		c.appendConfiguration(now, e.Next)
+	case HandoverRequested:
 		c.startHandover(now, e)
-	case rebuilt:
+	case Rebuilt:
 		c.handleRebuilt(now, e)
-	case resignationRequested:
+	case ResignationRequested:
 		c.resign(now, e)
-	case roundRequested:
+	case RoundRequested:
 		c.startRound(now)
 	default:
 		panic(fmt.Sprintf("raft: core has no rule for event %v", reflect.TypeOf(event))) // %T would move every event to the heap
 	}
 }
 
-// finish ends a batch of steps. It sends each follower what has become due, merged over the whole
-// batch, and returns the effects of all steps. nextWrite and release follow.
-func (c *Core) finish(now time.Duration) ImmediateEffects {
+// Finish ends a batch of steps. It sends each follower what has become due, merged over the whole
+// batch, and returns the effects of all steps. NextWrite and release follow.
+func (c *Core) Finish(now time.Duration) ImmediateEffects {
 	if c.role == proto.Leader {
 		c.advanceHandover(now)
 		for _, p := range c.peers {
@@ -271,7 +271,7 @@ func (c *Core) tick(now time.Duration) {
 func (c *Core) tickAsLeader(now time.Duration) {
 	// The others may have elected a new leader, and clients must learn that their commands may never be committed (§6.2).
 	if silence := now - c.majorityContact(now); silence >= c.settings.ElectionTimeout {
-		c.info("step down", "", "no majority was in contact for %v", silence)
+		c.Info("step down", "", "no majority was in contact for %v", silence)
 		c.becomeFollower(now, c.currentTerm, "")
 		return
 	}
@@ -292,8 +292,8 @@ func (c *Core) tickAsLeader(now time.Duration) {
 	}
 }
 
-// deadline returns when the next tick is due.
-func (c *Core) deadline() time.Duration {
+// Deadline returns when the next tick is due.
+func (c *Core) Deadline() time.Duration {
 	switch {
 	case c.role == proto.Leader:
 		return c.leaderDeadline()
@@ -339,7 +339,7 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 	}
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
-		c.noteChange()
+		c.NoteChange()
 		c.leader = ""
 	}
 	if c.leader != leader {
@@ -367,7 +367,7 @@ func (c *Core) becomeCandidate(now time.Duration) {
 	c.leader, c.leaderAddress = "", ""
 	c.currentTerm = c.nextTerm()
 	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
-	c.candidacy = c.noteChange()
+	c.candidacy = c.NoteChange()
 	clear(c.ballots)
 	c.restartTimer(now, usualWait)
 }
@@ -395,16 +395,16 @@ func (c *Core) becomeLeader(now time.Duration) {
 	c.sendHeartbeats(now)
 }
 
-// noteChange counts a change of the hard state and returns its number. Whatever depends on the change
+// NoteChange counts a change of the hard state and returns its number. Whatever depends on the change
 // waits until that number is durable.
-func (c *Core) noteChange() uint64 {
+func (c *Core) NoteChange() uint64 {
 	c.lastChange++
 	return c.lastChange
 }
 
-// nextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
+// NextWrite returns what is not durable yet. It returns false if there is nothing to write, or if a
 // write is under way: changes then gather for the next one. The event SaveDone must follow.
-func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
+func (c *Core) NextWrite(now time.Duration) (proto.SaveBatch, bool) {
 	if c.isWriting || c.writingChange == c.lastChange && c.log.IsSubmitted() {
 		return proto.SaveBatch{}, false
 	}
@@ -425,7 +425,7 @@ func (c *Core) nextWrite(now time.Duration) (proto.SaveBatch, bool) {
 	}
 	c.isWriting, c.writingSince, c.writingChange = true, now, c.lastChange
 	if c.configuration.Index > c.log.Submitted() {
-		c.noteChange() // the next write includes it, together with its entry
+		c.NoteChange() // the next write includes it, together with its entry
 	}
 	return batch, true
 }
@@ -437,7 +437,7 @@ func (c *Core) handleSaveDone(now time.Duration) {
 	c.durableChange = c.writingChange
 	c.log.Written()
 	if c.ending != nil && c.endingAfter <= c.durableChange {
-		_ = c.fail(c.ending)
+		_ = c.Fail(c.ending)
 	}
 	switch c.role {
 	case proto.Candidate:
@@ -447,8 +447,8 @@ func (c *Core) handleSaveDone(now time.Duration) {
 	}
 }
 
-// isSaved reports whether a change of the hard state is durable.
-func (c *Core) isSaved(change uint64) bool { return change <= c.durableChange }
+// IsSaved reports whether a change of the hard state is durable.
+func (c *Core) IsSaved(change uint64) bool { return change <= c.durableChange }
 
 // isDurable reports whether a promise is durable.
 func (c *Core) isDurable(p promise) bool {
@@ -458,26 +458,26 @@ func (c *Core) isDurable(p promise) bool {
 // promised returns the promise of the current hard state, and of the log up to index.
 func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange, index} }
 
-func (c *Core) header(to proto.NodeID, disk uint64) proto.Header {
+func (c *Core) Header(to proto.NodeID, disk uint64) proto.Header {
 	return proto.Header{
 		Fingerprint: c.settings.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
 		Disk: disk, Founding: c.configuration.Founding,
 	}
 }
 
-// info records a log line about a rare event: the action, and the fact about a peer that led to it.
-func (c *Core) info(action string, peer proto.NodeID, format string, args ...any) {
+// Info records a log line about a rare event: the action, and the fact about a peer that led to it.
+func (c *Core) Info(action string, peer proto.NodeID, format string, args ...any) {
 	c.out.LogLines = append(c.out.LogLines, LogLine{Action: action, Peer: peer, Fact: fmt.Sprintf(format, args...), Term: c.currentTerm})
 }
 
-// warn is like info, for events that an operator should look at.
-func (c *Core) warn(action string, peer proto.NodeID, format string, args ...any) {
-	c.info(action, peer, format, args...)
+// Warn is like info, for events that an operator should look at.
+func (c *Core) Warn(action string, peer proto.NodeID, format string, args ...any) {
+	c.Info(action, peer, format, args...)
 	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true
 }
 
-// fail stops the node because it cannot continue without breaking a promise. It returns err.
-func (c *Core) fail(err error) error {
+// Fail stops the node because it cannot continue without breaking a promise. It returns err.
+func (c *Core) Fail(err error) error {
 	if c.out.Failure == nil {
 		c.out.Failure = err
 	}

@@ -13,11 +13,11 @@ import (
 // only what was committed when it arrived. The driver then waits until that is applied, see
 // awaitApplied.
 
-// roundRequested makes the leader start a round of heartbeats at once, because reads wait for it.
-type roundRequested struct{}
+// RoundRequested makes the leader start a round of heartbeats at once, because reads wait for it.
+type RoundRequested struct{}
 
-// hedgeAfter is the shortest time after which a round for reads asks the remaining voters.
-const hedgeAfter = 2 * time.Millisecond
+// HedgeAfter is the shortest time after which a round for reads asks the remaining voters.
+const HedgeAfter = 2 * time.Millisecond
 
 // startRound starts a round of heartbeats for reads. A majority is enough, so it asks only the
 // voters that answer fastest. If they do not confirm the round within 2 ms, or within twice the
@@ -25,7 +25,7 @@ const hedgeAfter = 2 * time.Millisecond
 // contact, are due as often as without reads.
 func (c *Core) startRound(now time.Duration) {
 	c.beginRound(now)
-	timeout := hedgeAfter
+	timeout := HedgeAfter
 	for c.askedRound() < c.round {
 		p := c.fastestUnaskedVoter(now)
 		if p == nil {
@@ -40,7 +40,7 @@ func (c *Core) startRound(now time.Duration) {
 // hedge asks the remaining voters, too, if those asked first have not confirmed the round.
 func (c *Core) hedge(now time.Duration) {
 	c.hedgeAt = 0
-	if c.confirmedRound() >= c.readRound {
+	if c.ConfirmedRound() >= c.readRound {
 		return
 	}
 	for p := c.fastestUnaskedVoter(now); p != nil; p = c.fastestUnaskedVoter(now) {
@@ -51,12 +51,12 @@ func (c *Core) hedge(now time.Duration) {
 // askedRound returns the last round in which a majority was asked, in a joint phase a majority of
 // each half.
 func (c *Core) askedRound() uint64 {
-	return c.quorumValue(c.round, func(p *progress) uint64 { return p.asked })
+	return c.QuorumValue(c.round, func(p *Progress) uint64 { return p.asked })
 }
 
 // fastestUnaskedVoter returns the voter with the lowest latency among those that the current round has not
 // asked, or nil if it has asked all.
-func (c *Core) fastestUnaskedVoter(now time.Duration) (quickest *progress) {
+func (c *Core) fastestUnaskedVoter(now time.Duration) (quickest *Progress) {
 	for _, p := range c.peers {
 		if p.asked < c.round && c.configuration.IsVoter(p.id) && (quickest == nil || p.latency(now) < quickest.latency(now)) {
 			quickest = p
@@ -100,27 +100,27 @@ func (p *heartbeatTimes) answer(now time.Duration, round uint64, limit time.Dura
 	p.answered = round
 }
 
-// confirmedRound returns the last round of heartbeats that a majority has answered, in a joint
+// ConfirmedRound returns the last round of heartbeats that a majority has answered, in a joint
 // phase a majority of each half. A node that is a majority alone needs no answers.
-func (c *Core) confirmedRound() uint64 {
-	return c.quorumValue(c.round+1, func(p *progress) uint64 { return p.answered }) // this node confirms even the next round at once
+func (c *Core) ConfirmedRound() uint64 {
+	return c.QuorumValue(c.round+1, func(p *Progress) uint64 { return p.answered }) // this node confirms even the next round at once
 }
 
-// readIndex returns the index that a read must see if it arrives now. A leader knows it once it has
+// ReadIndex returns the index that a read must see if it arrives now. A leader knows it once it has
 // committed an entry of its own term. Before that, its commit index may be behind that of earlier
 // leaders. Once a restore is decided, other nodes may have the new state.
-func (c *Core) readIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
+func (c *Core) ReadIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
 
 func (c *Core) knowsReadIndex() bool {
-	return c.committedInTerm() && !c.configuration.Restore.IsDecided()
+	return c.CommittedInTerm() && !c.configuration.Restore.IsDecided()
 }
 
-// confirmsItself reports whether a member's question about its reads needs no round, because that
+// ConfirmsItself reports whether a member's question about its reads needs no round, because that
 // member and this leader are a majority. Both were in this term after the reads began, which is all
 // that a round would show. It shows nothing about other reads, which may have begun later.
-func (c *Core) confirmsItself(r *proto.ForwardRequest) bool {
-	isSender := func(p *progress) uint64 {
+func (c *Core) ConfirmsItself(r *proto.ForwardRequest) bool {
+	isSender := func(p *Progress) uint64 {
 		return proto.BoolToUint(p.id == r.From && p.disk == r.Incarnation && !p.otherDisk)
 	}
-	return r.SenderTerm == c.currentTerm && c.knowsReadIndex() && c.quorumValue(1, isSender) == 1
+	return r.SenderTerm == c.currentTerm && c.knowsReadIndex() && c.QuorumValue(1, isSender) == 1
 }

@@ -24,7 +24,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone = false
 	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.LacksSessions() // those that it lacks end
-	if c.withholdsState() {
+	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
 	c.learned.Divergence.At, c.learned.Divergence.IsUncertain = 0, false // its state is the cluster's from here on
@@ -39,7 +39,7 @@ func (c *Core) Departing() *proto.Member {
 		return nil
 	}
 	var last *proto.Member
-	for known := range c.knownConfigurations {
+	for known := range c.KnownConfigurations {
 		if m, isMember := known.Member(c.settings.ID); isMember {
 			last = &m
 		} else if known.Index <= c.commitIndex {
@@ -70,26 +70,23 @@ func (c *Core) LacksSessions() bool {
 // SaveAll saves what the storage lacks, for a core that no driver steps.
 func (c *Core) SaveAll(save func(proto.SaveBatch) error) error {
 	for {
-		batch, more := c.nextWrite(0)
+		batch, more := c.NextWrite(0)
 		if !more {
 			return nil
 		}
 		if err := save(batch); err != nil {
 			return err
 		}
-		c.step(0, SaveDone{})
+		c.Step(0, SaveDone{})
 	}
 }
 
 // LastTerm returns the term of the last entry.
 func (c *Core) LastTerm() proto.Term { return c.log.LastTerm() }
 
-// LastSnapshot returns the last entry that the newest snapshot covers, or the zero value.
-func (c *Core) LastSnapshot() proto.EntryID { return c.snapshot }
-
-// resume makes a new core continue with what its node has found: the last entry of an incomplete snapshot, and the last one
+// Resume makes a new core continue with what its node has found: the last entry of an incomplete snapshot, and the last one
 // that a durable state machine has applied. Either may be 0.
-func (c *Core) resume(partial, applied proto.Index) {
+func (c *Core) Resume(partial, applied proto.Index) {
 	c.keepFirstName()
 	c.recordName()
 	c.partial = partial

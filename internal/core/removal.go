@@ -12,11 +12,11 @@ import (
 // timeouts. For a voter those count from the commit.
 func (c *Core) forgetRemoved(now time.Duration) {
 	for _, p := range c.peers {
-		if p.removed && c.maySucceed(p.id) {
+		if p.removed && c.MaySucceed(p.id) {
 			p.removedAt = now
 		}
 	}
-	c.peers = slices.DeleteFunc(c.peers, func(p *progress) bool {
+	c.peers = slices.DeleteFunc(c.peers, func(p *Progress) bool {
 		return p.removed && (p.knowsRemoval || p.disk == proto.AwaitedDisk || now >= p.removedAt+10*c.settings.ElectionTimeout)
 	})
 }
@@ -47,7 +47,7 @@ func (c *Core) checkRemoved(inForce proto.Index) {
 // the disk may not learn it from its peers.
 func (c *Core) endRemoved(err error) {
 	if c.ending == nil {
-		c.removed, c.ending, c.endingAfter = true, err, c.noteChange()
+		c.removed, c.ending, c.endingAfter = true, err, c.NoteChange()
 	}
 }
 
@@ -55,7 +55,7 @@ func (c *Core) endRemoved(err error) {
 // drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {
 	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.Last() == FoundingIndex {
-		c.removed, c.founded = false, c.noteChange()
+		c.removed, c.founded = false, c.NoteChange()
 	}
 }
 

@@ -14,12 +14,12 @@ import (
 //
 // Entries that are not in memory are read first, and handleEntriesRead sends them. While a follower is probed nothing is
 // read, because a message without entries is enough to find where the logs agree.
-func (c *Core) replicate(now time.Duration, p *progress) {
+func (c *Core) replicate(now time.Duration, p *Progress) {
 	p.awaitsTransfer, p.paced = false, false
 	if p.disk == proto.AwaitedDisk || now < p.limit.SendAt {
 		return
 	}
-	if c.lacksCompacted(p) && !p.otherDisk {
+	if c.LacksCompacted(p) && !p.otherDisk {
 		if !p.removed {
 			c.sendSnapshot(now, p)
 		}
@@ -49,23 +49,23 @@ func (c *Core) replicate(now time.Duration, p *progress) {
 	}
 }
 
-// lacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
-func (c *Core) lacksCompacted(p *progress) bool { return p.next < c.log.FirstKept() }
+// LacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
+func (c *Core) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKept() }
 
 // sendEntries sends a follower the next entries that it needs, or a message without entries.
-func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries) {
+func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries) {
 	prevTerm, ok := c.log.Term(p.next - 1)
 	if !ok {
 		panic(fmt.Sprintf("raft: next index %d of %s is not in the log from %d to %d", p.next, p.id, c.log.FirstKept(), c.log.Last()))
 	}
 	message := &proto.AppendEntries{
-		Header: c.header(p.id, p.disk), Term: c.currentTerm,
+		Header: c.Header(p.id, p.disk), Term: c.currentTerm,
 		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
 	c.sendWithin(c.ackTimeout(p, entries.Size()), p.id, message)
 	last := p.next - 1 + proto.Index(entries.Len())
-	p.inflight = enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
+	p.inflight = Enqueue(p.inflight, inflightAppend{p.next - 1, last, entries.Size(), now})
 	p.bytes += entries.Size()
 	p.sentCommit = min(c.commitIndex, last)
 	if !p.probing {
@@ -77,8 +77,8 @@ func (c *Core) sendEntries(now time.Duration, p *progress, entries proto.Entries
 // node stops if its log cannot be read, or differs from what was written. The result of a read in
 // an earlier term is ignored, because the entries may have been replaced since.
 func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
-	p := c.peer(e.peer)
-	if p == nil || e.term != c.currentTerm {
+	p := c.Peer(e.Peer)
+	if p == nil || e.Term != c.currentTerm {
 		return
 	}
 	p.reading = false
@@ -94,7 +94,7 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 		p.lastError = proto.ErrorText(err)
 		p.retryAt = now + c.settings.HeartbeatInterval
 	case err != nil:
-		_ = c.fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.ID, e.First, e.Last, err))
+		_ = c.Fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.ID, e.First, e.Last, err))
 	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.opensAt():
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
@@ -103,21 +103,21 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 }
 
 // handleProposal appends commands to the leader's log.
-func (c *Core) handleProposal(e commandsProposed) {
+func (c *Core) handleProposal(e CommandsProposed) {
 	if c.role != proto.Leader {
 		panic(fmt.Sprintf("raft: proposal to %s, which is a %s", c.settings.ID, c.role))
 	}
-	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: e.count, Body: e.body}.WithChecksum())
+	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: e.Count, Body: e.Body}.WithChecksum())
 }
 
-// comparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
-const comparisonMark = "compare"
+// ComparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
+const ComparisonMark = "compare"
 
-// markProposed makes a leader append a mark.
-type markProposed struct{}
+// MarkProposed makes a leader append a mark.
+type MarkProposed struct{}
 
 func (c *Core) handleMarkProposed() {
-	c.handleProposal(commandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(comparisonMark))})
+	c.handleProposal(CommandsProposed{1, proto.AppendEntry(nil, proto.EntryNoop, []byte(ComparisonMark))})
 	c.marked = c.log.Last()
 }
 
@@ -138,12 +138,12 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		}
 	case !c.log.Matches(r.PrevLogIndex, r.PrevLogTerm):
 		index, term := c.log.LastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
-		c.info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
+		c.Info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
 			r.PrevLogTerm, index)
 		c.rejectAppend(r, respond, index, term)
 		return
 	}
-	if fresh := c.freshEntries(r); len(proto.RunsOf(fresh)) > 0 {
+	if fresh := c.FreshEntries(r); len(proto.RunsOf(fresh)) > 0 {
 		if err := c.appendFresh(r.From, fresh); err != nil {
 			c.replyError(respond, err)
 			return
@@ -160,8 +160,8 @@ func (c *Core) isOfOtherFounding(r *proto.AppendEntries) bool {
 	return !IsSameFounding(r.Founding, c.configuration.Founding)
 }
 
-// freshEntries returns the entries of a request that this node appends if it accepts it.
-func (c *Core) freshEntries(r *proto.AppendEntries) proto.Entries {
+// FreshEntries returns the entries of a request that this node appends if it accepts it.
+func (c *Core) FreshEntries(r *proto.AppendEntries) proto.Entries {
 	entries := r.Entries
 	if compacted := c.log.Compacted().Index; r.PrevLogIndex < compacted {
 		entries = proto.EntriesFrom(entries, compacted+1, math.MaxInt)
@@ -221,7 +221,7 @@ func (c *Core) appendFresh(from proto.NodeID, fresh proto.Entries) error {
 		return c.refuseToReplace(from, first)
 	}
 	if first <= c.log.Last() {
-		c.info("replace entries", from, "entries %d to %d conflict with its own", first, c.log.Last())
+		c.Info("replace entries", from, "entries %d to %d conflict with its own", first, c.log.Last())
 		c.rollBack(first)
 	}
 	if err := c.log.ReplaceFrom(fresh); err != nil {
@@ -231,7 +231,7 @@ func (c *Core) appendFresh(from proto.NodeID, fresh proto.Entries) error {
 }
 
 func (c *Core) refuseToReplace(from proto.NodeID, index proto.Index) error {
-	return c.fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed",
+	return c.Fail(fmt.Errorf("raft: node %s: leader %s of term %d sent an entry %d that conflicts with the committed one (commit index %d): a member lost data, or members of two clusters were mixed",
 		c.settings.ID, from, c.currentTerm, index, c.commitIndex))
 }
 
@@ -242,7 +242,7 @@ func (c *Core) commitTo(index proto.Index) {
 	before := c.commitIndex
 	c.commitIndex = max(before, min(index, c.log.Last()))
 	if before <= FoundingIndex && c.commitIndex > FoundingIndex && c.configuration.Founding > 0 {
-		c.founded = c.noteChange()
+		c.founded = c.NoteChange()
 	}
 }
 
@@ -252,7 +252,7 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 	if c.stepsDownFor(now, e.From, r.Term) || c.role != proto.Leader || e.Term != c.currentTerm || r.Term != c.currentTerm {
 		return
 	}
-	p := c.peer(e.From)
+	p := c.Peer(e.From)
 	if p == nil {
 		return
 	}
@@ -269,14 +269,14 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	index, _ := c.log.LastPossibleMatch(r.ConflictIndex, r.ConflictTerm)
-	c.info("probe follower", e.From, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
+	c.Info("probe follower", e.From, "its log lacks entry %d: the logs may agree up to %d", r.PrevLogIndex, index)
 	p.probe(min(index+1, r.PrevLogIndex))
 }
 
 // acknowledged records that a follower durably has the leader's log up to match.
-func (c *Core) acknowledged(now time.Duration, p *progress, match proto.Index) {
+func (c *Core) acknowledged(now time.Duration, p *Progress, match proto.Index) {
 	if match > c.log.Last() {
-		c.info("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.Last())
+		c.Info("ignore acknowledgement", p.id, "it is of entry %d, the log ends at %d", match, c.log.Last())
 		return
 	}
 	p.removeUpTo(match)
@@ -295,23 +295,23 @@ func (c *Core) acknowledged(now time.Duration, p *progress, match proto.Index) {
 // disk has the log. Only an entry of the current term is committed by counting, and it commits all
 // entries before it (§3.6.2).
 func (c *Core) advanceCommit(now time.Duration) {
-	index := c.storedByMajority(c.log.Durable())
+	index := c.StoredByMajority(c.log.Durable())
 	if index > c.commitIndex && c.log.Matches(index, c.currentTerm) {
 		c.commitTo(index)
 		c.configurationCommitted(now)
 	}
 }
 
-// storedByMajority returns the last entry that a majority has on disk, if this leader has those up to own.
-func (c *Core) storedByMajority(own proto.Index) proto.Index {
-	return proto.Index(c.quorumValue(uint64(own), func(p *progress) uint64 { return uint64(p.match) }))
+// StoredByMajority returns the last entry that a majority has on disk, if this leader has those up to own.
+func (c *Core) StoredByMajority(own proto.Index) proto.Index {
+	return proto.Index(c.QuorumValue(uint64(own), func(p *Progress) uint64 { return uint64(p.match) }))
 }
 
-// entryOutcome reports whether an entry is committed, and whether that is decided. The term of the
+// EntryOutcome reports whether an entry is committed, and whether that is decided. The term of the
 // committed entry at its index decides. If that term is not known, the entries around it may
 // decide, because terms never decrease along a log. The entry can never be committed if an earlier
 // index has a committed entry of a later term, or a later index one of an earlier term.
-func (c *Core) entryOutcome(id proto.EntryID) (committed, decided bool, err error) {
+func (c *Core) EntryOutcome(id proto.EntryID) (committed, decided bool, err error) {
 	if id.Index > c.commitIndex {
 		last, _ := c.log.Term(c.commitIndex)
 		// A recovery gives a decided restore a later term and index, and its caller may ask for the earlier ones.

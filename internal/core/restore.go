@@ -21,8 +21,8 @@ import (
 //
 // This file has the rules. In package driver, restore_call.go has the leader's part up to the decision, and rebuild.go the rest.
 
-// rebuilt reports that the snapshot of a restore is on disk.
-type rebuilt struct{ proto.SnapshotMetadata }
+// Rebuilt reports that the snapshot of a restore is on disk.
+type Rebuilt struct{ proto.SnapshotMetadata }
 
 // resumption lets the leader that has installed a restore lead on, in the next history.
 type resumption struct {
@@ -31,7 +31,7 @@ type resumption struct {
 }
 
 // handleRebuilt installs the snapshot of a restore.
-func (c *Core) handleRebuilt(now time.Duration, e rebuilt) {
+func (c *Core) handleRebuilt(now time.Duration, e Rebuilt) {
 	if c.role == proto.Leader {
 		c.resumption = resumption{isDue: true, until: now + 2*c.settings.ElectionTimeout}
 	}
@@ -41,14 +41,17 @@ func (c *Core) handleRebuilt(now time.Duration, e rebuilt) {
 	_ = c.Install(now, e.SnapshotMetadata) // it fails the node itself
 }
 
+// ResumesLeading reports whether this node campaigns once the snapshot of a restore has replaced its log.
+func (c *Core) ResumesLeading() bool { return c.resumption.isDue }
+
 // resumeLeading campaigns as a successor would. The voters may still be quiet for a leader, but no leader has a
 // lease once a restore is decided.
 func (c *Core) resumeLeading(now time.Duration) {
-	if !c.resumption.isDue || c.isInstalling() {
+	if !c.resumption.isDue || c.IsInstalling() {
 		return
 	}
-	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.LastTerm() && c.mayLead() {
-		c.info("start election", "", "it has led the restore")
+	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.LastTerm() && c.MayLead() {
+		c.Info("start election", "", "it has led the restore")
 		c.becomeCandidate(now)
 		c.namedIn = c.currentTerm
 		c.askForVotes(proto.VoteRequest{Term: c.currentTerm, Transfer: true}, promise{c.candidacy, c.log.Last()})
@@ -84,8 +87,8 @@ func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
 	return first, string(first.Encode()) != string(c.configuration.Data)
 }
 
-// hasRestoredSnapshot reports whether the newest snapshot is that of a restore. It does not come from this node's
+// HasRestoredSnapshot reports whether the newest snapshot is that of a restore. It does not come from this node's
 // state machine, so it is good even if that differs.
-func (c *Core) hasRestoredSnapshot() bool {
+func (c *Core) HasRestoredSnapshot() bool {
 	return c.snapshot.Index > 0 && c.snapshot == c.configuration.Restore.To
 }

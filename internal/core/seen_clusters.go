@@ -15,7 +15,7 @@ type ClusterSeen struct {
 // recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of
 // them may still have its disk, the node founds no other cluster.
 func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
-	if !c.isNew() || !proto.IsValidID(peer) {
+	if !c.IsNew() || !proto.IsValidID(peer) {
 		return
 	}
 	for _, m := range append(slices.Clip(members), proto.Contact{ID: peer}) {
@@ -23,7 +23,7 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 		if _, isKnown := proto.FindDisk(c.learned.KnownMembers, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) &&
 			len(c.learned.KnownMembers) < proto.MaxContacts {
 			c.learned.KnownMembers = append(slices.Clip(c.learned.KnownMembers), m)
-			c.noteChange()
+			c.NoteChange()
 		}
 	}
 }
@@ -33,15 +33,15 @@ func (c *Core) forgetLearned() {
 	l := &c.learned
 	if l.KnownMembers != nil && c.configuration.Index > 0 {
 		l.KnownMembers = nil
-		c.noteChange()
+		c.NoteChange()
 	}
 	if l.IsAlone && c.namesOtherDisk() {
 		l.IsAlone = false
-		c.noteChange()
+		c.NoteChange()
 	}
-	if l.Invited != nil && c.isConfigurationFinal() &&
+	if l.Invited != nil && c.IsConfigurationFinal() &&
 		!slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
 		l.Invited = nil
-		c.noteChange()
+		c.NoteChange()
 	}
 }

@@ -12,9 +12,9 @@ import (
 // needs compacted entries, one chunk after another. The follower gathers the chunks in a file, and
 // the complete snapshot replaces its log. Files are read and written elsewhere, see [ImmediateEffects].
 
-// snapshotTransfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
+// Transfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
 // one chunk at a time, which is all the flow control there is.
-type snapshotTransfer struct {
+type Transfer struct {
 	peer    proto.NodeID // the other end
 	id      proto.EntryID
 	size    uint64 // 0 if not known yet
@@ -35,7 +35,7 @@ type snapshotTransfer struct {
 
 // sendSnapshot asks for the next chunk for a follower that lacks compacted entries, if it is in
 // contact.
-func (c *Core) sendSnapshot(now time.Duration, p *progress) {
+func (c *Core) sendSnapshot(now time.Duration, p *Progress) {
 	t := p.transfer
 	away := now >= p.contact+c.settings.ElectionTimeout
 	if t != nil && !t.busy && t.id != c.snapshot && (t.next == 0 || away && t.id.Index < c.log.Compacted().Index) {
@@ -55,12 +55,12 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 			return
 		}
 		p.awaitsTransfer = now >= p.retryAt
-		if !p.awaitsTransfer || c.transfers() >= c.conditions.MaxTransfers {
+		if !p.awaitsTransfer || c.Transfers() >= c.conditions.MaxTransfers {
 			return
 		}
-		t = &snapshotTransfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
+		t = &Transfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
 		p.transfer = t
-		c.info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next,
+		c.Info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next,
 			c.log.FirstKept(), t.id.Index)
 	}
 	if t.busy || now < max(c.due(p), p.retryAt) {
@@ -71,8 +71,8 @@ func (c *Core) sendSnapshot(now time.Duration, p *progress) {
 		proto.SnapshotRead{Peer: p.id, Term: c.currentTerm, ID: t.id, Offset: t.next, Bytes: max(1, c.settings.ChunkBytes>>p.slow)})
 }
 
-// transfers returns how many snapshots this node is sending.
-func (c *Core) transfers() (count int) {
+// Transfers returns how many snapshots this node is sending.
+func (c *Core) Transfers() (count int) {
 	for _, p := range c.peers {
 		count += int(proto.BoolToUint(p.transfer != nil))
 	}
@@ -86,17 +86,17 @@ type TransferAbandoned struct {
 }
 
 func (c *Core) handleTransferAbandoned(e TransferAbandoned) {
-	if p := c.peer(e.To); p != nil {
+	if p := c.Peer(e.To); p != nil {
 		c.endTransfer(p)
 		p.retryAt = e.RetryAt
 	}
 }
 
-// abandonRead makes a leader decide anew what a follower needs.
-func (c *Core) abandonRead(read Event) {
+// AbandonRead makes a leader decide anew what a follower needs.
+func (c *Core) AbandonRead(read Event) {
 	switch e := read.(type) {
 	case EntriesRead:
-		if p := c.peer(e.peer); p != nil && e.term == c.currentTerm {
+		if p := c.Peer(e.Peer); p != nil && e.Term == c.currentTerm {
 			p.reading = false
 		}
 	case ChunkRead:
@@ -107,7 +107,7 @@ func (c *Core) abandonRead(read Event) {
 }
 
 // endTransfer ends the transfer to a follower, if there is one.
-func (c *Core) endTransfer(p *progress) {
+func (c *Core) endTransfer(p *Progress) {
 	if p.transfer != nil {
 		p.transfer = nil
 		c.out.Closes = append(c.out.Closes, p.id)
@@ -116,8 +116,8 @@ func (c *Core) endTransfer(p *progress) {
 
 // transferTo returns the follower and the transfer that an event is about, or nil if the transfer
 // has ended.
-func (c *Core) transferTo(peer proto.NodeID, term proto.Term, id proto.EntryID) (*progress, *snapshotTransfer) {
-	p := c.peer(peer)
+func (c *Core) transferTo(peer proto.NodeID, term proto.Term, id proto.EntryID) (*Progress, *Transfer) {
+	p := c.Peer(peer)
 	if p == nil || term != c.currentTerm || p.transfer == nil || p.transfer.id != id {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 	case t == nil:
 		c.out.Closes = append(c.out.Closes, e.Peer)
 		return
-	case !c.lacksCompacted(p):
+	case !c.LacksCompacted(p):
 		c.endTransfer(p)
 		return
 	case e.Unopened:
@@ -143,12 +143,12 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 		c.endTransfer(p)
 		return
 	case e.Err != nil:
-		_ = c.fail(fmt.Errorf("raft: node %s cannot read its snapshot of entry %d: %w", c.settings.ID, e.ID.Index, e.Err))
+		_ = c.Fail(fmt.Errorf("raft: node %s cannot read its snapshot of entry %d: %w", c.settings.ID, e.ID.Index, e.Err))
 		return
 	}
 	t.size, t.lastError = e.Size, ""
 	message := &proto.InstallSnapshot{
-		Header: c.header(p.id, p.disk), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
+		Header: c.Header(p.id, p.disk), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
 		Transfer: e.Number, Size: e.Size, Offset: e.Offset, Data: e.Data,
 	}
 	t.sent, t.timeout = now, c.ackTimeout(p, len(e.Data))
@@ -158,11 +158,11 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 }
 
 // delayTransfer tries again, after a heartbeat interval, to read a chunk that could not be read.
-func (c *Core) delayTransfer(now time.Duration, p *progress, reason string) {
+func (c *Core) delayTransfer(now time.Duration, p *Progress, reason string) {
 	t := p.transfer
 	if t.lastError != reason {
 		t.lastError = reason
-		c.info("cannot send snapshot", p.id, "%s", reason)
+		c.Info("cannot send snapshot", p.id, "%s", reason)
 	}
 	t.busy = false
 	p.lastError = reason
@@ -205,8 +205,8 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 		c.acknowledged(now, p, response.Match)
 	}
 	switch {
-	case p.match >= t.id.Index || !c.lacksCompacted(p):
-		c.info("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
+	case p.match >= t.id.Index || !c.LacksCompacted(p):
+		c.Info("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
 		c.endTransfer(p)
 	case response.Next >= t.size:
 		t.next = 0 // the offset belongs to another snapshot
@@ -220,20 +220,20 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 const progressInterval = 10 * time.Second
 
 // noteProgress logs how far a transfer is, at most once in progressInterval.
-func (c *Core) noteProgress(now time.Duration, action string, t *snapshotTransfer) {
+func (c *Core) noteProgress(now time.Duration, action string, t *Transfer) {
 	if now < t.notedAt+progressInterval {
 		return
 	}
 	t.notedAt = now
-	c.info(action, t.peer, "%d of %d bytes of the snapshot of entry %d are there, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
+	c.Info(action, t.peer, "%d of %d bytes of the snapshot of entry %d are there, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
 }
 
 // rate returns the speed of a transfer in bytes per second.
-func (t *snapshotTransfer) rate(now time.Duration) int64 {
+func (t *Transfer) rate(now time.Duration) int64 {
 	return int64(float64(t.moved) / max(now-t.since, time.Millisecond).Seconds())
 }
 
-func (t *snapshotTransfer) status(now time.Duration) *proto.SnapshotTransfer {
+func (t *Transfer) Status(now time.Duration) *proto.SnapshotTransfer {
 	if t == nil {
 		return nil
 	}
@@ -260,13 +260,13 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replySnapshot(e, r.Size, c.commitIndex)
 		return
 	}
-	if c.mayForgetCluster() {
+	if c.MayForgetCluster() {
 		c.replySnapshot(e, r.Offset, 0) // leaves after the write, and asks for this chunk again
 		return
 	}
 	if c.transferOf(r) == nil {
-		c.incoming = &snapshotTransfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
-		c.info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.Last())
+		c.incoming = &Transfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
+		c.Info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.Last())
 	}
 	c.partial = r.LastIndex
 	c.out.Chunks = append(c.out.Chunks, e)
@@ -275,10 +275,10 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 // checkSnapshot stops the node if its committed entries rule out the last entry of a snapshot, which is
 // committed too (§3.6.3, State Machine Safety).
 func (c *Core) checkSnapshot(last proto.EntryID) error {
-	if committed, decided, compacted := c.entryOutcome(last); committed || !decided || compacted != nil {
+	if committed, decided, compacted := c.EntryOutcome(last); committed || !decided || compacted != nil {
 		return nil
 	}
-	return c.fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed",
+	return c.Fail(fmt.Errorf("raft: node %s: a snapshot of entry %d of term %d conflicts with the committed entries (commit index %d): a member lost data, or members of two clusters were mixed",
 		c.settings.ID, last.Index, last.Term, c.commitIndex))
 }
 
@@ -294,15 +294,15 @@ func (c *Core) endObsoleteTransfer() {
 	}
 }
 
-// discardPartial gives up an incomplete snapshot, if there is one.
-func (c *Core) discardPartial() {
+// DiscardPartial gives up an incomplete snapshot, if there is one.
+func (c *Core) DiscardPartial() {
 	if c.partial > 0 {
 		c.partial, c.incoming, c.out.DiscardPartial = 0, nil, true
 	}
 }
 
 // transferOf returns the transfer that a chunk belongs to, or nil if that has ended.
-func (c *Core) transferOf(r *proto.InstallSnapshot) *snapshotTransfer {
+func (c *Core) transferOf(r *proto.InstallSnapshot) *Transfer {
 	if t := c.incoming; t != nil && t.peer == r.From && t.id == (proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}) {
 		return t
 	}
@@ -331,7 +331,7 @@ func (c *Core) handleChunkStored(now time.Duration, e ChunkStored) {
 	case e.Err != nil:
 		if reason := proto.ErrorText(e.Err); t != nil && t.lastError != reason {
 			t.lastError = reason
-			c.info("cannot store snapshot", t.peer, "%s", reason)
+			c.Info("cannot store snapshot", t.peer, "%s", reason)
 		}
 		c.replyError(e.Chunk.Respond, fmt.Errorf("raft: node %s cannot store a snapshot: %w", c.settings.ID, e.Err))
 	case e.Complete == nil:
@@ -358,7 +358,7 @@ func (c *Core) handleChunkStored(now time.Duration, e ChunkStored) {
 // Until the replacement is durable this node takes part in no election: its log is neither the old
 // one nor the new one.
 func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
-	c.noteSessionsIn(len(s.Sessions) > 0)
+	c.NoteSessionsIn(len(s.Sessions) > 0)
 	if err := c.checkSnapshot(s.EntryID); err != nil {
 		return err
 	}
@@ -370,21 +370,21 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	}
 	configuration, err := proto.DecodeConfiguration(s.Configuration.Index, s.Configuration.Data)
 	if err != nil {
-		return c.fail(fmt.Errorf("raft: node %s: snapshot of entry %d: %w", c.settings.ID, s.Index, err))
+		return c.Fail(fmt.Errorf("raft: node %s: snapshot of entry %d: %w", c.settings.ID, s.Index, err))
 	}
 	if c.log.Matches(s.Index, s.Term) {
 		if !IsSameFounding(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
-			return c.fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
+			return c.Fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
 				proto.ErrWrongCluster, c.settings.ID, s.Index))
 		}
 		c.commitTo(s.Index)
 		return nil
 	}
 	if c.role == proto.Leader {
-		return c.fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data",
+		return c.Fail(fmt.Errorf("raft: node %s leads term %d without entry %d, which a snapshot covers: a member lost data",
 			c.settings.ID, c.currentTerm, s.Index))
 	}
-	c.info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
+	c.Info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
 	c.becomeFollower(now, c.currentTerm, c.leader)
 	if s.Term > c.currentTerm { // only at a start, if the term was not on disk yet
 		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
@@ -393,23 +393,23 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
 	c.putInForce(configuration)
 	c.commitIndex, c.earlier = s.Index, nil
-	c.installing = c.noteChange()
+	c.installing = c.NoteChange()
 	return nil
 }
 
-// isInstalling reports whether a snapshot is replacing the log.
-func (c *Core) isInstalling() bool { return c.installing > c.durableChange }
+// IsInstalling reports whether a snapshot is replacing the log.
+func (c *Core) IsInstalling() bool { return c.installing > c.durableChange }
 
-// snapshotTaken records the newest snapshot on this node's disk.
-func (c *Core) snapshotTaken(id proto.EntryID) {
+// SnapshotTaken records the newest snapshot on this node's disk.
+func (c *Core) SnapshotTaken(id proto.EntryID) {
 	if id.Index > c.snapshot.Index {
 		c.snapshot = id
 	}
 }
 
-// compactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
+// CompactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
 // not before keep.
-func (c *Core) compactLog(now time.Duration, upTo, keep proto.Index) {
+func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 	for _, p := range c.peers {
 		needs := p.match
 		if p.transfer != nil {
@@ -424,15 +424,15 @@ func (c *Core) compactLog(now time.Duration, upTo, keep proto.Index) {
 	}
 }
 
-// noteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.
-func (c *Core) noteCompactionWritten(index proto.Index) { c.log.NoteCompactionWritten(index) }
+// NoteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.
+func (c *Core) NoteCompactionWritten(index proto.Index) { c.log.NoteCompactionWritten(index) }
 
-// noteSessionsIn records whether a stored snapshot has sessions. It is called for each snapshot that this node
+// NoteSessionsIn records whether a stored snapshot has sessions. It is called for each snapshot that this node
 // writes, receives or finds at its start. So the record is saved no later than any compaction that relies on such
 // a snapshot.
-func (c *Core) noteSessionsIn(hasSessions bool) {
+func (c *Core) NoteSessionsIn(hasSessions bool) {
 	if hasSessions && c.settings.DurableMachine && !c.learned.KeepsSessions {
 		c.learned.KeepsSessions = true
-		c.noteChange()
+		c.NoteChange()
 	}
 }

@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// coreView is what other layers may know of a core. Nothing that it refers to ever changes.
-type coreView struct {
+// View is what other layers may know of a core. Nothing that it refers to ever changes.
+type View struct {
 	Role       proto.Role
 	Term       proto.Term
 	Leader     proto.NodeID // empty if unknown
@@ -28,23 +28,23 @@ type coreView struct {
 }
 
 // View returns what other layers may know of the core.
-func (c *Core) View() coreView {
-	return coreView{
+func (c *Core) View() View {
+	return View{
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
-		Header: c.header(c.leader, c.leaderDisk), Configuration: c.configuration, Reconfigured: c.reconfigured,
+		Header: c.Header(c.leader, c.leaderDisk), Configuration: c.configuration, Reconfigured: c.reconfigured,
 		First: c.log.FirstKept(), Last: c.log.Last(), Durable: c.log.Durable(), Commit: c.commitIndex,
 		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
 		KeepsSessions: c.learned.KeepsSessions,
 	}
 }
 
-// explainElection says why a node that does not lead has no leader, if so.
-func (c *Core) explainElection(now time.Duration, s *proto.Status) {
+// ExplainElection says why a node that does not lead has no leader, if so.
+func (c *Core) ExplainElection(now time.Duration, s *proto.Status) {
 	switch {
 	case c.role != proto.Follower:
 		s.Causes = append(s.Causes, proto.CauseNoLeader)
 		c.addBallots(s)
-	case c.leader == "" && c.mayLead():
+	case c.leader == "" && c.MayLead():
 		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from",
 			max(0, c.timer.deadline-now).Round(time.Millisecond))
 	case c.leader == "":
@@ -76,13 +76,13 @@ func (c *Core) addBallots(s *proto.Status) {
 	}
 }
 
-// status returns what a leader shows of a follower, without its trouble.
-func (p *progress) status(now time.Duration) proto.PeerStatus {
+// Status returns what a leader shows of a follower, without its trouble.
+func (p *Progress) Status(now time.Duration) proto.PeerStatus {
 	return proto.PeerStatus{
 		ID: p.id, Match: p.match, Next: p.next, Replicating: !p.probing, Inflight: len(p.inflight), InflightBytes: p.bytes,
-		LastContact: now - p.contact, RoundTrip: p.took, Snapshot: p.transfer.status(now),
+		LastContact: now - p.contact, RoundTrip: p.took, Snapshot: p.transfer.Status(now),
 	}
 }
 
-// trouble says what keeps messages from a follower, or returns "".
-func (p *progress) trouble() string { return cmp.Or(p.stuck, p.lastError) }
+// Trouble says what keeps messages from a follower, or returns "".
+func (p *Progress) Trouble() string { return cmp.Or(p.stuck, p.lastError) }

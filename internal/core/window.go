@@ -42,7 +42,7 @@ type opening struct {
 
 // openingFor returns how many bytes a follower may get next, and from when. Entries that must be read are paced, unless
 // commands wait for this follower.
-func (c *Core) openingFor(now time.Duration, p *progress) opening {
+func (c *Core) openingFor(now time.Duration, p *Progress) opening {
 	if p.otherDisk || p.reading || !c.windowHasRoom(p) {
 		return opening{from: Never}
 	}
@@ -60,20 +60,20 @@ func (c *Core) openingFor(now time.Duration, p *progress) opening {
 // opensAt returns when the follower may get anything but heartbeats.
 func (w *window) opensAt() time.Duration { return max(w.retryAt, w.limit.SendAt) }
 
-func (c *Core) batchBytes(p *progress) int {
+func (c *Core) batchBytes(p *Progress) int {
 	return min(c.settings.MaxBatchBytes>>(2*p.slow), cmp.Or(p.limit.BatchBytes, math.MaxInt))
 }
 
-func (c *Core) inflightBytes(p *progress) int {
+func (c *Core) inflightBytes(p *Progress) int {
 	return min(c.settings.MaxInflightBytes, cmp.Or(p.limit.Bytes, math.MaxInt))
 }
 
-// awaitsAck reports whether an AppendEntries is under way.
-func (w *window) awaitsAck() bool { return len(w.inflight) > 0 }
+// AwaitsAck reports whether an AppendEntries is under way.
+func (w *window) AwaitsAck() bool { return len(w.inflight) > 0 }
 
-// waited returns how long the oldest AppendEntries has been under way, or 0.
-func (w *window) waited(now time.Duration) time.Duration {
-	if !w.awaitsAck() {
+// Waited returns how long the oldest AppendEntries has been under way, or 0.
+func (w *window) Waited(now time.Duration) time.Duration {
+	if !w.AwaitsAck() {
 		return 0
 	}
 	return now - w.inflight[0].sent
@@ -96,7 +96,7 @@ func (w *window) removeUpTo(index proto.Index) {
 }
 
 // narrow halves the window until the follower has the log up to last.
-func (p *progress) narrow(last proto.Index) {
+func (p *Progress) narrow(last proto.Index) {
 	if p.match >= p.narrowUpTo {
 		p.narrowBytes = p.bytes
 	}
@@ -105,7 +105,7 @@ func (p *progress) narrow(last proto.Index) {
 
 // probe starts to probe the follower at next, but never at an entry that it has acknowledged. It
 // forgets what is in flight.
-func (p *progress) probe(next proto.Index) {
+func (p *Progress) probe(next proto.Index) {
 	p.probing = true
 	p.next = max(next, p.match+1)
 	p.inflight, p.bytes = nil, 0
@@ -115,7 +115,7 @@ func (p *progress) probe(next proto.Index) {
 // probeAgain probes a follower after messages to it were lost. If it was being probed, it is probed
 // at the same index again, because it may well have entries beyond match. Otherwise one lost
 // message after an election would make the leader send the whole log again.
-func (p *progress) probeAgain() {
+func (p *Progress) probeAgain() {
 	next := p.match + 1
 	if p.probing {
 		next = p.next
@@ -125,7 +125,7 @@ func (p *progress) probeAgain() {
 
 // due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
 // to a follower.
-func (c *Core) due(p *progress) time.Duration {
+func (c *Core) due(p *Progress) time.Duration {
 	if p.transfer != nil {
 		return p.transfer.pace.due(0, c.conditions.CatchUpRate)
 	}
@@ -134,8 +134,8 @@ func (c *Core) due(p *progress) time.Duration {
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In
 // that case a slow follower delays no commit.
-func (c *Core) majorityIsAhead(now time.Duration, follower *progress) bool {
-	matched := c.quorumValue(uint64(c.log.Durable()), func(p *progress) uint64 {
+func (c *Core) majorityIsAhead(now time.Duration, follower *Progress) bool {
+	matched := c.QuorumValue(uint64(c.log.Durable()), func(p *Progress) uint64 {
 		if p != follower && now < p.contact+c.settings.ElectionTimeout {
 			return uint64(p.match)
 		}
@@ -145,7 +145,7 @@ func (c *Core) majorityIsAhead(now time.Duration, follower *progress) bool {
 }
 
 // windowHasRoom reports whether one more message may be sent to a follower.
-func (c *Core) windowHasRoom(p *progress) bool {
+func (c *Core) windowHasRoom(p *Progress) bool {
 	if len(p.inflight) == 0 {
 		return true
 	}
@@ -158,7 +158,7 @@ func (c *Core) windowHasRoom(p *progress) bool {
 // handleAppendLost probes a follower after messages to it were lost. It waits for a heartbeat
 // interval first, so that an unreachable peer costs one attempt in each.
 func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
-	p := c.peer(e.To)
+	p := c.Peer(e.To)
 	if p == nil || e.Term != c.currentTerm {
 		return
 	}
@@ -175,7 +175,7 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 // handleAppendUnsent takes back the messages from e.Prev on, because the stream to the follower had
 // no room for them. Earlier messages are in the stream and stay in the window.
 func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
-	p := c.peer(e.To)
+	p := c.Peer(e.To)
 	if p == nil || e.Term != c.currentTerm {
 		return
 	}
@@ -196,7 +196,7 @@ func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 // If a reachable follower exceeds it, the leader assumes that its link is half as fast. It makes batches a quarter
 // as large and chunks of snapshots half as large, up to maxSlow times. A stream may also be stuck instead of slow,
 // so small messages never wait for much longer.
-func (c *Core) ackTimeout(p *progress, bytes int) time.Duration {
+func (c *Core) ackTimeout(p *Progress, bytes int) time.Duration {
 	const slowLink = 512 << 10 // bytes per second
 	return 2*c.settings.ElectionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
 }
@@ -205,7 +205,7 @@ const maxSlow = 6
 
 // noteFastAck assumes that a follower's link is faster again if it acknowledges in less than an eighth of its
 // timeout.
-func (c *Core) noteFastAck(now time.Duration, p *progress, match proto.Index) {
+func (c *Core) noteFastAck(now time.Duration, p *Progress, match proto.Index) {
 	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
 		return
 	}
@@ -228,7 +228,7 @@ func (c *Core) checkStreams(now time.Duration) {
 			logged := p.stuck != "" // do not log it again until the follower acknowledges something
 			p.stuck = fmt.Sprintf("entries up to %d were not acknowledged for %v", first.last, waits)
 			if !logged {
-				c.info("probe follower", p.id, "%s", p.stuck)
+				c.Info("probe follower", p.id, "%s", p.stuck)
 			}
 			p.probeAgain()
 			if now < p.contact+c.settings.ElectionTimeout {
@@ -243,7 +243,7 @@ func (c *Core) checkStreams(now time.Duration) {
 type EntriesDeclined struct{ By proto.NodeID }
 
 func (c *Core) handleEntriesDeclined(e EntriesDeclined) {
-	if p := c.peer(e.By); p != nil {
+	if p := c.Peer(e.By); p != nil {
 		p.probe(p.match + 1)
 	}
 }

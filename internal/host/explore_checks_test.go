@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -80,7 +81,7 @@ type promises struct {
 	last, snapshot proto.Index
 }
 
-func promisesOf(d core.Probe) promises {
+func promisesOf(d driver.Probe) promises {
 	return promises{d.Settings().Incarnation, d.Term(), d.VotedFor(), d.Last(), d.Snapshot()}
 }
 
@@ -264,7 +265,7 @@ func (j *judge) checkLeader(m *machine, t termOf) {
 	j.history += hash(2, t.founding, uint64(t.term), uint64(only(m.id)))
 }
 
-func (j *judge) checkCommitted(m *machine, d core.Probe) {
+func (j *judge) checkCommitted(m *machine, d driver.Probe) {
 	founding := d.ConfigurationAt(d.Commit()).Founding
 	if !j.foundings[founding] {
 		if len(j.foundings) > 0 {

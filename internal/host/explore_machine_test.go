@@ -6,6 +6,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
@@ -153,9 +154,9 @@ func (m *machine) endRun(err error) {
 	m.run = nil
 }
 
-func (m *machine) driver() (core.Probe, bool) {
+func (m *machine) driver() (driver.Probe, bool) {
 	if m.run == nil {
-		return core.Probe{}, false
+		return driver.Probe{}, false
 	}
 	return m.run.replica.Probe().Driver(), true
 }
@@ -292,9 +293,9 @@ func (r *run) Log(line core.LogLine, _ error) {
 	}
 }
 
-func (r *run) Save(batch proto.SaveBatch) { r.tenant.BeginSave(batch, r.replica.Saved) }
-func (r *run) Apply(task core.ApplyTask)  { r.jobs = append(r.jobs, func() { r.replica.Apply(task) }) }
-func (r *run) Run(j replica.Job)          { r.jobs = append(r.jobs, func() { r.replica.Post(j.Do()) }) }
+func (r *run) Save(batch proto.SaveBatch)  { r.tenant.BeginSave(batch, r.replica.Saved) }
+func (r *run) Apply(task driver.ApplyTask) { r.jobs = append(r.jobs, func() { r.replica.Apply(task) }) }
+func (r *run) Run(j replica.Job)           { r.jobs = append(r.jobs, func() { r.replica.Post(j.Do()) }) }
 
 func (r *run) CloseStream(peer proto.NodeID)             { delete(r.appends, peer) }
 func (r *run) UpdatePeers(peers map[proto.NodeID]string) { r.tenant.UpdatePeers(peers) }

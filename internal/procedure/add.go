@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -57,7 +57,7 @@ func (p *addMember) plan(m *StepContext) Action {
 	switch {
 	case !s.IsMember():
 		p.state = addProposing
-		e := core.ChangeRequested{
+		e := driver.ChangeRequested{
 			Changes:      []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
 			MayAwaitDisk: p.member.Role == proto.Learner,
 		}
@@ -71,7 +71,7 @@ func (p *addMember) plan(m *StepContext) Action {
 		return p.proposeUpdate(m, s.Member, s.Intent.WithoutRemoval())
 	case s.Role == p.member.Role:
 		p.state = addCheckingDisk
-		return observe(id, core.DiskKnown)
+		return observe(id, driver.DiskKnown)
 	}
 	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
 	if p.ownsIntent = s.Intent.Role != proto.Voter; p.ownsIntent {
@@ -83,7 +83,7 @@ func (p *addMember) plan(m *StepContext) Action {
 }
 
 func (p *addMember) proposeUpdate(m *StepContext, member proto.Member, next proto.Intent) Action {
-	e := core.UpdateChange(member, next)
+	e := driver.UpdateChange(member, next)
 	p.state, e.Expected = addUpdatingIntent, m.Configuration.Index
 	return m.change(e)
 }
@@ -108,7 +108,7 @@ func (p *addMember) afterChange(m *StepContext) Action {
 
 func (p *addMember) await() Action {
 	p.state = addAwaitingPromotion
-	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
+	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: proto.Voter})
 }
 
 // afterWait never returns ErrNotAccepted, because the intent is in the log.
@@ -128,5 +128,5 @@ func (p *addMember) afterWait(m *StepContext) Action {
 func (p *addMember) withdraw(m *StepContext) Action {
 	p.state, p.withdrawal = addWithdrawing, m.Ended
 	m.IsLasting, m.Alarm = true, m.Now+10*m.ElectionTimeout
-	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.proposedAfter})
+	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: proto.Voter, Withdrawal: m.Ended, StatedAfter: p.proposedAfter})
 }

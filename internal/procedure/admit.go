@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -49,7 +50,7 @@ func (p *admitMember) removalError(m *StepContext) error {
 	if s, err := m.committedSlot(p.joiner.Member.ID); err != nil || s.ID != "" {
 		return cmp.Or(err, proto.ErrChangeInProgress)
 	}
-	return core.RemovedError(p.joiner.Member.ID)
+	return driver.RemovedError(p.joiner.Member.ID)
 }
 
 func (p *admitMember) next(m *StepContext) Action {
@@ -118,7 +119,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	}
 	mayBeRemoved := m.Configuration.LastRemoval > j.Generation
 	if err == nil && s.ID == "" && (j.Generation > 0 && mayBeRemoved || j.KeepsRole) {
-		err = core.RemovedError(j.Member.ID)
+		err = driver.RemovedError(j.Member.ID)
 	}
 	if err != nil {
 		return fail(err)
@@ -142,7 +143,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	switch refusal := m.refuseIfStale(p.request, j.Member.ID); {
 	case isGranted && (s.IsMember() && s.Disk == j.Disk || s.IsVacant && s.Intent.Disk == j.Disk):
 		p.state = admitEnsuring
-		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(core.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
+		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(driver.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
 		return p.stepDelegate(m)
 	case refusal != nil:
 		return refusal

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -70,7 +71,7 @@ func (p *rejoin) afterRemoval(m *StepContext, err error) Action {
 	j := p.joining
 	switch {
 	case !m.Join:
-		m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
+		m.emit(driver.NodeFailed{Err: fmt.Errorf("%w: %s; to have it added again, start it with Join", proto.ErrRemoved, proto.ErrorText(err))})
 		return fail(err)
 	case len(m.Peers) > 0:
 		j.request = newJoinCluster(m.Settings).request

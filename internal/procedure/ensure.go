@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -87,9 +88,9 @@ func (p *ensureMember) next(m *StepContext) Action {
 		return p.plan(m)
 	case ensureWatchingOldAddress:
 		p.isAtAddress = true
-		return p.askForDisk(ensureAskingNewAddress, core.ForFirstAnswer)
+		return p.askForDisk(ensureAskingNewAddress, driver.ForFirstAnswer)
 	case ensureWatchingOldDisk:
-		return p.askForDisk(ensureAskingNewDisk, core.ForDisk)
+		return p.askForDisk(ensureAskingNewDisk, driver.ForDisk)
 	case ensureAskingNewAddress, ensureAskingNewDisk:
 		return p.afterDisk(m)
 	case ensureUpdating:
@@ -151,9 +152,9 @@ func (p *ensureMember) slot(m *StepContext) (proto.Slot, error) {
 	switch {
 	case err != nil:
 	case s.ID == "" && (isLater || p.original.ID != ""):
-		err = core.RemovedError(id)
+		err = driver.RemovedError(id)
 	case isLater && p.member.Role == proto.Voter && s.Intent.Role == proto.Learner:
-		err = core.DemotedError(id)
+		err = driver.DemotedError(id)
 	case p.known == nil && p.consent != nil && s.Generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)
 	case p.known != nil && (s.Generation != p.known.Generation || !proto.EqualMembers(s.Member, p.known.Member)):
@@ -175,9 +176,9 @@ func (p *ensureMember) plan(m *StepContext) Action {
 	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
 	switch other, _ := p.otherAddress(m); {
 	case !s.IsMember() && other != "" && p.state != ensureLocating:
-		return p.askForDisk(ensureLocating, core.ForDisk)
+		return p.askForDisk(ensureLocating, driver.ForDisk)
 	case !s.IsMember():
-		e := core.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
+		e := driver.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
 		p.state, e.Expected = ensureAdding, m.Configuration.Index
 		return m.change(e)
 	case p.consent != nil && proto.DisksDiffer(s.Disk, p.consent.disk):
@@ -191,15 +192,15 @@ func (p *ensureMember) plan(m *StepContext) Action {
 
 func (p *ensureMember) watch(state ensureState) Action {
 	p.state = state
-	return observe(p.member.ID, core.DiskSilent)
+	return observe(p.member.ID, driver.DiskSilent)
 }
 
-func (p *ensureMember) askForDisk(state ensureState, purpose core.DiskQueryPurpose) Action {
+func (p *ensureMember) askForDisk(state ensureState, purpose driver.DiskQueryPurpose) Action {
 	p.state = state
 	member := proto.MergeMember(p.original.Member, p.member)
 	member.ID = p.member.ID // a newcomer has no slot
-	return AskDriver{Event: func(done core.Done) core.Event {
-		return core.DiskRequested{Member: member, Purpose: purpose, Done: done}
+	return AskDriver{Event: func(done driver.Done) core.Event {
+		return driver.DiskRequested{Member: member, Purpose: purpose, Done: done}
 	}}
 }
 
@@ -242,22 +243,22 @@ func (p *ensureMember) update(m *StepContext) Action {
 }
 
 func (p *ensureMember) proposeUpdate(m *StepContext, state ensureState, member proto.Member, next proto.Intent) Action {
-	e := core.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
+	e := driver.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeUpdate, Member: member}}}
 	if next != (proto.Intent{}) {
-		e = core.UpdateChange(member, next)
+		e = driver.UpdateChange(member, next)
 	}
 	p.state, e.Expected = state, m.Configuration.Index
 	return m.change(e)
 }
 
-// check finds out whether the member counts. entry is that of [core.ObservationRequested].
+// check finds out whether the member counts. entry is that of [driver.ObservationRequested].
 func (p *ensureMember) check(m *StepContext, entry proto.Index) Action {
 	if p.member.ID == m.Self.ID {
 		return Finish{}
 	}
 	p.state = ensureCheckingDisk
-	return AskDriver{Event: func(done core.Done) core.Event {
-		return core.ObservationRequested{ID: p.member.ID, Goal: core.DiskKnown, Entry: entry, Done: done}
+	return AskDriver{Event: func(done driver.Done) core.Event {
+		return driver.ObservationRequested{ID: p.member.ID, Goal: driver.DiskKnown, Entry: entry, Done: done}
 	}}
 }
 
@@ -283,7 +284,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 		next.Role = proto.Learner
 	}
 	p.state = ensureVacating
-	return m.change(core.ChangeRequested{
+	return m.change(driver.ChangeRequested{
 		Expected: m.Configuration.Index, Changes: []proto.MemberChange{{Kind: proto.ChangeVacate, Member: vacancy}},
 		Intents: map[proto.NodeID]proto.Intent{s.ID: next},
 	})
@@ -292,5 +293,5 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 func (p *ensureMember) await(m *StepContext) Action {
 	p.state = ensureAwaitingRole
 	role := cmp.Or(p.member.Role, m.Configuration.Slot(p.member.ID).Intended().Role, proto.Voter)
-	return awaitIntent(core.IntentAwaited{ID: p.member.ID, Role: role})
+	return awaitIntent(driver.IntentAwaited{ID: p.member.ID, Role: role})
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -115,7 +115,7 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 	if p.state = forwardAwaitingApply; p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}
-	return awaitRead(&core.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: p.result.Index}, Forwarded: true})
+	return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: p.result.Index}, Forwarded: true})
 }
 
 // CommandError assigns the error of a forwarded command to one of the two classes. If the leader

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -161,7 +162,7 @@ func (p *foundCluster) check(m *StepContext) error {
 
 func (p *foundCluster) call(m *StepContext) Action {
 	to, call := p.attempt.next()
-	m.emit(core.FoundersNamed{Members: append(slices.Clip(p.members), to)})
+	m.emit(driver.FoundersNamed{Members: append(slices.Clip(p.members), to)})
 	p.asked, p.mayHaveDone = to.ID, p.mayHaveDone || call.Step == proto.FoundCommit
 	return m.askFounder(to.ID, call)
 }

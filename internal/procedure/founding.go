@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -28,7 +29,7 @@ type founders struct {
 }
 
 func newFounders(s *Settings) founders {
-	f := founders{others: core.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
+	f := founders{others: driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
 	if len(f.others) < len(s.Peers) {
 		f.first = core.Bootstrap(s.Self.ID, s.Cluster, s.Group, s.Peers, 0)
 	}
@@ -50,7 +51,7 @@ func (f *founders) next(contacts []proto.NodeID) proto.NodeID {
 // record returns an error if the two cannot found a cluster together.
 func (f *founders) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
 	contact := proto.Contact{ID: id, Incarnation: response.Disk}
-	if f.listening = core.Without(f.listening, id); !response.HasListened {
+	if f.listening = driver.Without(f.listening, id); !response.HasListened {
 		f.listening = append(f.listening, id)
 	}
 	switch h := f.first.HardState; {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -67,7 +67,7 @@ func (p *grantRepair) Step(m *StepContext) Action {
 		if p.basis = m.Configuration.Index; s.IsVacant {
 			return p.Step(m)
 		}
-		return observe(id, core.QuorumWithout)
+		return observe(id, driver.QuorumWithout)
 	case grantCheckingFiles:
 		m.Alarm = m.Now + 4*m.ElectionTimeout
 		return CheckFiles{10 * m.ElectionTimeout}
@@ -80,7 +80,7 @@ func (p *grantRepair) Step(m *StepContext) Action {
 func (p *grantRepair) grant(m *StepContext) Action {
 	s := m.Committed.Slot(p.request.From)
 	if s.ID == "" {
-		return fail(core.RemovedError(p.request.From))
+		return fail(driver.RemovedError(p.request.From))
 	}
 	return Finish{Result: proto.Result{Response: proto.NewTicket(m.Header.Fingerprint, m.Committed, s.Intended()).Marshal()}}
 }
@@ -101,7 +101,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	case p.request.Incarnation > 0 && proto.DisksDiffer(s.Disk, p.request.Incarnation):
 		err = fmt.Errorf("%w: the cluster knows %s with another disk than the one that asks", proto.ErrOtherDisk, id)
 	case m.WithholdsState:
-		m.emit(core.ConsentWithheld{})
+		m.emit(driver.ConsentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", proto.ErrNotAccepted)
 	case p.state != grantStart && s.Generation != p.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)
@@ -112,7 +112,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 // proposeConsent appends a new entry even if the member has the consent already. A promotion needs an answer of
 // the old disk after that entry, so none can rest on what the member said before it asked.
 func (p *grantRepair) proposeConsent(m *StepContext, s proto.Slot) Action {
-	e := core.ConsentToRepair(s)
+	e := driver.ConsentToRepair(s)
 	e.Expected = p.basis
 	return m.change(e)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -119,7 +120,7 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 	for _, member := range m.Configuration.Members {
 		ids = append(ids, member.ID)
 	}
-	return core.Without(core.Without(append(ids, m.NewLeader), ""), m.Self.ID)
+	return driver.Without(driver.Without(append(ids, m.NewLeader), ""), m.Self.ID)
 }
 
 // ask asks a peer to admit this node. The leader continues even if the call times out.
@@ -139,9 +140,9 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	var response proto.JoinResponse
 	_, err := m.answer(peer)
 	if errors.Is(err, proto.ErrWrongCluster) {
-		m.emit(core.JoinAsked{Peer: peer, Err: err})
+		m.emit(driver.JoinAsked{Peer: peer, Err: err})
 	} else {
-		m.emit(core.JoinAsked{Peer: peer, Err: m.Result.Err})
+		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err})
 	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
@@ -158,7 +159,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		if m.MayHaveLostDisk && m.Configuration.Index == 0 { // it goes on waiting to be added
 			m.setBlockedReason("")
 		} else if !p.request.IsReturning { // its log may lack the removal
-			m.emit(core.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
+			m.emit(driver.NodeFailed{Err: fmt.Errorf("%w: %s", proto.ErrRemoved, proto.ErrorText(err))})
 		}
 		return fail(err)
 	}
@@ -173,7 +174,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		return p.goOnFounding(m, peer)
 	}
 	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) && m.Now >= p.warnAt {
-		p.warnAt = m.Now + core.LogInterval
+		p.warnAt = m.Now + driver.LogInterval
 		m.warn("ask to join again", peer, proto.ErrorText(err))
 	}
 	return p.rest(m, m.ElectionTimeout)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -28,7 +29,7 @@ func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
 		if i := slices.IndexFunc(c.Changes, func(change proto.MemberChange) bool { return change.Kind >= proto.ChangeVacate }); i >= 0 {
 			return fail(fmt.Errorf("%w: unknown kind of change %d", proto.ErrInvalidChange, c.Changes[i].Kind))
 		}
-		return m.change(core.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
+		return m.change(driver.ChangeRequested{Expected: c.Expected, Changes: c.Changes})
 	}}
 }
 
@@ -129,7 +130,7 @@ func (p *confirmRead) Step(m *StepContext) Action {
 		return m.pause(m.HeartbeatInterval)
 	default:
 		p.isReading = true
-		return awaitRead(&core.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}})
+		return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -58,8 +59,8 @@ type StepContext struct {
 	Ended error
 
 	// Zero between two disks.
-	core.View
-	core.MembershipView
+	driver.View
+	driver.MembershipView
 
 	LeaderContacts  []LeaderContact // between two disks: the last call from each cluster since the step before
 	MayBeCalledSoon bool            // between two disks: sleeping groups of other hosts have yet to call this host
@@ -109,7 +110,7 @@ type (
 	}
 	// AskDriver passes an event to the driver, and waits for its result.
 	AskDriver struct {
-		Event     func(core.Done) core.Event
+		Event     func(driver.Done) core.Event
 		Cancel    core.Event // for the driver, if the action is abandoned; may be nil
 		IsAChange bool       // so its outcome is unknown if it is abandoned
 	}
@@ -191,11 +192,11 @@ func (m *StepContext) committedSlot(id proto.NodeID) (proto.Slot, error) {
 }
 
 // change asks the driver for a change of the members.
-func (m *StepContext) change(e core.ChangeRequested) Action {
+func (m *StepContext) change(e driver.ChangeRequested) Action {
 	if err := m.checkAddresses(e.Changes); err != nil {
 		return fail(err)
 	}
-	return AskDriver{Event: func(done core.Done) core.Event { e.Done = done; return e }, Cancel: core.ChangeCancelled{Changes: e.Changes}, IsAChange: true}
+	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return e }, Cancel: driver.ChangeCancelled{Changes: e.Changes}, IsAChange: true}
 }
 
 // checkAddresses returns an error if some member could not be dialed after the changes.
@@ -221,22 +222,22 @@ func (m *StepContext) checkAddresses(changes []proto.MemberChange) error {
 	return nil
 }
 
-func observe(id proto.NodeID, goal core.ObservationGoal) Action {
-	return AskDriver{Event: func(done core.Done) core.Event {
-		return core.ObservationRequested{ID: id, Goal: goal, Done: done}
+func observe(id proto.NodeID, goal driver.ObservationGoal) Action {
+	return AskDriver{Event: func(done driver.Done) core.Event {
+		return driver.ObservationRequested{ID: id, Goal: goal, Done: done}
 	}}
 }
 
-func awaitIntent(e core.IntentAwaited) Action {
-	return AskDriver{Event: func(done core.Done) core.Event { e.Done = done; return &e }, Cancel: core.IntentWaitCancelled{Wait: &e}}
+func awaitIntent(e driver.IntentAwaited) Action {
+	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return &e }, Cancel: driver.IntentWaitCancelled{Wait: &e}}
 }
 
-func awaitRead(w *core.ReadWait) Action {
-	return AskDriver{Event: func(done core.Done) core.Event { w.Done = done; return w }, Cancel: core.ReadCancelled{Wait: w}}
+func awaitRead(w *driver.ReadWait) Action {
+	return AskDriver{Event: func(done driver.Done) core.Event { w.Done = done; return w }, Cancel: driver.ReadCancelled{Wait: w}}
 }
 
 func transferTo(id proto.NodeID) Action {
-	return AskDriver{Event: func(done core.Done) core.Event { return core.TransferRequested{To: id, Done: done} }}
+	return AskDriver{Event: func(done driver.Done) core.Event { return driver.TransferRequested{To: id, Done: done} }}
 }
 
 // isMismatch reports whether a change was refused because it expected an earlier configuration.

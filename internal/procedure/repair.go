@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -62,7 +63,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 	err := m.Result.Err
 	if p.state == requestAskingLeader {
 		_, err = m.ticket(p.leader)
-		m.emit(core.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
+		m.emit(driver.RepairAsked{IsUnderWay: err == nil && m.Damage != nil})
 	}
 	switch {
 	case m.Ended != nil || m.Damage == nil: // compaction has removed the file meanwhile
@@ -74,7 +75,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 		p.state = requestCheckingMovable
 		return CheckMovable{}
 	case p.state == requestAskingLeader:
-		m.emit(core.NodeFailed{Err: m.Damage})
+		m.emit(driver.NodeFailed{Err: m.Damage})
 		return Finish{}
 	case m.Role == proto.Leader && p.state == requestCheckingMovable:
 		return p.handOver(m)
@@ -82,7 +83,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 		return p.pause(m, errors.New("no leader is known"))
 	default:
 		p.state, p.leader = requestAskingLeader, m.Leader
-		m.emit(core.RepairAsked{IsUnderWay: true})
+		m.emit(driver.RepairAsked{IsUnderWay: true})
 		return AskPeer{Request: &proto.ForwardRequest{Header: m.Header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout}
 	}
 }
@@ -90,7 +91,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 // handOver leaves the choice to the driver, which prefers voters without damage. Even the only other voter
 // takes over if there is a third member, whose repair may need a leader with a good copy.
 func (p *RequestRepair) handOver(m *StepContext) Action {
-	if len(core.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
+	if len(driver.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
 		return p.pause(m, errors.New("the other voters are no majority"))
 	}
 	p.state = requestTransferring
@@ -152,7 +153,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
 	case p.attempts == 10:
-		m.emit(core.ReadDamaged{Read: p.Read, IsFinal: true})
+		m.emit(driver.ReadDamaged{Read: p.Read, IsFinal: true})
 		return Finish{}
 	default:
 		p.state, p.attempts = resignPausing, p.attempts+1

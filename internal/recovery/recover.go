@@ -76,7 +76,7 @@ func recoverStorage(storage store.Storage, member proto.Member, draw func() uint
 		return Survivor{}, err
 	}
 	fingerprint := drawFingerprint(draw)
-	if snapshot := c.LastSnapshot(); snapshot != (proto.EntryID{}) {
+	if snapshot := c.Snapshot(); snapshot != (proto.EntryID{}) {
 		if err := store.SnapshotsOf(storage).CopyFor(fingerprint, snapshot); err != nil {
 			return Survivor{}, err
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -38,12 +39,12 @@ type applier struct {
 
 	unsynced *unsyncedRestore // nil: none
 
-	mu      sync.Mutex        // guards waiting, which a node that stops claims too
-	waiting []core.WaitingRun // callers of the present task that are not answered yet, in order
+	mu      sync.Mutex          // guards waiting, which a node that stops claims too
+	waiting []driver.WaitingRun // callers of the present task that are not answered yet, in order
 
-	answered  atomic.Uint64     // the last entry whose proposer was answered; the loop learns it later
-	answering bool              // callbacks of proposers are running, not the state machine
-	claimed   []core.WaitingRun // callers that are still to be answered
+	answered  atomic.Uint64       // the last entry whose proposer was answered; the loop learns it later
+	answering bool                // callbacks of proposers are running, not the state machine
+	claimed   []driver.WaitingRun // callers that are still to be answered
 
 	size     int // of the next chunk, in commands
 	commands []Command
@@ -54,7 +55,7 @@ type applier struct {
 // reporter receives the events of an applier.
 type reporter interface {
 	Post(core.Event)
-	postApplied(core.EntriesApplied)
+	postApplied(driver.EntriesApplied)
 }
 
 func newApplier(machine MachineFuncs, sessions *session.Table, storage store.Storage, readBytes int,
@@ -79,24 +80,24 @@ const (
 )
 
 // accept takes over the callers of a task, before the task is run.
-func (a *applier) accept(task *core.ApplyTask) {
+func (a *applier) accept(task *driver.ApplyTask) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.waiting = task.Waiting
 }
 
 // claim removes the waits for entries up to an index, and returns them. The caller must end them.
-func (a *applier) claim(index proto.Index) []core.WaitingRun {
+func (a *applier) claim(index proto.Index) []driver.WaitingRun {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return core.ClaimWaiting(&a.waiting, index)
+	return driver.ClaimWaiting(&a.waiting, index)
 }
 
 // claimAll is claim for a task that is not finished.
-func (a *applier) claimAll() []core.WaitingRun { return a.claim(math.MaxUint64) }
+func (a *applier) claimAll() []driver.WaitingRun { return a.claim(math.MaxUint64) }
 
 // run carries out a task.
-func (a *applier) run(task *core.ApplyTask) error {
+func (a *applier) run(task *driver.ApplyTask) error {
 	switch {
 	case task.Restore != proto.EntryID{}:
 		return a.restore(task.Restore, task.Replaces)
@@ -111,7 +112,7 @@ func (a *applier) run(task *core.ApplyTask) error {
 
 // applyAll applies entries. It reads those that are not in memory piece by piece, and stops if a
 // snapshot has replaced them meanwhile.
-func (a *applier) applyAll(task *core.ApplyTask) error {
+func (a *applier) applyAll(task *driver.ApplyTask) error {
 	a.commands, a.steps = a.commands[:0], a.steps[:0]
 	a.size = 1
 	if a.machine.ApplyBatch != nil {
@@ -120,7 +121,7 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 	for next := task.First; next <= task.Last; {
 		entries, err := a.entries(task, next)
 		if errors.Is(err, proto.ErrCompacted) {
-			a.replica.Post(core.EntriesCompacted{Waiting: a.claimAll()})
+			a.replica.Post(driver.EntriesCompacted{Waiting: a.claimAll()})
 			return nil
 		}
 		if err != nil {
@@ -133,13 +134,13 @@ func (a *applier) applyAll(task *core.ApplyTask) error {
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
 		a.syncFirstCommands()
-		a.replica.postApplied(core.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
+		a.replica.postApplied(driver.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil
 }
 
 // entries returns entries of a task, from first on.
-func (a *applier) entries(task *core.ApplyTask, first proto.Index) (proto.Entries, error) {
+func (a *applier) entries(task *driver.ApplyTask, first proto.Index) (proto.Entries, error) {
 	if task.Entries.First() > 0 {
 		return task.Entries, nil
 	}
@@ -176,7 +177,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 		}
 		now := a.now()
 		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
-			a.replica.postApplied(core.EntriesApplied{Index: entry.Index})
+			a.replica.postApplied(driver.EntriesApplied{Index: entry.Index})
 			reported = now
 		}
 		if took := now - start; took < SlowChunk {
@@ -286,7 +287,7 @@ func (a *applier) endClaimed() {
 	for ; len(a.claimed) > 0; a.claimed = a.claimed[1:] {
 		for w := &a.claimed[0]; len(w.Proposals) > 0; {
 			index, p := w.First, w.Proposals[0]
-			w.Proposals[0] = core.Proposal{} // the array may live on, and must not keep what the callback holds
+			w.Proposals[0] = driver.Proposal{} // the array may live on, and must not keep what the callback holds
 			w.First, w.Proposals = w.First+1, w.Proposals[1:]
 			for len(steps) > 0 && steps[0].Index < index {
 				steps = steps[1:]
@@ -307,7 +308,7 @@ func (a *applier) endClaimed() {
 			}
 			p.Caller.Complete(proto.Result{Index: index, Term: w.Term, Response: results[0].Response, Value: results[0].Value}, err)
 		}
-		a.claimed[0] = core.WaitingRun{} // the driver's queue shares the array
+		a.claimed[0] = driver.WaitingRun{} // the driver's queue shares the array
 	}
 	a.claimed = nil
 }
@@ -326,7 +327,7 @@ func (a *applier) lastGathered() (last proto.Index) {
 // capture has the state machine capture its state, return its checksum, or only make it durable. That is not
 // enough once there has been a session, because only snapshots hold the sessions, and the log is
 // not compacted without them.
-func (a *applier) capture(task *core.CaptureTask) (err error) {
+func (a *applier) capture(task *driver.CaptureTask) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack())
@@ -336,19 +337,19 @@ func (a *applier) capture(task *core.CaptureTask) (err error) {
 		task.Metadata.Sessions = a.sessions.Encode()
 	} else if a.machine.Checksum != nil {
 		sum, err := a.machine.Checksum()
-		a.replica.Post(core.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
+		a.replica.Post(driver.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
 	}
 	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
 		index, err := a.sync()
-		a.replica.Post(core.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
+		a.replica.Post(driver.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
 		return nil
 	}
 	if a.unsynced != nil && !task.ForChecksum { // with sessions no other Sync would ever end the record of a restore
 		_, _ = a.sync()
 	}
 	view, err := a.captureView()
-	a.replica.Post(core.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
+	a.replica.Post(driver.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
 	return nil
 }
 
@@ -366,7 +367,7 @@ func (a *applier) captureView() (proto.SnapshotView, error) {
 
 // ApplyAlone carries out one task with an applier that belongs to no replica. It returns the events
 // for the driver. The tests of package core use it.
-func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *core.ApplyTask) ([]core.Event, error) {
+func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Storage, task *driver.ApplyTask) ([]core.Event, error) {
 	var events eventList
 	now := func() time.Duration { return 0 }
 	a := newApplier(machine, sessions, storage, 100, now, &events)
@@ -378,5 +379,5 @@ func ApplyAlone(machine MachineFuncs, sessions *session.Table, storage store.Sto
 // eventList is a reporter that collects.
 type eventList []core.Event
 
-func (l *eventList) Post(event core.Event)             { *l = append(*l, event) }
-func (l *eventList) postApplied(e core.EntriesApplied) { l.Post(&e) }
+func (l *eventList) Post(event core.Event)               { *l = append(*l, event) }
+func (l *eventList) postApplied(e driver.EntriesApplied) { l.Post(&e) }

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/backup"
 )
@@ -47,7 +47,7 @@ func (j *BackupJob) End(_ proto.Index, err error) {
 
 // BeginBackup has the state written to a target, unless the replica has stopped. Any goroutine may call it.
 func (r *Replica) BeginBackup(target proto.BackupTarget) error {
-	return r.request(core.BackupRequested{Target: target})
+	return r.request(driver.BackupRequested{Target: target})
 }
 
 // CopyBackup writes a backup as its state arrives. It blocks, and any goroutine may call it.

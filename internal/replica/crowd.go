@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 )
 
 // crowdLasts is how long a replica counts as crowded after a turn that served several commands or reads.
@@ -15,7 +15,7 @@ type crowd struct {
 	isPresent bool // at the last turn
 }
 
-func (c *crowd) observe(now time.Duration, w *core.Work) {
+func (c *crowd) observe(now time.Duration, w *driver.Work) {
 	if task := w.Apply; w.Readers > 1 || task != nil && task.Last > task.First {
 		c.until = now + crowdLasts
 	}

@@ -4,21 +4,22 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // deferral lets events wait in the inbox for the next turn, instead of causing one.
 type deferral struct {
-	allowed    core.Deferrable // by the last turn
-	ack        core.ReadyAck   // likewise
+	allowed    driver.Deferrable // by the last turn
+	ack        core.ReadyAck     // likewise
 	isAckTaken bool
 
 	savedAt, appliedAt time.Duration // when deferred results came, for the metrics; 0: none did
 }
 
 // allowDeferring says which events need not wake the loop, until the next dequeue.
-func (q *Inbox) allowDeferring(allowed core.Deferrable) {
-	if allowed == (core.Deferrable{}) {
+func (q *Inbox) allowDeferring(allowed driver.Deferrable) {
+	if allowed == (driver.Deferrable{}) {
 		return
 	}
 	q.mu.Lock()
@@ -62,7 +63,7 @@ func (q *Inbox) endDeferring() (ended deferral) {
 }
 
 // report tells the driver what was done in its place.
-func (d deferral) report(to *core.Driver) {
+func (d deferral) report(to *driver.Driver) {
 	if d.isAckTaken {
 		to.NoteAckTaken()
 	}
@@ -76,7 +77,7 @@ func (d *deferral) defers(event core.Event, clock scheduler) bool {
 			d.savedAt = clock.Now()
 			return true
 		}
-	case *core.EntriesApplied:
+	case *driver.EntriesApplied:
 		if d.allowed.Applied && e.Done {
 			d.appliedAt = clock.Now()
 			return true

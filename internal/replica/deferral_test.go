@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/meter"
 )
@@ -129,10 +129,10 @@ func TestEventsWakeTheLoopBehindOneThatWaits(t *testing.T) {
 }
 
 func TestCrowdEndsSomeTimeAfterTheLastBatch(t *testing.T) {
-	for _, w := range []core.Work{{Readers: 2}, {Apply: &core.ApplyTask{First: 1, Last: 2}}} {
+	for _, w := range []driver.Work{{Readers: 2}, {Apply: &driver.ApplyTask{First: 1, Last: 2}}} {
 		var c crowd
 		c.observe(0, &w)
-		lone := core.Work{Readers: 1, Apply: &core.ApplyTask{First: 3, Last: 3}}
+		lone := driver.Work{Readers: 1, Apply: &driver.ApplyTask{First: 3, Last: 3}}
 		c.observe(crowdLasts-1, &lone)
 		require.True(t, c.isPresent)
 		c.observe(crowdLasts, &lone)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
@@ -13,12 +14,12 @@ import (
 // These aliases let an Env use the types of package core without importing it.
 type (
 	CoreSettings   = core.Settings
-	DriverSettings = core.DriverSettings
+	DriverSettings = driver.Settings
 	Request        = core.Request
-	ApplyTask      = core.ApplyTask
+	ApplyTask      = driver.ApplyTask
 	LogLine        = core.LogLine
-	Caller         = core.Caller
-	Tuning         = core.Tuning
+	Caller         = driver.Caller
+	Tuning         = driver.Tuning
 )
 
 // Env is all that a [Replica] knows of the world. A Node implements it with goroutines, and a
@@ -49,7 +50,7 @@ type Env interface {
 	// Save makes a batch durable, and then calls [Replica.Saved]. One is under way at a time.
 	Save(proto.SaveBatch)
 	// Apply calls [Replica.Apply]. One task is under way at a time.
-	Apply(core.ApplyTask)
+	Apply(driver.ApplyTask)
 	// Run does a job, and posts its result. Any goroutine may call it.
 	Run(Job)
 
@@ -149,7 +150,7 @@ func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
 
 // AddressInUse reports that the replica's host reaches a peer at another address than the replica has chosen.
 func (r *Replica) AddressInUse(peer proto.NodeID, address string) {
-	r.Post(core.AddressInUse{ID: peer, Address: address})
+	r.Post(driver.AddressInUse{ID: peer, Address: address})
 }
 
 // LeaderEnded reports that the process of a term's leader has ended.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -24,7 +25,7 @@ type manualEnv struct {
 
 	sent    []core.Request
 	saving  *proto.SaveBatch
-	task    *core.ApplyTask
+	task    *driver.ApplyTask
 	jobs    []Job
 	actions []string // of the log
 }
@@ -53,7 +54,7 @@ func (e *manualEnv) WatchLeader(proto.Term, proto.NodeID, uint64) {}
 
 func (e *manualEnv) Save(batch proto.SaveBatch) { e.saving = &batch }
 
-func (e *manualEnv) Apply(task core.ApplyTask) { e.task = &task }
+func (e *manualEnv) Apply(task driver.ApplyTask) { e.task = &task }
 
 func (e *manualEnv) Run(j Job) { e.jobs = append(e.jobs, j) }
 
@@ -79,7 +80,7 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	settings := Settings{
 		Core: core.Settings{ID: "a", Address: "a:1", Repairs: true, HeartbeatInterval: heartbeat,
 			ElectionTimeout: timeout},
-		Driver:     core.DriverSettings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
+		Driver:     driver.Settings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
 		Procedures: procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
 		Founders:   peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
 	}
@@ -97,7 +98,7 @@ func newManualReplica(t testing.TB) (*Replica, *manualEnv) {
 }
 
 // executeNow hands out work that a test has made, as a turn would.
-func (r *Replica) executeNow(w core.Work) error {
+func (r *Replica) executeNow(w driver.Work) error {
 	v := r.driver.View()
 	return r.execute(&w, &v)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -37,7 +38,7 @@ type eventQueue struct {
 	events    []core.Event
 	requests  []core.RequestReceived
 	responses []core.ResponseReceived
-	applied   []core.EntriesApplied
+	applied   []driver.EntriesApplied
 }
 
 // reusable is the memory of what was dequeued. The inbox fills it again after the next dequeue.
@@ -140,8 +141,8 @@ type dequeued struct {
 }
 
 // advance passes the events and the batches to the driver.
-func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
-	commands := make([]*core.CommandBatch, 0, 8) // on the stack, unless there are more
+func (in *dequeued) advance(d *driver.Driver, now time.Duration) driver.Work {
+	commands := make([]*driver.CommandBatch, 0, 8) // on the stack, unless there are more
 	for _, b := range in.batches {
 		commands = append(commands, &b.CommandBatch)
 	}
@@ -155,7 +156,7 @@ func (in *dequeued) advance(d *core.Driver, now time.Duration) core.Work {
 
 // hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must
 // then continue at once, because nothing else wakes it.
-func (in *dequeued) hasMoreFor(d *core.Driver) bool {
+func (in *dequeued) hasMoreFor(d *driver.Driver) bool {
 	return in.hasProposals && d.ProposalRoom() > 0 && in.nextBytes <= d.DiskRoom() || in.hasReads && d.WantsReads()
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/meter"
 	"github.com/raft/raft/internal/store"
@@ -17,7 +18,7 @@ import (
 // Meters are the counters behind raft.Metrics, which documents what they mean. Any goroutine may read them.
 //
 // To add a metric, add a field here, list it for [Meters.Add], and count it in the method of [turnMeter] that sees its cause. If no turn
-// shows the cause, count it in the core and pass the count on in [core.View]. CONTRIBUTING.md has all steps.
+// shows the cause, count it in the core and pass the count on in [driver.View]. CONTRIBUTING.md has all steps.
 type Meters struct {
 	Stages meter.Stages // how long commands take on a leader, by stage
 
@@ -61,7 +62,7 @@ type turnMeter struct {
 
 // observe counts one turn. in is what the driver got, w is the work that it returned, and v is its state
 // afterwards.
-func (o *turnMeter) observe(now time.Duration, in *dequeued, w *core.Work, v *core.View, files store.LogFiles) {
+func (o *turnMeter) observe(now time.Duration, in *dequeued, w *driver.Work, v *driver.View, files store.LogFiles) {
 	o.observeDeferred(&in.deferral, v)
 	o.observeEvents(v, in.events)
 	o.observeLeader(now, v)
@@ -88,7 +89,7 @@ func (o *turnMeter) observeRate(now time.Duration) {
 }
 
 // observeLog records when the first entry of the log has come.
-func (o *turnMeter) observeLog(now time.Duration, v *core.View) {
+func (o *turnMeter) observeLog(now time.Duration, v *driver.View) {
 	var oldestAt int64
 	if at, ok := o.ages.Oldest(now, uint64(v.First), uint64(v.Last)); ok {
 		oldestAt = int64(at) + 1
@@ -97,7 +98,7 @@ func (o *turnMeter) observeLog(now time.Duration, v *core.View) {
 }
 
 // observeDeferred ends the times of a write and of a task whose results have waited for this turn.
-func (o *turnMeter) observeDeferred(d *deferral, v *core.View) {
+func (o *turnMeter) observeDeferred(d *deferral, v *driver.View) {
 	if d.savedAt > 0 {
 		o.saving.End(d.savedAt)
 		o.Stages.Advance(d.savedAt, uint64(v.Durable), 0, 0)
@@ -109,10 +110,10 @@ func (o *turnMeter) observeDeferred(d *deferral, v *core.View) {
 }
 
 // observeEvents counts the driver's input: reads, failed requests and chunks of snapshots.
-func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
+func (o *turnMeter) observeEvents(v *driver.View, events []core.Event) {
 	for _, event := range events {
 		switch e := event.(type) {
-		case *core.ReadWait:
+		case *driver.ReadWait:
 			o.Reads[min(e.Options.Level, proto.ReadLocal)].Add(uint64(max(1, 1+e.Others)))
 		case *core.ResponseReceived:
 			if e.Err != nil {
@@ -129,7 +130,7 @@ func (o *turnMeter) observeEvents(v *core.View, events []core.Event) {
 }
 
 // countError counts a failed request, and forgets nodes that are no members.
-func (o *turnMeter) countError(v *core.View, peer proto.NodeID) {
+func (o *turnMeter) countError(v *driver.View, peer proto.NodeID) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.addErrors(peer, 1)
@@ -140,7 +141,7 @@ func (o *turnMeter) countError(v *core.View, peer proto.NodeID) {
 }
 
 // observeLeader counts changes of the driver's state: elections and new leaders.
-func (o *turnMeter) observeLeader(now time.Duration, v *core.View) {
+func (o *turnMeter) observeLeader(now time.Duration, v *driver.View) {
 	switch {
 	case o.campaign == v.Term && v.Role == proto.Leader:
 		o.Won.Add(1)
@@ -167,7 +168,7 @@ func (o *turnMeter) observeLeader(now time.Duration, v *core.View) {
 }
 
 // observeWork counts the driver's output: writes, snapshots, tasks of the applier, and the outcomes of proposals.
-func (o *turnMeter) observeWork(now time.Duration, v *core.View, w *core.Work) {
+func (o *turnMeter) observeWork(now time.Duration, v *driver.View, w *driver.Work) {
 	if w.Save != nil {
 		o.saving.Begin(now, &o.Sync)
 		o.Written.Add(uint64(w.Save.Entries.Size()))

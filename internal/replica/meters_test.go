@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -15,11 +16,11 @@ import (
 // time of its arrival, and the turns in which it is appended, written, committed and applied.
 func meteredBatch(t testing.TB, commands int) func() {
 	r, _ := newManualReplica(t)
-	v, b := r.driver.View(), &batch{CommandBatch: core.CommandBatch{Proposals: make([]core.Proposal, commands)}}
-	task := &core.ApplyTask{First: 1, Last: proto.Index(commands), Waiting: []core.WaitingRun{{Proposals: b.Proposals}}}
+	v, b := r.driver.View(), &batch{CommandBatch: driver.CommandBatch{Proposals: make([]driver.Proposal, commands)}}
+	task := &driver.ApplyTask{First: 1, Last: proto.Index(commands), Waiting: []driver.WaitingRun{{Proposals: b.Proposals}}}
 	var proposing, answer dequeued
 	proposing.batches, answer.events = []*batch{b}, []core.Event{&core.ResponseReceived{}}
-	saving, applying, nothing := core.Work{Save: new(proto.SaveBatch)}, core.Work{Apply: task}, core.Work{}
+	saving, applying, nothing := driver.Work{Save: new(proto.SaveBatch)}, driver.Work{Apply: task}, driver.Work{}
 	epoch := time.Now()
 	return func() {
 		b.arrived, b.Appended.Index = time.Since(epoch), v.Applied+1

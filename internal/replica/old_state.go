@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -43,7 +44,7 @@ func (m MachineFuncs) Concealed() MachineFuncs {
 
 // NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
 // such a task only as a member of a group that has elected a leader. A founder writes entry 1 by itself.
-func NeedsState(task *core.ApplyTask) bool {
+func NeedsState(task *driver.ApplyTask) bool {
 	return task.Last > core.FoundingIndex || task.Restore != proto.EntryID{} || task.Trial != nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/wire"
 )
@@ -26,13 +26,13 @@ type proposalQueue struct {
 
 // batch is a run of proposals that gathers in the inbox.
 type batch struct {
-	core.CommandBatch
+	driver.CommandBatch
 	cancelled int           // bytes of cancelled proposals
 	large     bool          // it holds one large command, and no others are added
 	arrived   time.Duration // when the first proposal did
 	head      *Waiter       // of its last party
 
-	only [1]core.Proposal // the array of Proposals, if only one is expected
+	only [1]driver.Proposal // the array of Proposals, if only one is expected
 
 	dequeued bool // the loop has it; guarded by the inbox's mu
 	// first and term publish Appended to callers that cancel.
@@ -74,7 +74,7 @@ func (q *Inbox) Queued() int {
 const LargeCommand = 128 << 10
 
 // Enqueue leaves a command for the loop if there is room.
-func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c core.Caller) error {
+func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) error {
 	if len(command) >= LargeCommand {
 		if err := q.reserveRoom(ProposalSize(len(command))); err != nil {
 			return err
@@ -122,7 +122,7 @@ func (q *Inbox) addPending(size int) {
 }
 
 // EnqueueReserved leaves a command for the loop whose room is reserved.
-func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Caller) error {
+func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c driver.Caller) error {
 	var alone *batch
 	if len(command) >= LargeCommand {
 		alone = &batch{arrived: q.scheduler.Now(), large: true}
@@ -145,10 +145,10 @@ func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c core.Cal
 }
 
 // ProposalSize returns what a command of commandBytes counts in the queue.
-func ProposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + core.ProposalBytes }
+func ProposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + driver.ProposalBytes }
 
 // EnqueueWait is like Enqueue, but waits in line for room.
-func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c core.Caller) error {
+func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c driver.Caller) error {
 	if err := q.Enqueue(kind, command, c); err != proto.ErrOverloaded {
 		return err
 	}
@@ -224,14 +224,14 @@ func (q *Inbox) grantRoom() {
 }
 
 // add encodes a command into the last batch. Called with mu held.
-func (q *Inbox) add(kind proto.EntryKind, command []byte, c core.Caller) {
+func (q *Inbox) add(kind proto.EntryKind, command []byte, c driver.Caller) {
 	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
 	b.add(kind, command, c)
 	q.gather(len(q.batches) == 1 && len(b.Proposals) == 1)
 }
 
 // termOf returns the term to which a caller's command is bound, or 0.
-func termOf(c core.Caller) proto.Term {
+func termOf(c driver.Caller) proto.Term {
 	if w, ok := c.(*Waiter); ok {
 		return w.Term
 	}
@@ -239,12 +239,12 @@ func termOf(c core.Caller) proto.Term {
 }
 
 // add encodes a command into the batch.
-func (b *batch) add(kind proto.EntryKind, command []byte, c core.Caller) {
+func (b *batch) add(kind proto.EntryKind, command []byte, c driver.Caller) {
 	if w, ok := c.(*Waiter); ok {
 		b.seat(w)
 	}
 	b.Body = proto.AppendEntry(b.Body, kind, command)
-	b.Proposals = append(b.Proposals, core.Proposal{End: len(b.Body), Caller: c})
+	b.Proposals = append(b.Proposals, driver.Proposal{End: len(b.Body), Caller: c})
 }
 
 // What a batch may allocate for commands that do not come: places for their proposals, and unused
@@ -277,7 +277,7 @@ func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	b.Term = term
 	b.Body = make([]byte, 0, max(size, min(room, q.maxBatchBytes)/size*size))
 	if b.Proposals = b.only[:0]; places > 1 {
-		b.Proposals = make([]core.Proposal, 0, min(places, maxPreallocatedProposals))
+		b.Proposals = make([]driver.Proposal, 0, min(places, maxPreallocatedProposals))
 	}
 	q.batches = append(q.batches, b)
 	return b
@@ -345,7 +345,7 @@ func (b *batch) compact() {
 		return
 	}
 	var body []byte
-	var kept []core.Proposal
+	var kept []driver.Proposal
 	start := 0
 	for _, p := range b.Proposals {
 		if p.Caller != nil {

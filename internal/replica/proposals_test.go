@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
@@ -27,8 +27,8 @@ func TestQueueCountsWhatACommandCosts(t *testing.T) {
 	for n < bound && q.Enqueue(proto.EntryCommand, nil, ignoreOutcome) == nil {
 		n++
 	}
-	require.LessOrEqual(t, n, bound/core.ProposalBytes)
-	require.Greater(t, n, bound/core.ProposalBytes*9/10)
+	require.LessOrEqual(t, n, bound/driver.ProposalBytes)
+	require.Greater(t, n, bound/driver.ProposalBytes*9/10)
 }
 
 // A batch of large commands allocates little more than the commands that fit into it.
@@ -98,7 +98,7 @@ func TestSmallCommandsBesideLargeOnes(t *testing.T) {
 	}
 	allocated := 0
 	for _, b := range q.batches {
-		allocated += cap(b.Body) + cap(b.Proposals)*int(unsafe.Sizeof(core.Proposal{}))
+		allocated += cap(b.Body) + cap(b.Proposals)*int(unsafe.Sizeof(driver.Proposal{}))
 	}
 	require.Less(t, allocated, q.pending*11/10)
 }

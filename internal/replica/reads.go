@@ -4,13 +4,14 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // ReadGroup is a group of readers of one level that wait for the same event. The loop handles it as
 // one read.
 type ReadGroup struct {
-	core.ReadWait
+	driver.ReadWait
 	Woken chan struct{} // closed when the read has ended or is slow
 	Ended chan struct{} // set before Woken is closed: nil if the read has ended, otherwise closed when it ends
 	Index proto.Index   // set before the read ends, like Err
@@ -63,7 +64,7 @@ func (g *ReadGroup) markNotified() bool {
 
 // readQueue holds reads that gather for the next round or question.
 type readQueue struct {
-	reads      []*core.ReadWait
+	reads      []*driver.ReadWait
 	cancelled  int        // how many of them are cancelled
 	groups     readGroups // those among them that more readers may join
 	willNotify bool       // the loop will end these reads soon, or notify their readers that they are slow
@@ -71,7 +72,7 @@ type readQueue struct {
 
 // enqueueRead leaves a read for the loop, together with those that the next round or question will
 // confirm. If the read may need neither, it goes with the events.
-func (q *Inbox) enqueueRead(w *core.ReadWait) error {
+func (q *Inbox) enqueueRead(w *driver.ReadWait) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -83,8 +84,8 @@ func (q *Inbox) enqueueRead(w *core.ReadWait) error {
 			q.scheduler.Wake()
 		}
 		return nil
-	case len(q.reads) >= core.MaxReads:
-		return core.ErrTooManyReads
+	case len(q.reads) >= driver.MaxReads:
+		return driver.ErrTooManyReads
 	default:
 		q.gatherRead(w)
 		return nil
@@ -92,7 +93,7 @@ func (q *Inbox) enqueueRead(w *core.ReadWait) error {
 }
 
 // gatherRead adds a read to those that gather. Called with mu held.
-func (q *Inbox) gatherRead(w *core.ReadWait) {
+func (q *Inbox) gatherRead(w *driver.ReadWait) {
 	if q.reads = append(q.reads, w); len(q.reads) == 1 {
 		q.scheduler.Wake()
 	}
@@ -113,8 +114,8 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 		q.groups[level] = g
 		q.gatherRead(&g.ReadWait)
 	}
-	if g.members >= core.MaxReads {
-		return nil, false, core.ErrTooManyReads
+	if g.members >= driver.MaxReads {
+		return nil, false, driver.ErrTooManyReads
 	}
 	g.members++
 	return g, !g.notified, nil
@@ -123,7 +124,7 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 // LeaveGroup ends the wait of one reader of a group, wherever the group is.
 func (q *Inbox) LeaveGroup(g *ReadGroup) {
 	if !q.cancelGroupRead(g) {
-		q.post(core.ReadCancelled{Wait: &g.ReadWait})
+		q.post(driver.ReadCancelled{Wait: &g.ReadWait})
 	}
 }
 
@@ -156,14 +157,14 @@ func (q *Inbox) notifyReaders() {
 }
 
 // leaveRead ends the wait for a read, wherever the read is.
-func (q *Inbox) leaveRead(w *core.ReadWait) {
+func (q *Inbox) leaveRead(w *driver.ReadWait) {
 	if !q.cancelRead(w) {
-		q.post(core.ReadCancelled{Wait: w})
+		q.post(driver.ReadCancelled{Wait: w})
 	}
 }
 
 // cancelRead cancels a read in the queue. It reports false if the loop has the read.
-func (q *Inbox) cancelRead(w *core.ReadWait) bool {
+func (q *Inbox) cancelRead(w *driver.ReadWait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.Dequeued {
@@ -171,7 +172,7 @@ func (q *Inbox) cancelRead(w *core.ReadWait) bool {
 	}
 	w.Cancelled = true
 	if q.cancelled++; 2*q.cancelled > len(q.reads) { // many may be cancelled at the same moment
-		q.reads = slices.DeleteFunc(q.reads, func(w *core.ReadWait) bool { return w.Cancelled })
+		q.reads = slices.DeleteFunc(q.reads, func(w *driver.ReadWait) bool { return w.Cancelled })
 		q.cancelled = 0
 	}
 	return true

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -13,8 +14,8 @@ import (
 // the queue.
 func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
-	read := func(o proto.ReadOptions) *core.ReadWait {
-		w := &core.ReadWait{Options: o}
+	read := func(o proto.ReadOptions) *driver.ReadWait {
+		w := &driver.ReadWait{Options: o}
 		require.NoError(t, q.enqueueRead(w))
 		return w
 	}
@@ -32,11 +33,11 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	require.Equal(t, []core.Event{second}, in.events)
 	require.False(t, in.hasReads)
 
-	var all []*core.ReadWait
-	for range core.MaxReads {
+	var all []*driver.ReadWait
+	for range driver.MaxReads {
 		all = append(all, read(proto.ReadOptions{}))
 	}
-	require.ErrorIs(t, q.enqueueRead(new(core.ReadWait)), proto.ErrOverloaded)
+	require.ErrorIs(t, q.enqueueRead(new(driver.ReadWait)), proto.ErrOverloaded)
 	for _, w := range all {
 		require.True(t, q.cancelRead(w))
 	}
@@ -44,7 +45,7 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 	left := read(proto.ReadOptions{})
 	stopped := q.close(proto.ErrStopped)
 	require.Equal(t, []core.Event{left}, stopped.events)
-	require.ErrorIs(t, q.enqueueRead(new(core.ReadWait)), proto.ErrStopped)
+	require.ErrorIs(t, q.enqueueRead(new(driver.ReadWait)), proto.ErrStopped)
 }
 
 // Readers of one level form a group, which is one read for the loop. They can skip watching their ctx only if the
@@ -94,7 +95,7 @@ func TestR3ReadersOfAGroup(t *testing.T) {
 	require.Nil(t, third.Ended, "the read ended before it was slow")
 	require.Equal(t, proto.Index(9), third.Index)
 
-	for range core.MaxReads - 1 {
+	for range driver.MaxReads - 1 {
 		join(proto.ReadLinearizable, true)
 	}
 	_, _, err := q.JoinRead(proto.ReadLinearizable)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -42,7 +43,7 @@ func (r *Replica) beginMaintenance() {
 }
 
 // renewClusterRecord writes the cluster record once the founding is committed, and whenever it changes.
-func (r *Replica) renewClusterRecord(v *core.View) {
+func (r *Replica) renewClusterRecord(v *driver.View) {
 	c, last := r.core, r.recording
 	if v.Commit <= core.FoundingIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
 		return
@@ -77,9 +78,9 @@ func (r *Replica) ScrubSnapshots(pace vfs.Pace) error { return r.snapshots.Scrub
 func (r *Replica) ReportFinding(err error) {
 	switch {
 	case store.IsDamage(err):
-		r.Post(core.ScrubDone{Damage: err})
+		r.Post(driver.ScrubDone{Damage: err})
 	case err == nil || store.IsOfOlderSnapshot(err):
-		r.Post(core.ScrubDone{})
+		r.Post(driver.ScrubDone{})
 	}
 }
 
@@ -94,7 +95,7 @@ func (r *Replica) checkOwnCopy(ctx context.Context, maxAge time.Duration) error 
 // readResult returns the event for a read for a follower.
 func readResult(read core.Event, err error) core.Event {
 	if store.IsDamage(err) {
-		return core.ReadDamaged{Read: read}
+		return driver.ReadDamaged{Read: read}
 	}
 	return read
 }
@@ -124,7 +125,7 @@ func (r *Replica) noteLeaderContact(c procedure.LeaderContact) {
 	others := slices.DeleteFunc(r.leaderContacts, func(was procedure.LeaderContact) bool {
 		return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding
 	})
-	r.leaderContacts = append(others[max(0, len(others)-core.MaxQueuedChanges):], c)
+	r.leaderContacts = append(others[max(0, len(others)-driver.MaxQueuedChanges):], c)
 }
 
 func (r *Replica) directoryJobKind() JobKind {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -52,7 +53,7 @@ type Replica struct {
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
-	shortfall     atomic.Pointer[core.Shortfall] // nil: none
+	shortfall     atomic.Pointer[driver.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
@@ -75,7 +76,7 @@ type Replica struct {
 // Settings are the parts of Config that a replica needs.
 type Settings struct {
 	Core       core.Settings // without the fingerprint and the incarnation, which the storage has
-	Driver     core.DriverSettings
+	Driver     driver.Settings
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
@@ -86,7 +87,7 @@ type Settings struct {
 	Epoch           time.Time // when the clock of the env was 0, for Status
 	Budgets         *Budgets  // nil without a host
 
-	// LogCeiling is set with Budgets. It returns [core.Allowance.LogCeiling].
+	// LogCeiling is set with Budgets. It returns [driver.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
@@ -111,7 +112,7 @@ type diskState struct {
 	files     store.LogFiles
 	snapshots *store.Snapshots // those of the storage, which may be busy when it is asked again
 	core      *core.Core
-	driver    *core.Driver
+	driver    *driver.Driver
 	applier   *applier
 	receiving receiving
 
@@ -158,7 +159,7 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 func (r *Replica) ID() proto.NodeID { return r.settings.Core.ID }
 
 // View returns what the driver of the last start knows.
-func (r *Replica) View() core.View { return r.driver.View() }
+func (r *Replica) View() driver.View { return r.driver.View() }
 
 // Post leaves an event for the next turn. If the replica has stopped, it refuses the event. It
 // ignores nil. Any goroutine may call it.
@@ -189,9 +190,9 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	}
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
-	var shortfall *core.Shortfall
-	if found := r.driver.Shortfall(now); found != (core.Shortfall{}) {
-		shortfall = new(core.Shortfall)
+	var shortfall *driver.Shortfall
+	if found := r.driver.Shortfall(now); found != (driver.Shortfall{}) {
+		shortfall = new(driver.Shortfall)
 		*shortfall = found
 	}
 	r.shortfall.Store(shortfall)
@@ -199,11 +200,11 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 }
 
 // Shortfall returns what the last call of Status has found. Any goroutine may call it.
-func (r *Replica) Shortfall() core.Shortfall {
+func (r *Replica) Shortfall() driver.Shortfall {
 	if s := r.shortfall.Load(); s != nil {
 		return *s
 	}
-	return core.Shortfall{}
+	return driver.Shortfall{}
 }
 
 // HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier disk. Any goroutine may call it.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -25,24 +26,24 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 
 // TakeSnapshot has a snapshot taken, and passes its last index to done.
 func (r *Replica) TakeSnapshot(done func(proto.Index, error)) {
-	r.await(core.SnapshotRequested{Done: done}, done)
+	r.await(driver.SnapshotRequested{Done: done}, done)
 }
 
 // HandOver transfers leadership before the replica stops, if another voter can take over.
 func (r *Replica) HandOver(done func(proto.Index, error)) {
-	r.await(core.LeaveRequested{Done: done}, done)
+	r.await(driver.LeaveRequested{Done: done}, done)
 }
 
 // Resolve finds out whether an entry is committed. done gets 0 if it never will be.
 func (r *Replica) Resolve(id proto.EntryID, done func(proto.Index, error)) (cancel func()) {
-	wait := &core.Resolution{EntryID: id, Done: done}
-	r.await(core.ResolveRequested{Resolution: wait}, done)
-	return func() { r.Post(core.ResolveCancelled{Resolution: wait}) }
+	wait := &driver.Resolution{EntryID: id, Done: done}
+	r.await(driver.ResolveRequested{Resolution: wait}, done)
+	return func() { r.Post(driver.ResolveCancelled{Resolution: wait}) }
 }
 
 // ReadAlone begins a read whose options keep it from sharing a group.
 func (r *Replica) ReadAlone(options proto.ReadOptions, done func(proto.Index, error)) (cancel func()) {
-	wait := &core.ReadWait{Options: options, Done: done}
+	wait := &driver.ReadWait{Options: options, Done: done}
 	if err := r.Inbox.enqueueRead(wait); err != nil {
 		done(0, err)
 		return func() {}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -38,7 +38,7 @@ func (r *Replica) saveState() error {
 	if err := r.applier.capture(task); err != nil {
 		return err
 	}
-	captured := events[0].(core.StateCaptured)
+	captured := events[0].(driver.StateCaptured)
 	if captured.Err != nil {
 		return captured.Err
 	}

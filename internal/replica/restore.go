@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -16,7 +17,7 @@ import (
 // CheckRestore passes an error to done unless a restore could begin now. Once cancel is called, done is called
 // soon, as with Restore. Any goroutine may call it.
 func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause error)) {
-	return r.beginRestore(&core.RestoreCall{Done: done})
+	return r.beginRestore(&driver.RestoreCall{Done: done})
 }
 
 // Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
@@ -44,20 +45,20 @@ func (r stagedReader) Read(p []byte) (int, error) {
 
 // Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.
 func (r *Replica) Restore(state *store.StagedState, last proto.Index, done func(proto.Index, error)) (cancel func(cause error)) {
-	return r.beginRestore(&core.RestoreCall{Done: done, Source: state, Last: last, Size: state.Size})
+	return r.beginRestore(&driver.RestoreCall{Done: done, Source: state, Last: last, Size: state.Size})
 }
 
-func (r *Replica) beginRestore(call *core.RestoreCall) (cancel func(error)) {
+func (r *Replica) beginRestore(call *driver.RestoreCall) (cancel func(error)) {
 	r.await(call, call.Done)
-	return func(cause error) { r.Post(core.RestoreCancelled{Call: call, Cause: cause}) }
+	return func(cause error) { r.Post(driver.RestoreCancelled{Call: call, Cause: cause}) }
 }
 
 // executeRestoreWork hands out the work of a restore.
-func (r *Replica) executeRestoreWork(w *core.Work) {
+func (r *Replica) executeRestoreWork(w *driver.Work) {
 	if call := w.Piece; call != nil {
 		r.env.Run(Job{JobRead, func() core.Event {
 			data, isLast, err := call.Source.NextPiece(r.settings.Core.ChunkBytes)
-			return core.PieceRead{Call: call, Data: data, IsLast: isLast, Err: err}
+			return driver.PieceRead{Call: call, Data: data, IsLast: isLast, Err: err}
 		}})
 	}
 	if job := w.Rebuild; job != nil {
@@ -67,7 +68,7 @@ func (r *Replica) executeRestoreWork(w *core.Work) {
 
 // piecesView is the state in the pieces of a log.
 type piecesView struct {
-	core.RebuildJob
+	driver.RebuildJob
 	storage   store.Storage
 	readBytes int
 	replica   reporter
@@ -83,7 +84,7 @@ func (v piecesView) WriteTo(ctx context.Context, w io.Writer) error {
 		if err != nil {
 			err = fmt.Errorf("entries %d to %d of the log cannot be read for the backup in them: %w", next, v.Last, err)
 			if !errors.Is(err, proto.ErrCompacted) { // otherwise a leader's snapshot was faster
-				v.replica.Post(core.NodeFailed{Err: fmt.Errorf("raft: %w", err)})
+				v.replica.Post(driver.NodeFailed{Err: fmt.Errorf("raft: %w", err)})
 			}
 			return err
 		}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -86,7 +86,7 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 // has applied. It takes the table of a snapshot and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.
-func recoverSessions(storage store.Storage, d *core.Driver) (*session.Table, error) {
+func recoverSessions(storage store.Storage, d *driver.Driver) (*session.Table, error) {
 	v, snapshots := d.View(), store.SnapshotsOf(storage)
 	id := v.Header.From
 	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)

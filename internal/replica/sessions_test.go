@@ -12,6 +12,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -108,13 +109,13 @@ func newTestApplier(machine sessionMachine) *testApplier {
 func (r *testApplier) applyNext(t *testing.T, l *sessionLog, n int) {
 	first := r.next
 	r.next = min(first+proto.Index(n), proto.Index(len(l.entries)+1))
-	task := &core.ApplyTask{First: first, Last: r.next - 1, Entries: proto.MakeEntries(l.entries[first-1 : r.next-1]...)}
+	task := &driver.ApplyTask{First: first, Last: r.next - 1, Entries: proto.MakeEntries(l.entries[first-1 : r.next-1]...)}
 	for _, e := range l.entries[first-1 : r.next-1] {
 		if e.Kind == proto.EntryNoop {
 			continue
 		}
-		task.Waiting = append(task.Waiting, core.WaitingRun{First: e.Index, Term: e.Term,
-			Proposals: []core.Proposal{{Caller: Callback(func(result proto.Result, err error) {
+		task.Waiting = append(task.Waiting, driver.WaitingRun{First: e.Index, Term: e.Term,
+			Proposals: []driver.Proposal{{Caller: Callback(func(result proto.Result, err error) {
 				r.answers[e.Index] = fmt.Sprintf("%d@%d %q %v", result.Index, result.Term, result.Response, err)
 				for i := range result.Response {
 					result.Response[i] = 'x' // the proposer may change its response
@@ -397,7 +398,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		Entries: proto.MakeEntries(l.entries...), Commit: 10}))
 	require.NoError(t, store.SnapshotsOf(storage).Open([16]byte{}))
 	var read store.Storage = storage
-	recovered := func(applied, snapshot proto.Index) (*session.Table, *core.Driver, error) {
+	recovered := func(applied, snapshot proto.Index) (*session.Table, *driver.Driver, error) {
 		state, err := storage.Load()
 		require.NoError(t, err)
 		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, state, 0, 0)
@@ -405,8 +406,8 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		if snapshot > 0 {
 			require.NoError(t, c.Install(0, proto.SnapshotMetadata{EntryID: proto.EntryID{Index: snapshot, Term: 1}}))
 		}
-		d := core.NewDriver(c, core.DriverSettings{})
-		d.Resume(core.RecoveredState{Applied: applied})
+		d := driver.New(c, driver.Settings{})
+		d.Resume(driver.RecoveredState{Applied: applied})
 		table, err := recoverSessions(read, d)
 		return table, d, err
 	}

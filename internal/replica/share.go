@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica/budget"
 )
@@ -17,9 +17,9 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	room      atomic.Int64 // the sum of [core.Demand.Room]
-	unwritten atomic.Int64 // the sum of [core.Demand.Unwritten]
-	Lacking   atomic.Int64 // replicas with [core.Demand.LacksRoom]
+	room      atomic.Int64 // the sum of [driver.Demand.Room]
+	unwritten atomic.Int64 // the sum of [driver.Demand.Unwritten]
+	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksRoom]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
@@ -67,7 +67,7 @@ type share struct {
 	election               budget.Claim
 	ownRoom, ownUnwritten  int64
 	ownLacking, ownFeeding int64
-	writesLater            bool          // see [core.Demand]
+	writesLater            bool          // see [driver.Demand]
 	lastChunk              time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
@@ -90,14 +90,14 @@ func newShare(b *Budgets, wake func()) *share {
 }
 
 // allowance returns what the next step may use.
-func (r *Replica) allowance() core.Allowance {
+func (r *Replica) allowance() driver.Allowance {
 	s := r.share
 	if s.writesLater { // this step may be the only one between two long tasks
 		s.write.Try()
 	}
 	logBytes := s.unwritten.Load() + s.LogBytes.Load() // in this order, so that no write slips between them
 	feeding := max(1, s.feeding.Load())
-	return core.Allowance{
+	return driver.Allowance{
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
@@ -112,7 +112,7 @@ func (r *Replica) allowance() core.Allowance {
 }
 
 // hold borrows what a replica demands, and returns the rest.
-func (s *share) hold(demand core.Demand) {
+func (s *share) hold(demand driver.Demand) {
 	s.cache.Set(demand.CachedBytes)
 	setPart(&s.room, &s.ownRoom, demand.Room)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
@@ -136,7 +136,7 @@ func setPart(sum *atomic.Int64, part *int64, value int64) {
 
 // updateShare frees what other groups must not wait for, and records what a turn has left in use.
 func (r *Replica) updateShare(now time.Duration) {
-	core.SendReplies(r.driver.RefuseStalledRequests())
+	driver.SendReplies(r.driver.RefuseStalledRequests())
 	s, q, demand := r.share, &r.receiving, r.driver.Demand(now)
 	if s.write.IsHeld() && r.isWriteStuck(now) {
 		demand.Writes = false
@@ -173,7 +173,7 @@ func (s *share) excusePause(pause time.Duration) {
 // returnShare returns all that the work on a disk has borrowed.
 func (r *Replica) returnShare() {
 	if s := r.share; s != nil {
-		s.hold(core.Demand{})
+		s.hold(driver.Demand{})
 		s.writeMovedAt = 0
 		s.receive.Want(false)
 		r.Inbox.holdBeyondQueues(0, 0)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -17,7 +18,7 @@ type Probe struct{ r *Replica }
 // Probe returns the probe of a replica.
 func (r *Replica) Probe() Probe { return Probe{r} }
 
-func (p Probe) Driver() core.Probe       { return core.NewProbe(p.r.driver) }
+func (p Probe) Driver() driver.Probe     { return driver.NewProbe(p.r.driver) }
 func (p Probe) IsServing() bool          { return p.r.state == stateServing }
 func (p Probe) IsBetweenDisks() bool     { return p.r.state == stateBetweenDisks }
 func (p Probe) IsReceiving() bool        { return p.r.receiving.receiver.IsReceiving() }
@@ -58,7 +59,7 @@ func (w watchedReporter) Post(event core.Event) {
 	w.replica.Post(event)
 }
 
-func (w watchedReporter) postApplied(e core.EntriesApplied) {
+func (w watchedReporter) postApplied(e driver.EntriesApplied) {
 	w.see(&e)
 	w.replica.postApplied(e)
 }

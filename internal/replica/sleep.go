@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // What a host tells a replica that may be asleep. Any goroutine may call these methods.
 
 // HostState lets a host use that type without importing package core.
-type HostState = core.HostState
+type HostState = driver.HostState
 
 // Wake has the replica turn, and so see the present [HostState].
 func (r *Replica) Wake() { r.env.Wake() }
@@ -22,21 +23,21 @@ func (r *Replica) IsAsleep() bool { return r.isAsleep.Load() }
 func (r *Replica) SleepingTurns() uint64 { return r.sleepingTurns.Load() }
 
 // ReceiveNotice passes the notice of a peer to the driver.
-func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(core.NoticeReceived(n)) }
+func (r *Replica) ReceiveNotice(n proto.RoutedNotice) { r.Post(driver.NoticeReceived(n)) }
 
 // PeerReturned calls done once the group has dealt with the return of a host, or cannot.
 func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func()) {
-	r.Post(core.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
+	r.Post(driver.PeerReturned{Peer: peer, At: at, Done: func(proto.Index, error) { done() }})
 }
 
 // GroupSeen tells a new replica that a peer has a replica of its group.
 func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: peer}) }
 
 // RoomChanged has the replica measure its room.
-func (r *Replica) RoomChanged() { r.Post(core.RoomChanged{}) }
+func (r *Replica) RoomChanged() { r.Post(driver.RoomChanged{}) }
 
 // publishSleep hands the notices of a step to the host. Only a turn calls it.
-func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
+func (r *Replica) publishSleep(w *driver.Work, isAsleep bool) {
 	if len(w.Notices) > 0 {
 		r.settings.SendNotices(w.Notices)
 	}
@@ -51,7 +52,7 @@ func (r *Replica) publishSleep(w *core.Work, isAsleep bool) {
 }
 
 // publishMembers tells the host who is to get pulses. Only a turn calls it.
-func (r *Replica) publishMembers(v *core.View) {
+func (r *Replica) publishMembers(v *driver.View) {
 	if r.settings.SetMembers == nil || r.reconfigured == v.Reconfigured+1 {
 		return
 	}
@@ -69,7 +70,7 @@ func (r *Replica) publishMembers(v *core.View) {
 }
 
 // shed frees the buffers that only an active replica needs, also those that would return with w.
-func (r *Replica) shed(w *core.Work) {
+func (r *Replica) shed(w *driver.Work) {
 	r.driver.Shed()
 	if len(w.Requests)+len(w.Replies) == 0 {
 		w.Requests, w.Replies = nil, nil

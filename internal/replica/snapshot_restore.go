@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -28,7 +28,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	}()
 	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
 	if store.IsSuperseded(err) { // a newer one has replaced it
-		a.replica.Post(core.RestoreFailed{})
+		a.replica.Post(driver.RestoreFailed{})
 		return nil
 	}
 	if err == nil {
@@ -36,7 +36,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	}
 	switch {
 	case err == nil:
-		restored := core.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
+		restored := driver.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
 		if a.machine.isDurable() && id.Index > a.alreadyApplied {
 			a.unsynced = &unsyncedRestore{replaces: replaces}
 			_, restored.SyncErr = a.sync()
@@ -44,7 +44,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 		a.reached, a.lastCommand, a.midChange = id.Index, 0, false
 		a.replica.Post(restored)
 	case store.IsOpenFailure(err) && !a.midChange:
-		a.replica.Post(core.RestoreFailed{Err: err})
+		a.replica.Post(driver.RestoreFailed{Err: err})
 	case !a.stopped.Load():
 		return fmt.Errorf("state machine could not restore the snapshot of entry %d: %w", id.Index, store.DiskError(err))
 	}
@@ -83,7 +83,7 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 // unsyncedRestore is a complete restore whose record is still on the disk. A Sync may lag, so only an index that the
 // earlier state did not have shows that it covers the restore. AppliedIndex cannot help: it may load the state anew.
 type unsyncedRestore struct {
-	replaces    proto.Index // see [core.ApplyTask]
+	replaces    proto.Index // see [driver.ApplyTask]
 	hasCommands bool        // commands have followed the restore
 }
 

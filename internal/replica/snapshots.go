@@ -7,13 +7,14 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // executeSnapshotWork hands out the work on snapshots.
-func (r *Replica) executeSnapshotWork(w *core.Work) {
+func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Snapshot != nil {
 		r.writeView(*w.Snapshot)
 	}
@@ -55,10 +56,10 @@ func (r *Replica) writeView(captured proto.SnapshotJob) {
 	r.env.Run(Job{JobWriteView, func() (written core.Event) {
 		defer func() {
 			if cancel(nil); written == nil {
-				r.Post(core.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
+				r.Post(driver.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
 			}
 		}()
-		return core.SnapshotWritten(r.snapshots.Write(ctx, captured))
+		return driver.SnapshotWritten(r.snapshots.Write(ctx, captured))
 	}})
 }
 
@@ -123,7 +124,7 @@ func (r *Replica) removePartial(remove func() error) {
 		if err := remove(); err != nil {
 			r.env.Warn("could not remove what has arrived of a snapshot", err)
 		}
-		return core.PartialRemoved{}
+		return driver.PartialRemoved{}
 	}})
 }
 
@@ -131,7 +132,7 @@ func (r *Replica) removePartial(remove func() error) {
 func (q *receiving) noteEnd(events []core.Event) {
 	for i := 0; q.busy && i < len(events); i++ {
 		switch events[i].(type) {
-		case core.ChunkStored, core.PartialRemoved:
+		case core.ChunkStored, driver.PartialRemoved:
 			q.busy = false
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -17,10 +18,10 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 	for name, endTransfer := range map[string]func(*Replica){
 		"the leadership ends": func(r *Replica) {
 			r.leadership = Leadership{IsSelf: true}
-			require.NoError(t, r.executeNow(core.Work{}))
+			require.NoError(t, r.executeNow(driver.Work{}))
 		},
 		"the transfer ends": func(r *Replica) {
-			r.executeSnapshotWork(&core.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
+			r.executeSnapshotWork(&driver.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
 		},
 	} {
 		r, e := newManualReplica(t)
@@ -43,7 +44,7 @@ func TestReceiverHasOneJobAtATime(t *testing.T) {
 		request := &proto.InstallSnapshot{Header: proto.Header{From: "b"}, LastIndex: 5, LastTerm: 1, Size: 9, Offset: offset}
 		chunks = append(chunks, proto.SnapshotChunk{Request: request, Respond: ignoreAnswer})
 	}
-	r.executeSnapshotWork(&core.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
+	r.executeSnapshotWork(&driver.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
 	for _, want := range []*proto.InstallSnapshot{nil, chunks[0].Request, chunks[1].Request} {
 		mustTurn(t, r)
 		require.Len(t, e.jobs, 1)
@@ -61,7 +62,7 @@ func TestReceiverHasOneJobAtATime(t *testing.T) {
 func TestChunksThatWaitAreBounded(t *testing.T) {
 	r, e := newManualReplica(t)
 	answered := make([]error, maxChunks+2)
-	w := core.Work{}
+	w := driver.Work{}
 	for i := range answered {
 		w.Chunks = append(w.Chunks, proto.SnapshotChunk{Request: &proto.InstallSnapshot{},
 			Respond: func(_ proto.PeerResponse, err error) { answered[i] = err }})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -151,7 +152,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
-func (r *Replica) resumeState(storage store.Storage, d *core.Driver) (err error) {
+func (r *Replica) resumeState(storage store.Storage, d *driver.Driver) (err error) {
 	switch {
 	case d.HasPartialState():
 		r.sessions = session.New()
@@ -167,7 +168,7 @@ func (r *Replica) resumeState(storage store.Storage, d *core.Driver) (err error)
 
 // StartDriver returns the driver of a node that starts. The state machine begins with the newest
 // snapshot, or with what it has kept itself.
-func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings core.DriverSettings) (*core.Driver, error) {
+func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (*driver.Driver, error) {
 	own := c.View().Header
 	id := own.From
 	if snapshots == nil {
@@ -179,7 +180,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
 		return nil, fmt.Errorf("raft: node %s: %w", id, err)
 	}
-	var found core.RecoveredState
+	var found driver.RecoveredState
 	var err error
 	if machine.isDurable() {
 		if found.Applied, found.IsPartial, err = machine.keptState(snapshots.FS, snapshots.Dir); err != nil {
@@ -204,10 +205,10 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	found.Partial = snapshots.Interrupted()
 	for _, file := range snapshots.Files.List() {
 		if file.Err != nil {
-			found.Damaged = append(found.Damaged, core.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
+			found.Damaged = append(found.Damaged, driver.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
 		}
 	}
-	d := core.NewDriver(c, settings)
+	d := driver.New(c, settings)
 	d.Resume(found)
 	return d, nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -88,13 +88,13 @@ func NewMachineFuncs(apply func([]byte) ([]byte, error), snapshot func() ([]byte
 }
 
 // ChecksumSource returns where the checksums of the state come from.
-func (m MachineFuncs) ChecksumSource() core.ChecksumSource {
+func (m MachineFuncs) ChecksumSource() driver.ChecksumSource {
 	switch {
 	case m.Checksum != nil:
-		return core.MachineChecksum
+		return driver.MachineChecksum
 	case m.HasViews:
-		return core.UnknownChecksum
+		return driver.UnknownChecksum
 	default:
-		return core.NoChecksums
+		return driver.NoChecksums
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -21,7 +22,7 @@ func (r *Replica) Fail(cause error) {
 }
 
 // Abort has the next turn call Fail, if the replica serves a disk. Any goroutine may call it.
-func (r *Replica) Abort(cause error) { r.Post(core.NodeFailed{Err: cause}) }
+func (r *Replica) Abort(cause error) { r.Post(driver.NodeFailed{Err: cause}) }
 
 // ReportPanic logs a panic in the code of the application, and aborts. Any goroutine may call it.
 func (r *Replica) ReportPanic(panicked error) {
@@ -94,13 +95,13 @@ func (r *Replica) endWork(cause error) {
 	r.Inbox.endDeferring().report(r.driver)
 	w := r.driver.Stop(cause)
 	r.publishSleep(&w, false)
-	core.SendReplies(w.Replies)
+	driver.SendReplies(w.Replies)
 	for _, chunk := range r.receiving.chunks {
 		chunk.Respond(nil, proto.StoppedError(r.ID(), cause))
 	}
 	r.receiving.chunks = nil
 	r.Meters.Stages.Reset()
-	core.FailAll(w.Failed, r.refuseCaller)
+	driver.FailAll(w.Failed, r.refuseCaller)
 	r.endWaits(&w)
 	r.refuseTaskEvents(cause)
 	r.cancelJobs()
@@ -179,13 +180,13 @@ func (r *Replica) refuseEvent(event core.Event, err error) {
 		e.Respond(nil, err)
 	case core.ChunkStored:
 		e.Chunk.Respond(nil, err)
-	case core.AwaitedEvent:
+	case driver.AwaitedEvent:
 		e.Waiter()(0, err)
-	case core.EntriesCompacted:
+	case driver.EntriesCompacted:
 		for _, w := range e.Waiting {
-			core.FailAll([]core.FailedRun{{WaitingRun: w, Err: core.ErrReplacedBySnapshot}}, r.refuseCaller)
+			driver.FailAll([]driver.FailedRun{{WaitingRun: w, Err: driver.ErrReplacedBySnapshot}}, r.refuseCaller)
 		}
-	case core.StateCaptured:
+	case driver.StateCaptured:
 		if e.Err == nil {
 			r.closeView(&e.Job)
 		}

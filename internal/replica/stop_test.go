@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 )
@@ -17,7 +18,7 @@ import (
 func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	r, _ := newManualReplica(t)
 	beat, granted := heartbeatOf(r), &proto.Ticket{Fingerprint: r.fingerprint, Configuration: r.View().Configuration}
-	r.Post(core.NodeFailed{Err: &proto.CorruptError{File: "log"}})
+	r.Post(driver.NodeFailed{Err: &proto.CorruptError{File: "log"}})
 	_, err := r.Turn()
 	require.ErrorIs(t, err, proto.ErrCorrupt)
 	require.Equal(t, []proto.Cause{proto.CauseRepairing}, r.LastStatus().Causes)
@@ -32,7 +33,7 @@ func TestReplicaBetweenDisksRefusesEverything(t *testing.T) {
 	require.Equal(t, beat.Header, r.leaderContacts[0].Header)
 
 	r.Post(&core.RequestReceived{Request: beat, Respond: refuse})
-	r.Post(core.NodeFailed{Err: errors.New("the last write to the damaged disk")})
+	r.Post(driver.NodeFailed{Err: errors.New("the last write to the damaged disk")})
 	_, err = r.Start(t.Context(), store.NewMemoryStorage(), granted)
 	require.NoError(t, err)
 	r.Serve()
@@ -59,7 +60,7 @@ func TestReleasedReplicaFreesItsDriver(t *testing.T) {
 func TestStopEndsWaitsThatNoTurnHasSeen(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var outcomes []error
-	event := core.TransferRequested{Done: func(_ proto.Index, err error) { outcomes = append(outcomes, err) }}
+	event := driver.TransferRequested{Done: func(_ proto.Index, err error) { outcomes = append(outcomes, err) }}
 	r.Post(event)
 	r.Stop(nil)
 	r.Post(event)
@@ -73,14 +74,14 @@ func TestStopEndsWaitsThatNoTurnHasSeen(t *testing.T) {
 func TestStopAnswersProposersOfCompactedEntries(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var outcomes []error
-	wait := core.Proposal{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
-	event := core.EntriesCompacted{Waiting: []core.WaitingRun{{First: 7, Term: 1, Proposals: []core.Proposal{wait}}}}
+	wait := driver.Proposal{Caller: Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
+	event := driver.EntriesCompacted{Waiting: []driver.WaitingRun{{First: 7, Term: 1, Proposals: []driver.Proposal{wait}}}}
 	r.Post(event)
 	r.Stop(nil)
 	r.Post(event)
 	require.Len(t, outcomes, 2)
 	for _, err := range outcomes {
-		require.Equal(t, &proto.OutcomeUnknownError{Index: 7, Term: 1, Cause: core.ErrReplacedBySnapshot}, err)
+		require.Equal(t, &proto.OutcomeUnknownError{Index: 7, Term: 1, Cause: driver.ErrReplacedBySnapshot}, err)
 	}
 }
 
@@ -102,7 +103,7 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	g := newReadGroup(proto.ReadLinearizable)
 	r.Post(&g.ReadWait)
 	mustTurn(t, r)
-	w := r.driver.Advance(e.clock+core.ReadDelay, []core.Event{core.NodeFailed{Err: proto.ErrCorrupt}}, nil)
+	w := r.driver.Advance(e.clock+driver.ReadDelay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil)
 	require.Len(t, w.SlowReadNotifiers, 1)
 	require.ErrorIs(t, r.executeNow(w), proto.ErrCorrupt)
 	r.Stop(proto.ErrCorrupt)
@@ -118,8 +119,8 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	cause := errors.New("the disk is gone")
 	var outcomes []error
 	record := Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })
-	run := core.WaitingRun{First: 7, Term: 1, Proposals: []core.Proposal{{Caller: record}}}
-	err := r.executeNow(core.Work{ImmediateEffects: core.ImmediateEffects{Failure: cause}, Apply: &core.ApplyTask{Waiting: []core.WaitingRun{run}}})
+	run := driver.WaitingRun{First: 7, Term: 1, Proposals: []driver.Proposal{{Caller: record}}}
+	err := r.executeNow(driver.Work{ImmediateEffects: core.ImmediateEffects{Failure: cause}, Apply: &driver.ApplyTask{Waiting: []driver.WaitingRun{run}}})
 	require.Equal(t, cause, err)
 	r.Stop(err)
 	require.Len(t, outcomes, 1)

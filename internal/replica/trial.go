@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -20,13 +20,13 @@ import (
 // after a crash too.
 
 // try has the state machine restore the state of a backup, and then its own again.
-func (a *applier) try(call *core.RestoreCall) error {
+func (a *applier) try(call *driver.RestoreCall) error {
 	trial, err := a.keepOwnState()
 	if errors.Is(err, snapshot.ErrTrialRemains) { // the next start takes the state back to here, so it must not change
 		return err
 	}
 	if err != nil {
-		a.replica.Post(core.TrialEnded{Call: call, Err: fmt.Errorf("the present state cannot be kept for the trial: %w", err)})
+		a.replica.Post(driver.TrialEnded{Call: call, Err: fmt.Errorf("the present state cannot be kept for the trial: %w", err)})
 		return nil
 	}
 	a.midChange = true
@@ -38,7 +38,7 @@ func (a *applier) try(call *core.RestoreCall) error {
 		return err
 	}
 	a.midChange = false
-	a.replica.Post(core.TrialEnded{Call: call, Applied: applied, Err: refusal})
+	a.replica.Post(driver.TrialEnded{Call: call, Applied: applied, Err: refusal})
 	return nil
 }
 
@@ -51,7 +51,7 @@ func (a *applier) keepOwnState() (*snapshot.Trial, error) {
 }
 
 // tryState has the state machine restore the state of a backup. It returns the index that a DurableStateMachine finds there.
-func (m MachineFuncs) tryState(ctx context.Context, call *core.RestoreCall) (applied proto.Index, err error) {
+func (m MachineFuncs) tryState(ctx context.Context, call *driver.RestoreCall) (applied proto.Index, err error) {
 	state, err := call.Source.Open()
 	if err == nil {
 		err = m.restoreWhole(ctx, state, call.Size)

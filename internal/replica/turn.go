@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
@@ -92,12 +93,12 @@ func (r *Replica) setAlarm(now time.Duration) {
 
 // execute hands work to the env. If the work says that the node has failed, it returns why, and
 // leaves the waits in it to the driver's stop.
-func (r *Replica) execute(w *core.Work, v *core.View) error {
+func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	for _, note := range w.LogLines {
 		r.env.Log(note, r.files.Shortage()) // the core sees only that a write does not end
 	}
 	if w.Failure != nil {
-		core.SendReplies(w.Replies)
+		driver.SendReplies(w.Replies)
 		r.closeView(w.Snapshot)
 		r.driver.Reclaim(*w)
 		return w.Failure
@@ -125,12 +126,12 @@ func (r *Replica) execute(w *core.Work, v *core.View) error {
 	r.executeRestoreWork(w)
 	r.executeRoomWork(w.Room)
 	r.endWaits(w)
-	core.SendReplies(w.Replies)
+	driver.SendReplies(w.Replies)
 	if w.Apply != nil {
 		r.applier.accept(w.Apply)
 		r.env.Apply(*w.Apply)
 	}
-	core.FailAll(w.Failed, r.refuseCaller)
+	driver.FailAll(w.Failed, r.refuseCaller)
 	if hasResigned {
 		r.endSending()
 	}
@@ -149,7 +150,7 @@ func (r *Replica) execute(w *core.Work, v *core.View) error {
 
 // publishIdentity publishes to other goroutines which cluster the node belongs to, which node leads, and which
 // kinds of entries all members understand.
-func (r *Replica) publishIdentity(v *core.View) {
+func (r *Replica) publishIdentity(v *driver.View) {
 	if v.Header.Fingerprint != r.fingerprint {
 		r.fingerprint = v.Header.Fingerprint
 		r.snapshots.SetFingerprint(r.fingerprint)
@@ -183,10 +184,10 @@ func (r *Replica) Saved(err error) {
 		return
 	}
 	if unsaved := (*store.UnsavedError)(nil); errors.As(err, &unsaved) {
-		r.Post(core.SaveRefused{Batch: unsaved.Batch})
+		r.Post(driver.SaveRefused{Batch: unsaved.Batch})
 		return
 	}
-	r.Post(core.NodeFailed{Err: saveError(r.ID(), err)})
+	r.Post(driver.NodeFailed{Err: saveError(r.ID(), err)})
 }
 
 func saveError(id proto.NodeID, err error) error {
@@ -204,7 +205,7 @@ func (r *Replica) readEntries(read core.LogRead) {
 // Apply carries out a task of [Env.Apply]. If the state machine or a callback panics, or exits the goroutine as
 // a failing assertion of a test does, the node stops, because nothing would apply the entries that
 // follow.
-func (r *Replica) Apply(task core.ApplyTask) {
+func (r *Replica) Apply(task driver.ApplyTask) {
 	returned := false
 	defer func() {
 		if returned {
@@ -223,11 +224,11 @@ func (r *Replica) Apply(task core.ApplyTask) {
 	}()
 	err := r.applier.run(&task)
 	if returned = true; err != nil {
-		r.Post(core.NodeFailed{Err: fmt.Errorf("raft: node %s: %w", r.ID(), err)})
+		r.Post(driver.NodeFailed{Err: fmt.Errorf("raft: node %s: %w", r.ID(), err)})
 	}
 }
 
-func (r *Replica) postApplied(e core.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
+func (r *Replica) postApplied(e driver.EntriesApplied) { postCopy(&r.Inbox, &r.Inbox.applied, e) }
 
 // answerRest ends the remaining waits after a callback has not returned. Their entries are
 // applied.
@@ -244,7 +245,7 @@ func (r *Replica) answerRest() {
 }
 
 // endWaits ends all waits but those for proposals, and notifies readers whose reads are slow.
-func (r *Replica) endWaits(w *core.Work) {
+func (r *Replica) endWaits(w *driver.Work) {
 	for _, notify := range w.SlowReadNotifiers { // first, because the last work of a failed node also ends these reads
 		notify()
 	}
@@ -257,7 +258,7 @@ func (r *Replica) endWaits(w *core.Work) {
 }
 
 // refuseCaller ends the wait for a proposal with an error. A turn must not run a user's callback.
-func (r *Replica) refuseCaller(c core.Caller, err error) {
+func (r *Replica) refuseCaller(c driver.Caller, err error) {
 	if w, ok := c.(*Waiter); ok {
 		w.Complete(proto.Result{}, err)
 		return
@@ -266,7 +267,7 @@ func (r *Replica) refuseCaller(c core.Caller, err error) {
 }
 
 // publishLeadership reports a new leader or term to the env. It returns whether a leadership of this node has ended.
-func (r *Replica) publishLeadership(v *core.View) (hasResigned bool) {
+func (r *Replica) publishLeadership(v *driver.View) (hasResigned bool) {
 	was, is := r.leadership, Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}
 	if is == was {
 		return false

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -64,10 +65,10 @@ func TestLateTurnStartsNoElection(t *testing.T) {
 func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 	r, _ := newManualReplica(t)
 	var applied []proto.Index
-	readStatus := core.Proposal{Caller: Callback(func(proto.Result, error) { applied = append(applied, r.Status(0).AppliedIndex) })}
-	run := core.WaitingRun{First: 1, Term: 1, Proposals: []core.Proposal{readStatus, readStatus}}
+	readStatus := driver.Proposal{Caller: Callback(func(proto.Result, error) { applied = append(applied, r.Status(0).AppliedIndex) })}
+	run := driver.WaitingRun{First: 1, Term: 1, Proposals: []driver.Proposal{readStatus, readStatus}}
 	commands := proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand}, proto.LogEntry{Term: 1, Index: 2, Kind: proto.EntryCommand})
-	task := &core.ApplyTask{First: 1, Last: 2, Entries: commands, Waiting: []core.WaitingRun{run}}
+	task := &driver.ApplyTask{First: 1, Last: 2, Entries: commands, Waiting: []driver.WaitingRun{run}}
 	r.applier.accept(task)
 	require.NoError(t, r.applier.run(task))
 	require.Equal(t, []proto.Index{1, 2}, applied, "the status is not ahead of the state machine either")
@@ -80,7 +81,7 @@ func TestTurnThatFailsAnswersWithTheLastStatus(t *testing.T) {
 	r, _ := newManualReplica(t)
 	answer := make(chan proto.Status, 1)
 	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
-	r.Post(core.NodeFailed{Err: io.ErrShortWrite})
+	r.Post(driver.NodeFailed{Err: io.ErrShortWrite})
 	require.True(t, r.Inbox.RequestStatus(answer))
 	_, err := r.Turn()
 	require.ErrorIs(t, err, io.ErrShortWrite)

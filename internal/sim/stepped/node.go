@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -57,11 +58,11 @@ func (n *Node) Propose(command []byte, done func(proto.Result, error)) {
 
 func (n *Node) TakeSnapshot() { n.replica.TakeSnapshot(func(proto.Index, error) {}) }
 func (n *Node) TransferLeadership() {
-	n.replica.Post(core.TransferRequested{Done: func(proto.Index, error) {}})
+	n.replica.Post(driver.TransferRequested{Done: func(proto.Index, error) {}})
 }
 
 func (n *Node) ChangeMembers(expected proto.Index, change proto.MemberChange) {
-	n.replica.Post(core.ChangeRequested{Expected: expected, Changes: []proto.MemberChange{change}, Done: func(proto.Index, error) {}})
+	n.replica.Post(driver.ChangeRequested{Expected: expected, Changes: []proto.MemberChange{change}, Done: func(proto.Index, error) {}})
 }
 
 // What the replica calls.
@@ -104,7 +105,7 @@ func (n *Node) Save(batch proto.SaveBatch) {
 	n.host.Later(Save, func() { n.replica.Saved(n.storage.Save(batch)) })
 }
 
-func (n *Node) Apply(task core.ApplyTask) {
+func (n *Node) Apply(task driver.ApplyTask) {
 	n.host.Later(Apply, func() { n.replica.Apply(task) })
 }
 

@@ -13,7 +13,7 @@ var adviceToEmpty = regexp.MustCompile(`(?i)empty (data )?(director|storage|volu
 
 // The texts of these packages may be about one replica, whose directory holds other groups too.
 func TestNoMessageAdvisesEmptyingADirectory(t *testing.T) {
-	for _, s := range sources(t, ".", "admin", "cmd/raftctl", "internal/core", "internal/engine", "internal/host/overview", "internal/ops/health", "internal/host",
+	for _, s := range sources(t, ".", "admin", "cmd/raftctl", "internal/core", "internal/driver", "internal/engine", "internal/host/overview", "internal/ops/health", "internal/host",
 		"internal/procedure", "internal/proto", "internal/transport", "internal/store/quarantine", "internal/replica", "internal/store/snapshot", "internal/store", "internal/store/wal") {
 		ast.Inspect(s.File, func(node ast.Node) bool {
 			if text, ok := node.(*ast.BasicLit); ok && text.Kind == token.STRING {

@@ -9,7 +9,7 @@ import (
 )
 
 // layers are the packages that a node consists of, above those that know only bytes and integers.
-var layers = []string{".", "internal/engine", "internal/transport", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/store", "internal/proto"}
+var layers = []string{".", "internal/engine", "internal/transport", "internal/replica", "internal/procedure", "internal/recovery", "internal/core", "internal/driver", "internal/store", "internal/proto"}
 
 // The library never sleeps. Every wait is for an event.
 func TestLibraryNeverSleeps(t *testing.T) {
@@ -27,7 +27,7 @@ func TestLibraryNeverSleeps(t *testing.T) {
 // or logger can be reached from them.
 func TestCoreIsPure(t *testing.T) {
 	forbidden := []string{"context", "crypto/rand", "io", "net", "os", "sync", "sync/atomic", "go.uber.org/zap"}
-	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/core/raftlog", "internal/procedure"), parseFile(t, "internal/replica/sessions.go")) {
+	for _, s := range append(sources(t, "internal/proto", "internal/core", "internal/driver", "internal/core/raftlog", "internal/procedure"), parseFile(t, "internal/replica/sessions.go")) {
 		for _, path := range s.imports() {
 			isSignature := s.name == "internal/proto/snapshot.go" && (path == "context" || path == "io") // of SnapshotView
 			assert.True(t, isSignature || !slices.Contains(forbidden, path), "%s imports %s", s.name, path)

@@ -11,7 +11,7 @@ import (
 // Every scenario is either explained in internal/test/scenarios.md and has a test or a script,
 // or is listed there as open, never both. The rig uses every check that the page explains.
 func TestScenariosAreExplained(t *testing.T) {
-	page, rig := read(t, "internal/test/scenarios.md"), read(t, "internal/core/rig_test.go")+read(t, "internal/core/rig_checks_test.go")
+	page, rig := read(t, "internal/test/scenarios.md"), read(t, "internal/driver/rig_test.go")+read(t, "internal/driver/rig_checks_test.go")
 	explained := ids(t, page, `(?m)^\| ([A-Z]+[0-9]+) \| `)
 	open := ids(t, page, `(?m)^- ([A-Z]+[0-9]+): `)
 	used := testedScenarios(t)
@@ -71,7 +71,7 @@ func ids(t *testing.T, page, pattern string) map[string]bool {
 func testedScenarios(t *testing.T) map[string]string {
 	tested := map[string]string{}
 	test := regexp.MustCompile(`(?m)^func (Test([A-Z]{1,2}[0-9]+)[A-Z]\w*)\(`)
-	script := regexp.MustCompile(`^internal/core/testdata/scripts/([A-Z]{1,2}[0-9]+)_\w+\.txt$`)
+	script := regexp.MustCompile(`^internal/driver/testdata/scripts/([A-Z]{1,2}[0-9]+)_\w+\.txt$`)
 	walk(t, ".", true, func(name string) {
 		if strings.HasSuffix(name, "_test.go") {
 			for _, match := range test.FindAllStringSubmatch(read(t, name), -1) {

@@ -6,22 +6,74 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
 )
 
-// Field returns a field of a struct. The path has the names of the fields that lead to it, with dots between them.
-func Field[T, S any](of *S, path string) *T {
-	v := reflect.ValueOf(of)
-	for name := range strings.SplitSeq(path, ".") {
-		if v = reflect.Indirect(v).FieldByName(name); !v.IsValid() {
-			panic(fmt.Sprintf("%T has no field %s", of, path))
-		}
-		v = unlocked(v)
+// Field returns a field of the struct that of points to. The path has the names of the fields that lead to it, with dots
+// between them.
+func Field[T any](of any, path string) *T { return field(of, path).Addr().Interface().(*T) }
+
+// Set assigns a field. A number is converted to its type.
+func Set(of any, path string, value any) {
+	v := field(of, path)
+	v.Set(reflect.ValueOf(value).Convert(v.Type()))
+}
+
+// Clear sets fields to zero.
+func Clear(of any, paths ...string) {
+	for _, path := range paths {
+		field(of, path).SetZero()
 	}
-	return v.Addr().Interface().(*T)
+}
+
+// Elements yields the keys of a field that is a slice or a map, and pointers to its values. Those of a map are copies.
+func Elements(of any, path string) iter.Seq2[any, any] {
+	return func(yield func(any, any) bool) {
+		for key, value := range field(of, path).Seq2() {
+			if !value.CanAddr() {
+				value = variable(value)
+			}
+			if !yield(key.Interface(), value.Addr().Interface()) {
+				return
+			}
+		}
+	}
+}
+
+type fieldName struct {
+	of   reflect.Type
+	path string
+}
+
+// fieldIndexes saves the searches by name, which an exploration would repeat millions of times.
+var fieldIndexes sync.Map
+
+func field(of any, path string) reflect.Value {
+	v := reflect.ValueOf(of).Elem()
+	index, ok := fieldIndexes.Load(fieldName{v.Type(), path})
+	if !ok {
+		index = indexOf(v.Type(), path)
+		fieldIndexes.Store(fieldName{v.Type(), path}, index)
+	}
+	return unlocked(v.FieldByIndex(index.([]int)))
+}
+
+func indexOf(t reflect.Type, path string) (index []int) {
+	for name := range strings.SplitSeq(path, ".") {
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		f, ok := t.FieldByName(name)
+		if !ok {
+			panic(fmt.Sprintf("%v has no field %s", t, name))
+		}
+		index, t = append(index, f.Index...), f.Type
+	}
+	return index
 }
 
 // unlocked returns a variable in a form that may be read and set, also if it is private.

@@ -29,6 +29,13 @@ func TestChangeOfACopyShowsOnlyInItsDigest(t *testing.T) {
 	for name, change := range map[string]func(*whole){
 		"field":   func(w *whole) { *Field[int](w, "own.number")++ },
 		"pointer": func(w *whole) { *Field[int](w, "first.number")++ },
+		"set":     func(w *whole) { Set(w, "first.number", uint8(7)) },
+		"clear":   func(w *whole) { Clear(w, "list") },
+		"elements": func(w *whole) {
+			for _, element := range Elements(w, "list") {
+				Clear(*element.(**part), "number")
+			}
+		},
 		"nil":     func(w *whole) { w.first = nil },
 		"element": func(w *whole) { w.list[1].number++ },
 		"length":  func(w *whole) { w.list = w.list[:1] },

@@ -186,9 +186,9 @@ func indexTests(root string) (testIndex, error) {
 			}
 		}
 	}
-	scripts, _ := fs.Glob(module, "internal/core/testdata/scripts/*.txt")
+	scripts, _ := fs.Glob(module, "internal/driver/testdata/scripts/*.txt")
 	for _, name := range scripts {
-		index["TestScript/"+strings.TrimSuffix(path.Base(name), ".txt")] = []string{"internal/core"}
+		index["TestScript/"+strings.TrimSuffix(path.Base(name), ".txt")] = []string{"internal/driver"}
 	}
 	return index, nil
 }

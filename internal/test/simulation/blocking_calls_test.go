@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -149,7 +149,7 @@ func (s *groupWait) check() {
 		return
 	}
 	s.turn = s.turns
-	if now := s.clock.Now(); now > s.at+core.ReadDelay {
+	if now := s.clock.Now(); now > s.at+driver.ReadDelay {
 		s.at = now
 		s.spans++
 	}

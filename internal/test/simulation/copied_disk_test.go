@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store"
@@ -27,7 +28,7 @@ func (n *node) checkCopy() {
 		return
 	}
 	defer storage.Close()
-	start := func(cluster, address string, peers map[proto.NodeID]string) *core.Probe {
+	start := func(cluster, address string, peers map[proto.NodeID]string) *driver.Probe {
 		as := recovery.StartSettings{ID: n.id, Cluster: cluster, Address: address, Peers: peers}
 		_, _, _ = recovery.SeparateCopy(context.Background(), storage, as) // an error leaves the fingerprint as it was
 		state, _ := storage.Load()
@@ -37,7 +38,7 @@ func (n *node) checkCopy() {
 		if err != nil {
 			return nil
 		}
-		probe := core.NewProbe(core.NewDriver(c, core.DriverSettings{}))
+		probe := driver.NewProbe(driver.New(c, driver.Settings{}))
 		return &probe
 	}
 	was := start("", n.address, nil)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -70,7 +70,7 @@ func (m injector) Diverge(i int) {
 
 // diverge works once in a run.
 func (n *node) diverge() {
-	if n.settings.checksums == core.NoChecksums || n.divergence.hasBegun || n.driver == nil {
+	if n.settings.checksums == driver.NoChecksums || n.divergence.hasBegun || n.driver == nil {
 		return
 	}
 	n.divergence.hasBegun, n.machine.wrong = true, true
@@ -91,9 +91,9 @@ func (m *stateMachine) sum() uint64 {
 
 func (n *node) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
 
-func (n *node) checksums() core.ChecksumSource {
+func (n *node) checksums() driver.ChecksumSource {
 	if n.finding().accepted {
-		return core.NoChecksums
+		return driver.NoChecksums
 	}
 	return (&stateMachine{node: n}).Funcs().ChecksumSource()
 }
@@ -184,9 +184,9 @@ func (m *stateMachine) Funcs() replica.MachineFuncs {
 	f := replica.NewMachineFuncs(nil, m.Snapshot, m.Restore)
 	f.AppliedIndex, f.Sync = m.AppliedIndex, m.Sync
 	switch m.node.settings.checksums {
-	case core.NoChecksums:
+	case driver.NoChecksums:
 		return f
-	case core.MachineChecksum:
+	case driver.MachineChecksum:
 		f.Checksum = func() (uint64, error) { return m.sum(), nil }
 		return f
 	}
@@ -243,15 +243,15 @@ func (n *node) checkComparison(before proto.Comparison) {
 		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
-			n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+			n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, driver.DescribeComparison(r), wrong)
 		}
 		v.named[id] = true
 	}
 	switch {
-	case core.DescribeComparison(r) == "":
+	case driver.DescribeComparison(r) == "":
 		n.world.Count("comparisons that agreed")
 	case r.Split && !slices.ContainsFunc(r.Compared, isWrong):
-		n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, core.DescribeComparison(r), wrong)
+		n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, driver.DescribeComparison(r), wrong)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -60,7 +61,7 @@ func (e env) Save(batch proto.SaveBatch) {
 	})
 }
 
-func (e env) Apply(task core.ApplyTask) {
+func (e env) Apply(task driver.ApplyTask) {
 	n := e.n
 	if n.task = &task; task.Restore != (proto.EntryID{}) {
 		n.restores++
@@ -179,7 +180,7 @@ func (n *node) callPeer(call *proto.ForwardRequest, timeout time.Duration, done 
 }
 
 // applyFunc returns the function that carries out the tasks of the process.
-func (n *node) applyFunc() func(core.ApplyTask) {
+func (n *node) applyFunc() func(driver.ApplyTask) {
 	if n.host != nil {
 		return n.tenant.Apply
 	}
@@ -241,7 +242,7 @@ func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 	}
 	isJoint := n.driver.ConfigurationAt(at).IsJoint()
 	return func() core.Event {
-		written := write().(core.SnapshotWritten)
+		written := write().(driver.SnapshotWritten)
 		n.count(written.Err, "snapshots taken", "snapshots that could not be taken")
 		if written.Lacked > 0 {
 			n.world.Count("snapshots that found no room")

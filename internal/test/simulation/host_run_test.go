@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store/vfs"
@@ -105,7 +105,7 @@ func (r *hostRun) drawGroupSettings(random *rand.Rand) runSettings {
 	s.twins, s.turnover, s.disturbs, s.labels, s.verifies = false, false, false, false, false
 	s.rushes = r.sizes.isBusy
 	s.largest, s.removeDeadAfter = 0, 0
-	s.checksums = pick(random, s.checksums, core.NoChecksums) // comparisons keep a group awake, which makes runs slow
+	s.checksums = pick(random, s.checksums, driver.NoChecksums) // comparisons keep a group awake, which makes runs slow
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -203,9 +204,9 @@ func (e tenantEnv) Save(batch proto.SaveBatch) {
 	})
 }
 
-func (e tenantEnv) Apply(task core.ApplyTask) { e.applyAfter(0, task) }
+func (e tenantEnv) Apply(task driver.ApplyTask) { e.applyAfter(0, task) }
 
-func (e tenantEnv) applyAfter(blocked time.Duration, task core.ApplyTask) {
+func (e tenantEnv) applyAfter(blocked time.Duration, task driver.ApplyTask) {
 	n := e.n
 	if task.Capture != nil && !task.Capture.ForChecksum { // a checksum may follow while the last snapshot is written
 		n.hasHungInCapture = blocked >= 8*electionTimeout

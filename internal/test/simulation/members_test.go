@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/wire"
@@ -49,7 +49,7 @@ type memberState struct {
 	since            time.Duration // when its process started, by its clock
 	otherDiskTerm    proto.Term    // the term from which its process knows that another disk counts; 0: it does not
 
-	seen   *core.Probe // with change, identifies the state that known describes
+	seen   *driver.Probe // with change, identifies the state that known describes
 	change uint64
 	noted  proto.Index // the commit index at the last check
 	known  []sim.Configuration
@@ -95,7 +95,7 @@ func (n *node) recordMembers() {
 
 // recordCommittedMembers records the committed configurations. A member that lost its disk and was removed counts
 // again once it is added.
-func (n *node) recordCommittedMembers(c *core.Probe) {
+func (n *node) recordCommittedMembers(c *driver.Probe) {
 	for _, one := range n.configurations() {
 		if one.Index > c.Commit() {
 			break

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -45,16 +45,16 @@ type node struct {
 	process           int // counts the starts of a process
 	epoch             int // counts the starts on a disk
 	replica           *replica.Replica
-	driver            *core.Probe
+	driver            *driver.Probe
 	storage           store.Storage
 	machine           *stateMachine
 	saving            *proto.SaveBatch
-	hungWrite         func()          // the write that waits for a hung disk
-	task              *core.ApplyTask // that the applier has not ended
-	stepped           *steppedTask    // that task, once it has begun to take steps
-	running           *core.ApplyTask // that it carries out at this moment
-	restores          int             // how many such tasks have restored a snapshot
-	jobs              []*replica.Job  // that have not begun
+	hungWrite         func()            // the write that waits for a hung disk
+	task              *driver.ApplyTask // that the applier has not ended
+	stepped           *steppedTask      // that task, once it has begun to take steps
+	running           *driver.ApplyTask // that it carries out at this moment
+	restores          int               // how many such tasks have restored a snapshot
+	jobs              []*replica.Job    // that have not begun
 	durable           proto.HardState
 	last              proto.Index // on disk
 	awake             bool        // a turn is scheduled

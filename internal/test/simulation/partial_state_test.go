@@ -10,7 +10,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -30,7 +30,7 @@ type steppedTask struct {
 var errProcessEnded = errors.New("the process has ended")
 
 // takesSteps reports whether the state machine pauses in a task.
-func (n *node) takesSteps(task *core.ApplyTask) bool {
+func (n *node) takesSteps(task *driver.ApplyTask) bool {
 	return task.Trial != nil || task.Restore != proto.EntryID{} && n.settings.durable
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -57,7 +58,7 @@ func (n *node) replicaSettings() replica.Settings {
 			MaxBatchBytes: n.settings.batchBytes, MaxInflightBytes: inflightBytes, MaxInflightMessages: n.settings.window,
 			ChunkBytes: n.settings.chunkBytes, Lease: n.settings.lease(),
 		},
-		Driver: core.DriverSettings{
+		Driver: driver.Settings{
 			Peers: maps.Clone(n.directory), MaxApplyBytes: 4 << 10, MaxUnappliedBytes: n.settings.unapplied, LogCacheBytes: n.settings.cacheBytes,
 			SnapshotEntries: n.snapshots, SnapshotBytes: 4 << 10, TrailingEntries: n.trailing,
 			Checksums: n.checksums(), CompareInterval: compareInterval, Version: n.version(), StopOnDivergence: n.stopsOnDivergence(),

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 )
@@ -85,9 +85,9 @@ func (n *node) mustSee(o proto.ReadOptions) proto.Index {
 type pendingRead struct {
 	*node
 	options proto.ReadOptions
-	core    *core.Probe // which outlasts a node that stops in the turn that ends the read
-	round   uint64      // of the node's heartbeats, when it began
-	sees    proto.Index // the index that it must cover
+	core    *driver.Probe // which outlasts a node that stops in the turn that ends the read
+	round   uint64        // of the node's heartbeats, when it began
+	sees    proto.Index   // the index that it must cover
 }
 
 // reliesOnClocks reports whether the read may be stale, because it may use a lease while clocks exceed their

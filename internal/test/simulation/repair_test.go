@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
@@ -21,7 +22,7 @@ import (
 
 // lastCopyTime is how long a leader with the only copy of some data takes to give up. It tries ten times to hand
 // over, and then waits for another leader.
-const lastCopyTime = (10*(core.PostponeTimeouts+1) + 40) * electionTimeout
+const lastCopyTime = (10*(driver.PostponeTimeouts+1) + 40) * electionTimeout
 
 // repairState is the damage of a machine, and the progress of its repair.
 type repairState struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -23,9 +24,9 @@ import (
 func (n *node) checkSessions(event core.Event) {
 	var index proto.Index
 	switch e := event.(type) {
-	case *core.EntriesApplied:
+	case *driver.EntriesApplied:
 		index = e.Index
-	case core.SnapshotRestored:
+	case driver.SnapshotRestored:
 		index = e.ID.Index
 	default:
 		return

@@ -1,0 +1,202 @@
+package core
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core/raftlog"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What other packages may read of a core. They change it only by its methods, and never change what these results refer to.
+
+// Settings returns the settings, with the present fingerprint and incarnation.
+func (c *Core) Settings() Settings { return c.settings }
+
+// ID returns Settings.ID.
+func (c *Core) ID() proto.NodeID { return c.settings.ID }
+
+// ElectionTimeout returns Settings.ElectionTimeout.
+func (c *Core) ElectionTimeout() time.Duration { return c.settings.ElectionTimeout }
+
+// HeartbeatInterval returns Settings.HeartbeatInterval.
+func (c *Core) HeartbeatInterval() time.Duration { return c.settings.HeartbeatInterval }
+
+// Role returns the role of this node (§3.3).
+func (c *Core) Role() proto.Role { return c.role }
+
+// Term returns currentTerm (figure 3.1).
+func (c *Core) Term() proto.Term { return c.currentTerm }
+
+// VotedFor returns votedFor (figure 3.1).
+func (c *Core) VotedFor() proto.NodeID { return c.votedFor }
+
+// Log returns the log.
+func (c *Core) Log() *raftlog.View { return c.log.View() }
+
+// Commit returns commitIndex (figure 3.1).
+func (c *Core) Commit() proto.Index { return c.commitIndex }
+
+// Marked returns the last entry that was appended as a mark. It may have been replaced.
+func (c *Core) Marked() proto.Index { return c.marked }
+
+// Snapshot returns the last entry that the newest snapshot covers, or the zero value.
+func (c *Core) Snapshot() proto.EntryID { return c.snapshot }
+
+// Incoming returns the snapshot that a leader is sending, or nil.
+func (c *Core) Incoming() *Transfer { return c.incoming }
+
+// Configuration returns the configuration in force.
+func (c *Core) Configuration() proto.Configuration { return c.configuration }
+
+// Reconfigured counts the changes of the configuration in force.
+func (c *Core) Reconfigured() uint64 { return c.reconfigured }
+
+// Learned returns what else the hard state holds.
+func (c *Core) Learned() proto.Learned { return c.learned }
+
+// LastChange returns the number of the last change of the hard state.
+func (c *Core) LastChange() uint64 { return c.lastChange }
+
+// DurableChange returns the number of the last one on disk.
+func (c *Core) DurableChange() uint64 { return c.durableChange }
+
+// IsWriting reports whether a write is under way.
+func (c *Core) IsWriting() bool { return c.isWriting }
+
+// WritingSince returns when the last write began.
+func (c *Core) WritingSince() time.Duration { return c.writingSince }
+
+// HasBelonged reports whether this node was a member in a configuration that was in force.
+func (c *Core) HasBelonged() bool { return c.belonged }
+
+// IsRemoved reports whether this disk is known to belong to no member.
+func (c *Core) IsRemoved() bool { return c.removed }
+
+// Ending returns why this node stops once that is on disk, or nil.
+func (c *Core) Ending() error { return c.ending }
+
+// StartedAt returns when this node began to serve.
+func (c *Core) StartedAt() time.Duration { return c.startedAt }
+
+// Leader returns the leader of the present term, or "".
+func (c *Core) Leader() proto.NodeID { return c.leader }
+
+// LeaderAddress returns where that leader says that it listens, or "".
+func (c *Core) LeaderAddress() string { return c.leaderAddress }
+
+// LeaderDisk returns the incarnation of the last leader.
+func (c *Core) LeaderDisk() uint64 { return c.leaderDisk }
+
+// LeaderHeardAt returns when this node last heard from a leader.
+func (c *Core) LeaderHeardAt() time.Duration { return c.leaderContact }
+
+// HasLeaderContact reports whether it has done so since its start.
+func (c *Core) HasLeaderContact() bool { return c.hasLeaderContact }
+
+// ElectionDeadline returns when this node campaigns, unless it leads.
+func (c *Core) ElectionDeadline() time.Duration { return c.timer.deadline }
+
+// Deadlock returns why no election can be won, or "".
+func (c *Core) Deadlock() string { return c.deadlock }
+
+// Peers returns a leader's progress of the other members and of recently removed ones, sorted by ID.
+func (c *Core) Peers() []*Progress { return c.peers }
+
+// Round returns the number of a leader's last round of heartbeats.
+func (c *Core) Round() uint64 { return c.round }
+
+// ReadRound returns that of the last one for reads, or 0.
+func (c *Core) ReadRound() uint64 { return c.readRound }
+
+// HeartbeatDue returns when the next periodic round begins.
+func (c *Core) HeartbeatDue() time.Duration { return c.heartbeatDue }
+
+// Departure returns when a leader that is no voter steps down, or 0.
+func (c *Core) Departure() time.Duration { return c.departure }
+
+// Handover returns the handover under way, or nil.
+func (c *Core) Handover() *Handover { return c.handover }
+
+// HandoverEnd returns why the last one has failed.
+func (c *Core) HandoverEnd() string { return c.handoverEnd }
+
+// To returns the successor.
+func (h *Handover) To() proto.NodeID { return h.to }
+
+// IsNamed reports whether a caller has named it.
+func (h *Handover) IsNamed() bool { return h.isNamed }
+
+// IsSent reports whether it was asked to campaign.
+func (h *Handover) IsSent() bool { return h.sent }
+
+// ID returns that of the follower.
+func (p *Progress) ID() proto.NodeID { return p.id }
+
+// Disk returns Header.Disk of the messages to it.
+func (p *Progress) Disk() uint64 { return p.disk }
+
+// HasOtherDisk reports whether it answers from another disk, and so does not count.
+func (p *Progress) HasOtherDisk() bool { return p.otherDisk }
+
+// IsRemoved reports whether it is no member any more.
+func (p *Progress) IsRemoved() bool { return p.removed }
+
+// HasVoted reports whether it has voted for this leader.
+func (p *Progress) HasVoted() bool { return p.granted }
+
+// Match returns matchIndex (figure 3.1).
+func (p *Progress) Match() proto.Index { return p.match }
+
+// Next returns nextIndex (figure 3.1).
+func (p *Progress) Next() proto.Index { return p.next }
+
+// IsProbing reports whether it is not known where the logs agree.
+func (p *Progress) IsProbing() bool { return p.probing }
+
+// IsReading reports whether entries are being read for it.
+func (p *Progress) IsReading() bool { return p.reading }
+
+// IsPaced reports whether only their pace delays the next such read.
+func (p *Progress) IsPaced() bool { return p.paced }
+
+// Transfer returns the snapshot that it is being sent, or nil.
+func (p *Progress) Transfer() *Transfer { return p.transfer }
+
+// AwaitsTransfer reports whether the last batch of steps wanted to begin one.
+func (p *Progress) AwaitsTransfer() bool { return p.awaitsTransfer }
+
+// Contact returns when it last answered.
+func (p *Progress) Contact() time.Duration { return p.contact }
+
+// LastAck returns when it last acknowledged entries.
+func (p *Progress) LastAck() time.Duration { return p.lastAck }
+
+// LastError returns why the last message has failed, or "" if it has answered since.
+func (p *Progress) LastError() string { return p.lastError }
+
+// CalledAt returns when it was last sent a heartbeat.
+func (p *Progress) CalledAt() time.Duration { return p.calledAt }
+
+// Asked returns the round of that heartbeat.
+func (p *Progress) Asked() uint64 { return p.asked }
+
+// Answered returns the last round that it has answered.
+func (p *Progress) Answered() uint64 { return p.answered }
+
+// Peer returns the other end.
+func (t *Transfer) Peer() proto.NodeID { return t.peer }
+
+// Size returns the size of the snapshot, or 0 if that is not known yet.
+func (t *Transfer) Size() uint64 { return t.size }
+
+// Next returns the offset that is needed next.
+func (t *Transfer) Next() uint64 { return t.next }
+
+// IsBusy reports whether a leader is reading or sending a chunk.
+func (t *Transfer) IsBusy() bool { return t.busy }
+
+// MovedAt returns when it began, or when the follower last took a chunk.
+func (t *Transfer) MovedAt() time.Duration { return max(t.since, t.answered) }
+
+// LastError returns why the last chunk could not be read or stored, or "".
+func (t *Transfer) LastError() string { return t.lastError }

@@ -1,0 +1,204 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/core/raftlog"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What a replica may use of its host. After each step the driver states its demand, and before the next one it
+// gets an allowance. None of this is needed for safety. A replica without a host has only the limits of its settings.
+
+// Allowance is a replica's present part of the budgets of its host.
+type Allowance struct {
+	CacheBytes    int // of entries in memory, applied or not
+	InflightBytes int // under way to one follower
+	SnapshotRate  int
+
+	OthersRoom int64 // the sum of the other replicas' Demand.Room
+	LogBytes   int64 // of all replicas, with the entries that are not written yet
+	LogCeiling int64 // how far this replica's commands may raise that; 0: no limit
+	Lacking    int   // how many replicas have Demand.LacksRoom
+
+	MayWrite, MaySend bool // one snapshot
+	MayKeepNeedless   bool // all replicas together have few entries in memory
+
+	// IsBusy says that several groups write at a time. Each message then delays the others, so a leader saves those that
+	// its next commands make needless.
+	IsBusy bool
+
+	LacksPlace bool // see [electionPlace]
+}
+
+// HostState is what a host tells all its replicas.
+type HostState struct {
+	Links      *proto.Links // nil: no replica sleeps
+	IsDraining bool
+	Stall      time.Duration // how long the host's write has taken, once that exceeds DiskStallLimit; otherwise 0
+
+	// Unasked are the peers whose groups have not all called this host since it returned. One of them may be the
+	// group that a replica is about to found.
+	Unasked []proto.NodeID
+}
+
+// SeeHost sets what the next steps know of the host. It must be at least as new as their events.
+func (d *Driver) SeeHost(s HostState) { d.host = s }
+
+// Demand is what a replica uses of the budgets of its host, or waits for.
+type Demand struct {
+	CachedBytes   int // of entries in memory
+	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
+	ReceivedBytes int // of a follower's entries that are not on its disk yet
+
+	Room      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+	Unwritten int64 // the part for the log
+	LacksRoom bool  // it measures again and again
+
+	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
+	Writes, Sends bool // a snapshot, or would with an allowance
+	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
+
+	Elects   bool // it uses a place for an election, or waits for one
+	IsUrgent bool // something waits for that election
+}
+
+// Allow limits the steps that follow.
+func (d *Driver) Allow(a Allowance) {
+	if taken := a.OthersRoom - d.allowance.OthersRoom; taken > 0 && d.budget.disk.Total > 0 { // only a measurement gives room back
+		d.room.shrink(taken / copies)
+		d.admission.granted = min(d.admission.granted, max(0, d.room.commands))
+	}
+	d.allowance, d.isHosted = a, true
+	d.room.allLogs, d.room.ceiling, d.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
+	if d.mustGrowLog() {
+		d.room.ceiling = 0
+	}
+	d.admission.granted = min(d.admission.granted, d.room.belowCeiling())
+}
+
+// Demand returns what the last step has left in use or waiting.
+func (d *Driver) Demand(now time.Duration) Demand {
+	c, p := d.core, &d.compaction
+	demand := Demand{CachedBytes: c.Log().CachedBytes(), ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
+	demand.Writes = d.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
+	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
+	demand.Elects = d.place.isWanted || d.place.isUsed
+	demand.IsUrgent = d.place.isWanted && (now < d.place.urgentUntil || len(d.sleep.rollCalls) > 0)
+	demand.Unwritten = c.Log().BytesAfter(c.Log().Durable())
+	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.Log().Grown()-d.budget.grown); c.Role() != proto.Leader {
+		demand.ReceivedBytes = int(demand.Unwritten)
+	}
+	for _, p := range d.followers {
+		demand.Sends = demand.Sends || p.Transfer() != nil || p.AwaitsTransfer()
+		demand.IsFeeding = demand.IsFeeding || p.Transfer() != nil || p.IsReading() || p.IsPaced()
+	}
+	return demand
+}
+
+// fewLacking is up to how many replicas of a host deal with a lack of room as if each were alone.
+const fewLacking = 8
+
+// roomPollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
+// lack it at once, and their measurements must leave the processors to the snapshots that free some.
+func (d *Driver) roomPollInterval() time.Duration {
+	c := d.core
+	eager := c.HeartbeatInterval() / 4
+	return min(eager*time.Duration(max(fewLacking, d.allowance.Lacking))/fewLacking, c.ElectionTimeout()/2)
+}
+
+// mayCapture reports whether the host allows a snapshot. A backup needs no permission, because its caller bounds it.
+func (d *Driver) mayCapture() bool {
+	return !d.isHosted || d.allowance.MayWrite || len(d.compaction.backups) > 0
+}
+
+// awaitsTurnToWrite reports whether a snapshot is due and could begin soon. A replica whose state machine
+// hangs must not keep others waiting.
+func (d *Driver) awaitsTurnToWrite(now time.Duration) bool {
+	return d.isHosted && !d.isApplierStuck(now) && !d.triesBackup() && d.needsCapture(now)
+}
+
+func (d *Driver) isApplierStuck(now time.Duration) bool {
+	return d.applying && now >= d.applyingSince+d.core.ElectionTimeout()
+}
+
+// noticeDelay returns how long a leader waits for a command that can carry its commit index to the followers. On a busy
+// host its callers wait for a processor.
+func (d *Driver) noticeDelay() time.Duration {
+	c := d.core
+	if d.allowance.IsBusy {
+		return max(noticeDelay, c.HeartbeatInterval())
+	}
+	return noticeDelay
+}
+
+// cacheBytes returns the bound on applied entries in memory.
+func (d *Driver) cacheBytes() int {
+	if !d.isHosted {
+		return d.settings.LogCacheBytes
+	}
+	return min(d.settings.LogCacheBytes, d.allowance.CacheBytes/raftlog.UnappliedCaches)
+}
+
+// smallBatchBytes is the size up to which the bytes of a batch cost less than its messages and steps.
+const smallBatchBytes = 32 << 10
+
+// busyCacheBytes is what a replica on a busy host keeps of needless entries, for followers that lag after an election.
+const busyCacheBytes = 128 << 10
+
+// evictNeedless drops entries that are applied, on a leader only if all followers have them. Many groups would
+// otherwise cycle through the whole budget, and each new entry would miss the processor's caches. It drops many at once,
+// because the others are copied then.
+func (d *Driver) evictNeedless() {
+	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
+	if d.sleep.isAsleep { // it would not notice that others need the memory
+		c.EvictUpTo(needless, 0)
+	}
+	if !d.allowance.IsBusy || d.allowance.MayKeepNeedless || c.Log().CachedBytes() <= limit {
+		return
+	}
+	for _, p := range d.followers {
+		needless = min(needless, p.Match())
+	}
+	c.EvictUpTo(needless, limit/2)
+}
+
+// logShare returns what the last measurement says about this replica's part of a shared log. A compaction
+// outdates that.
+func (d *Driver) logShare() proto.LogShare {
+	if share := d.budget.disk.Share; share.Compacted == d.core.Log().Compacted().Index {
+		return share
+	}
+	return proto.LogShare{}
+}
+
+// exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
+// is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
+// shows otherwise, because a compaction may free little.
+func (d *Driver) exceedsLogShare() bool {
+	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing || d.room.isAtCeiling()
+	return isFull && d.isBoundByLogShare()
+}
+
+// isBoundByLogShare is false for a replica that could compact nothing, because it might wait for ever.
+func (d *Driver) isBoundByLogShare() bool { return d.couldCompact() && !d.mustGrowLog() }
+
+// mustGrowLog reports whether the log must reach some later entry before it can be compacted: the end of a restore, or
+// what a repaired state machine has kept.
+func (d *Driver) mustGrowLog() bool {
+	return d.core.Configuration().Restore.IsUnderWay() || d.isAhead()
+}
+
+// yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
+// The follower keeps what has arrived.
+func (d *Driver) yieldStuckTransfer(now time.Duration, p *follower) {
+	c := d.core
+	t, timeout := p.Transfer(), c.ElectionTimeout()
+	if t == nil || !d.isHosted || t.IsBusy() {
+		return
+	}
+	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherDisk() || p.IsRemoved() {
+		d.step(now, core.TransferAbandoned{To: p.ID(), RetryAt: now + timeout})
+	}
+}

@@ -1,0 +1,93 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// busyCluster returns a cluster whose leader a has just committed a command that closely followed another.
+func busyCluster(t *testing.T) *rig {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.commitAfter(0)
+	r.commitAfter(noticeDelay / 10)
+	return r
+}
+
+// commitAfter proposes a command to a after a pause, and commits it a little later.
+func (r *rig) commitAfter(pause time.Duration) {
+	r.now += pause
+	r.propose("a", "x")
+	r.now += time.Microsecond
+	r.drain()
+}
+
+// unannounced returns how many entries a has committed that b does not know to be committed.
+func (r *rig) unannounced() int { return int(r.core("a").Commit() - r.core("b").Commit()) }
+
+func TestCommitIndexRidesOnTheNextCommand(t *testing.T) {
+	r, messages := busyCluster(t), 0
+	r.watch = func(_ *rigNode, _ step, w Work) { messages += len(w.Requests) }
+	for range 10 {
+		r.commitAfter(noticeDelay - 1)
+		require.Equal(t, 1, r.unannounced())
+	}
+	require.Equal(t, 20, messages, "one to each follower")
+}
+
+func TestWithheldNoticeLeavesAfterItsDelay(t *testing.T) {
+	r := busyCluster(t)
+	require.Equal(t, r.now+noticeDelay, r.node("a").driver.Deadline())
+	r.now += noticeDelay - 1
+	r.do("a")
+	r.drain()
+	require.Equal(t, 1, r.unannounced())
+	r.now++
+	r.do("a")
+	r.drain()
+	require.Zero(t, r.unannounced())
+	require.Greater(t, r.node("a").driver.Deadline(), r.now)
+}
+
+func TestNoticeIsPromptAfterAPause(t *testing.T) {
+	r := busyCluster(t)
+	r.commitAfter(noticeDelay)
+	require.Zero(t, r.unannounced())
+	r.commitAfter(0)
+	require.Zero(t, r.unannounced(), "a command at the time of a commit changes nothing")
+}
+
+func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
+	for kind, waits := range map[proto.ForwardKind]bool{proto.ForwardReadIndex: true, proto.ForwardPropose: true, proto.ForwardStatus: false} {
+		r := busyCluster(t)
+		r.askAndDrain("b", "a", &proto.ForwardRequest{Kind: kind})
+		require.Equal(t, waits, r.unannounced() == 0, kind)
+		r.commitAfter(noticeDelay / 10)
+		require.Equal(t, waits, r.unannounced() == 0, kind)
+		r.pass(electionTimeout)
+		r.commitAfter(0)
+		r.commitAfter(noticeDelay / 10)
+		require.Equal(t, 1, r.unannounced(), kind)
+	}
+}
+
+func TestNoticeOfAConfigurationIsPrompt(t *testing.T) {
+	r := busyCluster(t)
+	r.driver("a").step(r.now, core.ConfigurationProposed{Next: r.core("a").Configuration()})
+	r.do("a")
+	r.drain()
+	require.Equal(t, r.core("a").Configuration().Index, r.core("b").Commit())
+}
+
+func TestNoticeIsPromptIfTheCommitTookNoTime(t *testing.T) {
+	r := busyCluster(t)
+	r.now += noticeDelay / 10
+	r.propose("a", "x")
+	r.drain()
+	require.Zero(t, r.unannounced())
+}

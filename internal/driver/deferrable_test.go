@@ -1,0 +1,118 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// writingLeader returns a busy cluster whose leader has sent a command, and is still writing it.
+func writingLeader(t *testing.T) (*rig, *Driver) {
+	r := busyCluster(t)
+	r.now += noticeDelay / 10
+	r.propose("a", "x")
+	r.now++
+	return r, r.node("a").driver
+}
+
+func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
+	for name, change := range map[string]func(*rig, *Driver){
+		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.Log().Last()) },
+		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
+		"the hard state changed":  func(_ *rig, d *Driver) { d.core.NoteChange() },
+		"a durable machine needs it": func(r *rig, d *Driver) {
+			inside.Set(d.core, "settings.DurableMachine", true)
+			r.acknowledge("a", "b", d.core.Log().Last())
+			r.acknowledge("a", "c", d.core.Log().Last())
+		},
+		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
+		"no command may follow":  func(r *rig, d *Driver) { d.expectWaiters(r.now) },
+	} {
+		r, d := writingLeader(t)
+		require.True(t, d.Deferrable().Saved, name)
+		change(r, d)
+		require.False(t, d.Deferrable().Saved, name)
+	}
+}
+
+func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
+	r, d := writingLeader(t)
+	r.finishWrite("a")
+	c := d.core
+	waits := func(response *proto.AppendResponse) bool {
+		may := d.Deferrable()
+		return may.DeferAck(response)
+	}
+	ack := proto.AppendResponse{Term: c.Term(), Success: true, Match: c.Commit()}
+	require.True(t, waits(&ack))
+	for name, other := range map[string]proto.AppendResponse{
+		"it may commit": {Term: ack.Term, Success: true, Match: ack.Match + 1},
+		"a rejection":   {Term: ack.Term},
+		"a later term":  {Term: ack.Term + 1, Success: true},
+	} {
+		require.False(t, waits(&other), name)
+	}
+	*inside.Field[proto.Index](c.Peer("c"), "next")--
+	require.False(t, waits(&ack), "it may make room for entries")
+}
+
+func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
+	for name, change := range map[string]func(*rig, *Driver){
+		"more is committed": func(r *rig, d *Driver) {
+			r.propose("a", "y")
+			r.acknowledge("a", "b", d.core.Log().Last())
+			r.acknowledge("a", "c", d.core.Log().Last())
+		},
+		"a reader waits": func(r *rig, d *Driver) {
+			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.Commit()}})
+		},
+		"a snapshot waits":            func(r *rig, _ *Driver) { r.do("a", SnapshotRequested{}) },
+		"a backup waits":              func(r *rig, _ *Driver) { r.do("a", BackupRequested{}) },
+		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.isAwaited = true },
+		"a checksum waits":            func(_ *rig, d *Driver) { *inside.Field[proto.Index](d.core, "marked") = d.handedOut },
+		"there are leases":            func(_ *rig, d *Driver) { *inside.Field[time.Duration](d.core, "settings.Lease") = electionTimeout / 2 },
+	} {
+		r, d := writingLeader(t)
+		r.finishWrite("a")
+		r.acknowledge("a", "b", d.core.Log().Last())
+		require.True(t, d.Deferrable().Applied, name)
+		require.LessOrEqual(t, d.Deadline(), r.now+noticeDelay, "the wait is bounded")
+		change(r, d)
+		require.False(t, d.Deferrable().Applied, name)
+	}
+}
+
+func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {
+	r, _ := writingLeader(t)
+	for _, p := range r.remove(func(p *packet) bool { return p.to == "b" }) {
+		r.deliver(p)
+	}
+	d := r.node("b").driver
+	require.Equal(t, Deferrable{Applied: true}, d.Deferrable())
+	r.finishWrite("b")
+	require.Zero(t, d.Deferrable())
+}
+
+func TestOnlyTheFirstCopyOfACommandWaits(t *testing.T) {
+	r, d := writingLeader(t)
+	require.False(t, d.Deferrable().FirstAck, "without a host")
+	d.Allow(busyAllowance)
+	ack := &proto.AppendResponse{Term: d.core.Term(), Success: true, Match: d.core.Log().Last()}
+	may := d.Deferrable()
+	require.True(t, may.DeferAck(ack))
+	require.False(t, may.DeferAck(ack))
+	require.False(t, may.DeferSave())
+
+	may = d.Deferrable()
+	require.True(t, may.DeferSave())
+	require.False(t, may.DeferAck(ack))
+
+	r.finishWrite("a")
+	r.propose("a", "y")
+	may = d.Deferrable()
+	require.False(t, may.DeferAck(ack), "the leader has the earlier command on its disk")
+}

@@ -1,0 +1,86 @@
+package driver
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A host has a number of places for elections, because thousands at once would make each other time out. A replica
+// needs one to campaign, or to hand over by preference. It votes without one.
+//
+// An idle group keeps its place until it sleeps. Its heartbeats until then cost more than its election, so a host that
+// elected as fast as it can would soon fail to serve its new leaders, and lose them again.
+
+// electionPlace is a replica's use of such a place.
+type electionPlace struct {
+	isWanted    bool          // by the last tick
+	since       time.Duration // when it was last wanted, or began to be used
+	isUsed      bool
+	isDecided   bool          // the election or handover is over
+	urgentUntil time.Duration // a caller has lately found no leader here
+}
+
+// takePlace reports whether an election may begin. Otherwise the replica turns again once it has a place.
+func (d *Driver) takePlace(now time.Duration) bool {
+	p := &d.place
+	p.isWanted, p.isUsed, p.isDecided, p.since = d.allowance.LacksPlace, d.isHosted && !d.allowance.LacksPlace, false, now
+	return !p.isWanted
+}
+
+// placeEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
+// moment, which bounds the rate of hopeless ones.
+func (d *Driver) placeEnd() time.Duration {
+	c := d.core
+	if d.place.isDecided {
+		return d.place.since + drowsyTimeouts*c.ElectionTimeout()
+	}
+	if c.Role() == proto.Follower || c.Role() == proto.PreCandidate && c.HasAllBallots() {
+		return d.place.since + 2*c.HeartbeatInterval()
+	}
+	return d.place.since + c.ElectionTimeout()
+}
+
+// drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its place.
+const drowsyTimeouts = 3
+
+func (d *Driver) releasePlace(now time.Duration) {
+	c, p := d.core, &d.place
+	if !p.isUsed {
+		return
+	}
+	p.isDecided = p.isDecided || c.Leader() != "" && (c.Role() != proto.Leader || c.Handover() == nil && c.CommittedInTerm())
+	p.isUsed = now < d.placeEnd() && !(p.isDecided && (d.sleep.isAsleep || d.hasWorked() || c.Leader() == ""))
+}
+
+// hasWorked reports whether the present term has seen commands, changes or reads.
+func (d *Driver) hasWorked() bool {
+	c := d.core
+	last := c.Log().Last()
+	if last == c.Marked() {
+		last--
+	}
+	return c.Log().LastTerm() == c.Term() && last > c.Log().LastTermStart() || c.ReadRound() > 0
+}
+
+// noteCallerWithoutLeader lets the group's election pass those that nobody waits for.
+func (d *Driver) noteCallerWithoutLeader(now time.Duration) {
+	c := d.core
+	if d.isHosted {
+		d.place.urgentUntil = now + 2*c.ElectionTimeout()
+	}
+}
+
+// placeDeadline returns when a node that does not lead has to look after its place, or 0.
+func (d *Driver) placeDeadline() time.Duration {
+	switch c := d.core; {
+	case c.Role() == proto.Leader:
+		return 0
+	case d.place.isWanted: // the driver's waits have bounds too
+		return d.place.since + 2*c.ElectionTimeout()
+	case d.place.isUsed:
+		return d.placeEnd()
+	default:
+		return 0
+	}
+}

@@ -1,0 +1,131 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// A node that waits to be added votes too, because the members that added it may need its vote to elect a leader.
+func TestJoinerAnswersACandidate(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	vote := r.askVote("a", "d", proto.VoteRequest{Term: 5, LastLogIndex: 9, LastLogTerm: 4})
+	require.True(t, vote.VoteGranted)
+	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
+}
+
+// A sole voter need not wait after a restart, unless another node has led since. That leader may rely on its quiet
+// period.
+func TestSoleVoterAfterARestart(t *testing.T) {
+	r := newFounding(t, "a")
+	r.pass(heartbeatInterval)
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	r.restart("a")
+	r.drain()
+	require.Equal(t, proto.Leader, r.core("a").Role(), "it was alone before")
+
+	r = newCluster(t, "a b")
+	r.elect("a")
+	r.change("a", 0, removes("a"))
+	r.drainUntil(func() bool { return r.core("b").SoleVoter() && r.core("b").Log().Durable() == 3 })
+	r.isolate("b")
+	r.restart("b")
+	r.drain()
+	require.Equal(t, proto.Follower, r.core("b").Role(), "it has voted for a")
+	r.pass(2 * electionTimeout)
+	require.Equal(t, proto.Leader, r.core("b").Role())
+}
+
+// After a restart a node stays quiet for one election timeout: it may have
+// promised a leader that it would.
+func TestRestartedNodeStaysQuiet(t *testing.T) {
+	for _, pre := range []bool{false, true} {
+		r := newRig(t, "a b c")
+		r.startAt("b", nodeState{log: "1 1", term: 2, restarted: true})
+		request := proto.VoteRequest{Term: 3, LastLogIndex: 2, LastLogTerm: 1, PreVote: pre}
+		r.now = electionTimeout - 1
+		require.Equal(t, proto.RefusalRestarted, r.askVote("a", "b", request).Refusal)
+		require.Equal(t, proto.Term(2), r.core("b").Term())
+		r.now++
+		require.True(t, r.askVote("a", "b", request).VoteGranted)
+		require.GreaterOrEqual(t, *inside.Field[time.Duration](r.core("b"), "timer.deadline"), electionTimeout, "nor does it campaign before")
+	}
+}
+
+// A leader may fail between the heartbeats to two followers, so their waits begin that far apart.
+func TestVoterWithPenaltyCampaignsLast(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	b := r.core("b")
+	shortest := b.LeaderHeardAt() + electionTimeout
+	longestOfOthers := b.LeaderHeardAt() + b.HeartbeatInterval() + 2*electionTimeout
+	b.SetConditions(core.Conditions{Reluctance: 1})
+	inside.Set(b, "timer.deadline", shortest)
+	b.Step(shortest, core.Tick{})
+	require.Equal(t, proto.Follower, b.Role())
+	require.GreaterOrEqual(t, *inside.Field[time.Duration](b, "timer.deadline"), longestOfOthers)
+}
+
+// A pre-vote for an earlier term may have come from a voter whose log has grown
+// since.
+func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
+	r := inRole(t, proto.PreCandidate)
+	late := voteAnswered("a", 3, true, &proto.VoteResponse{Term: 2, VoteGranted: true, PreVote: true, Incarnation: r.node("a").incarnation}, nil)
+	r.askHeartbeat("c", "b", proto.Heartbeat{Term: 3})
+	r.now += electionTimeout
+	r.timeOut("b")
+	r.do("b", late)
+	require.Equal(t, proto.PreCandidate, r.core("b").Role())
+	r.grantFrom("b", "a")
+	require.Equal(t, proto.Candidate, r.core("b").Role())
+}
+
+// Another implementation may report no incarnation. Its answers count, and do not conflict with an incarnation
+// that it reports later.
+func TestPeerWithoutIncarnationCounts(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+	r.timeOut("a")
+	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil))
+	require.Equal(t, proto.Candidate, r.core("a").Role())
+	r.do("a", voteAnswered("b", 2, false, &proto.VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil))
+	r.drain()
+	require.Equal(t, proto.Leader, r.core("a").Role())
+}
+
+// The voter with a penalty got the last heartbeat, so it is still quiet when the other's wait ends.
+func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
+	for name, test := range map[string]struct {
+		from  proto.NodeID
+		lacks proto.Index // entries that the candidate lacks
+		waits bool
+	}{
+		"voter":                 {from: "c", waits: true},
+		"voter that cannot win": {from: "c", lacks: 1},
+		"no voter":              {from: "d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newCluster(t, "a b c")
+			r.elect("a")
+			b := r.core("b")
+			shortest := b.LeaderHeardAt() + electionTimeout
+			*inside.Field[time.Duration](b, "timer.deadline"), r.now = shortest, shortest-1
+			request := proto.VoteRequest{Term: b.Term() + 1, LastLogIndex: b.Log().Last() - test.lacks, LastLogTerm: b.Log().LastTerm(), PreVote: true}
+			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
+			require.Equal(t, shortest, *inside.Field[time.Duration](b, "timer.deadline"), "a fit voter keeps its deadline")
+
+			b.SetConditions(core.Conditions{Reluctance: 1})
+			inside.Set(b, "timer.deadline", shortest)
+			b.Step(shortest, core.Tick{})
+			require.Equal(t, proto.Follower, b.Role())
+			require.Equal(t, test.waits, *inside.Field[time.Duration](b, "timer.deadline") > r.now+2*electionTimeout, "the end of the candidate's longest wait")
+		})
+	}
+}

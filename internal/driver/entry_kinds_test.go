@@ -1,0 +1,71 @@
+package driver
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// An entry of a kind that this version does not know stops a follower before it is on its disk.
+func TestUnknownKindStopsTheNode(t *testing.T) {
+	r := newCluster(t, "a b c")
+	entries := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")},
+		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")})
+	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
+	require.ErrorIs(t, answer.err, proto.ErrUnsupported)
+	require.ErrorContains(t, r.node("b").failure, "entry 3 is of kind 9")
+	require.Equal(t, proto.Index(1), loaded(r.node("b").storage).Last)
+}
+
+// A leader knows which kinds of entries all members understand. A member that has not reported any runs version
+// 0.1.0.
+func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	for _, p := range r.driver("a").followers {
+		require.Equal(t, proto.LastKind, p.lastKind)
+	}
+	require.Equal(t, proto.LastKind, r.driver("a").commonKind())
+	r.driver("a").followers[1].lastKind = 0
+	require.Equal(t, proto.EntryCloseSession, r.driver("a").commonKind())
+}
+
+// An id with a colon is added only once all members understand it. Further ones need no check.
+func TestAddressesAsIDs(t *testing.T) {
+	r := withJoiners(t, "a b c", "db1:7000 db2:7000")
+	add := func(id proto.NodeID) *decision { return r.change("a", 0, r.adds(id)) }
+	r.pass(heartbeatInterval)
+	p := r.driver("a").followers[1]
+	p.lastKind = 0 // version 0.1.0
+	o := add("db1:7000")
+	require.ErrorIs(t, o.err, proto.ErrUnsupported)
+	require.ErrorContains(t, o.err, string(p.ID()))
+	r.pass(2 * heartbeatInterval)
+	require.NoError(t, add("db1:7000").err)
+	r.drain()
+	for entry := range r.stored("b", 1).All() {
+		require.Equal(t, entry.Kind == proto.EntryWideConfiguration, strings.Contains(string(entry.Data), "db1:7000"))
+	}
+	p.lastKind = 0
+	require.NoError(t, add("db2:7000").err)
+}
+
+// An entry of an unknown kind that a later release has written to the disk is not skipped either.
+func TestUnknownKindOnTheDiskStopsTheNode(t *testing.T) {
+	r := newRig(t, "a b c")
+	batch := r.firstBatch("b")
+	entries := append(slices.Collect(batch.Entries.All()), proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")},
+		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")},
+		proto.LogEntry{Term: 2, Index: 4, Kind: proto.EntryCommand, Data: []byte("z")})
+	batch.Entries = proto.MakeEntries(entries...)
+	batch.HardState.Term, batch.Commit = 2, 4
+	require.NoError(t, r.node("b").storage.Save(batch))
+	r.node("b").boot(false)
+	r.drain()
+	require.ErrorIs(t, r.node("b").failure, proto.ErrUnsupported, "it has applied %q", r.node("b").machine.commands)
+}

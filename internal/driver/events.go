@@ -1,0 +1,184 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// AwaitedEvent is an event whose outcome a caller waits for.
+type AwaitedEvent interface {
+	core.Event
+	Waiter() Done
+}
+
+// The events of the driver, in addition to those of the core.
+type (
+	// EntriesApplied reports that the state machine has applied the entries of the current task up to Index.
+	EntriesApplied struct {
+		Index proto.Index
+		Bytes int  // of applied entries that no earlier event has counted
+		Done  bool // the whole task is applied
+	}
+	// SnapshotRestored reports that the state machine has restored a snapshot.
+	SnapshotRestored struct {
+		ID      proto.EntryID
+		Size    uint64
+		SyncErr error // why a DurableStateMachine has not made it durable
+	}
+	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
+	PartialRemoved struct{}
+	// ScrubDone reports the end of a pass over the files.
+	ScrubDone struct{ Damage error }
+	// RepairAsked sets Driver.asksForRepair.
+	RepairAsked struct{ IsUnderWay bool }
+	// ConsentWithheld reports that a member has asked for a repair while this leader withholds its state.
+	ConsentWithheld struct{}
+	// NodeFailed reports an error of a goroutine that stops the node.
+	NodeFailed struct{ Err error }
+	// SnapshotWritten reports the result of writing a captured state.
+	SnapshotWritten proto.WriteResult
+)
+
+func (*EntriesApplied) IsEvent()      {}
+func (BackupRequested) IsEvent()      {}
+func (StateCaptured) IsEvent()        {}
+func (ChangeCancelled) IsEvent()      {}
+func (ChangeRequested) IsEvent()      {}
+func (ChecksumComputed) IsEvent()     {}
+func (ConsentWithheld) IsEvent()      {}
+func (DiskRequested) IsEvent()        {}
+func (NodeFailed) IsEvent()           {}
+func (*IntentAwaited) IsEvent()       {}
+func (IntentWaitCancelled) IsEvent()  {}
+func (JoinAsked) IsEvent()            {}
+func (LeaveRequested) IsEvent()       {}
+func (ObservationRequested) IsEvent() {}
+func (EntriesCompacted) IsEvent()     {}
+func (PartialRemoved) IsEvent()       {}
+func (ReadCancelled) IsEvent()        {}
+func (*ReadWait) IsEvent()            {}
+func (RepairAsked) IsEvent()          {}
+func (ResolveCancelled) IsEvent()     {}
+func (ResolveRequested) IsEvent()     {}
+func (RestoreFailed) IsEvent()        {}
+func (SnapshotRestored) IsEvent()     {}
+func (ScrubDone) IsEvent()            {}
+func (SnapshotRequested) IsEvent()    {}
+func (SnapshotWritten) IsEvent()      {}
+func (StateSynced) IsEvent()          {}
+func (TransferRequested) IsEvent()    {}
+func (*RestoreCall) IsEvent()         {}
+func (RestoreCancelled) IsEvent()     {}
+func (TrialEnded) IsEvent()           {}
+func (PieceRead) IsEvent()            {}
+
+// handle handles one event. Events for the core are checked first and then passed on.
+func (d *Driver) handle(now time.Duration, event core.Event) {
+	switch e := event.(type) {
+	case *core.RequestReceived:
+		d.receiveRequest(now, e)
+	case *core.ResponseReceived:
+		d.receiveResult(now, e)
+	case core.AppendLost:
+		d.handleAppendLost(now, e)
+	case core.FoundingRequested:
+		d.handleFoundingRequested(now, e)
+	case core.ProcessPaused:
+		if d.core.Role() == proto.Leader && e.Late >= d.core.ElectionTimeout()/2 {
+			d.awakeSince = now
+		}
+		d.step(now, event)
+	case core.SaveDone:
+		d.handleSaveDone(now)
+	case *EntriesApplied:
+		d.applied = e.Index
+		d.applying, d.compaction.fresh = !e.Done, false
+		d.advanceMark(e.Bytes)
+		d.finishBatches()
+	case SnapshotRestored:
+		d.handleRestored(e)
+		d.finishBatches()
+	case EntriesCompacted:
+		d.handleEntriesCompacted(e)
+	case RestoreFailed:
+		d.handleRestoreFailed(now, e.Err)
+	case StateCaptured:
+		d.handleCaptured(now, e)
+	case ChecksumComputed:
+		d.applying = false
+		d.handleChecksumComputed(now, e)
+	case StateSynced:
+		d.handleSynced(now, e)
+	case SnapshotWritten:
+		d.handleSnapshotWritten(now, e)
+	case SnapshotRequested:
+		d.handleSnapshotRequested(e)
+	case BackupRequested:
+		d.compaction.backups = append(d.compaction.backups, e.Target)
+	case ChangeRequested:
+		d.handleChangeRequested(now, e)
+	case ChangeCancelled:
+		d.handleChangeCancelled(e)
+	case DiskRequested:
+		d.handleDiskRequested(now, e)
+	case ObservationRequested:
+		d.handleObservationRequested(now, e)
+	case *IntentAwaited:
+		d.handleIntentAwaited(now, e)
+	case IntentWaitCancelled:
+		d.handleIntentWaitCancelled(e)
+	case RoomMeasured:
+		d.handleRoomMeasured(now, proto.DiskRoom(e))
+	case RoomChanged:
+		d.noteFilesChanged()
+	case NoticeReceived:
+		d.handleNotice(now, proto.RoutedNotice(e))
+	case PeerReturned:
+		d.handlePeerReturned(now, e)
+	case OlderDropped:
+		d.handleOlderDropped(now, e)
+	case SaveRefused:
+		d.handleSaveRefused(e.Batch)
+	case PartialRemoved:
+	case ScrubDone:
+		d.handleScrubDone(e)
+	case ReadDamaged:
+		d.handleReadDamaged(now, e)
+	case JoinAsked:
+		d.handleJoinAsked(e)
+	case AddressInUse:
+		d.addresses.recordInUse(e)
+	case FoundersNamed:
+		d.addresses.recordFounders(e.Members)
+	case RepairAsked:
+		d.asksForRepair = e.IsUnderWay
+	case ConsentWithheld:
+		d.consentWithheldUntil = now + 2*d.core.ElectionTimeout()
+	case TransferRequested:
+		d.handleTransferRequested(now, e)
+	case LeaveRequested:
+		d.handleLeaveRequested(now, e)
+	case *ReadWait:
+		d.handleRead(now, e)
+	case ReadCancelled:
+		d.handleReadCancelled(e)
+	case ResolveRequested:
+		d.handleResolveRequested(e)
+	case ResolveCancelled:
+		d.handleResolveCancelled(e)
+	case *RestoreCall:
+		d.handleRestoreCall(e)
+	case RestoreCancelled:
+		d.failRestore(e.Call, e.Cause)
+	case TrialEnded:
+		d.handleTrialEnded(e)
+	case PieceRead:
+		d.handlePieceRead(e)
+	case NodeFailed:
+		_ = d.core.Fail(e.Err)
+	default:
+		d.step(now, event)
+	}
+}

@@ -1,0 +1,105 @@
+package driver
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Whichever survivor notices first and has the longest log, one election is enough.
+func TestE16SurvivorsNeedOneElection(t *testing.T) {
+	t.Parallel()
+	for seed := range testenv.Size[uint64](16, 200) {
+		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
+		w := &walk{rig: r, random: newRandom(seed)}
+		r.elect("a")
+		for range 3 {
+			r.block("a", w.randomNode())
+			r.propose("a", "x")
+			r.drain()
+		}
+		term := r.core("a").Term()
+		r.crash("a")
+		for _, i := range w.random.Perm(len(r.ids) - 1) {
+			r.reportLeaderEnded(r.ids[i+1])
+			r.pass(time.Duration(w.random.IntN(3)) * electionTimeout / core.TurnsPerTimeout)
+		}
+		r.pass(4 * electionTimeout / core.TurnsPerTimeout)
+		require.NotEmpty(t, r.leader(), "seed %d", seed)
+		require.Equal(t, term+1, r.core(r.leader()).Term(), "seed %d", seed)
+	}
+}
+
+// Between distant members the turns are shorter than a round trip, so the requests cross.
+func TestE16CrossingRequestsElectTheFirstInTurn(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.crash("a")
+	for turn, id := range r.ids[1:] {
+		r.reportLeaderEnded(id)
+		require.Equal(t, turn == 0, r.core(id).Role() == proto.PreCandidate, "%s waits for its turn", id)
+	}
+	r.now += heartbeatInterval / 2
+	for _, id := range r.ids[2:] {
+		r.do(id)
+	}
+	slices.Reverse(r.inFlight)
+	r.drain()
+	require.Equal(t, proto.NodeID("b"), r.leader())
+}
+
+func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.crash("a")
+	r.reportLeaderEnded("b")
+	r.drain()
+	r.pass(3 * heartbeatInterval / 2)
+	require.Contains(t, r.driver("b").Status(r.now, 0, nil).Reason, "refused by c: it hears from a leader")
+	r.reportLeaderEnded("c")
+	r.pass(heartbeatInterval / 2)
+	require.Equal(t, proto.NodeID("c"), r.leader())
+}
+
+func TestE17PromisedQuietPeriodIsKept(t *testing.T) {
+	for name, mislead := range map[string]func(*rig, proto.NodeID){
+		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
+			*inside.Field[time.Duration](r.core("a"), "settings.Lease") = electionTimeout / 2
+			r.pass(heartbeatInterval)
+			r.reportLeaderEnded("b")
+			r.reportLeaderEnded("c")
+		},
+		"the report is about an earlier leader": func(r *rig, id proto.NodeID) { r.do(id, core.LeaderEnded{Term: r.core(id).Term() - 1}) },
+		"the leader was heard from since": func(r *rig, id proto.NodeID) {
+			r.reportLeaderEnded(id)
+			r.pass(2 * heartbeatInterval)
+		},
+	} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		mislead(r, "b")
+		mislead(r, "c")
+		r.pass(electionTimeout)
+		require.Equal(t, proto.NodeID("a"), r.leader(), name)
+	}
+}
+
+func TestHeldRequestsAreBoundedAndAnsweredAtTheEnd(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	answers := 0
+	request := &proto.VoteRequest{Header: r.core("b").Header("c", 0), Term: r.core("b").Term() + 1, PreVote: true, Early: true}
+	for range 10 {
+		r.do("c", &core.RequestReceived{Request: request, Respond: func(proto.PeerResponse, error) { answers++ }})
+	}
+	require.Equal(t, 7, answers)
+	SendReplies(r.node("c").driver.Stop(nil).Replies)
+	require.Equal(t, 10, answers)
+}

@@ -1,0 +1,74 @@
+package driver
+
+import (
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// tenure is what a driver knows only while its node leads.
+type tenure struct {
+	followers []*follower // one for each progress of the core, in its order
+	electedAt time.Duration
+
+	notice commitNotice // when followers learn the commit index
+	spare  spareBatch   // when followers get entries that a commit does not need them for
+
+	newsRound   uint64        // the first with the last news of an idle leader on a host; 0: it is not idle
+	awakeSince  time.Duration // when the last long pause of this process ended
+	recompare   bool          // a diverged member may have been healed by a restart, so states are compared early
+	hasNewState bool          // a follower may have restarted since the last mark
+}
+
+// follower is what a leader knows about a member beyond its progress.
+type follower struct {
+	*core.Progress
+
+	// As it last reported.
+	penalty  penalty
+	isFull   bool            // it has no room for commands
+	room     uint64          // see HeartbeatResponse.Room
+	lastKind proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
+	version  versionDigest
+	isHasty  bool // it has a shorter election timeout than this leader
+
+	mayHaveRestarted bool          // a message to it has failed since
+	shortUntil       time.Duration // see [Driver.sharesShortage]
+	pausedUntil      time.Duration // it had no room for the last entries
+	restsUntil       time.Duration // nothing is sent to it before, see [followerRest]
+	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
+	isSpare          bool          // the last commit did not need it, see [spareBatch]
+}
+
+func (d *Driver) follower(id proto.NodeID) *follower {
+	for _, p := range d.followers {
+		if p.ID() == id {
+			return p
+		}
+	}
+	return nil
+}
+
+// updateFollowers follows a change of the core's peers. A member that the core begins anew with is new here too.
+func (d *Driver) updateFollowers() {
+	peers := d.core.Peers()
+	if slices.EqualFunc(d.followers, peers, func(f *follower, p *core.Progress) bool { return f.Progress == p }) {
+		return
+	}
+	followers := make([]*follower, len(peers))
+	for i, p := range peers {
+		if followers[i] = d.follower(p.ID()); followers[i] == nil || followers[i].Progress != p {
+			followers[i] = &follower{Progress: p}
+		}
+	}
+	d.followers = followers
+}
+
+// quorumValue returns the largest value that a majority has reached, if own is that of this node.
+func (d *Driver) quorumValue(own uint64, of func(*follower) uint64) uint64 {
+	return d.core.QuorumValue(own, func(p *core.Progress) uint64 { return of(d.follower(p.ID())) })
+}
+
+func (d *Driver) lacksCompacted(p *follower) bool { return d.core.LacksCompacted(p.Progress) }

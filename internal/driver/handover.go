@@ -1,0 +1,192 @@
+package driver
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// When a leader gives up leadership of its own accord. The core only carries that out.
+
+// handoverReason is one reason to do so. Times are in election timeouts.
+type handoverReason struct {
+	name string
+
+	// fact returns what is the matter, or "" if the reason does not apply.
+	fact func(d *Driver, now time.Duration) string
+
+	// accepts reports whether a voter may succeed. The best of those does. Without this function the leader steps down.
+	accepts func(d *Driver, now time.Duration, p *follower) bool
+
+	first int // from the election to the first attempt
+	pause int // from one attempt to the next
+
+	outlastsTerm bool // the pause goes on if this node is elected again
+	abstains     bool // after stepping down it lets the others elect a leader
+	isRoutine    bool // operators get no warning
+	needsPlace   bool // all groups of a host may have this reason at once, see [electionPlace]
+}
+
+// handoverReasons are tried in this order, after each batch of steps.
+var handoverReasons = [...]handoverReason{
+	{name: "stalled disk", fact: (*Driver).stalledDisk},
+	{name: "stuck entries", fact: (*Driver).stuckEntries, abstains: true},
+	{name: "lost vote", fact: (*Driver).lostVote, accepts: (*Driver).isAnyVoter, pause: 10, isRoutine: true},
+	{name: "divergence", fact: (*Driver).divergence, accepts: (*Driver).needsNoSnapshot, pause: 2},
+	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasRoom, pause: 1, outlastsTerm: true},
+	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasRoom, pause: 10, outlastsTerm: true},
+	{name: "unready", fact: (*Driver).unreadiness, accepts: (*Driver).isFit, first: 1, pause: 10},
+	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isPreferred, pause: 2, isRoutine: true, needsPlace: true},
+	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isPreferred, first: 10, pause: 10, isRoutine: true, needsPlace: true},
+}
+
+// forLargeCommand names the reason whose pause decides how long such a command waits.
+const forLargeCommand = "large command"
+
+func factIf(applies bool, fact string) string {
+	if !applies {
+		return ""
+	}
+	return fact
+}
+
+// stalledDisk applies although the followers could still commit entries, because this leader would contribute nothing.
+func (d *Driver) stalledDisk(now time.Duration) string {
+	if !d.diskHangs(now, d.settings.DiskStallLimit) {
+		return ""
+	}
+	return d.describeStall(now)
+}
+
+func (d *Driver) stuckEntries(time.Duration) string {
+	if !d.admission.isStuck {
+		return ""
+	}
+	return fmt.Sprintf("no majority has room for the entries up to %d", d.core.Log().Last())
+}
+
+func (d *Driver) lostVote(time.Duration) string {
+	return factIf(d.core.Departure() > 0, "this node is not a voter any more")
+}
+
+func (d *Driver) divergence(time.Duration) string {
+	return factIf(d.core.IsDiverged(), "this node's state differs from the majority's")
+}
+
+func (d *Driver) exhaustedDisk(now time.Duration) string {
+	return factIf(d.room.isExhausted && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+}
+
+// largeCommand applies to a leader that has room only for smaller commands. The command may be too large for every member.
+func (d *Driver) largeCommand(now time.Duration) string {
+	return factIf(!d.room.isExhausted && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+}
+
+func (d *Driver) unreadiness(time.Duration) string {
+	return factIf(d.penalty == penaltyUnready, "this node cannot serve")
+}
+
+func (d *Driver) drain(time.Duration) string {
+	return factIf(d.host.IsDraining && d.isOutranked(), "the host of this node is draining")
+}
+
+func (d *Driver) preference(time.Duration) string {
+	return factIf(!d.host.IsDraining && d.isOutranked(), "another voter is preferred")
+}
+
+func (d *Driver) isAnyVoter(time.Duration, *follower) bool { return true }
+
+// needsNoSnapshot accepts even an unready voter, because that gives no wrong answers.
+func (d *Driver) needsNoSnapshot(now time.Duration, p *follower) bool {
+	penalty := d.penaltyOf(now, p)
+	isCurrent := penalty == noPenalty && p.Match() > 0 || penalty < penaltySilent && p.Match() >= d.core.Commit()
+	return p.Answered() > 0 && !d.lacksCompacted(p) && isCurrent
+}
+
+func (d *Driver) hasRoom(now time.Duration, p *follower) bool {
+	return !p.isFull && d.penaltyOf(now, p) <= penaltySlow
+}
+
+func (d *Driver) isFit(now time.Duration, p *follower) bool {
+	mayLag := d.settings.Balances || d.host.IsDraining // under load a spare follower always does
+	return p.Answered() > 0 && (p.Match() >= d.core.Commit() || mayLag) && d.penaltyOf(now, p) == noPenalty
+}
+
+// isPreferred accepts only the best successor, so that leadership does not move twice.
+func (d *Driver) isPreferred(now time.Duration, p *follower) bool {
+	return d.isFit(now, p) && d.keepsVote(p.ID()) && d.comparePreferences(p.ID(), d.core.ID()) < 0 && p.ID() == d.bestSuccessor(now)
+}
+
+// nextAttempt returns from when this leader may act on a reason.
+func (d *Driver) nextAttempt(r *handoverReason) time.Duration {
+	timeout := d.core.ElectionTimeout()
+	if last, ok := d.attempts[r.name]; ok && (r.outlastsTerm || last >= d.electedAt) {
+		return last + time.Duration(r.pause)*timeout
+	}
+	return d.electedAt + time.Duration(r.first)*timeout
+}
+
+// pausesHandover reports whether a reason has to wait.
+func (d *Driver) pausesHandover(now time.Duration, name string) bool {
+	i := slices.IndexFunc(handoverReasons[:], func(r handoverReason) bool { return r.name == name })
+	return now < d.nextAttempt(&handoverReasons[i])
+}
+
+// considerHandover acts on the first reason that applies, is due, and has a successor if it needs one.
+func (d *Driver) considerHandover(now time.Duration) {
+	if d.core.Role() != proto.Leader {
+		return
+	}
+	for i := range handoverReasons {
+		r := &handoverReasons[i]
+		if fact := r.fact(d, now); fact != "" && now >= d.nextAttempt(r) && d.giveUp(now, r, fact) {
+			put(&d.attempts, r.name, now)
+			return
+		}
+	}
+}
+
+// giveUp begins a handover or steps down, and reports whether it could.
+func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool {
+	if r.accepts == nil {
+		d.step(now, core.ResignationRequested{Because: fact, Abstains: r.abstains})
+		return true
+	}
+	if !d.mayHandOver() {
+		return false
+	}
+	to := d.bestSuccessorAmong(now, func(p *follower) bool { return r.accepts(d, now, p) })
+	if to == "" || r.needsPlace && !d.takePlace(now) {
+		return false
+	}
+	if !r.isRoutine {
+		d.core.Warn("give up leadership", to, "%s", fact)
+	}
+	d.step(now, core.HandoverRequested{To: to})
+	return true
+}
+
+// mayHandOver reports whether this leader may begin a handover of its own accord. It commits an entry first,
+// unless a follower waits for a snapshot that it withholds: the commit may depend on that follower.
+func (d *Driver) mayHandOver() bool {
+	c := d.core
+	return c.Handover() == nil && (c.CommittedInTerm() || c.WithholdsNeededSnapshot())
+}
+
+// nextHandover returns when the next reason that applies gets due, or Never, and whether one is due already.
+func (d *Driver) nextHandover(now time.Duration) (at time.Duration, isOverdue bool) {
+	at = core.Never
+	for i := range handoverReasons {
+		switch r := &handoverReasons[i]; {
+		case r.fact(d, now) == "":
+		case now < d.nextAttempt(r):
+			at = min(at, d.nextAttempt(r))
+		default:
+			isOverdue = true
+		}
+	}
+	return at, isOverdue
+}

@@ -1,0 +1,110 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// C6: the acknowledgements, heartbeat responses and votes of learners do not count.
+func TestC6LearnersAreNotCounted(t *testing.T) {
+	learning := func(t *testing.T) *rig {
+		r := newRig(t, "a b c")
+		r.addJoiners("d e")
+		r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+		r.appoint("a")
+		r.finishWrite("a")
+		for i, id := range []proto.NodeID{"d", "e"} {
+			r.acknowledge("a", "b", proto.Index(i)+2)
+			r.change("a", 0, r.addsLearner(id))
+			r.finishWrite("a")
+		}
+		r.acknowledge("a", "b", 4)
+		require.Equal(t, proto.Index(4), r.core("a").Commit())
+		require.Equal(t, "a b c, learners d e", r.membersOf("a"))
+		return r
+	}
+	acknowledge := func(r *rig, index proto.Index, ids ...proto.NodeID) {
+		for _, id := range ids {
+			r.acknowledge("a", id, index)
+			r.finishWrite("a")
+		}
+	}
+
+	r := learning(t)
+	r.propose("a", "x")
+	r.finishWrite("a")
+	acknowledge(r, 5, "d", "e")
+	require.Equal(t, proto.Index(4), r.core("a").Commit(), "commits")
+	acknowledge(r, 5, "c")
+	require.Equal(t, proto.Index(5), r.core("a").Commit())
+
+	r = learning(t)
+	r.now += electionTimeout
+	*inside.Field[time.Duration](r.core("a").Peer("d"), "contact"), *inside.Field[time.Duration](r.core("a").Peer("e"), "contact") = r.now, r.now
+	r.do("a")
+	require.Equal(t, proto.Follower, r.core("a").Role(), "contact")
+
+	r = learning(t)
+	r.restart("a")
+	r.skipQuietPeriod()
+	r.timeOut("a")
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "a", "d"), "learners are not asked")
+	grant := func(ids ...proto.NodeID) {
+		for _, id := range ids {
+			r.grantFrom("a", id)
+			r.finishWrite("a")
+		}
+	}
+	grant("d", "e")
+	require.Equal(t, proto.PreCandidate, r.core("a").Role())
+	grant("b")
+	require.Equal(t, proto.Candidate, r.core("a").Role())
+	grant("d", "e")
+	require.Equal(t, proto.Candidate, r.core("a").Role())
+	grant("c")
+	require.Equal(t, proto.Leader, r.core("a").Role())
+
+	// In a joint phase, too: of voters a, b, c and a, b, d; e stays a learner.
+	r = learning(t)
+	acknowledge(r, 4, "d")
+	r.change("a", 0, r.promotes("d"), removes("c"))
+	r.finishWrite("a")
+	require.Equal(t, "a b d, and before a b c, learners e", r.membersOf("a"))
+	acknowledge(r, 5, "e", "d")
+	require.Equal(t, proto.Index(4), r.core("a").Commit(), "only a has it among the old voters")
+	acknowledge(r, 5, "c")
+	require.Equal(t, proto.Index(5), r.core("a").Commit())
+}
+
+// C6: a alone is a majority of the old voters, but not of the new ones.
+func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
+	r := newRig(t, "a")
+	r.addJoiners("b c")
+	r.start("a")
+	r.drain()
+	o := r.change("a", 0, r.adds("b"), r.adds("c"))
+	r.drain()
+	require.Equal(t, "a b c, and before a", r.membersOf("a"))
+	require.Equal(t, proto.Index(2), r.core("a").Commit())
+	require.False(t, o.ended)
+	r.start("c")
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, decision{true, 4, nil}, *o)
+	require.Equal(t, "a b c", r.membersOf("c"))
+}
+
+// A learner that campaigned and counted itself would have a majority at once.
+func TestC6LearnerDoesNotCampaign(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	r.drain()
+	r.crash("a")
+	r.pass(10 * electionTimeout)
+	require.Equal(t, proto.Follower, r.core("b").Role())
+	require.Equal(t, proto.Term(2), r.core("b").Term())
+}

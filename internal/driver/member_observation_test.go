@@ -1,0 +1,81 @@
+package driver
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// awaitDispensable asks a leader whether a member may give its disk up.
+func (r *rig) awaitDispensable(leader, id proto.NodeID) *decision {
+	o := new(decision)
+	r.do(leader, ObservationRequested{ID: id, Goal: QuorumWithout, Done: o.end(r.t)})
+	return o
+}
+
+// A member votes for the next leader, and then gives its disk up with the consent of the last one.
+func TestChangeDoesNotCountOnAVote(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	for _, id := range []proto.NodeID{"a", "d", "e"} {
+		r.hold("b", id)
+	}
+	r.transfer("a", "b")
+	r.drain()
+	require.Equal(t, proto.NodeID("b"), r.core("c").VotedFor())
+	r.crash("c")
+	consent := r.awaitDispensable("a", "c")
+	r.pass(2 * heartbeatInterval)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+	r.heal()
+	r.pass(heartbeatInterval)
+	o := r.change("b", 0, removes("a"), removes("d"), removes("e"))
+	r.pass(2 * electionTimeout)
+	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
+	require.Equal(t, "a b c d e", r.membersOf("b"))
+}
+
+// A crash can undo the change that makes a member dispensable, until a majority has written it.
+func TestRepairWaitsForTheChangeThatAllowsIt(t *testing.T) {
+	r := withJoiners(t, "a b", "c")
+	r.change("a", 0, r.addsLearner("c"))
+	r.pass(heartbeatInterval)
+	r.crash("b")
+	consent := r.awaitDispensable("a", "b")
+	r.stall("a")
+	r.hold("a", "c")
+	r.change("a", 0, r.promotes("c"))
+	require.Equal(t, "a b c", r.membersOf("a"))
+	r.pass(heartbeatInterval)
+	for _, p := range r.remove(func(p *packet) bool { _, ok := p.request.(*proto.Heartbeat); return ok }) {
+		r.deliver(p)
+	}
+	r.drain()
+	require.False(t, consent.ended, "on every disk, a and b are the only voters")
+	r.resume("a")
+	r.release("a", "c")
+	r.pass(heartbeatInterval)
+	require.True(t, consent.ended && consent.err == nil, "%v", consent)
+}
+
+// The same write lets a waiting change begin and completes the majority of the voters before it.
+func TestRepairYieldsToAWaitingChange(t *testing.T) {
+	r := newRig(t, "a b c d e")
+	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
+	r.appoint("a")
+	r.change("a", 0, r.demotes("e"))
+	consent := r.awaitDispensable("a", "d")
+	for _, id := range []proto.NodeID{"b", "c", "e"} {
+		inside.Set(r.core("a").Peer(id), "answered", r.core("a").Round()+1)
+	}
+	r.acknowledge("a", "c", 1)
+	r.acknowledge("a", "b", 2)
+	r.acknowledge("a", "e", 2)
+	r.finishWrite("a")
+	require.Equal(t, "a b c d, learners e", r.membersOf("a"))
+	require.False(t, consent.ended, "without d, two of four voters have the log")
+}

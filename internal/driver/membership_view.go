@@ -1,0 +1,85 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// MembershipView is what procedures need to know beyond the [View].
+type MembershipView struct {
+	Counts    bool // this node is a member with its present disk
+	IsSettled bool // the configuration is committed, and not joint
+	Follows   bool // this node has heard from a leader within an election timeout
+	IsCurrent bool // this node has the configuration of a living leader
+	IsMissed  bool // its cluster has lately called another disk of this node
+	IsLeaving bool // a leader is about to confirm the removal of this node
+	HasLeft   bool // this disk has recorded that it belongs to no member
+
+	WithholdsState     bool // it may differ from the majority's
+	MayBeCopy          bool // see [Core.claimedName]
+	HasCommittedInTerm bool
+	Committed          proto.Configuration
+	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
+	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
+	FirstName          string       // see [proto.Learned]
+
+	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
+	KnowsNone bool
+	Survivors []proto.NodeID  // members of a cluster that it has seen, and that are not among its Peers
+	WasKnown  bool            // that cluster knows this node with another disk
+	Invited   []proto.Contact // the founders that may still begin with these disks
+}
+
+// MembershipView returns this node's relation to its cluster.
+func (d *Driver) MembershipView(now time.Duration) MembershipView {
+	c := d.core
+	s := MembershipView{Counts: c.Counts(c.Configuration()), IsSettled: c.IsConfigurationFinal(), NewLeader: d.addresses.newLeader.ID}
+	s.HasCommittedInTerm, s.Committed = c.CommittedInTerm(), c.ConfigurationAt(c.Commit())
+	s.WithholdsState, s.MayBeCopy = c.WithholdsState(), c.ClaimedName() != ""
+	s.FirstName = c.Learned().FirstName
+	s.Follows = c.HasLeaderContact() && now < max(c.LeaderHeardAt(), d.lastPulse())+c.ElectionTimeout()
+	s.IsCurrent = c.Role() == proto.Leader || s.Follows && d.reconfiguration.announced == c.Configuration().Index
+	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil
+	s.IsLeaving, s.HasLeft = s.Follows && c.HasBelonged() && !s.Counts, c.IsRemoved()
+	for _, met := range c.Learned().KnownMembers {
+		if met.ID == c.ID() {
+			s.WasKnown = proto.DisksDiffer(met.Incarnation, c.Settings().Incarnation)
+		} else if !d.isInPeers(met.ID) {
+			s.Survivors = append(s.Survivors, met.ID)
+		}
+	}
+	mayExist := c.Settings().NeverFounds || s.IsMissed || core.MayBeCalledSoon(d.host.Unasked, d.isInPeers)
+	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 ||
+		c.AwaitsFirstElection()
+	for _, founder := range c.Learned().Invited {
+		if expectsFounder(c.Configuration(), founder) {
+			s.Invited = append(s.Invited, founder)
+		}
+	}
+	return s
+}
+
+// HasLostDisk reports whether the cluster is known to have counted on an earlier disk of this node, or has given up
+// the present one for a repair.
+func (d *Driver) HasLostDisk(now time.Duration) bool {
+	isReplaced := d.core.Configuration().Slot(d.core.ID()).Intent.Stage != 0
+	return isReplaced || d.missedUntil > 0 || d.MembershipView(now).WasKnown
+}
+
+func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
+
+// expectsFounder reports whether a founder is still in its first generation, and has no other disk.
+func expectsFounder(c proto.Configuration, founder proto.Contact) bool {
+	s := c.Slot(founder.ID)
+	return s.IsMember() && s.Added == 0 && !proto.DisksDiffer(s.Disk, founder.Incarnation)
+}
+
+// isAboutToFound reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
+// may exist. The driver holds calls meanwhile, as it does for an only voter.
+func (d *Driver) isAboutToFound(now time.Duration) bool {
+	c, peers := d.core, d.settings.Peers
+	return c.Settings().AsksToJoin && len(peers) == 1 && peers[c.ID()] != "" && c.Leader() == "" && c.Ending() == nil &&
+		c.IsNew() && d.MembershipView(now).KnowsNone
+}

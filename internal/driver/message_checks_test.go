@@ -1,0 +1,181 @@
+package driver
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// W3: a node that waits to be added belongs to the first cluster whose leader addresses it, also after a restart.
+func TestW3JoinerBelongsToOneCluster(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	other := [16]byte{0xff}
+	refused := func(want error, header proto.Header, request proto.PeerRequest) {
+		t.Helper()
+		var refusal error
+		answered := false
+		respond := func(_ proto.PeerResponse, err error) { refusal, answered = err, true }
+		switch m := request.(type) {
+		case *proto.Heartbeat:
+			m.Header = header
+			r.do("d", &core.RequestReceived{Request: m, Respond: respond})
+		case *proto.VoteRequest:
+			m.Header = header
+			r.do("d", &core.RequestReceived{Request: m, Respond: respond})
+		default:
+			require.Fail(t, "no such request")
+		}
+		r.drain()
+		require.True(t, answered)
+		require.ErrorIs(t, refusal, want)
+	}
+	refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "a", To: "x", Incarnation: 1}, &proto.Heartbeat{Term: 2})
+	refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "d", To: "d", Incarnation: 1}, &proto.Heartbeat{Term: 2})
+	refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "/", To: "d", Incarnation: 1}, &proto.Heartbeat{Term: 2})
+	refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "a", To: "d", Incarnation: 1}, &proto.Heartbeat{Term: 0})
+
+	r.stall("d")
+	first := r.ask("a", "d", &proto.VoteRequest{Term: 2, PreVote: true})
+	require.False(t, first.done, "its fingerprint must be durable first")
+	r.resume("d")
+	require.True(t, first.done)
+	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
+	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2})
+	for range 2 {
+		refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "a", To: "d", Incarnation: 1}, &proto.Heartbeat{Term: 9})
+		refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "a", To: "d", Incarnation: 1}, &proto.VoteRequest{Term: 9})
+		require.Equal(t, proto.Term(2), r.core("d").Term())
+		r.restart("d")
+	}
+}
+
+// Nodes of other clusters call a node that waits to be added. What it records about them is bounded.
+func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	for i := range testenv.Size(1500, 5000) {
+		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9},
+			Term: 2, Configuration: 1}
+		r.do("d", &core.RequestReceived{Request: h, Respond: func(proto.PeerResponse, error) {}})
+	}
+	require.Less(t, len(r.node("d").driver.loggedAt), 1000)
+}
+
+// L12: a request whose header does not match this node is refused.
+func TestL12WrongHeadersAreRefused(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("c", nodeState{log: "1 1", term: 2})
+	heartbeat := &proto.Heartbeat{Term: 9, Commit: 99}
+	r.fillHeader("a", "b", heartbeat)
+	var refusal error
+	r.do("c", &core.RequestReceived{Request: heartbeat, Respond: func(_ proto.PeerResponse, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, proto.ErrWrongNode)
+	require.Equal(t, proto.Term(2), r.core("c").Term())
+	require.Zero(t, r.core("c").Commit())
+	require.Contains(t, r.reason("c"), "a is turned away: request for another node: ")
+
+	r.fillHeader("a", "c", heartbeat)
+	heartbeat.Fingerprint[0]++
+	r.do("c", &core.RequestReceived{Request: heartbeat, Respond: func(_ proto.PeerResponse, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, proto.ErrWrongCluster)
+	heartbeat.Fingerprint[0]--
+	heartbeat.Group = 1
+	r.do("c", &core.RequestReceived{Request: heartbeat, Respond: func(_ proto.PeerResponse, err error) { refusal = err }})
+	require.ErrorIs(t, refusal, proto.ErrWrongCluster)
+
+	for _, from := range []proto.NodeID{"c", "", "."} {
+		r.fillHeader(from, "c", heartbeat)
+		r.do("c", &core.RequestReceived{Request: heartbeat, Respond: func(_ proto.PeerResponse, err error) { refusal = err }})
+		require.ErrorIs(t, refusal, proto.ErrWrongNode, "from %q", from)
+	}
+	require.Equal(t, uint64(6), r.node("c").driver.status(r.now).Refused)
+	require.Equal(t, proto.Term(2), r.core("c").Term())
+}
+
+// C6: responses of non-members do not count.
+func TestC6NonMembersAreNotCounted(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.finishWrite("b")
+	for _, nonMember := range []proto.NodeID{"x", "y", "z"} {
+		r.do("b", appendAnswered(nonMember, 3, &proto.AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: 7}))
+		r.do("b", heartbeatAnswered(nonMember, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
+		r.do("b", voteAnswered(nonMember, 3, false, &proto.VoteResponse{Term: 3, VoteGranted: true, Incarnation: 7}, nil))
+	}
+	require.Zero(t, r.core("b").Commit())
+	r.now += electionTimeout
+	r.do("b", heartbeatAnswered("x", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
+	require.Equal(t, proto.Follower, r.core("b").Role(), "its voters do not answer")
+}
+
+// W4: a term near the largest number would wrap around. Requests and responses with such a term change nothing.
+func TestW4TermsBeyondTheLimitAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, term := range []proto.Term{proto.MaxTerm + 1, math.MaxUint64 - 1, math.MaxUint64} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.drain()
+		was := r.core("a").Term()
+		last := r.core("c").Log().Last()
+		requests := []proto.PeerRequest{
+			&proto.VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, Transfer: true},
+			&proto.VoteRequest{Term: term, LastLogIndex: 99, LastLogTerm: was, PreVote: true},
+			&proto.Heartbeat{Term: term},
+			&proto.AppendEntries{Term: term, PrevLogIndex: last, PrevLogTerm: was},
+			&proto.InstallSnapshot{Term: term, LastIndex: 9, LastTerm: was, Size: 1, Data: []byte{1}},
+		}
+		for _, request := range requests {
+			for _, to := range []proto.NodeID{"a", "c"} {
+				require.ErrorIs(t, r.ask("b", to, request).err, proto.ErrInvalidMessage, "%T", request)
+			}
+		}
+		require.False(t, answerOf[*proto.TimeoutNowResponse](r, r.ask("a", "c", &proto.TimeoutNow{Term: term})).Started)
+		b := r.nodes["b"].incarnation
+		for _, event := range []core.Event{
+			endOfCall("b", &proto.VoteRequest{Header: proto.Header{To: "b"}, Term: was}, &proto.VoteResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &proto.Heartbeat{Term: was}, &proto.HeartbeatResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &proto.AppendEntries{Term: was}, &proto.AppendResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &proto.InstallSnapshot{Term: was}, &proto.SnapshotResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &proto.TimeoutNow{Term: was}, &proto.TimeoutNowResponse{Term: term, Incarnation: b}, nil),
+		} {
+			r.nodes["a"].advance([]core.Event{event}, nil)
+			require.Equal(t, proto.Leader, r.core("a").Role(), "%T", event)
+			require.True(t, r.core("a").Peer("b").HasOtherDisk(), "%T: what is under way to it ends", event)
+		}
+		r.pass(3 * electionTimeout)
+		for _, id := range r.ids {
+			require.Equal(t, was, r.core(id).Term())
+		}
+		require.False(t, r.core("a").Peer("b").HasOtherDisk(), "it counts again")
+		r.requireHealthy()
+	}
+}
+
+// A peer that repeatedly addresses another disk is logged once a minute.
+func TestRefusedPeerIsLoggedOnceAMinute(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1", term: 2})
+	lines := func() (n int) {
+		for _, note := range r.node("b").logLines {
+			if note.Action == "turn peer away" {
+				n++
+			}
+		}
+		return n
+	}
+	for range 1200 { // two minutes of heartbeats by c, and of pre-votes by a process that knows another b
+		r.now += heartbeatInterval
+		r.askHeartbeat("c", "b", proto.Heartbeat{Term: 2})
+		r.ask("c", "b", &proto.VoteRequest{Header: proto.Header{Disk: 7}, Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
+	}
+	require.Equal(t, 2, lines())
+	require.Equal(t, uint64(1200), r.node("b").driver.status(r.now).Refused)
+}

@@ -1,0 +1,117 @@
+package driver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A node asks its Config.Peers from time to time whether they belong to its cluster. After a restore
+// or a recovery they need not be members, so no other message would show that there are two clusters.
+// A leader also asks the members that refuse it, on behalf of its followers.
+
+// surveyTimeouts is how many election timeouts pass between two surveys.
+const surveyTimeouts = 10
+
+// clusterSurvey is what a driver knows about the clusters of its Config.Peers.
+type clusterSurvey struct {
+	dueAt    time.Duration  // 0: not set yet
+	ledAt    time.Duration  // when this node last knew a leader
+	asking   []proto.NodeID // whose answers are outstanding
+	refusing []proto.NodeID // members that have refused this leader since the last survey, as another cluster would
+	foreign  []proto.NodeID // those of another cluster, sorted
+
+	leaderSeesOther bool // this node's leader, or this node as one, has found another cluster
+
+	isNews bool          // foreign has grown since the last warning
+	warnAt time.Duration // no further one before
+}
+
+// advanceSurvey asks those of Config.Peers that may belong to another cluster. The question is
+// one for the status, which changes nothing in any release.
+func (d *Driver) advanceSurvey(now time.Duration) {
+	c, s, timeout := d.core, &d.survey, d.core.ElectionTimeout()
+	if s.dueAt == 0 || c.Configuration().Index == 0 {
+		s.dueAt = now + 4*timeout // by then it normally has a leader
+	}
+	if c.Leader() != "" {
+		s.ledAt = now
+	}
+	if s.isNews && len(s.foreign) > 0 && now >= s.warnAt {
+		s.isNews, s.warnAt = false, now+LogInterval
+		c.Warn("found another cluster", "", "%s", s.finding())
+	}
+	if c.Role() == proto.Leader {
+		d.survey.leaderSeesOther = len(s.foreign) > 0
+	}
+	if now < s.dueAt || d.sleep.isAsleep {
+		return
+	}
+	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
+	candidates := slices.Concat(proto.SortedKeys(d.settings.Peers), s.refusing)
+	slices.Sort(candidates)
+	candidates = slices.DeleteFunc(slices.Compact(candidates), func(id proto.NodeID) bool { return !d.mayBeOtherCluster(now, id) })
+	s.refusing = nil
+	s.foreign = slices.DeleteFunc(slices.Clone(s.foreign), func(id proto.NodeID) bool { return !slices.Contains(candidates, id) })
+	for _, id := range candidates {
+		call := &proto.ForwardRequest{Header: c.Header(id, 0), Kind: proto.ForwardStatus}
+		call.Founding = c.ConfigurationAt(c.Commit()).Founding // an uncommitted one may still be replaced
+		s.asking, d.addresses.changed = append(s.asking, id), true
+		d.work.Requests = append(d.work.Requests, core.Request{To: id, Message: call, Term: c.Term(), Timeout: 4 * timeout})
+	}
+}
+
+// mayBeOtherCluster reports whether a node may belong to another cluster. A follower leaves the members to its leader
+// until that leader has found another cluster, unless the leader runs a release without surveys. So a healthy
+// cluster sends no questions, even during an election.
+func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
+	c, timeout := d.core, d.core.ElectionTimeout()
+	_, isMember := c.Configuration().Member(id)
+	switch p := d.follower(id); {
+	case id == c.ID() || id == c.Leader():
+		return false
+	case !isMember:
+		return true
+	case p != nil:
+		return now >= p.Contact()+timeout || !p.HasResponded() && slices.Contains(d.survey.foreign, id)
+	default:
+		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther || d.leaderCommit.isOmitted
+	}
+}
+
+// handleSurveyAnswer records whether a peer answers for another cluster.
+func (d *Driver) handleSurveyAnswer(e *core.ResponseReceived) {
+	s := &d.survey
+	s.asking, d.addresses.changed = Without(s.asking, e.From), true
+	switch at, isKnown := slices.BinarySearch(s.foreign, e.From); {
+	case !isOtherCluster(e.Err):
+		s.foreign = Without(s.foreign, e.From)
+	case !isKnown:
+		s.foreign = slices.Insert(slices.Clone(s.foreign), at, e.From)
+		s.isNews = true
+	}
+}
+
+// isOtherCluster reports whether a refusal comes from a node of another cluster. Up to version 0.2.0
+// an empty node refuses in the same way, and names a fingerprint of zeros.
+func isOtherCluster(err error) bool {
+	return errors.Is(err, proto.ErrWrongCluster) && !strings.Contains(err.Error(), fmt.Sprintf("%x", [16]byte{}))
+}
+
+// finding says in words what is wrong, if anything.
+func (s *clusterSurvey) finding() string {
+	if len(s.foreign) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster; for each node of the other, "+proto.DiscardData+" and let it join", s.foreign)
+}
+
+// Without returns a copy of ids that lacks id.
+func Without(ids []proto.NodeID, id proto.NodeID) []proto.NodeID {
+	return slices.DeleteFunc(slices.Clone(ids), func(other proto.NodeID) bool { return other == id })
+}

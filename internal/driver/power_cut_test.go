@@ -1,0 +1,171 @@
+package driver
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Clusters whose nodes keep their state in files, on disks that lose power.
+
+// inFiles gives every node that was not started yet a disk of its own.
+func (r *rig) inFiles() {
+	for _, id := range r.ids {
+		r.nodes[id].disk = vfs.NewMemory()
+	}
+}
+
+// open opens the storage on a node's disk, if it has one.
+func (n *rigNode) open() {
+	if n.disk == nil {
+		return
+	}
+	s, err := openRigStorage(n.disk)
+	require.NoError(n.rig.t, err)
+	store.SnapshotsOf(s).Options = n.rig.fileOptions()
+	n.storage = s
+}
+
+// lostPower ends a node whose disk came to the operation at which the power fails,
+// and reports whether it did.
+func (n *rigNode) lostPower() bool {
+	lost := n.disk != nil && n.disk.Crashed()
+	if lost {
+		n.rig.forget(n.id)
+	}
+	return lost
+}
+
+// cutPower ends a node and loses some or all of what its disk has not synced. The operation under way stops at a
+// random point.
+func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
+	n := r.nodes[id]
+	if n.driver != nil && n.saving != nil && random.IntN(4) > 0 {
+		n.disk.FailAfter(n.disk.Operations() + 1 + random.IntN(3))
+		_ = n.storage.Save(*n.saving) // the node never learns the result
+	} else if n.driver != nil && random.IntN(4) > 0 {
+		n.disk.FailAfter(n.disk.Operations() + 1 + random.IntN(8))
+		n.beginSnapshotWork()
+	}
+	modes := []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter}
+	n.disk = n.disk.CrashClone(modes[random.IntN(len(modes))], random.Uint64())
+	r.forget(id)
+}
+
+// Acknowledged commands survive a power cut of all nodes at the same instant. The cluster elects, replicates and
+// loses messages and nodes between repeated cuts.
+func TestD16WholeClusterPowerCut(t *testing.T) {
+	instants := 1000
+	if testenv.Brief() {
+		instants = testenv.Size(10, 60)
+	}
+	for _, names := range []string{"a b c", "a b c d e"} {
+		t.Run(fmt.Sprint(len(names)/2+1), func(t *testing.T) {
+			t.Parallel()
+			const cuts = 10
+			for seed := range uint64(instants / cuts) {
+				powerCutWalk(t, seed, names, cuts)
+				if t.Failed() {
+					t.Fatalf("seed %d", seed)
+				}
+			}
+		})
+	}
+}
+
+func powerCutWalk(t *testing.T, seed uint64, names string, cuts int) {
+	w := newWalkInFiles(t, seed, names)
+	acknowledged := 0
+	for range cuts {
+		for range 100 + w.random.IntN(400) {
+			w.act()
+		}
+		for _, id := range w.ids {
+			w.cutPower(id, w.random)
+		}
+		w.inFlight = nil
+		for _, id := range w.ids {
+			w.restart(id)
+		}
+		w.pass(2 * electionTimeout) // usually enough to elect a leader
+	}
+	w.finish()
+	for _, o := range w.proposals {
+		if o.ended && o.err == nil {
+			acknowledged++
+		}
+	}
+	require.Positive(t, acknowledged, "nothing was ever acknowledged")
+}
+
+func newWalkInFiles(t *testing.T, seed uint64, names string) *walk {
+	r := newRig(t, names)
+	r.inFiles()
+	return startWalk(r, seed)
+}
+
+// A vote counts once it is on disk. A voter that loses power earlier has not voted, and one that loses it later
+// keeps its vote.
+func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
+	for operation := 1; operation <= 3; operation++ { // the power fails before the write, before the sync, or after it
+		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKeep, vfs.CrashKill} {
+			for seed := range testenv.Size[uint64](2, 20) {
+				r := newRig(t, "a b c")
+				r.inFiles()
+				r.start("b")
+				b := r.node("b")
+				r.now += 2 * electionTimeout
+				r.stall("b")
+				ask := func(candidate proto.NodeID) *pendingResponse {
+					return r.ask(candidate, "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5})
+				}
+				a := ask("a")
+				require.False(t, a.done, "it left before it was durable")
+				b.disk.FailAfter(b.disk.Operations() + operation)
+				err := b.storage.Save(*b.saving)
+				require.Equal(t, operation < 3, err != nil)
+				b.disk = b.disk.CrashClone(mode, seed)
+				r.forget("b")
+				b.boot(true)
+				r.now += 2 * electionTimeout // it is quiet at first
+				b.stalled = false
+				c := answerOf[*proto.VoteResponse](r, r.askAndDrain("c", "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5}))
+				voted := r.hardState("b")
+				require.Equal(t, proto.Term(6), voted.Term)
+				require.Equal(t, c.VoteGranted, voted.VotedFor == "c")
+				if operation == 3 || mode == vfs.CrashKeep && operation == 2 {
+					require.False(t, c.VoteGranted, "it voted for a, durably")
+				}
+			}
+		}
+	}
+}
+
+// C4: what a sole voter has acknowledged survives a power cut. What was only written may be lost.
+func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
+	for seed := range testenv.Size[uint64](10, 50) {
+		r := newRig(t, "a")
+		r.inFiles()
+		r.start("a")
+		r.drain()
+		r.pass(heartbeatInterval)
+		acknowledged := r.propose("a", "acknowledged")[0]
+		r.drain()
+		require.True(t, acknowledged.ended)
+		r.stall("a")
+		pending := r.propose("a", "pending")[0]
+		r.drain()
+		require.False(t, pending.ended)
+		r.cutPower("a", newRandom(seed))
+		r.restart("a")
+		r.pass(heartbeatInterval)
+		require.Contains(t, r.node("a").machine.commands, "acknowledged")
+	}
+}

@@ -1,0 +1,88 @@
+package driver
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// All that the driver prefers reaches the core through this file.
+
+// conditions returns the preferences for the next step.
+func (d *Driver) conditions(now time.Duration) core.Conditions {
+	c := d.core
+	conditions := core.Conditions{
+		Reluctance:   int(d.electionPenalty()),
+		IsLastResort: c.IsDiverged(),
+		IsPostponed:  d.allowance.LacksPlace,
+		Ahead:        d.membersAhead(),
+		Unheard:      d.host.Unasked,
+
+		// The leader may have chosen before it knew of a divergence. One of an earlier release knows no penalties.
+		DeclinesHandover: c.IsDiverged() || d.leaderCommit.isOmitted && d.penalty >= penaltyUnready,
+
+		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
+		AnnouncedCommit:  d.notice.index,
+		MaxTransfers:     math.MaxInt,
+		CatchUpRate:      cmp.Or(d.allowance.SnapshotRate, d.settings.SnapshotRate),
+	}
+	if d.diskHangs(now, c.ElectionTimeout()) {
+		conditions.Obstacle = d.describeStall(now)
+	}
+	if h := c.Handover(); h != nil && h.IsNamed() {
+		p := d.follower(h.To())
+		conditions.HoldsHandover = p != nil && p.mayHaveRestarted // its next answer says whether it can serve
+	}
+	if d.isHosted {
+		conditions.MaxTransfers = int(proto.BoolToUint(d.allowance.MaySend))
+	}
+	return conditions
+}
+
+// limitFollowers tells the core what it may send to each follower.
+func (d *Driver) limitFollowers(now time.Duration) {
+	for _, p := range d.followers {
+		limit := core.Limit{SendAt: d.nextEntries(p), Bytes: d.allowance.InflightBytes}
+		if p.isFull {
+			limit.BatchBytes = fullFollowerBatch
+		}
+		if now >= d.core.HeartbeatDue() {
+			limit.HeartbeatAt = d.nextHeartbeat(now, p)
+		}
+		d.core.SetLimit(p.Progress, limit)
+	}
+}
+
+// nextEntries returns from when a follower gets entries.
+func (d *Driver) nextEntries(p *follower) time.Duration {
+	switch {
+	case p.restsUntil > 0:
+		return core.Never
+	case d.awaitsSpareBatch(p):
+		return max(d.spare.dueAt, p.pausedUntil)
+	default:
+		return p.pausedUntil
+	}
+}
+
+// nextHeartbeat returns when a follower needs its next heartbeat. It is called when a round is due.
+func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
+	restsUntil := max(p.restsUntil, d.nextRareCall(p))
+	if now < restsUntil {
+		p.slack = d.links().Period
+	}
+	return max(restsUntil, d.acksSufficeUntil(p))
+}
+
+// acksSufficeUntil returns for how long a follower's acknowledgements show what a heartbeat would. Heartbeats say more than
+// that, and do not queue behind entries, so there are still several in each election timeout.
+func (d *Driver) acksSufficeUntil(p *follower) time.Duration {
+	s := d.core.Settings()
+	if !d.allowance.IsBusy || s.Lease > 0 || p.Answered() < p.Asked() || p.LastError() != "" || p.IsRemoved() || p.HasOtherDisk() {
+		return 0
+	}
+	return min(p.LastAck()+2*s.HeartbeatInterval, p.CalledAt()+s.ElectionTimeout*9/20-s.HeartbeatInterval+1)
+}

@@ -1,0 +1,240 @@
+package driver
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// A leader confirms reads with as few voters as suffice, and picks the fastest.
+
+// heartbeatReceivers takes the heartbeats that a leader has sent, and returns their receivers.
+func (r *rig) heartbeatReceivers(leader proto.NodeID) string {
+	var names []string
+	for _, id := range r.ids {
+		if len(takeSent[*proto.Heartbeat](r, leader, id)) > 0 {
+			names = append(names, string(id))
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// requireConfirmedBy requires that a read ends when all given voters have answered its round, and not earlier.
+func (r *rig) requireConfirmedBy(o *decision, leader proto.NodeID, voters []string) {
+	r.t.Helper()
+	for _, id := range voters {
+		require.False(r.t, o.ended)
+		r.answerRound(leader, proto.NodeID(id), r.core(leader).Round())
+	}
+	require.True(r.t, o.ended)
+	require.NoError(r.t, o.err)
+}
+
+// timedLeader is like committedLeader, after a has answered in 1 ms and c in 2 ms.
+func timedLeader(t *testing.T) *rig {
+	r := committedLeader(t)
+	for _, id := range []proto.NodeID{"a", "c"} {
+		r.now += time.Millisecond
+		r.answerRound("b", id, r.core("b").Round())
+	}
+	return r
+}
+
+func TestReadsAskTheFastestVoter(t *testing.T) {
+	r := timedLeader(t)
+	o := r.readIndex("b")
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
+	r.now += 10 * time.Millisecond
+	r.answerRound("b", "a", r.core("b").Round())
+	require.True(t, o.ended)
+	r.take("b", "c")
+
+	o = r.readIndex("b")
+	require.Equal(t, "c", r.heartbeatReceivers("b"), "the late answer has raised a's average to 2.1 ms")
+	r.answerRound("b", "c", r.core("b").Round())
+	require.True(t, o.ended)
+}
+
+// The voter that is asked first may have just died. The others then confirm this round and the next.
+func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
+	r := timedLeader(t)
+	o := r.readIndex("b")
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
+	require.Equal(t, r.now+core.HedgeAfter, r.node("b").driver.Deadline())
+	r.now += core.HedgeAfter - 1
+	r.do("b")
+	require.Empty(t, r.heartbeatReceivers("b"))
+	r.now++
+	r.do("b")
+	require.Equal(t, "c", r.heartbeatReceivers("b"))
+	r.answerRound("b", "c", r.core("b").Round())
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+
+	o = r.readIndex("b")
+	require.Equal(t, "c", r.heartbeatReceivers("b"), "a has not answered for longer than c takes")
+	r.answerRound("b", "c", r.core("b").Round())
+	require.True(t, o.ended)
+	r.now += 2 * core.HedgeAfter
+	r.do("b")
+	require.Empty(t, r.heartbeatReceivers("b"), "the round is confirmed")
+	require.Zero(t, *inside.Field[time.Duration](r.core("b"), "hedgeAt"))
+}
+
+// A distant voter gets the time that it needs before the others are asked.
+func TestReadsGiveFarVotersTheirTime(t *testing.T) {
+	r := committedLeader(t)
+	for _, id := range []proto.NodeID{"a", "c"} {
+		r.now += 10 * time.Millisecond
+		r.answerRound("b", id, r.core("b").Round())
+	}
+	r.readIndex("b")
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
+	require.Equal(t, r.now+20*time.Millisecond, *inside.Field[time.Duration](r.core("b"), "hedgeAt"))
+}
+
+// A member that returns after a long silence is not considered slow.
+func TestSilenceIsNotTakenForSlowness(t *testing.T) {
+	r := timedLeader(t)
+	for range 600 {
+		r.now += heartbeatInterval
+		r.answerRound("b", "c", r.core("b").Round())
+		r.do("b")
+	}
+	r.answerRound("b", "a", r.core("b").Round())
+	require.LessOrEqual(t, *inside.Field[time.Duration](r.core("b").Peer("a"), "took"), heartbeatInterval)
+}
+
+// A cluster of real members loses either follower amid reads.
+func TestReadsOutliveEitherFollower(t *testing.T) {
+	for _, dead := range []proto.NodeID{"b", "c"} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.drain()
+		r.crash(dead)
+		for range 3 {
+			o := r.readIndex("a")
+			r.drain()
+			r.pass(core.HedgeAfter)
+			require.True(t, o.ended, "without %s", dead)
+			require.NoError(t, o.err)
+		}
+	}
+}
+
+// With more than three voters all remaining ones are asked, because one more is no majority.
+func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.drain()
+	for _, p := range r.core("a").Peers() {
+		inside.Set(p, "took", time.Millisecond)
+	}
+	o := r.readIndex("a")
+	require.Len(t, strings.Fields(r.heartbeatReceivers("a")), 2)
+	r.now += core.HedgeAfter
+	r.do("a")
+	others := strings.Fields(r.heartbeatReceivers("a"))
+	require.Len(t, others, 2)
+	r.requireConfirmedBy(o, "a", others)
+}
+
+// Answers to rounds for reads do not trigger a resend of lost entries, because there may be thousands in a second.
+// Answers to regular heartbeats do.
+func TestReadRoundsResendNoEntries(t *testing.T) {
+	r := timedLeader(t)
+	r.readIndex("b")
+	later := r.now + time.Hour
+	p := r.core("b").Peer("a")
+	inside.Set(p, "retryAt", later)
+	r.answerRound("b", "a", r.core("b").Round())
+	require.Equal(t, later, *inside.Field[time.Duration](p, "retryAt"))
+	r.now += heartbeatInterval
+	r.do("b")
+	r.answerRound("b", "a", r.core("b").Round())
+	require.Equal(t, r.now, *inside.Field[time.Duration](p, "retryAt"))
+}
+
+// Rounds for reads do not replace those that keep followers from campaigning.
+func TestReadsDelayNoHeartbeats(t *testing.T) {
+	r := timedLeader(t)
+	start, heard := r.now, 0
+	for r.now < start+10*heartbeatInterval {
+		r.now += time.Millisecond
+		r.readIndex("b")
+		if strings.Contains(r.heartbeatReceivers("b"), "c") {
+			heard++
+		}
+		r.answerRound("b", "a", r.core("b").Round())
+	}
+	require.Equal(t, 10, heard, "c is asked for no read, and hears the leader as often as ever")
+}
+
+// Learners confirm nothing, so they are not asked; and of five voters two others are enough.
+func TestReadsAskNoMoreThanAMajority(t *testing.T) {
+	r := withJoiners(t, "a b c d e", "f")
+	r.change("a", 0, r.addsLearner("f"))
+	r.pass(2 * heartbeatInterval) // until all have answered a heartbeat
+	for _, p := range r.core("a").Peers() {
+		inside.Set(p, "took", time.Millisecond)
+	}
+	inside.Set(r.core("a").Peer("f"), "took", 0)
+	o := r.readIndex("a")
+	asked := strings.Fields(r.heartbeatReceivers("a"))
+	require.Len(t, asked, 2)
+	require.NotContains(t, asked, "f")
+	r.requireConfirmedBy(o, "a", asked)
+}
+
+// M6: in a joint phase a majority of either half is asked.
+func TestM6ReadsAskBothHalves(t *testing.T) {
+	for quickest, asked := range map[string]string{"d b e c": "b d", "d e b c": "b d e", "b c e d": "b c e"} {
+		r := jointLeader(t)
+		r.heal()
+		r.core("a").Step(r.now, core.HeartbeatsRequested{})
+		r.do("a")
+		for i, id := range strings.Fields(quickest) {
+			p := r.core("a").Peer(proto.NodeID(id))
+			*inside.Field[uint64](p, "answered"), *inside.Field[uint64](p, "timed"), *inside.Field[time.Duration](p, "took") = p.Asked(), p.Asked(), time.Duration(i)*time.Millisecond
+		}
+		r.heartbeatReceivers("a")
+		r.readIndex("a")
+		require.Equal(t, asked, r.heartbeatReceivers("a"), "%s", quickest)
+	}
+}
+
+func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
+	needsRound := func(r *rig, change func(*proto.ForwardRequest)) bool {
+		question := &proto.ForwardRequest{Kind: proto.ForwardReadIndex, SenderTerm: r.core("b").Term()}
+		r.fillHeader("a", "b", question)
+		change(question)
+		var answer proto.PeerResponse
+		r.do("b", &core.RequestReceived{Request: question, Respond: func(response proto.PeerResponse, _ error) { answer = response }})
+		if answer != nil {
+			require.Equal(t, &proto.ForwardResponse{Index: 4}, answer)
+		}
+		return answer == nil
+	}
+	asItIs := func(*proto.ForwardRequest) {}
+	r := committedLeader(t)
+	own := r.readIndex("b")
+	require.False(t, needsRound(r, asItIs))
+	require.False(t, own.ended, "it may have begun after the question was sent")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.SenderTerm++ }), "it may have voted for another leader")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.Incarnation += 2 }), "another disk")
+	require.True(t, needsRound(r, func(q *proto.ForwardRequest) { q.From = "x" }), "no voter")
+	require.True(t, needsRound(leading(t, nodeState{log: "1 1 2", term: 2, commit: 1}), asItIs), "nothing is committed in this term")
+
+	r = newCluster(t, "a b c")
+	r.elect("a")
+	round, read := r.core("a").Round(), r.readIndex("b")
+	r.drain()
+	require.True(t, read.ended && read.err == nil)
+	require.Equal(t, round, r.core("a").Round())
+}

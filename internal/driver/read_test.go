@@ -1,0 +1,507 @@
+package driver
+
+import (
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// Reads that do not go through the log (thesis §6.4): see R and LS in
+// internal/test/scenarios.md.
+
+// readIndex begins a read at a node.
+func (r *rig) readIndex(id proto.NodeID) *decision {
+	o := new(decision)
+	r.do(id, &ReadWait{Done: o.end(r.t)})
+	return o
+}
+
+// answerRound answers a leader's round of heartbeats for a stub.
+func (r *rig) answerRound(leader, follower proto.NodeID, round uint64) {
+	term := r.core(leader).Term()
+	r.do(leader, heartbeatAnswered(follower, term, &proto.HeartbeatResponse{Term: term, Round: round, Incarnation: r.nodes[follower].incarnation}, nil))
+}
+
+// requireIdle requires that no read waits, and that nothing is left of earlier reads.
+func (r *rig) requireIdle(id proto.NodeID) {
+	reads := r.node(id).driver.reads
+	require.Zero(r.t, reads.count)
+	require.Empty(r.t, reads.batches)
+	require.Empty(r.t, reads.applies)
+	require.Empty(r.t, reads.cancelled)
+}
+
+// committedLeader returns a rig in which b leads two stubs, a and c, and has committed an
+// entry of its own.
+func committedLeader(t *testing.T) *rig {
+	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.drain()
+	r.acknowledge("b", "a", 4)
+	r.drain()
+	require.Equal(t, proto.Index(4), r.core("b").Commit())
+	r.take("b", "a")
+	r.take("b", "c")
+	return r
+}
+
+// R1: a new leader knows what is committed once it has committed an entry of its own term.
+func TestR1NewLeaderWaitsForItsFirstCommit(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+	r.drain()
+	o := r.readIndex("b")
+	r.answerRound("b", "a", r.core("b").Round())
+	r.answerRound("b", "c", r.core("b").Round())
+	require.False(t, o.ended, "entry 3 may have been acknowledged")
+	r.acknowledge("b", "a", 4)
+	r.drain()
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Equal(t, proto.Index(4), o.index)
+	r.requireIdle("b")
+}
+
+// R2: a leader that others have replaced does not answer, ever.
+func TestR2PartitionedLeaderDoesNotAnswer(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("a")
+	r.skipQuietPeriod()
+	for _, p := range r.core("a").Peers() {
+		inside.Set(p, "contact", r.now) // otherwise it would step down by its clock alone
+	}
+	r.timeOut("b")
+	r.drain()
+	require.Equal(t, proto.Leader, r.core("b").Role())
+	written := r.propose("b", "x=2")[0]
+	r.drain()
+	require.NoError(t, written.err)
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	o := r.readIndex("a")
+	r.pass(electionTimeout / 2)
+	require.False(t, o.ended)
+	r.pass(electionTimeout)
+	require.True(t, o.ended)
+	require.ErrorIs(t, o.err, proto.ErrNotLeader)
+	r.heal()
+	r.requireHealthy()
+	r.requireIdle("a")
+}
+
+// R3: rounds that began before a read say nothing about what was committed before it.
+func TestR3OlderRoundsConfirmNothing(t *testing.T) {
+	r := committedLeader(t)
+	r.now += heartbeatInterval
+	r.do("b")
+	before := r.core("b").Round()
+	o := r.readIndex("b")
+	require.Equal(t, before+1, r.core("b").Round(), "the read does not wait for the next interval")
+	r.answerRound("b", "a", before)
+	r.answerRound("b", "c", before)
+	require.False(t, o.ended)
+	r.answerRound("b", "c", before+1)
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+}
+
+// R3: many reads share a round. Reads that arrive while one is under way share the next.
+func TestR3ReadsShareRounds(t *testing.T) {
+	r := committedLeader(t)
+	var first, second []*decision
+	for range 3 {
+		first = append(first, r.readIndex("b"))
+	}
+	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1)
+	one := r.core("b").Round()
+	r.answerRound("b", "a", one)
+	require.True(t, first[0].ended)
+	require.False(t, first[1].ended, "it came after the round had begun")
+	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1, "the others share the next")
+	second = append(second, r.readIndex("b"))
+	require.Empty(t, takeSent[*proto.Heartbeat](r, "b", "a"))
+	r.answerRound("b", "c", one+1)
+	require.True(t, first[1].ended && first[2].ended)
+	require.False(t, second[0].ended)
+	r.answerRound("b", "c", one+2)
+	require.True(t, second[0].ended)
+	require.Nil(t, r.node("b").saving, "nothing is written for a read")
+	r.requireIdle("b")
+}
+
+// R3: the next heartbeats replace a lost round.
+func TestR3LostRound(t *testing.T) {
+	r := committedLeader(t)
+	one := r.readIndex("b")
+	two := r.readIndex("b")
+	r.take("b", "a")
+	r.take("b", "c")
+	r.now += heartbeatInterval
+	r.do("b")
+	round := takeSent[*proto.Heartbeat](r, "b", "a")[0].Round
+	r.answerRound("b", "a", round)
+	require.True(t, one.ended && two.ended)
+	r.requireIdle("b")
+}
+
+// R3: the only voter needs no round.
+func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	r.drain()
+	r.isolate("b")
+	round := r.core("a").Round()
+	o := r.readIndex("a")
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Equal(t, round, r.core("a").Round())
+}
+
+// jointLeader returns a rig in which a leads in a joint phase from a, b and c to a, d and e. d and e are cut off.
+func jointLeader(t *testing.T) *rig {
+	r := withJoiners(t, "a b c", "d e")
+	r.partition("a b c", "d e")
+	r.change("a", 0, r.adds("d"), r.adds("e"), removes("b"), removes("c"))
+	r.drain()
+	require.True(t, r.core("a").Configuration().IsJoint())
+	return r
+}
+
+// M6: in a joint phase both halves must confirm the leader.
+func TestM6ReadsNeedBothHalves(t *testing.T) {
+	r := jointLeader(t)
+	o := r.readIndex("a")
+	r.drain()
+	require.Equal(t, r.core("a").Round(), r.core("a").Peer("b").Answered())
+	require.False(t, o.ended)
+	r.heal()
+	r.pass(2 * heartbeatInterval)
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+}
+
+// R6: a confirmed read waits until the state machine has applied its index.
+func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
+	r := committedLeader(t)
+	r.node("b").slow = true
+	r.propose("b", "x", "y")
+	r.drain()
+	r.acknowledge("b", "a", 6)
+	require.Equal(t, proto.Index(4), r.node("b").driver.applied)
+	o := r.readIndex("b")
+	r.answerRound("b", "a", r.core("b").Round())
+	require.False(t, o.ended)
+	r.apply("b")
+	require.True(t, o.ended)
+	require.Equal(t, proto.Index(6), o.index)
+	require.Equal(t, []string{"2@1", "3@2", "x", "y"}, r.node("b").machine.commands)
+	r.requireIdle("b")
+}
+
+// R7: waiting reads are bounded, and end with the leadership. Cancelled reads are dropped.
+func TestR7WaitingReadsAreBounded(t *testing.T) {
+	r := committedLeader(t)
+	var events []core.Event
+	overloaded, lost := 0, 0
+	for i := range MaxReads + 10 {
+		events = append(events, &ReadWait{Done: func(_ proto.Index, err error) {
+			if i < MaxReads {
+				r.must(errors.Is(err, proto.ErrNotLeader), "read %d ends with %v", i, err)
+				lost++
+			} else {
+				r.must(errors.Is(err, proto.ErrOverloaded), "read %d ends with %v", i, err)
+				overloaded++
+			}
+		}})
+	}
+	r.do("b", events...)
+	require.Equal(t, 10, overloaded)
+	require.Equal(t, MaxReads, r.node("b").driver.reads.count)
+	for i := range 100 {
+		r.do("b", ReadCancelled{events[i].(*ReadWait)})
+	}
+	require.Equal(t, MaxReads-100, r.node("b").driver.reads.count)
+	r.now += electionTimeout
+	r.do("b")
+	require.Equal(t, proto.Follower, r.core("b").Role())
+	require.Equal(t, MaxReads-100, lost)
+	r.requireIdle("b")
+}
+
+// readAs begins a read with options at a node.
+func (r *rig) readAs(id proto.NodeID, options proto.ReadOptions) *decision {
+	o := new(decision)
+	r.do(id, &ReadWait{Options: options, Done: o.end(r.t)})
+	return o
+}
+
+// A local read sends no message. With MinIndex it waits until that entry is applied.
+func TestLocalReads(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	written := r.propose("a", "x")[0]
+	r.drain()
+	index := written.result.Index
+	require.NotZero(t, index)
+	o := r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal})
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Equal(t, index-1, o.index, "it may miss what others have")
+	hopeless := &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: math.MaxUint64}}
+	r.do("c", hopeless)
+	o = r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index})
+	require.False(t, o.ended)
+	r.heal()
+	r.pass(2 * heartbeatInterval)
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.GreaterOrEqual(t, o.index, index)
+	r.do("c", ReadCancelled{hopeless})
+	r.requireIdle("c")
+}
+
+// A read with MaxStaleness needs no round while the last confirmed read is recent enough. It waits until the index
+// of that read is applied.
+func TestReadsOfBoundedStaleness(t *testing.T) {
+	r := committedLeader(t)
+	bounded := proto.ReadOptions{MaxStaleness: heartbeatInterval}
+	o := r.readAs("b", bounded)
+	require.False(t, o.ended, "nothing is known yet")
+	r.now += heartbeatInterval / 4
+	r.answerRound("b", "a", r.core("b").Round())
+	require.True(t, o.ended)
+	r.now += heartbeatInterval * 3 / 4
+	require.True(t, r.readAs("b", bounded).ended, "the first read is recent enough")
+	round := r.core("b").Round()
+	require.False(t, r.readAs("b", proto.ReadOptions{}).ended)
+	require.Equal(t, round+1, r.core("b").Round())
+	r.now++
+	require.False(t, r.readAs("b", bounded).ended, "the first read is too old, although its answer is not")
+	r.answerRound("b", "a", r.core("b").Round())
+	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: time.Hour}).ended)
+}
+
+// The staleness of a follower counts from when it asked, not from its last contact with the leader.
+func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.drain()
+	bounded := proto.ReadOptions{MaxStaleness: heartbeatInterval}
+	first := r.readAs("b", bounded)
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
+	require.Len(t, asked, 1)
+	r.now += heartbeatInterval / 2
+	r.askHeartbeat("a", "b", proto.Heartbeat{Term: r.core("a").Term(), Round: r.core("a").Round()})
+	r.now += heartbeatInterval / 2
+	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
+	require.True(t, first.ended)
+	require.True(t, r.readAs("b", bounded).ended)
+	r.now++
+	require.False(t, r.readAs("b", bounded).ended, "the question is too old, although its answer is not")
+}
+
+// R6: a follower asks the leader for the read index, and waits until it has applied that. It also waits after a
+// restart, although it had applied more before.
+func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.drain()
+	r.node("b").slow = true
+	r.propose("a", "x")
+	r.drain()
+	o := r.readIndex("b")
+	r.drain()
+	require.False(t, o.ended, "it is confirmed, and x is not applied here")
+	r.node("b").slow = false
+	r.drain()
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Contains(t, r.node("b").machine.commands, "x")
+
+	r.restart("b")
+	r.node("b").slow = true
+	r.pass(heartbeatInterval)
+	o = r.readIndex("b")
+	r.drain()
+	require.False(t, o.ended)
+	r.node("b").slow = false
+	r.drain()
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Contains(t, r.node("b").machine.commands, "x")
+	r.requireIdle("a")
+	r.requireIdle("b")
+}
+
+// R3: reads of a follower share a question to the leader. One that is on its way covers
+// none that come later.
+func TestR3FollowersReadsShareQuestions(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.drain()
+	one := r.readIndex("b")
+	two, three := r.readIndex("b"), r.readIndex("b")
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
+	require.Len(t, asked, 1, "the others wait for the next")
+	r.propose("a", "x")
+	r.drain()
+	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
+	require.True(t, one.ended)
+	require.False(t, two.ended || three.ended)
+	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil)) // once more
+	require.False(t, two.ended || three.ended)
+	r.drain()
+	require.True(t, two.ended && three.ended)
+	require.Equal(t, proto.Index(3), two.index)
+	r.requireIdle("b")
+}
+
+// R3: questions of several members share a round. The last one sees what was committed since the first.
+func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
+	r := committedLeader(t)
+	r.readIndex("b") // its round is under way
+	first := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
+	r.propose("b", "x")
+	r.drain()
+	r.acknowledge("b", "a", 5)
+	r.drain()
+	require.Equal(t, proto.Index(5), r.core("b").Commit())
+	second := r.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
+	r.answerRound("b", "a", r.core("b").Round()) // and the next begins
+	require.False(t, first.done || second.done)
+	r.answerRound("b", "a", r.core("b").Round())
+	require.Equal(t, &proto.ForwardResponse{Index: 5}, answerOf[*proto.ForwardResponse](r, second))
+	require.True(t, first.done)
+}
+
+// R3: after a read is cancelled, the answer to its question does not confirm a later read.
+func TestR3CancelledReadConfirmsNoOther(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.drain()
+	first := &ReadWait{Done: func(proto.Index, error) { require.Fail(t, "it was cancelled") }}
+	r.do("b", first)
+	second := r.readIndex("b")
+	r.do("b", ReadCancelled{first})
+	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
+	require.Len(t, asked, 1)
+	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
+	require.False(t, second.ended, "the question left before it came")
+	r.drain()
+	require.True(t, second.ended)
+	require.NoError(t, second.err)
+	r.requireIdle("b")
+}
+
+// R7: cancelled readers of a group are not counted, and the group is dropped with the last of them.
+func TestR7CancelledReadersAreNotCounted(t *testing.T) {
+	for _, id := range []proto.NodeID{"a", "b"} {
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.drain()
+		ends := 0
+		group := &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
+		r.do(id, group)
+		waiting := &r.node(id).driver.reads
+		require.Equal(t, 5, waiting.count)
+		r.do(id, ReadCancelled{group}, ReadCancelled{group})
+		require.Equal(t, 3, waiting.count)
+		require.Len(t, waiting.batches[0].waiting, 1)
+		r.do(id, ReadCancelled{group}, ReadCancelled{group})
+		r.do(id, ReadCancelled{group})
+		require.Zero(t, waiting.count)
+		require.Empty(t, waiting.batches[0].waiting)
+		r.drain()
+		require.Zero(t, ends)
+		r.requireIdle(id)
+
+		group = &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
+		r.do(id, group)
+		r.do(id, ReadCancelled{group})
+		r.drain()
+		require.Equal(t, 1, ends)
+		r.requireIdle(id)
+	}
+}
+
+// R2: the follower of a deposed leader gets no read confirmed. Its read ends as soon as it follows another leader.
+func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.partition("a b", "c d e")
+	r.skipQuietPeriod()
+	for _, p := range r.core("a").Peers() {
+		inside.Set(p, "contact", r.now) // otherwise it would step down by its clock alone
+	}
+	r.timeOut("c")
+	r.drain()
+	require.Equal(t, proto.Leader, r.core("c").Role())
+	r.propose("c", "x=2")
+	r.drain()
+	o := r.readIndex("b")
+	r.drain()
+	require.False(t, o.ended)
+	r.heal()
+	r.partition("a", "b c d e")
+	r.passUntil(10*electionTimeout, "b follows c", func() bool { return r.core("b").Leader() == "c" })
+	require.True(t, o.ended)
+	require.ErrorIs(t, o.err, proto.ErrNotLeader)
+	o = r.readIndex("b")
+	r.drain()
+	require.True(t, o.ended)
+	require.NoError(t, o.err)
+	require.Contains(t, r.node("b").machine.commands, "x=2")
+	r.heal()
+	r.requireHealthy()
+	r.requireIdle("a")
+	r.requireIdle("b")
+}
+
+// A leader answers a follower's read as it would its own. Any other node names the leader.
+func TestForwardedReads(t *testing.T) {
+	r := committedLeader(t)
+	answer := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
+	require.False(t, answer.done)
+	r.answerRound("b", "c", r.core("b").Round())
+	require.Equal(t, &proto.ForwardResponse{Index: 4}, answerOf[*proto.ForwardResponse](r, answer))
+	unknown := r.ask("a", "b", &proto.ForwardRequest{Kind: 77})
+	require.ErrorIs(t, unknown.err, proto.ErrUnsupported)
+
+	f := following(t, nodeState{log: "1 1", term: 2})
+	f.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderAddress: "a.example:1"})
+	response := answerOf[*proto.ForwardResponse](f, f.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}))
+	require.Equal(t, proto.CodeNotLeader, response.Code)
+	require.Equal(t, proto.NodeID("a"), response.Leader)
+	require.Equal(t, "a.example:1", response.Address)
+}
+
+func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
+	round := func(reads int) float64 {
+		r := committedLeader(t)
+		d := r.node("b").driver
+		d.verify = false
+		term, incarnation := r.core("b").Term(), r.nodes["a"].incarnation
+		ended := 0
+		var events []core.Event
+		for range reads {
+			events = append(events, &ReadWait{Done: func(proto.Index, error) { ended++ }})
+		}
+		return testing.AllocsPerRun(100, func() {
+			ended = 0
+			d.Advance(r.now, events, nil)
+			w := d.Advance(r.now, []core.Event{heartbeatAnswered("a", term,
+				&proto.HeartbeatResponse{Term: term, Round: d.core.Round(), Incarnation: incarnation}, nil)}, nil)
+			for _, o := range w.Outcomes {
+				o.Done(o.Index, o.Err)
+			}
+			require.Equal(t, reads, ended)
+		})
+	}
+	require.InDelta(t, round(1), round(256), 3, "reads that share a round")
+}

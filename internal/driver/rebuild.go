@@ -1,0 +1,86 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What every node does with a decided restore: it builds the snapshot. restore.go in package core has the whole picture.
+
+// rebuild is a driver's work on the snapshot of a decided restore.
+type rebuild struct {
+	metadata *proto.SnapshotMetadata // of the snapshot that is being written; nil: none
+	retryAt  time.Duration           // no attempt before; 0 unless the last one has failed
+}
+
+// RebuildJob asks for a snapshot of the pieces among some entries. SnapshotWritten reports its end.
+type RebuildJob struct {
+	Metadata    proto.SnapshotMetadata
+	First, Last proto.Index
+	Terms       proto.TermStarts
+}
+
+// rebuildRetryTimeouts is the pause after a snapshot could not be built, in election timeouts.
+const rebuildRetryTimeouts = 2
+
+// advanceRebuild builds the snapshot once the decision is applied, so that all callers from before it have their answers.
+// A follower waits for its leader to do so first, because the snapshot brings a later term, which would depose that.
+func (d *Driver) advanceRebuild(now time.Duration) {
+	c, decision := d.core, d.core.Configuration()
+	if !decision.Restore.IsDecided() {
+		d.rebuild.retryAt = 0
+		return
+	}
+	waitsForLeader := c.Role() == proto.Follower && c.Leader() != "" && c.Term() < decision.Restore.To.Term
+	isReady := decision.Index <= min(d.applied, c.Commit(), c.Log().Durable())
+	if waitsForLeader || !isReady || d.hasView() || now < d.rebuild.retryAt {
+		return
+	}
+	after := decision
+	after.Restore.From = 0
+	to := after.Restore.To
+	job := &RebuildJob{
+		Metadata: proto.SnapshotMetadata{EntryID: to, Configuration: proto.ConfigurationEntry{Index: to.Index, Data: after.Encode()}},
+		First:    decision.Restore.From + 1, Last: decision.Index, Terms: c.Log().Terms(),
+	}
+	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
+}
+
+// hasView reports whether the state is being captured, or a snapshot is being written.
+func (d *Driver) hasView() bool {
+	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing
+}
+
+// handleRebuilt puts the snapshot in place of the log.
+func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
+	c, metadata := d.core, *d.rebuild.metadata
+	d.rebuild = rebuild{}
+	d.noteFilesChanged()
+	switch {
+	case metadata.Index <= c.Commit(): // a leader's snapshot was faster
+	case e.Err != nil:
+		d.rebuild.retryAt = now + rebuildRetryTimeouts*c.ElectionTimeout()
+		if !e.Superseded { // otherwise a leader's snapshot is about to be installed
+			d.compaction.lastError = proto.ErrorText(e.Err)
+			c.Warn("cannot complete restore", "", "%s", d.compaction.lastError)
+		}
+	default:
+		d.compaction.lastError = ""
+		d.step(now, core.Rebuilt{SnapshotMetadata: metadata})
+		if c.ResumesLeading() {
+			d.holdsCalls = true
+			d.reads.holdForNextTerm()
+		}
+	}
+}
+
+// snapshotLimit returns the entry that a snapshot of the present state is to cover. That precedes the pieces of a
+// restore, which the log must keep. They have not changed the state.
+func (d *Driver) snapshotLimit() (index proto.Index, isAmidRestore bool) {
+	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() {
+		return r.From, true
+	}
+	return d.applied, false
+}

@@ -1,0 +1,294 @@
+package driver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Messages of peers. The core decides which of them count. The driver learns from them what else it needs.
+
+func (d *Driver) receiveRequest(now time.Duration, e *core.RequestReceived) {
+	switch r := e.Request.(type) {
+	case *proto.AppendEntries:
+		d.receiveEntries(now, r, e)
+	case *proto.Heartbeat:
+		d.receiveHeartbeat(now, r, e)
+	case *proto.VoteRequest:
+		d.receiveVoteRequest(now, r, e)
+	case *proto.ForwardRequest:
+		d.receiveCall(now, r, e)
+	default:
+		d.deliver(now, e)
+	}
+}
+
+// offer passes a request to the core, and answers it if the core refuses it.
+func (d *Driver) offer(now time.Duration, e *core.RequestReceived) (proto.PeerResponse, error) {
+	before := d.beginStep(now)
+	response, err := d.core.ReceiveRequest(now, e)
+	d.endStep(now, &before)
+	if err != nil {
+		d.refuse(now, proto.HeaderOf(e.Request).From, e.Respond, err)
+	}
+	return response, err
+}
+
+// deliver is offer for a request that only members of this node's cluster may make.
+func (d *Driver) deliver(now time.Duration, e *core.RequestReceived) (response proto.PeerResponse, isAccepted bool) {
+	c := d.core
+	response, err := d.offer(now, e)
+	if err != nil {
+		if errors.Is(err, proto.ErrOtherDisk) {
+			d.noteCallOfOtherDisk(now, e.Request)
+		}
+		return nil, false
+	}
+	h := proto.HeaderOf(e.Request)
+	d.accept(h.From)
+	if address := addressIn(e.Request); address != "" && address != d.addresses.lastAdvertised[h.From] {
+		if _, member := c.Configuration().Member(h.From); member && c.CheckAnswer(h.From, h.Incarnation) == nil {
+			d.addresses.recordAdvertised(h.From, address)
+		}
+	}
+	return response, true
+}
+
+// addressIn returns where the sender of a request listens, or "" if the request does not say.
+func addressIn(request proto.PeerRequest) string {
+	switch r := request.(type) {
+	case *proto.VoteRequest:
+		return r.Address
+	case *proto.Heartbeat:
+		return r.LeaderAddress
+	default:
+		return ""
+	}
+}
+
+// noteCallOfOtherDisk learns from a request that was meant for another disk of this node.
+func (d *Driver) noteCallOfOtherDisk(now time.Duration, request proto.PeerRequest) {
+	c, h := d.core, d.core.HeaderOf(request)
+	if proto.ShowsElection(h) {
+		d.noteMissed(now)
+	}
+	beat, isBeat := request.(*proto.Heartbeat)
+	if !isBeat || proto.CheckRequest(beat) != nil {
+		return
+	}
+	disk, isListed := proto.FindDisk(beat.Members, c.ID())
+	d.recordCallingLeader(h, beat.LeaderAddress, isListed && disk != proto.AwaitedDisk && beat.Cluster == c.Settings().Cluster)
+	if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
+		d.recordDivergenceReport(h.From, beat.DiffersAt)
+	}
+}
+
+// follows reports whether the sender of a message is this node's leader.
+func (d *Driver) follows(sender proto.NodeID, term proto.Term) bool {
+	return d.core.Leader() == sender && d.core.Term() == term
+}
+
+// receiveEntries passes on as many of a leader's entries as the disk has room for.
+func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *core.RequestReceived) {
+	c, room := d.core, d.room
+	fresh := c.FreshEntries(r)
+	taken := room.take(fresh, r.LeaderCommit)
+	lacksRoom := taken.Len() < fresh.Len()
+	if lacksRoom {
+		e = d.shortened(r, fresh.First()-1+proto.Index(taken.Len()), e.Respond)
+	}
+	response, isAccepted := d.deliver(now, e)
+	if !isAccepted || !d.follows(r.From, r.Term) {
+		return
+	}
+	d.leaderCommit.raise(r.LeaderCommit)
+	ack, _ := response.(*proto.AppendResponse)
+	if ack == nil || !ack.Success {
+		return
+	}
+	d.room, ack.DiskFull = room, lacksRoom
+	if !d.leaderCommit.isConfirmed && c.Log().Matches(r.LeaderCommit, r.Term) {
+		d.leaderCommit.confirm(r.LeaderCommit)
+	}
+	if lacksRoom { // the leader sends the log, so an incomplete snapshot only takes room
+		c.DiscardPartial()
+	}
+}
+
+// shortened returns a request that ends with an earlier entry. A leader of an earlier release pauses only after an error, so
+// it gets one in place of the acknowledgement.
+func (d *Driver) shortened(r *proto.AppendEntries, last proto.Index, respond proto.Responder) *core.RequestReceived {
+	short := *r
+	short.Entries = proto.EntriesUpTo(r.Entries, last)
+	if !d.leaderCommit.isOmitted {
+		return &core.RequestReceived{Request: &short, Respond: respond}
+	}
+	refusal := fmt.Errorf("%w: node %s has no room for entry %d", proto.ErrDiskFull, d.core.ID(), last+1)
+	return &core.RequestReceived{Request: &short, Respond: func(response proto.PeerResponse, err error) {
+		if ack, _ := response.(*proto.AppendResponse); ack != nil && ack.DiskFull {
+			response, err = nil, refusal
+		}
+		respond(response, err)
+	}}
+}
+
+func (d *Driver) receiveHeartbeat(now time.Duration, beat *proto.Heartbeat, e *core.RequestReceived) {
+	term, r := d.core.Term(), &d.reconfiguration
+	response, isAccepted := d.deliver(now, e)
+	if !isAccepted {
+		return
+	}
+	d.checkTimeouts(beat.From, beat.Interval, beat.Timeout)
+	if beat.Term >= term {
+		r.ledSince = min(cmp.Or(r.ledSince, beat.Configuration), beat.Configuration)
+	}
+	if beat.Term == term {
+		r.announced = beat.Configuration
+		d.findLeader(beat)
+	}
+	if d.follows(beat.From, beat.Term) {
+		answer, _ := response.(*proto.HeartbeatResponse)
+		d.readLeaderReport(beat, answer)
+	}
+}
+
+func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *core.RequestReceived) {
+	c := d.core
+	if r.Disk != proto.WhichDisk {
+		if _, isAccepted := d.deliver(now, e); isAccepted {
+			d.noteCandidate(now, r.From)
+		}
+		return
+	}
+	if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a disk that is lost too
+		d.noteMissed(now)
+		d.recordCallingLeader(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
+	}
+}
+
+func (d *Driver) receiveCall(now time.Duration, call *proto.ForwardRequest, e *core.RequestReceived) {
+	switch s := d.core.Settings(); {
+	case call.Kind == proto.ForwardStatus && s.Fingerprint == [16]byte{}:
+		err := fmt.Errorf("%w: %s has no data, and waits to be added", proto.ErrOtherDisk, s.ID)
+		d.work.Replies = append(d.work.Replies, core.Reply{Respond: e.Respond, Err: err})
+	case call.Kind == proto.ForwardFound:
+		_, _ = d.offer(now, e) // the core answers it
+	default:
+		if _, isAccepted := d.deliver(now, e); isAccepted {
+			d.handleForward(now, call, e.Respond)
+		}
+	}
+}
+
+// receiveResult passes the result of a request to whoever has made it.
+func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
+	vote, isVote := e.Request.(*proto.VoteRequest)
+	_, isBeat := e.Request.(*proto.Heartbeat)
+	call, isCall := e.Request.(*proto.ForwardRequest)
+	switch {
+	case isCall && call.Kind == proto.ForwardChecksum:
+		d.handleChecksumAnswer(now, e)
+	case isCall && call == d.backlog.question:
+		d.handleCommitAnswer(e)
+	case isCall && call.Kind == proto.ForwardStatus:
+		d.handleSurveyAnswer(e)
+	case isCall:
+		d.handleForwardAnswer(call, e)
+	case isVote && vote.Disk == proto.WhichDisk:
+		d.handleDiskAnswer(now, vote.LastLogIndex, e)
+	case e.Response != nil:
+		d.receiveResponse(now, e)
+	case isVote:
+		d.addresses.recordResult(e.From, e.Err, 1)
+		d.report(now, e)
+	case isBeat:
+		d.addresses.recordResult(e.From, e.Err, triesPerAddress)
+		d.noteRefusal(now, e.From, e.Err)
+		d.noteFailure(e.From, e.Term)
+		d.report(now, e)
+	default:
+		d.report(now, e)
+	}
+}
+
+// report passes the result of one of its requests to the core.
+func (d *Driver) report(now time.Duration, e *core.ResponseReceived) core.Receipt {
+	before := d.beginStep(now)
+	receipt := d.core.ReceiveResponse(now, e)
+	d.endStep(now, &before)
+	return receipt
+}
+
+func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
+	term, _, address := proto.ResponderOf(e.Response)
+	p := d.follower(e.From)
+	if e.Term != d.core.Term() || term != e.Term { // it is no answer to this leader
+		p = nil
+	}
+	var answered uint64
+	if p != nil {
+		answered = p.Answered()
+		if ack, ok := e.Response.(*proto.AppendResponse); ok && ack.Success {
+			d.timeRoundTrip(now, p, ack.Match)
+		}
+	}
+	receipt := d.report(now, e)
+	switch {
+	case receipt.Refusal != nil:
+		d.addresses.recordResult(e.From, receipt.Refusal, triesPerAddress)
+		d.reject(now, e.From, receipt.Refusal)
+	case receipt.IsOfMember:
+		d.addresses.recordResult(e.From, nil, triesPerAddress)
+		d.accept(e.From)
+		d.addresses.recordAdvertised(e.From, address)
+	}
+	switch r := e.Response.(type) {
+	case *proto.AppendResponse:
+		if receipt.Counts && p != nil && r.Success {
+			d.noteAck(now, p, r.DiskFull)
+		}
+	case *proto.HeartbeatResponse:
+		if receipt.IsOfMember && r.Timeout > 0 {
+			d.checkTimeouts(e.From, r.Interval, r.Timeout)
+		}
+		if receipt.Counts && p != nil {
+			d.readFollowerReport(now, p, r, r.Round >= answered)
+		}
+	case *proto.VoteResponse:
+		if receipt.IsOfMember {
+			d.recordReportedLeader(r)
+		}
+	}
+}
+
+func (d *Driver) handleAppendLost(now time.Duration, e core.AppendLost) {
+	d.noteRefusal(now, e.To, e.Err)
+	if p := d.follower(e.To); p != nil && p.restsUntil == core.Never && !p.AwaitsAck() {
+		return // an empty stream has broken, as have those of all other sleepers
+	}
+	d.noteFailure(e.To, e.Term)
+	d.step(now, e)
+}
+
+// noteFailure records that a message of a term has not reached a follower.
+func (d *Driver) noteFailure(to proto.NodeID, term proto.Term) {
+	if p := d.follower(to); p != nil && term == d.core.Term() {
+		p.mayHaveRestarted = true
+	}
+}
+
+// noteRefusal records that a member refuses a leader's requests because it has another disk, or is of another cluster.
+func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
+	p := d.follower(from)
+	if s := &d.survey; p != nil && !p.IsRemoved() && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
+		s.refusing = append(slices.Clip(s.refusing), from)
+	}
+	if d.core.NoteOtherDisk(now, from, err) {
+		d.reject(now, from, err)
+	}
+}

@@ -1,0 +1,287 @@
+package driver
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// M5: a leader removes itself and restarts before any other node has the entry. Its log is the longest, so only it
+// can win. It campaigns although its own log says that it is not a voter (thesis §4.2.2), and finishes the change.
+func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
+	r := newCluster(t, "a b")
+	r.elect("a")
+	r.partition("a", "b")
+	r.change("a", 0, removes("a"))
+	r.drain()
+	require.Equal(t, "b", r.membersOf("a"))
+	require.Equal(t, proto.Index(2), r.core("a").Commit(), "it does not count")
+	r.restart("a")
+	r.heal()
+	r.passUntil(10*electionTimeout, "a leads to the end of the change", func() bool { return !r.up("a") })
+	require.ErrorIs(t, r.node("a").failure, proto.ErrRemoved)
+	r.requireHealthy()
+	require.Equal(t, "b", r.membersOf("b"))
+	require.Equal(t, proto.NodeID("b"), r.leader())
+}
+
+// M5: a leader that removes itself needs a majority of the others.
+func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	r.change("a", 0, removes("a"))
+	r.drain()
+	require.Equal(t, proto.Index(3), r.core("a").Peer("b").Match())
+	require.Equal(t, proto.Index(2), r.core("a").Commit())
+	r.heal()
+	r.passUntil(10*electionTimeout, "the change ends", func() bool { return !r.up("a") })
+	r.requireHealthy()
+}
+
+// M5: a member that knows of its removal does not campaign.
+func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.change("a", 0, removes("d"))
+	r.drain()
+	require.Equal(t, proto.Index(3), r.core("d").Commit())
+	r.skipQuietPeriod()
+	r.timeOut("d")
+	require.Equal(t, proto.Follower, r.core("d").Role())
+	require.Empty(t, takeSent[*proto.VoteRequest](r, "d", "a"))
+}
+
+// M2, M5: the response of a removed member changes no term.
+func TestM2AnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, removes("d"))
+	r.drain()
+	term := r.core("a").Term()
+	require.NotNil(t, r.core("a").Peer("d"), "it must still learn of its removal")
+	late := proto.Term(9)
+	r.do("a", heartbeatAnswered("d", term, &proto.HeartbeatResponse{Term: late, Incarnation: r.node("d").incarnation}, nil))
+	r.do("a", appendAnswered("d", term, &proto.AppendResponse{Term: late, Incarnation: r.node("d").incarnation}))
+	r.do("a", voteAnswered("d", term, false, &proto.VoteResponse{Term: late, Incarnation: r.node("d").incarnation}, nil))
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	require.Equal(t, term, r.core("a").Term())
+	r.do("a", heartbeatAnswered("c", term, &proto.HeartbeatResponse{Term: late, Incarnation: r.node("c").incarnation}, nil))
+	require.Equal(t, late, r.core("a").Term(), "a member's does")
+}
+
+// M2: a voter in a later term takes no entries from this leader, and so could not succeed it.
+func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "c")
+	r.change("a", 0, removes("b"))
+	r.drain()
+	term := r.core("a").Term()
+	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: proto.MaxTerm + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term, r.core("a").Term(), "no member can be in that term")
+	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: term + 1, Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, term+1, r.core("a").Term())
+}
+
+// M2: a removed member that lacks the entries of a later leader cannot confirm its removal yet, so the leader
+// announces it again.
+func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
+	r := newRig(t, "a b c d")
+	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, removes("d"))
+	r.drain()
+	r.propose("a", "x", "y")
+	r.drain()
+	r.propose("a", "z")
+	r.drain()
+	r.elect("b")
+	removal := r.core("b").Configuration().Index
+	r.heal()
+	r.now = r.core("b").HeartbeatDue()
+	r.do("b")
+	r.drainUntil(func() bool { p := r.core("b").Peer("d"); return p != nil && p.Match() == removal })
+	r.now = r.core("b").HeartbeatDue()
+	r.do("b")
+	r.pass(2 * electionTimeout)
+	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+}
+
+// M2: a removed node that restarts with Join waits, although its leader may still announce the removal. It is a
+// normal member once it is added.
+func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
+	r := newRig(t, "a b")
+	r.addJoiners("d")
+	for _, id := range []proto.NodeID{"a", "b", "d"} {
+		r.start(id)
+	}
+	r.elect("a")
+	for _, role := range []proto.MemberRole{proto.Learner, proto.Voter} {
+		r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", role)})
+		r.drain()
+		r.change("a", 0, removes("d"))
+		r.drain()
+		r.pass(electionTimeout)
+		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+		r.restart("d")
+		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").Term(), Configuration: r.core("a").Configuration().Index,
+			Commit: r.core("a").Commit()})
+		require.NoError(t, r.node("d").failure)
+	}
+	r.change("a", 0, r.adds("d"))
+	r.drain()
+	r.pass(electionTimeout)
+	require.Equal(t, r.core("a").Log().Last(), r.core("a").Peer("d").Match())
+}
+
+// M2: a member is removed and added again at once, while it runs. It answers the leader's question
+// for its disk, and only then learns that it was removed, and stops. Started again it is a voter.
+func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
+	r := newCluster(t, "a b")
+	r.elect("a")
+	o := r.change("a", 0, removes("b"))
+	r.drain()
+	require.True(t, o.ended && o.err == nil, "%v", o)
+	require.True(t, r.up("b"))
+	r.hold("b", "a") // its answer is on its way while the leader's next heartbeat is
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("b")}, Done: new(decision).end(t)})
+	r.drain()
+	r.pass(heartbeatInterval)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+	r.release("b", "a")
+	r.drain()
+	require.Equal(t, r.node("b").incarnation, r.namedDisks("a")["b"], "%s", r)
+	r.restart("a") // it needs b's vote to lead again
+	r.restart("b")
+	r.requireHealthy()
+}
+
+// M2: a removed node that is started again ends, but not while a candidate counts on its disk.
+func TestM2RemovedNodeWaitsForACall(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.change("a", 0, removes("b"))
+	r.pass(2 * heartbeatInterval)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+	r.isolate("b")
+	r.pass(10 * electionTimeout)
+	r.restart("b")
+	for range 3 {
+		r.pass(2 * electionTimeout)
+		require.True(t, r.up("b"))
+		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
+	}
+	r.pass(3 * electionTimeout)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
+}
+
+// M2: a member that was removed once, and added again, is started without Join before anything of
+// that has reached it. The leader has just died, so its vote is needed.
+func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
+	for seed := range testenv.Size[uint64](2, 10) {
+		r := newRig(t, "a b c d")
+		r.seed = seed
+		for _, id := range r.ids {
+			r.start(id)
+		}
+		r.elect("a")
+		r.change("a", 0, removes("d"))
+		r.pass(11 * electionTimeout)
+		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+		r.node("d").joins = true
+		r.restart("d")
+		r.pass(electionTimeout)
+		r.isolate("d")
+		o := r.change("a", 0, r.adds("d"))
+		r.pass(heartbeatInterval)
+		require.True(t, o.ended && o.err == nil, "%v", o)
+		r.crash("a")
+		r.crash("d")
+		r.heal()
+		r.pass(2 * electionTimeout)
+		r.node("d").joins = false
+		r.restart("d")
+		r.pass(20 * electionTimeout)
+		require.NotEmpty(t, r.leader(), "three of four voters work")
+	}
+}
+
+// M2: a learner that is added again by a leader of version 0.1.0, while a cluster is upgraded: the entry
+// that adds it names no disk. It is started without Join, as members may be, while the leader is away.
+func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.founding = true
+	r.start("c")
+	next := proto.Configuration{Origins: map[proto.NodeID]proto.Origin{"c": {Added: 3}},
+		Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
+	enter := func(index proto.Index, before proto.Term) {
+		entry := proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryConfiguration, Data: next.Encode()}
+		response := r.askAppend("a", "c", proto.AppendEntries{Term: 2, PrevLogIndex: index - 1, PrevLogTerm: before, Entries: proto.MakeEntries(entry)})
+		require.True(t, response.Success, "%v", response)
+		r.ask("a", "c", &proto.Heartbeat{Term: 2, Configuration: index, Commit: index, Match: index})
+		r.drain()
+	}
+	enter(2, 1)
+	require.ErrorIs(t, r.node("c").failure, proto.ErrRemoved)
+
+	r.node("c").joins = true
+	r.restart("c")
+	next.Members = append(next.Members, r.member("c", proto.Learner))
+	enter(3, 2)
+	require.True(t, r.up("c"))
+	r.node("c").joins = false
+	r.restart("c")
+	require.True(t, r.core("c").Counts(r.core("c").Configuration()))
+	r.pass(3 * electionTimeout)
+	require.NoError(t, r.node("c").failure)
+}
+
+// M2: a member that is removed before it has ever answered learns of its removal too.
+func TestM2RemovedBeforeItAnswered(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", proto.Learner)})
+	r.drain()
+	require.Zero(t, r.core("a").Peer("d").Match())
+	r.change("a", 0, removes("d"))
+	r.drain()
+	r.heal()
+	r.pass(2 * electionTimeout)
+	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+}
+
+// M2: a member that was added again replays its old removal and keeps running, because its leader has a later
+// configuration in force. Nor does a new member stop when it replays the time before its addition.
+func TestM2OldRemovalIsNoRemoval(t *testing.T) {
+	for _, belongs := range []bool{true, false} {
+		r := newRig(t, "a b c")
+		r.addJoiners("d")
+		id := proto.NodeID("d")
+		if belongs {
+			id = "c"
+		}
+		r.start(id)
+		two := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("b", proto.Voter)}}
+		entries := append(r.logEntries("1 2"), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryConfiguration, Data: two.Encode()})
+		r.askAppend("a", id, proto.AppendEntries{Term: 2, Entries: proto.MakeEntries(entries...), LeaderCommit: 3})
+		r.askHeartbeat("a", id, proto.Heartbeat{Term: 2, Commit: 3, Configuration: 9})
+		require.True(t, r.up(id))
+		r.askHeartbeat("a", id, proto.Heartbeat{Term: 2, Commit: 3, Configuration: 3})
+		require.Equal(t, !belongs, r.up(id), "%v", r.node(id).failure)
+	}
+}

@@ -1,0 +1,426 @@
+package driver
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// W1: a voter returns with an empty disk, as a founding member or with Join. All members count it again once it
+// has been removed and added.
+func TestW1WipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
+	for _, joins := range []bool{false, true} {
+		r := newFounding(t, "a b c d")
+		r.elect("a")
+		r.pass(heartbeatInterval) // the log names them all now
+		known := r.core("a").Commit()
+		r.wipe("d")
+		r.node("d").joins = joins
+		r.start("d")
+		r.isolate("c")
+		r.propose("a", "x")
+		r.pass(electionTimeout / 2)
+		require.Equal(t, joins, r.up("d"))
+		require.Equal(t, known, r.core("a").Commit(), "two of four have it")
+		r.timeOut("b")
+		r.grantFrom("b", "d")
+		r.drain()
+		require.NotEqual(t, proto.Leader, r.core("b").Role())
+		r.heal()
+		r.pass(10 * electionTimeout)
+		leader := r.leader()
+		require.NotEmpty(t, leader)
+		if joins {
+			require.Contains(t, r.reason(leader), "d is turned away")
+			require.Contains(t, r.reason("d"),
+				string(leader)+" is turned away: peer came back with another disk: the cluster of "+string(leader)+" knows node d with disk ")
+		} else {
+			require.ErrorIs(t, r.node("d").failure, proto.ErrOtherDisk)
+		}
+		require.ErrorIs(t, r.transfer(leader, "d").err, proto.ErrTransferFailed)
+		require.Nil(t, r.core(leader).Handover(), "no handover to a member that does not count")
+
+		removed := r.change(leader, 0, removes("d"))
+		r.pass(2 * electionTimeout)
+		require.NoError(t, removed.err)
+		require.Empty(t, r.reason(leader), "it is no member any more")
+		if r.node("d").joins = true; !joins {
+			r.wipe("d")
+			r.start("d")
+		}
+		added := r.change(leader, 0, r.adds("d"))
+		r.pass(2 * electionTimeout)
+		require.True(t, added.ended)
+		require.NoError(t, added.err)
+		r.requireHealthy()
+		require.Equal(t, "a b c d", r.membersOf("d"))
+
+		// Each of the others counts it, and is counted by it.
+		for _, id := range []proto.NodeID{"b", "c", "d", "a"} {
+			r.elect(id)
+		}
+		r.requireHealthy()
+	}
+}
+
+// W1: a member was removed and added with another disk while b was away. b learns of both from a snapshot, so its
+// own record of that member is outdated.
+func TestW1ReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	r.isolate("b")
+	r.change("a", 0, removes("e"))
+	r.pass(2 * heartbeatInterval)
+	r.wipe("e")
+	r.node("e").joins = true
+	r.start("e")
+	r.change("a", 0, r.adds("e"))
+	r.pass(2 * electionTimeout)
+	for range 3 {
+		r.propose("a", "x")
+		r.drain()
+	}
+	r.takeSnapshot("a")
+	require.Greater(t, r.core("a").Log().Compacted().Index, proto.Index(4))
+	r.heal()
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, 1, r.snapshotsReceived)
+	require.Equal(t, "a b c d e", r.membersOf("b"))
+
+	r.partition("b d e", "a c")
+	r.elect("b")
+	o := r.propose("b", "y")[0]
+	r.drain()
+	require.True(t, o.ended && o.err == nil, "d and e have it: %v", o)
+	r.heal()
+	r.requireHealthy()
+}
+
+// W1: a member starts without its disk, to be added again, while the leader still announces its removal. It does
+// not take that for the removal of its new disk.
+func TestW1ReplacedMemberWaitsToBeAdded(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	r.wipe("d")
+	r.transfer("a", "b")
+	r.pass(2 * heartbeatInterval)
+	removal := r.change("b", 0, removes("d"))
+	r.pass(heartbeatInterval)
+	require.Equal(t, decision{true, removal.index, nil}, *removal)
+	r.node("d").joins = true
+	r.start("d")
+	r.pass(2 * electionTimeout)
+	require.True(t, r.up("d"), "%v", r.node("d").failure)
+	addition := r.change("b", 0, r.adds("d"))
+	r.pass(20 * electionTimeout)
+	require.Equal(t, decision{true, addition.index, nil}, *addition)
+	require.Equal(t, r.core("b").Commit(), r.core("d").Commit())
+}
+
+// W1: what a node keeps of members does not pile up when they come and go, though the log is
+// never compacted.
+func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.addJoiners("d")
+	for range testenv.Size(10, 50) {
+		r.node("d").incarnation += 2
+		for _, change := range []proto.MemberChange{r.addsLearner("d"), removes("d")} {
+			o := r.change("a", 0, change)
+			r.pass(heartbeatInterval)
+			require.True(t, o.ended && o.err == nil, "%v", o)
+		}
+	}
+	r.pass(20 * electionTimeout)
+	for _, id := range []proto.NodeID{"a", "b", "c"} {
+		state := r.hardState(id)
+		require.Len(t, state.Contacts, 2)
+		require.LessOrEqual(t, len(state.Configurations), 3)
+		require.LessOrEqual(t, len(earlier(r.core(id))), 2)
+		d := r.node(id).driver
+		require.LessOrEqual(t, len(d.addresses.current), 4)
+		for _, n := range []int{len(d.addresses.advertised), len(d.addresses.failures), len(d.rejected), len(d.loggedAt)} {
+			require.LessOrEqual(t, n, 2)
+		}
+	}
+}
+
+// M11: the sole voter restarts, and its learner has lost its disk meanwhile. The leader has no answer from it yet
+// and must not promote it, or no node could lead again.
+func TestM11PromotionOfALearnerThatLostItsDisk(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	r.drain()
+	r.wipe("b")
+	r.restart("a")
+	r.elect("a")
+	o := r.change("a", 0, r.promotes("b"))
+	require.False(t, o.ended, "it waits for an answer")
+	r.start("b")
+	r.pass(4 * electionTimeout)
+	require.ErrorIs(t, o.err, proto.ErrInvalidChange)
+	done := r.propose("a", "x")[0]
+	r.drain()
+	require.True(t, done.ended && done.err == nil, "%v", done)
+}
+
+// readdedWithNewDisk returns a rig in which the leader b has removed c and added it with another disk.
+func readdedWithNewDisk(t *testing.T) (r *rig, before uint64) {
+	r = leading(t, nodeState{log: "1", term: 1, commit: 1})
+	r.finishWrite("b")
+	r.acknowledge("b", "a", 2)
+	r.change("b", 0, removes("c"))
+	r.finishWrite("b")
+	r.acknowledge("b", "a", 3)
+	require.Equal(t, proto.Index(3), r.core("b").Commit())
+	before = r.nodes["c"].incarnation
+	r.nodes["c"].incarnation++
+	r.change("b", 0, r.adds("c"))
+	r.finishWrite("b")
+	return r, before
+}
+
+// W1: an acknowledgement of the disk that is gone does not count for the one that has
+// taken its place.
+func TestW1LateAnswerOfTheOldDisk(t *testing.T) {
+	r, before := readdedWithNewDisk(t)
+	term, round := r.core("b").Term(), r.core("b").Round()
+	r.do("b",
+		appendAnswered("c", term, &proto.AppendResponse{Term: term, Success: true, Match: 4, Incarnation: before}),
+		heartbeatAnswered("c", term, &proto.HeartbeatResponse{Term: term, Round: round - 1, Incarnation: before}, nil))
+	r.ask("c", "b", &proto.VoteRequest{Term: term + 1, LastLogIndex: 9, LastLogTerm: 1, PreVote: true})
+	r.finishWrite("b")
+	require.Equal(t, proto.Index(3), r.core("b").Commit())
+	r.acknowledge("b", "c", 4)
+	require.Equal(t, proto.Index(4), r.core("b").Commit())
+}
+
+// A new member learns the disks of the others from the log, so it does not count a member that has lost its disk.
+func TestW1NewcomerLearnsDisksFromTheLog(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
+		r.start(id)
+	}
+	r.elect("a")
+	r.crash("c")
+	r.change("a", 0, r.adds("d"))
+	r.drain()
+	for _, id := range []proto.NodeID{"a", "b", "c"} {
+		require.Equal(t, r.nodes[id].incarnation, r.core("d").Configuration().Origins[id].Disk, "%s", id)
+	}
+	require.ErrorIs(t, r.core("d").CheckAnswer("c", r.nodes["c"].incarnation+1), proto.ErrOtherDisk)
+}
+
+// The founder of a cluster of one is removed, and added again with an empty disk. It must not lead alone while it
+// replays the time when it was the only voter.
+func TestW1ReaddedFounderDoesNotLeadAlone(t *testing.T) {
+	r := newRig(t, "a")
+	r.addJoiners("b c")
+	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.pass(heartbeatInterval)
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	done := func(o *decision) {
+		r.pass(2 * heartbeatInterval)
+		require.True(t, o.ended)
+		require.NoError(t, o.err)
+	}
+	done(r.change("a", 0, r.adds("b")))
+	done(r.change("a", 0, r.adds("c")))
+	done(r.transfer("a", "b"))
+	done(r.change("b", 0, removes("a")))
+	r.wipe("a")
+	r.node("a").joins = true
+	r.start("a")
+	r.change("b", 0, r.addsLearner("a"))
+	r.drainUntil(func() bool { return r.core("a").Configuration().Index > 0 })
+	r.isolate("a")
+	r.pass(4 * electionTimeout)
+	require.NotEqual(t, proto.Leader, r.core("a").Role())
+	r.restart("a")
+	r.pass(heartbeatInterval)
+	require.NotEqual(t, proto.Leader, r.core("a").Role())
+	r.heal()
+	r.pass(4 * electionTimeout)
+	r.requireHealthy()
+}
+
+// W1: a member stops once it is certain that another disk has replaced it. That takes a later configuration than
+// the one that names its disk, because a message about an earlier one may be late.
+func TestW1ReplacedDiskStops(t *testing.T) {
+	r := newFounding(t, "a b c")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	r.change("a", 0, removes("c"))
+	r.pass(heartbeatInterval)
+	r.restart("b")
+	term, present := r.core("b").Term(), r.core("b").Configuration()
+	beats := func(term proto.Term, configuration proto.Index, founding uint64) *pendingResponse {
+		return r.ask("a", "b", &proto.Heartbeat{
+			Header: proto.Header{Disk: 0xbb, Founding: founding}, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term,
+			Configuration: configuration,
+		})
+	}
+	require.ErrorIs(t, beats(term, present.Index, present.Founding).err, proto.ErrOtherDisk)
+	require.ErrorIs(t, beats(term-1, present.Index+1, present.Founding).err, proto.ErrOtherDisk, "that leader does not know that it was deposed")
+	require.ErrorIs(t, beats(term, present.Index+1, 0).err, proto.ErrOtherDisk, "another cluster that version 0.1.0 has founded")
+	late := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: present.Founding}, Term: term, Configuration: present.Index + 1}
+	require.ErrorIs(t, r.ask("a", "b", late).err, proto.ErrOtherDisk, "the other disk has left, and this one was to be added")
+	require.True(t, r.up("b"))
+	require.ErrorIs(t, beats(term, present.Index+1, present.Founding).err, proto.ErrOtherDisk)
+	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
+}
+
+// W1: a leader is no exception: it counts itself only if the log names its disk.
+func TestW1LeaderCountsByItsDisk(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.finishWrite("b")
+	r.core("b").Configuration().Origins["b"] = proto.Origin{Disk: 0xbb}
+	r.acknowledge("b", "a", 3)
+	require.Zero(t, r.core("b").Commit())
+	r.acknowledge("b", "c", 3)
+	require.Equal(t, proto.Index(3), r.core("b").Commit())
+}
+
+// W1: a member is removed and added again at once, with another disk. A late refusal of a heartbeat for the old
+// disk does not count against the new one.
+func TestW1LateRefusalOfTheOldDisk(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	refusal := heartbeatAnswered("c", 2, nil, &proto.RemoteError{Peer: "c", Code: proto.CodeOtherDisk})
+	r.change("a", 0, removes("c"))
+	r.drain()
+	r.node("c").incarnation += 2
+	r.change("a", 0, r.adds("c"))
+	r.do("a", refusal)
+	require.False(t, r.core("a").Peer("c").HasOtherDisk())
+	r.now += 2 * electionTimeout
+	r.do("a", refusal)
+	require.False(t, r.core("a").Role() == proto.Leader && !r.core("a").Peer("c").HasOtherDisk(), "a later refusal counts")
+}
+
+// A new member loses its disk between two attempts to add it. Its answer to the first attempt arrives during the
+// second, and names a disk that is gone.
+func TestW1LateAnswerOfANewcomer(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.addJoiners("d")
+	r.start("d")
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
+	first := r.node("a").driver.reconfiguration.diskQueries[0].number
+	r.isolate("d")
+	r.pass(11 * electionTimeout)
+	require.Empty(t, r.node("a").driver.reconfiguration.diskQueries)
+	before := r.node("d").incarnation
+	r.wipe("d")
+	r.start("d")
+	r.heal()
+
+	o := new(decision)
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: o.end(t)})
+	r.do("a", diskAnswered("d", first, &proto.VoteResponse{PreVote: true, Incarnation: before}))
+	r.answerDiskQueries("a")
+	r.pass(2 * heartbeatInterval)
+	require.True(t, o.ended && o.err == nil, "%v", o)
+	require.Equal(t, r.node("d").incarnation, r.namedDisks("a")["d"])
+}
+
+// A member is removed, and added again with another disk. A late answer of the old disk does not count against the
+// new one.
+func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(heartbeatInterval)
+	late := heartbeatAnswered("c", 2, &proto.HeartbeatResponse{Term: 2, Round: 1, Incarnation: 0xa2, Quiet: uint64(electionTimeout)}, nil)
+	r.change("a", 0, removes("c"))
+	r.drain()
+	r.node("c").incarnation += 2
+	r.change("a", 0, r.addsLearner("c"))
+	o := new(decision)
+	r.do("a", ObservationRequested{ID: "c", Goal: DiskKnown, Done: o.end(t)})
+	r.do("a", late)
+	require.NoError(t, o.err, "AddVoter would fail and remove the new member")
+	require.False(t, r.core("a").Peer("c").HasOtherDisk())
+}
+
+// W1: a vote is for an id and a disk. A member that does not know of its removal and its replacement may campaign
+// in the same term. So may two processes of a founder.
+func TestW1VoteIsForOneDisk(t *testing.T) {
+	r := newFounding(t, "a b c")
+	r.pass(heartbeatInterval)
+	first := r.node("b").incarnation
+	for range 2 {
+		asks := func(disk uint64) bool {
+			r.node("b").incarnation = disk
+			return r.askVote("b", "c", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1,
+				Header: proto.Header{Disk: proto.AnyFounder}, Transfer: true}).VoteGranted
+		}
+		require.True(t, asks(first))
+		require.True(t, asks(first), "it asks again")
+		require.False(t, asks(0xbb), "another disk asks, which knows nothing of the first one's vote")
+		r.restart("c")
+	}
+}
+
+// W1: three nodes are added to one at once. Two of them answer the leader, and lose their disks while it waits for
+// the third. They must be asked again, or the joint phase would never end.
+func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.addJoiners("d e f")
+	r.start("d")
+	r.start("e")
+	o := new(decision)
+	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d"), r.adds("e"), r.adds("f")}, Done: o.end(t)})
+	r.pass(2 * heartbeatInterval)
+	require.False(t, o.ended, "%v", o)
+	for _, id := range []proto.NodeID{"d", "e"} {
+		r.wipe(id)
+		r.start(id)
+	}
+	r.pass(5 * heartbeatInterval) // time for the leader to ask both again
+	r.start("f")
+	r.pass(20 * electionTimeout)
+	require.True(t, o.ended && o.err == nil, "%v", o)
+	r.requireHealthy()
+}
+
+// A member that returns with another disk does not count in any way, and the status says so.
+func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1", term: 1})
+	r.node("c").incarnation++
+	r.timeOut("b")
+	r.grantFrom("b", "c")
+	require.Equal(t, proto.PreCandidate, r.core("b").Role())
+	require.Contains(t, r.reason("b"), "c is turned away")
+	require.Contains(t, r.reason("b"), "came back with another disk")
+	r.grantFrom("b", "a")
+	r.finishWrite("b")
+	r.grantFrom("b", "c")
+	require.Equal(t, proto.Candidate, r.core("b").Role())
+	r.grantFrom("b", "a")
+	require.Equal(t, proto.Leader, r.core("b").Role())
+	r.finishWrite("b")
+	r.acknowledge("b", "c", 2)
+	require.Zero(t, r.core("b").Commit())
+	takeSent[*proto.AppendEntries](r, "b", "c")
+	r.propose("b", "x")
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "c"), "it is sent nothing more")
+	require.Contains(t, r.node("b").driver.status(r.now).Peers[1].Trouble, "another disk")
+
+	r.node("c").incarnation-- // the old disk is back
+	r.acknowledge("b", "c", 2)
+	require.Equal(t, proto.Index(2), r.core("b").Commit())
+	require.NotEmpty(t, takeSent[*proto.AppendEntries](r, "b", "c"), "and it is sent what it lacks")
+	require.Empty(t, r.node("b").driver.status(r.now).Peers[1].Trouble)
+}

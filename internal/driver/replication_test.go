@@ -1,0 +1,373 @@
+package driver
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/wire"
+)
+
+// How a leader treats followers that lose messages, are slow, or have a full stream.
+
+// One lost message does not cause the whole log to be resent. The follower is probed at the same index again.
+func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	for range 200 {
+		r.propose("a", strings.Repeat("x", 100))
+		r.drain()
+	}
+	last := r.core("c").Log().Last()
+	require.Equal(t, last, r.core("a").Log().Last())
+	r.crash("a")
+	r.elect("b")
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, last+1, r.core("b").Peer("a").Next(), "what a has is not known, but it was not refused either")
+
+	sent := 0
+	r.restart("a")
+	r.watch = func(n *rigNode, _ step, w Work) {
+		for _, request := range w.Requests {
+			if m, ok := request.Message.(*proto.AppendEntries); ok && request.To == "a" {
+				sent += m.Entries.Len()
+			}
+		}
+	}
+	r.pass(10 * heartbeatInterval)
+	require.Equal(t, r.core("b").Log().Last(), r.core("a").Log().Last())
+	require.LessOrEqual(t, sent, 3)
+}
+
+// A follower that exceeds the usual timeout gets a longer one and smaller batches, until it acknowledges faster.
+func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.drain()
+	c := r.core("b")
+	p := c.Peer("a")
+	stuck := func() time.Duration { // until a new stream is asked for
+		began := r.now
+		for streams := 0; streams == 0; r.now += heartbeatInterval {
+			r.watch = func(_ *rigNode, _ step, w Work) {
+				for _, id := range w.Resets {
+					if id == "a" {
+						streams++
+					}
+				}
+			}
+			for _, id := range []proto.NodeID{"a", "c"} {
+				r.do("b", heartbeatAnswered(id, c.Term(), &proto.HeartbeatResponse{Term: c.Term(), Incarnation: r.node(id).incarnation}, nil))
+			}
+			r.acknowledge("b", "c", c.Log().Last())
+			require.Less(t, r.now, began+time.Minute)
+		}
+		return r.now - began
+	}
+	first := stuck()
+	require.InDelta(t, 2*electionTimeout, first, float64(2*heartbeatInterval))
+	require.Contains(t, r.peerTrouble("b", "a"), "were not acknowledged for")
+	require.Equal(t, 1, *inside.Field[int](p, "slow"))
+	second := stuck()
+	require.InDelta(t, 2*electionTimeout, second, float64(2*heartbeatInterval), "what is small does not wait for longer")
+	require.Equal(t, 2, *inside.Field[int](p, "slow"))
+	inside.Set(p, "slow", 4)
+
+	// It acknowledges fast: once for each step back.
+	for n := 4; n > 0; n-- {
+		require.Equal(t, n, *inside.Field[int](p, "slow"))
+		r.propose("b", fmt.Sprint("x", n))
+		r.do("b")
+		r.acknowledge("b", "a", c.Log().Last())
+	}
+	require.Zero(t, *inside.Field[int](p, "slow"))
+	require.Empty(t, r.peerTrouble("b", "a"))
+}
+
+// Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
+func TestFullStreamHoldsBackOnly(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.drain()
+	inside.Set(r.core("b"), "settings.MaxBatchBytes", 1)
+	c := r.core("b")
+	p := c.Peer("a")
+	r.acknowledge("b", "a", c.Log().Last())
+	r.do("b")
+	r.acknowledge("b", "a", c.Log().Last()) // the message that announced the commit index
+	for i := range 4 {
+		r.propose("b", fmt.Sprint(i))
+	}
+	r.do("b")
+	last := c.Log().Last()
+	require.Equal(t, 4, p.Status(r.now).Inflight)
+	takeSent[*proto.AppendEntries](r, "b", "a")
+
+	r.do("b", core.AppendUnsent{To: "a", Term: c.Term() - 1, Prev: last - 2})
+	require.Equal(t, 4, p.Status(r.now).Inflight, "that was another leadership's")
+	r.do("b", core.AppendUnsent{To: "a", Term: c.Term(), Prev: last - 2}, core.AppendUnsent{To: "a", Term: c.Term(), Prev: last - 1})
+	require.Equal(t, 2, p.Status(r.now).Inflight)
+	underWay := 0
+	for _, message := range inside.Elements(p, "inflight") {
+		underWay += *inside.Field[int](message, "bytes")
+	}
+	require.Equal(t, underWay, p.Status(r.now).InflightBytes, "what was not sent takes no room of the window")
+	require.Equal(t, last-1, p.Next())
+	require.False(t, p.IsProbing())
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "there is no room yet")
+	r.acknowledge("b", "a", last-3)
+	sent := takeSent[*proto.AppendEntries](r, "b", "a")
+	require.Len(t, sent, 2, "now there is")
+	require.Equal(t, last-2, sent[0].PrevLogIndex)
+	require.Equal(t, last-1, sent[1].PrevLogIndex)
+	require.Equal(t, 3, p.Status(r.now).Inflight)
+}
+
+// peerTrouble returns what a leader's status says about a peer.
+func (r *rig) peerTrouble(leader, peer proto.NodeID) string {
+	for _, p := range r.node(leader).driver.status(r.now).Peers {
+		if p.ID == peer {
+			return p.Trouble
+		}
+	}
+	return "it is no peer"
+}
+
+// What a follower's driver allocates for a batch of entries does not depend on how many
+// there are, from the message until its acknowledgement may leave.
+func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
+	allocations := func(count int) float64 {
+		r := following(t, nodeState{log: "1 1 2", term: 2, commit: 1})
+		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
+		d.verify = false
+		last := d.core.Log().Last()
+		runs := testenv.Size(50, 200)
+		var messages [][]byte
+		for i := range runs + 1 { // one more is made
+			first := last + 1 + proto.Index(i*count)
+			var entries []proto.LogEntry
+			for j := range count {
+				entries = append(entries, proto.LogEntry{Term: 2, Index: first + proto.Index(j), Kind: proto.EntryCommand, Data: []byte("command")})
+			}
+			header := proto.Header{Fingerprint: d.core.Settings().Fingerprint, From: "a", To: "b", Incarnation: incarnation}
+			messages = append(messages, testenv.Encode(t, &proto.AppendEntries{
+				Header: header, Term: 2, PrevLogIndex: first - 1, PrevLogTerm: 2, LeaderCommit: first - 1, Entries: proto.MakeEntries(entries...),
+			}))
+		}
+		acknowledged := proto.Index(0)
+		now, events := r.now, make([]core.Event, 1)
+		respond := func(response proto.PeerResponse, err error) {
+			require.NoError(t, err)
+			acknowledged = response.(*proto.AppendResponse).Match
+		}
+		return testenv.AllocsPerRun(runs, func() {
+			m := new(proto.AppendEntries)
+			if err := m.UnmarshalBinary(messages[0]); err != nil {
+				t.Error(err)
+			}
+			messages = messages[1:]
+			now += time.Millisecond
+			events[0] = &core.RequestReceived{Request: m, Respond: respond}
+			d.Advance(now, events, nil)
+			events[0] = core.SaveDone{}
+			w := d.Advance(now, events, nil)
+			for _, reply := range w.Replies {
+				reply.Send()
+			}
+			if acknowledged != m.PrevLogIndex+proto.Index(count) {
+				t.Error("not acknowledged")
+			}
+		})
+	}
+	few, many := allocations(2), allocations(2000)
+	t.Logf("%v allocations for 2 entries, %v for 2000", few, many)
+	require.InDelta(t, few, many, 0.5)
+	require.Less(t, max(few, many), 7.0, "and connection and disk need some more")
+}
+
+// The window of what is sent and not answered is bounded in messages and in
+// bytes; one batch always goes.
+func TestWindowIsBounded(t *testing.T) {
+	for _, c := range []struct{ messages, bytes, want int }{{3, 1 << 20, 3}, {100, 100, 3}, {100, 1, 1}} {
+		r := newRig(t, "a b c")
+		r.tune = func(s *core.Settings) { s.MaxInflightMessages, s.MaxInflightBytes = c.messages, c.bytes }
+		r.startAt("b", nodeState{log: "1 1", term: 2})
+		r.appoint("b")
+		r.acknowledge("b", "a", 3)
+		r.take("b", "a")
+		command := strings.Repeat("x", 50-wire.EntrySize(0)-1)
+		for range 10 {
+			r.propose("b", command)
+		}
+		sent := takeSent[*proto.AppendEntries](r, "b", "a")
+		require.Len(t, sent, c.want)
+		r.acknowledge("b", "a", 4)
+		more := takeSent[*proto.AppendEntries](r, "b", "a")
+		require.NotEmpty(t, more, "an answer makes room")
+		require.Equal(t, proto.LastIndex(sent[len(sent)-1].Entries)+1, more[0].Entries.First())
+		require.LessOrEqual(t, r.core("b").Peer("a").Status(r.now).Inflight, c.want)
+	}
+}
+
+// A lost message is sent again after a pause, or as soon as the peer answers a
+// heartbeat.
+func TestLostEntriesAreSentAgainAfterAPause(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.do("b", core.AppendLost{To: "a", Term: 2, Err: nil})
+	require.True(t, r.core("b").Peer("a").AwaitsAck(), "a loss of an earlier term says nothing")
+	r.do("b", core.AppendLost{To: "a", Term: 3, Err: errUnreachableInRig})
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
+	r.now += heartbeatInterval
+	r.do("b")
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
+	r.do("b", core.AppendLost{To: "a", Term: 3, Err: errUnreachableInRig})
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
+	r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
+}
+
+// Entries that are not answered for long are sent again, on a new stream.
+func TestUnansweredEntriesAreSentAgain(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	var resets []proto.NodeID
+	r.watch = func(_ *rigNode, _ step, w Work) { resets = append(resets, w.Resets...) }
+	end := r.now + 2*electionTimeout + time.Duration(wire.EntrySize(0))*time.Second/(512<<10) // for the no-op
+	for ; r.now < end; r.now += heartbeatInterval {
+		for _, id := range []proto.NodeID{"a", "c"} {
+			r.do("b", heartbeatAnswered(id, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node(id).incarnation}, nil))
+		}
+		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "at %v", r.now)
+	}
+	require.Empty(t, resets)
+	r.do("b")
+	require.Equal(t, []proto.NodeID{"a", "c"}, resets)
+	again := takeSent[*proto.AppendEntries](r, "b", "a")
+	require.Len(t, again, 1)
+	require.Equal(t, proto.Index(2), again[0].PrevLogIndex, "it is asked again where it was asked before")
+}
+
+// What is committed is announced at once to a follower that has nothing else
+// to be sent.
+func TestCommitIsAnnouncedAtOnce(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	now := r.now
+	r.propose("a", "x")
+	r.drain()
+	require.Equal(t, now, r.now)
+	for _, id := range r.ids {
+		require.Equal(t, proto.Index(3), r.core(id).Commit())
+	}
+	require.Empty(t, r.inFlight, "and then there is silence")
+}
+
+// A follower that restarts in an idle cluster learns what is committed.
+func TestRestartedFollowerLearnsTheCommitIndex(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.propose("a", "x")
+	r.drain()
+	r.restart("b")
+	require.Less(t, r.core("b").Commit(), proto.Index(3), "it is not saved on its own")
+	r.pass(heartbeatInterval)
+	require.Equal(t, proto.Index(3), r.core("b").Commit())
+}
+
+// An answer to what was asked in another term says nothing about this one.
+func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
+	r := leading(t, nodeState{log: "1 1", term: 2})
+	r.finishWrite("b")
+	p := r.core("b").Peer("a")
+	before := *p
+	r.now += heartbeatInterval / 2
+	for _, term := range []proto.Term{1, 2} {
+		success := &proto.AppendResponse{Term: term, Success: true, Match: 3, Incarnation: r.node("a").incarnation}
+		refusal := &proto.AppendResponse{Term: term, PrevLogIndex: 2, Incarnation: r.node("a").incarnation}
+		beaten := &proto.HeartbeatResponse{Term: term, Incarnation: r.node("a").incarnation}
+		for _, asked := range []proto.Term{term, 3} { // the second, as if it had come on the wrong call
+			r.do("b", appendAnswered("a", asked, success), appendAnswered("a", asked, refusal), heartbeatAnswered("a", asked, beaten, nil))
+		}
+	}
+	r.do("b", heartbeatAnswered("a", 2, nil, errUnreachableInRig))
+	now := appendAnswered("a", 2, &proto.AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: r.node("a").incarnation})
+	r.do("b", now, heartbeatAnswered("a", 2, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
+	require.Equal(t, before, *p)
+	require.Zero(t, r.core("b").Commit())
+	now.Term = 3
+	r.do("b", now)
+	require.Equal(t, proto.Index(3), r.core("b").Commit())
+}
+
+func (r *rig) rejections(id proto.NodeID) int {
+	n := 0
+	for _, note := range r.nodes[id].logLines {
+		if note.Action == "reject entries" {
+			n++
+		}
+	}
+	return n
+}
+
+func countTerms(logs ...string) int {
+	terms := map[string]bool{}
+	for _, log := range logs {
+		for _, term := range strings.Fields(log) {
+			terms[term] = true
+		}
+	}
+	return len(terms)
+}
+
+// L6: long conflicting tails are found in a few rounds, not one per entry.
+func TestL6LongConflictTakesFewRounds(t *testing.T) {
+	tail := func(terms ...string) string {
+		var b strings.Builder
+		b.WriteString("1")
+		for _, term := range terms {
+			b.WriteString(strings.Repeat(" "+term, 100))
+		}
+		return b.String()
+	}
+	for _, logs := range [][2]string{
+		{tail("3"), tail("2")},
+		{tail("3", "5", "7"), tail("2", "4", "6")},
+		{tail("2", "4", "6", "8"), tail("2", "3", "5", "7", "7")},
+	} {
+		r := newRig(t, "a b c")
+		r.startAt("a", nodeState{log: logs[0], term: 8, commit: 1})
+		r.startAt("b", nodeState{log: logs[1], term: 8, commit: 1})
+		r.appoint("a")
+		r.drain()
+		require.Equal(t, logs[0]+" 9", r.terms("b"))
+		require.LessOrEqual(t, r.rejections("b"), countTerms(logs[0], logs[1])+2)
+	}
+}
+
+// N10: entries of an old connection arrive after those of the new one.
+func TestN10OldEntriesAfterNewOnes(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.hold("a", "b")
+	for i := range 5 {
+		r.propose("a", fmt.Sprint("old ", i))
+	}
+	old := r.remove(func(p *packet) bool { return p.link == link{"a", "b"} })
+	r.release("a", "b")
+	r.do("a", core.AppendLost{To: "b", Term: r.core("a").Term(), Err: errors.New("connection reset")})
+	r.pass(2 * heartbeatInterval)
+	r.propose("a", "new")
+	r.drain()
+	r.requireEqual()
+	for i := len(old) - 1; i >= 0; i-- {
+		r.deliver(old[i])
+		r.drain()
+	}
+	r.requireEqual()
+	require.Len(t, r.commands, 6)
+}

@@ -1,0 +1,60 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Heartbeats and their answers carry reports that no rule of Raft needs. The driver writes them into what the core sends, and
+// reads them once the core has accepted a message.
+
+// writeReports completes the heartbeats and the answers that are about to leave.
+func (d *Driver) writeReports(m *core.Messages) {
+	c := d.core
+	interval, timeout := uint64(c.HeartbeatInterval()), uint64(c.ElectionTimeout())
+	for i := range m.Requests {
+		if beat, ok := m.Requests[i].Message.(*proto.Heartbeat); ok {
+			common := d.supported.of(beat.Configuration)
+			beat.Interval, beat.Timeout = interval, timeout
+			beat.CommonKind, beat.CommonVersion = uint64(common.kind), uint64(common.version)
+			beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = d.statedCommit(), d.survey.leaderSeesOther, d.differsAt(beat.To)
+		}
+	}
+	for i := range m.Replies {
+		if answer, ok := m.Replies[i].Response.(*proto.HeartbeatResponse); ok {
+			answer.Interval, answer.Timeout = interval, timeout
+			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
+			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.room.isFull, d.room.stated()
+		}
+	}
+}
+
+// readLeaderReport reads a heartbeat of this node's leader. answer is nil if the core has refused it.
+func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
+	d.leaderCommit.record(beat.LeaderCommit)
+	d.survey.leaderSeesOther = beat.OtherCluster
+	d.supported = supportReportIn(beat)
+	d.recordDivergenceReport(beat.From, beat.DiffersAt)
+	if answer != nil {
+		answer.DiffersAt = d.differsAt(beat.From)
+	}
+}
+
+// readFollowerReport reads an answer to a heartbeat of this leader. isLatest says that no later round was answered before.
+func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *proto.HeartbeatResponse, isLatest bool) {
+	if isLatest {
+		d.recordPenalty(p, penalty(answer.Handicap))
+		d.recordFullness(now, p, answer.DiskFull)
+		p.room = answer.Room
+	}
+	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
+	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
+	if !p.IsRemoved() {
+		d.recordDivergenceReport(p.ID(), answer.DiffersAt)
+	}
+	if d.core.IsAfterReads(answer.Round) {
+		p.pausedUntil = 0
+	}
+}

@@ -1,0 +1,254 @@
+package driver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/core/raftlog"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// The leader's part of a restore, for a caller that has the backup. restore.go has the whole picture.
+
+// RestoreCall is a caller that wants the state replaced. It is also the event that begins that.
+type RestoreCall struct {
+	Done
+	Source proto.RestoreSource // nil: the caller only asks whether a restore could begin
+	Last   proto.Index         // what the backup covers
+	Size   int64               // of its state
+
+	began   proto.EntryID // the configuration that holds commands back; zero until that is appended
+	tryAt   time.Duration // when the trial may begin; 0 until reads are held back
+	isTried bool
+	reading bool       // a piece is being read
+	piece   *PieceRead // read, and not appended yet
+	isWhole bool       // the log has all pieces
+
+	lacksRoomAt time.Duration // since when the piece waits for room; 0 if it does not
+
+	decision    proto.EntryID // its configuration; zero until that is appended
+	to          proto.EntryID
+	isCommitted bool
+}
+
+type (
+	// RestoreCancelled reports that a caller has stopped waiting. Its call ends at once.
+	RestoreCancelled struct {
+		Call  *RestoreCall
+		Cause error
+	}
+	// TrialEnded reports that the state machine has its own state again.
+	TrialEnded struct {
+		Call    *RestoreCall
+		Applied proto.Index // what a DurableStateMachine has found in the state of the backup
+		Err     error       // why that state is of no use
+	}
+	// PieceRead reports the result of Work.Piece.
+	PieceRead struct {
+		Call   *RestoreCall
+		Data   []byte
+		IsLast bool
+		Err    error
+	}
+)
+
+// restoreWindow is how many pieces may be in a leader's log before they are durable, committed and applied.
+const restoreWindow = 8
+
+// handleRestoreCall prefers a caller that has staged its backup to one that only asks. Otherwise each might refuse the other.
+func (d *Driver) handleRestoreCall(call *RestoreCall) {
+	if d.restore != nil && d.restore.Source == nil && call.Source != nil {
+		d.failRestore(d.restore, proto.ErrOtherRestore)
+	}
+	if d.restore != nil {
+		d.endWait(call.Done, 0, proto.NotRestoredError(proto.ErrOtherRestore))
+		return
+	}
+	d.restore = call
+}
+
+func (d *Driver) handleTrialEnded(e TrialEnded) {
+	d.applying, d.isTrying, e.Call.isTried = false, false, true
+	e.Call.Last = max(e.Call.Last, e.Applied) // otherwise it would skip commands after a restart
+	if err := cmp.Or(e.Err, checkRestoredIndex(e.Call.Last)); err != nil {
+		d.failRestore(e.Call, err)
+	}
+}
+
+func checkRestoredIndex(last proto.Index) error {
+	if last > proto.MaxRestoredIndex {
+		return fmt.Errorf("%w: the backup covers entry %d: want at most %d", proto.ErrUnsupported, last, proto.MaxRestoredIndex)
+	}
+	return nil
+}
+
+func (d *Driver) handlePieceRead(e PieceRead) {
+	e.Call.reading, e.Call.piece = false, &e
+	if e.Err != nil {
+		d.failRestore(e.Call, e.Err)
+	}
+}
+
+// failRestore ends a call, unless it has ended. Only this leader could have appended its decision, so the outcome is
+// certain until then.
+func (d *Driver) failRestore(call *RestoreCall, cause error) {
+	switch {
+	case call == nil || call != d.restore:
+	case call.isCommitted && d.applied >= call.to.Index: // it only waits for the other members
+		d.endRestore(call.to.Index, nil)
+	case call.decision.Index > 0:
+		d.endRestore(0, &proto.OutcomeUnknownError{Index: call.to.Index, Term: call.to.Term, Cause: cause})
+	default:
+		d.endRestore(0, proto.NotRestoredError(cause))
+	}
+}
+
+func (d *Driver) endRestore(index proto.Index, err error) {
+	d.endWait(d.restore.Done, index, err)
+	d.restore = nil
+}
+
+// advanceRestore takes the next step for the caller. A leader gives up a restore that no caller waits for.
+func (d *Driver) advanceRestore(now time.Duration) {
+	c := d.core
+	switch call := d.restore; {
+	case call == nil:
+	case call.began.Index == 0:
+		d.beginRestore(now, call)
+	case call.decision.Index > 0:
+		d.finishRestore(call)
+	case c.Role() != proto.Leader || c.Term() != call.began.Term:
+		d.failRestore(call, d.notLeader())
+	case !d.majorityHasRoom(now, true):
+		d.failRestore(call, d.diskFullError(now))
+	case call.isTried:
+		d.appendPieces(now, call)
+	case call.tryAt == 0 && d.applied >= call.began.Index && !d.hasView():
+		call.tryAt = now + c.HeartbeatInterval() // for readers that have just been let through
+	}
+	r := c.Configuration().Restore
+	isAbandoned := r.IsUnderWay() && !r.IsDecided() && (d.restore == nil || d.restore.began.Index != r.From)
+	if isAbandoned && c.Role() == proto.Leader && c.IsConfigurationFinal() && !c.HasAskedSuccessor() {
+		d.proposeRestore(now, proto.Restore{})
+	}
+	d.advanceRebuild(now)
+}
+
+func (d *Driver) proposeRestore(now time.Duration, r proto.Restore) proto.EntryID {
+	next := d.core.Configuration()
+	next.Restore = r
+	d.step(now, core.ConfigurationProposed{Next: next})
+	return proto.EntryID{Index: d.core.Configuration().Index, Term: d.core.Term()}
+}
+
+func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
+	err := d.checkRestore(now)
+	if err == nil && call.Source != nil {
+		err = d.checkRoomForState(now, call.Size)
+	}
+	switch {
+	case errors.Is(err, core.ErrTooEarly):
+	case err != nil:
+		d.failRestore(call, err)
+	case call.Source == nil:
+		d.endRestore(0, nil)
+	default:
+		d.finishChange() // its caller is to learn the index of its own configuration
+		call.began = d.proposeRestore(now, proto.Restore{From: d.core.Log().Last() + 1})
+	}
+}
+
+// checkRestore returns an error unless a restore may begin now.
+func (d *Driver) checkRestore(now time.Duration) error {
+	c := d.core
+	switch r := c.Configuration().Restore; {
+	case d.holdsCalls:
+		return core.ErrTooEarly
+	case c.Role() != proto.Leader:
+		return d.notLeader()
+	case r.IsUnderWay() && !r.IsDecided(): // it is about to be given up
+		return core.ErrTooEarly
+	case proto.HistoryOf(c.Term())+2 >= proto.LastHistory: // a recovery may need two more
+		return fmt.Errorf("%w: a cluster in term %d cannot begin anew once more", proto.ErrUnsupported, c.Term())
+	}
+	if err := c.CheckMayChange(0); err != nil {
+		return err
+	}
+	return d.checkSupport(now)
+}
+
+// checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
+// back the pieces that it has appended, and they would block all later entries.
+func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
+	if size > d.measuredRoom(now) {
+		return d.diskFullError(now)
+	}
+	fits := func(p *follower) bool { return p.room == 0 || p.room >= uint64(size) }
+	if slices.ContainsFunc(d.followers, func(p *follower) bool { return !fits(p) }) && !d.isMajority(now, true, fits) {
+		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
+	}
+	return nil
+}
+
+// triesBackup reports whether the state machine has a state that is only being tried, or is about to get one.
+func (d *Driver) triesBackup() bool {
+	return d.isTrying || d.restore != nil && d.restore.tryAt > 0 && !d.restore.isTried
+}
+
+// scheduleTrial has the applier try the state of the backup, once that is due.
+func (d *Driver) scheduleTrial(now time.Duration) {
+	if now >= d.restore.tryAt {
+		d.applying, d.isTrying, d.work.Apply = true, true, &ApplyTask{Trial: d.restore}
+	}
+}
+
+// appendPieces appends the state piece by piece, and then the decision. A piece counts against the room on the disks as a
+// command does. So a node that has all pieces also has room for their snapshot.
+func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
+	c := d.core
+	if c.Handover() != nil {
+		return
+	}
+	if piece := call.piece; piece != nil {
+		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
+		if err := d.refusalForRoom(now, len(entry)+raftlog.RunOverhead); err != nil {
+			if call.lacksRoomAt = cmp.Or(call.lacksRoomAt, now); now >= call.lacksRoomAt+2*c.ElectionTimeout() {
+				d.failRestore(call, err) // a measurement without pieces under way has confirmed it
+			}
+			return
+		}
+		d.append(now, len(entry), core.CommandsProposed{Count: 1, Body: entry})
+		call.piece, call.isWhole, call.lacksRoomAt = nil, piece.IsLast, 0
+	}
+	switch {
+	case call.isWhole:
+		if err := d.checkSupport(now); err != nil { // an update may have begun meanwhile
+			if err != core.ErrTooEarly {
+				d.failRestore(call, err)
+			}
+			return
+		}
+		call.to = proto.RestoredID(max(c.Log().Last(), call.Last), c.Term())
+		call.decision = d.proposeRestore(now, proto.Restore{From: call.began.Index, To: call.to})
+	case !call.reading && c.Log().Last() < min(d.applied, c.Log().Durable())+restoreWindow:
+		call.reading, d.work.Piece = true, call
+	}
+}
+
+// finishRestore ends the call once this node has the new state. A committed decision needs no leader for that. If this
+// node leads on, the call also waits for its first commit, by which a majority has the snapshot.
+func (d *Driver) finishRestore(call *RestoreCall) {
+	c := d.core
+	isLeading := c.Role() == proto.Leader && c.Term() == call.decision.Term
+	call.isCommitted = call.isCommitted || call.decision.Index <= c.Commit() && c.Log().Matches(call.decision.Index, call.decision.Term)
+	switch {
+	case !call.isCommitted && !isLeading:
+		d.failRestore(call, errLeadershipLost)
+	case call.isCommitted && d.applied >= call.to.Index && !d.holdsCalls && (c.Role() != proto.Leader || c.CommittedInTerm()):
+		d.endRestore(call.to.Index, nil)
+	}
+}

@@ -1,0 +1,210 @@
+package driver
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// These tests end before a snapshot is rebuilt, because the rig knows no logs that skip indexes.
+
+// emptySource is a backup of the empty state.
+type emptySource struct{}
+
+func (emptySource) Open() (io.Reader, error) { return strings.NewReader(""), nil }
+
+func (emptySource) NextPiece(int) ([]byte, bool, error) { return nil, true, nil }
+
+// rigRestore is a restore whose pieces the test supplies.
+type rigRestore struct {
+	*RestoreCall
+	decision
+}
+
+// beginRestore has a leader begin a restore, and passes the time until it has tried the state.
+func (r *rig) beginRestore(id proto.NodeID) *rigRestore {
+	call := r.callRestore(id)
+	r.passUntil(electionTimeout, "the trial", func() bool { return call.isTried })
+	return call
+}
+
+func (r *rig) callRestore(id proto.NodeID) *rigRestore {
+	r.pass(heartbeatInterval)
+	call := new(rigRestore)
+	call.RestoreCall = &RestoreCall{Source: emptySource{}, Last: 7, Done: call.end(r.t)}
+	r.do(id, call.RestoreCall)
+	return call
+}
+
+func (r *rig) supply(id proto.NodeID, call *rigRestore, isLast bool) {
+	r.do(id, PieceRead{Call: call.RestoreCall, Data: []byte("piece"), IsLast: isLast})
+	r.drain()
+}
+
+func restoringCluster(t *testing.T) *rig {
+	r := newRig(t, "a b c")
+	r.tune = func(s *core.Settings) { s.Lease = electionTimeout / 2 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("a")
+	r.propose("a", "x")
+	r.drain()
+	return r
+}
+
+func TestNoReadIsConfirmedOnceARestoreIsDecided(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.beginRestore("a")
+	r.supply("a", call, false)
+	require.NotZero(t, r.node("a").driver.View().LeaseEnd, "reads go on while the pieces travel")
+	r.supply("a", call, true)
+	r.pass(2 * heartbeatInterval)
+	require.Zero(t, r.node("a").driver.View().LeaseEnd)
+	reads := []*decision{r.readIndex("a"), r.readIndex("b")}
+	r.pass(2 * heartbeatInterval)
+	require.False(t, reads[0].ended || reads[1].ended)
+}
+
+func TestReadsWaitWhileAStateIsTried(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.callRestore("a")
+	r.passUntil(electionTimeout, "that reads are held back", func() bool { return call.tryAt > 0 })
+	require.Nil(t, r.node("a").task, "readers that were let through get time")
+	r.node("a").slow = true
+	r.passUntil(electionTimeout, "the trial", func() bool { return r.node("a").task != nil })
+	require.Zero(t, r.node("a").driver.View().LeaseEnd)
+	local, confirmed, elsewhere := r.readAs("a", proto.ReadOptions{Level: proto.ReadLocal}), r.readIndex("a"), r.readIndex("b")
+	r.do("a", RestoreCancelled{Call: call.RestoreCall, Cause: io.ErrClosedPipe})
+	r.pass(heartbeatInterval)
+	require.ErrorIs(t, call.err, proto.ErrNotAccepted)
+	require.False(t, local.ended || confirmed.ended, "the trial outlasts its caller")
+	require.False(t, r.core("a").Configuration().Restore.IsUnderWay())
+	require.True(t, elsewhere.ended)
+	r.node("a").slow = false
+	r.drain()
+	require.True(t, local.ended && confirmed.ended)
+	require.Equal(t, []string{"x"}, r.node("a").machine.commands)
+}
+
+func TestNextLeaderGivesUpAnUndecidedRestore(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.beginRestore("a")
+	r.supply("a", call, false)
+	require.ErrorIs(t, r.change("a", 0, r.demotes("c")).err, proto.ErrChangeInProgress)
+	r.isolate("a")
+	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "" && r.leader() != "a" && call.ended })
+	require.ErrorIs(t, call.err, proto.ErrNotLeader)
+	require.Zero(t, r.core(r.leader()).Configuration().Restore)
+	require.Positive(t, r.node(r.leader()).driver.ProposalRoom())
+}
+
+func TestNextLeaderAppendsNoCommandToADecidedRestore(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.beginRestore("a")
+	r.supply("a", call, true)
+	decided := r.core("a").Configuration()
+	r.crash("a")
+	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "" })
+	next := r.leader()
+	require.Equal(t, decided, r.core(next).Configuration())
+	require.Zero(t, r.node(next).driver.ProposalRoom())
+	require.ErrorIs(t, r.propose(next, "dequeued as a candidate")[0].err, proto.ErrNotAccepted)
+	require.Equal(t, decided.Index+1, r.core(next).Log().Last())
+}
+
+// Its entries would be more up-to-date than the snapshot that another member already has.
+func TestNodeWithoutTheRestoredSnapshotLeadsNoLaterTerm(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.beginRestore("a")
+	r.do("a", PieceRead{Call: call.RestoreCall, IsLast: true})
+	r.hold("b", "a")
+	r.hold("c", "a")
+	r.drain()
+	r.crash("a")
+	b := r.core("b")
+	require.Less(t, b.Commit(), call.RestoreCall.decision.Index)
+	for _, id := range []proto.NodeID{"b", "c"} {
+		r.askVote("a", id, proto.VoteRequest{Term: call.to.Term + 1, LastLogIndex: call.to.Index, LastLogTerm: call.to.Term, Transfer: true})
+	}
+	isRebuilding := func() bool {
+		return r.node("b").driver.rebuild.metadata != nil || r.node("c").driver.rebuild.metadata != nil
+	}
+	r.passUntil(10*electionTimeout, "that the winner builds the snapshot", isRebuilding)
+	r.pass(10 * electionTimeout)
+	for term := range r.leaders {
+		require.Less(t, term, call.to.Term)
+	}
+}
+
+func TestSnapshotAmidARestoreLeavesThePiecesInTheLog(t *testing.T) {
+	r := restoringCluster(t)
+	call := r.beginRestore("a")
+	r.supply("a", call, false)
+	r.supply("a", call, false)
+	r.node("a").driver.compaction.wanted = true
+	r.pass(heartbeatInterval)
+	require.Equal(t, call.began.Index, r.core("a").Snapshot().Index)
+}
+
+func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
+	r := restoringCluster(t)
+	b := r.node("b")
+	b.slow = true
+	r.propose("a", "y")
+	r.drain()
+	r.propose("a", "z")
+	call := r.beginRestore("a")
+	r.supply("a", call, true)
+	r.pass(heartbeatInterval)
+	b.driver.core.NoteChange() // its write makes the core forget old configurations
+	r.do("b")
+	b.driver.compaction.wanted = true
+	r.apply("b")
+	require.Less(t, b.driver.applied, call.began.Index)
+	require.Nil(t, b.task.Capture)
+}
+
+func TestStagedRestorePrevailsOverAQuestion(t *testing.T) {
+	r := restoringCluster(t)
+	r.pass(heartbeatInterval)
+	var asked, staged decision
+	call := &RestoreCall{Source: emptySource{}, Done: staged.end(t)}
+	r.do("a", &RestoreCall{Done: asked.end(t)}, call)
+	require.ErrorIs(t, asked.err, proto.ErrOtherRestore)
+	require.NotZero(t, call.began)
+}
+
+func TestRestoreNeedsTheWordOfEveryMember(t *testing.T) {
+	refusal := func(r *rig, id proto.NodeID) error {
+		var o decision
+		r.do(id, &RestoreCall{Done: o.end(r.t)})
+		r.passUntil(2*electionTimeout, "the answer", func() bool { return o.ended })
+		return o.err
+	}
+	t.Run("one runs an earlier release", func(t *testing.T) {
+		r := restoringCluster(t)
+		r.pass(heartbeatInterval)
+		r.driver("a").follower("c").lastKind = proto.EntryWideConfiguration
+		require.ErrorIs(t, refusal(r, "a"), proto.ErrUnsupported)
+	})
+	t.Run("one has never answered", func(t *testing.T) {
+		r := newCluster(t, "a b c")
+		r.crash("c")
+		r.elect("a")
+		require.ErrorIs(t, refusal(r, "a"), proto.ErrUnsupported)
+	})
+	t.Run("one has answered an earlier leader", func(t *testing.T) {
+		r := restoringCluster(t)
+		r.pass(3 * heartbeatInterval)
+		r.crash("a")
+		r.passUntil(time.Minute, "another leader", func() bool { return r.leader() != "" })
+		require.NoError(t, refusal(r, r.leader()))
+	})
+}

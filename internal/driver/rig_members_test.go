@@ -1,0 +1,201 @@
+package driver
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// Changes of the members and of the leader, step by step: failures of other implementations that must not happen
+// here. See internal/test/scenarios.md. More scenarios are in testdata/scripts.
+
+// partition leaves only the links within groups of nodes, which are given by their letters.
+func (r *rig) partition(groups ...string) {
+	r.heal()
+	for i, group := range groups {
+		for _, other := range groups[i+1:] {
+			for _, a := range strings.Fields(group) {
+				for _, b := range strings.Fields(other) {
+					r.disconnect(proto.NodeID(a), proto.NodeID(b))
+				}
+			}
+		}
+	}
+}
+
+// drainUntil runs what takes no time, until a condition holds.
+func (r *rig) drainUntil(holds func() bool) {
+	r.t.Helper()
+	for !holds() {
+		require.True(r.t, r.runOne(), "%s", r)
+	}
+}
+
+// skipQuietPeriod advances the clock until all nodes may vote, without letting any of them campaign.
+func (r *rig) skipQuietPeriod() {
+	r.now += electionTimeout
+	for _, id := range r.ids {
+		if r.up(id) {
+			inside.Set(r.core(id), "timer.deadline", max(*inside.Field[time.Duration](r.core(id), "timer.deadline"), r.now+electionTimeout))
+		}
+	}
+}
+
+// withJoiners returns a cluster of founding members, the first of which leads, and of
+// nodes that wait to be added.
+func withJoiners(t *testing.T, members, joiners string) *rig {
+	r := newRig(t, members)
+	r.addJoiners(joiners)
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect(r.ids[0])
+	return r
+}
+
+func (r *rig) membersOf(id proto.NodeID) string { return membersLine(r.core(id).Configuration()) }
+
+// Changes of the members and of the leader in the rig.
+
+// addJoiners adds nodes that are not founding members. They start empty, and wait to be added.
+func (r *rig) addJoiners(names string) {
+	for _, name := range strings.Fields(names) {
+		id := proto.NodeID(name)
+		r.ids = append(r.ids, id)
+		r.nodes[id] = &rigNode{rig: r, id: id, joins: true, incarnation: 0xa0 + uint64(len(r.nodes)), storage: r.newStorage()}
+	}
+}
+
+// nameFounders has the log name the disks of all founding members from its first entry on, so
+// that a test need not begin with that.
+func nameFounders(batch *proto.SaveBatch, diskOf func(proto.NodeID) uint64) {
+	first, err := proto.DecodeConfiguration(core.FoundingIndex, batch.HardState.Configurations[0].Data)
+	if err != nil {
+		panic(err)
+	}
+	for id := range first.Origins {
+		first.Origins[id] = proto.Origin{Disk: diskOf(id)}
+	}
+	data := first.Encode()
+	batch.HardState.Contacts = first.Contacts(batch.HardState.ID)
+	batch.HardState.Configurations[0].Data = data
+	batch.Entries = proto.MakeEntries(proto.LogEntry{Term: core.FoundingTerm, Index: core.FoundingIndex, Kind: proto.EntryConfiguration, Data: data})
+}
+
+// decision is the result of a membership change, a leadership transfer or a read.
+type decision struct {
+	ended bool
+	index proto.Index
+	err   error
+}
+
+func (o *decision) end(t require.TestingT) func(proto.Index, error) {
+	return func(index proto.Index, err error) {
+		require.False(t, o.ended, "a second outcome")
+		*o = decision{true, index, err}
+	}
+}
+
+// change has a leader change the members, based on the configuration of an entry; 0
+// stands for any.
+func (r *rig) change(id proto.NodeID, expected proto.Index, changes ...proto.MemberChange) *decision {
+	o := new(decision)
+	r.do(id, ChangeRequested{Expected: expected, Changes: changes, Done: o.end(r.t)})
+	r.answerDiskQueries(id)
+	return o
+}
+
+// answerDiskQueries answers a leader's disk queries for the nodes that it is about to add.
+func (r *rig) answerDiskQueries(leader proto.NodeID) {
+	if !r.up(leader) {
+		return
+	}
+	r.inFlight = slices.DeleteFunc(r.inFlight, func(p *packet) bool {
+		m, is := p.request.(*proto.VoteRequest)
+		return is && m.Disk == proto.WhichDisk
+	})
+	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.diskQueries) {
+		for _, id := range q.missing() {
+			r.do(leader, diskAnswered(id, q.number, &proto.VoteResponse{PreVote: true, Incarnation: r.nodes[id].incarnation}))
+		}
+	}
+}
+
+// transfer has a leader hand over.
+func (r *rig) transfer(id, to proto.NodeID) *decision {
+	o := new(decision)
+	r.do(id, TransferRequested{to, o.end(r.t)})
+	return o
+}
+
+func (r *rig) member(id proto.NodeID, role proto.MemberRole) proto.Member {
+	return proto.Member{ID: id, Address: string(id) + ".example:1", Role: role}
+}
+
+func (r *rig) adds(id proto.NodeID) proto.MemberChange {
+	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member(id, proto.Voter)}
+}
+
+func (r *rig) addsLearner(id proto.NodeID) proto.MemberChange {
+	return proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member(id, proto.Learner)}
+}
+
+func (r *rig) promotes(id proto.NodeID) proto.MemberChange {
+	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.member(id, proto.Voter)}
+}
+
+func (r *rig) demotes(id proto.NodeID) proto.MemberChange {
+	return proto.MemberChange{Kind: proto.ChangeUpdate, Member: r.member(id, proto.Learner)}
+}
+
+func removes(id proto.NodeID) proto.MemberChange {
+	return proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: id}}
+}
+
+// membersLine writes a configuration: its voters, those that must agree too in a
+// joint phase, and learners.
+func membersLine(c proto.Configuration) string {
+	names := func(ids []proto.NodeID) string {
+		var words []string
+		for _, id := range ids {
+			words = append(words, string(id))
+		}
+		return strings.Join(words, " ")
+	}
+	var learners []proto.NodeID
+	for _, m := range c.Members {
+		if m.Role == proto.Learner {
+			learners = append(learners, m.ID)
+		}
+	}
+	line := orNothing(names(c.Incoming))
+	if c.IsJoint() {
+		line += ", and before " + names(c.Outgoing)
+	}
+	if len(learners) > 0 {
+		line += ", learners " + names(learners)
+	}
+	return line
+}
+
+// setIntent makes a leader append the intent of a member, which becomes a learner.
+func (r *rig) setIntent(leader, id proto.NodeID, next proto.Intent) *decision {
+	o, e := new(decision), UpdateChange(r.member(id, proto.Learner), next)
+	e.Done = o.end(r.t)
+	r.do(leader, e)
+	return o
+}
+
+// awaitVoter waits until the reconciler has promoted a member.
+func (r *rig) awaitVoter(leader, id proto.NodeID) *decision {
+	o := new(decision)
+	r.do(leader, &IntentAwaited{ID: id, Role: proto.Voter, Done: o.end(r.t)})
+	return o
+}

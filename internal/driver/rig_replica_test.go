@@ -1,0 +1,22 @@
+package driver_test
+
+import (
+	"context"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/proto/session"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/store"
+)
+
+// The rig starts drivers and applies entries with the code of package replica, which imports core.
+// Only an external test file may import it.
+func init() {
+	driver.RigStartDriver = func(ctx context.Context, c *core.Core, snapshots *store.Snapshots, settings driver.Settings) (*driver.Driver, error) {
+		return replica.StartDriver(ctx, c, snapshots, replica.MachineFuncs{}, settings)
+	}
+	driver.RigRunTask = func(m driver.RigMachine, sessions *session.Table, storage store.Storage, task *driver.ApplyTask) ([]core.Event, error) {
+		return replica.ApplyAlone(replica.NewMachineFuncs(m.Apply, m.Snapshot, m.Restore), sessions, storage, task)
+	}
+}

@@ -1,0 +1,193 @@
+package driver
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What a leader does when disks are full. It accepts a command only if it has room and a majority has too.
+// Otherwise the command waits in the inbox, for a snapshot or for another leader, and is then refused.
+
+// fullFollowerBatch bounds the messages to a follower without room, which mostly refuses them.
+const fullFollowerBatch = 4 << 10
+
+// noteAck takes back what a follower has no room for. It is offered again with the next heartbeat.
+func (d *Driver) noteAck(now time.Duration, p *follower, lacksRoom bool) {
+	p.pausedUntil = 0
+	if lacksRoom {
+		d.recordFullness(now, p, true)
+		p.pausedUntil = now + d.core.HeartbeatInterval()
+		d.step(now, core.EntriesDeclined{By: p.ID()})
+	}
+}
+
+// shortageTimeouts is for how many election timeouts a follower that was full is expected to be so again.
+const shortageTimeouts = 10
+
+func (d *Driver) recordFullness(now time.Duration, p *follower, isFull bool) {
+	c := d.core
+	if p.isFull = isFull; isFull {
+		p.shortUntil = now + shortageTimeouts*c.ElectionTimeout()
+	}
+}
+
+// sharesShortage reports whether this leader is one of many on its host that wait for a compaction, and no majority
+// without it has had room for long. It then stays. Its successor would soon hand over too, and the first entries of
+// all those leaders would fill the logs as fast as the hosts compact them.
+func (d *Driver) sharesShortage(now time.Duration) bool {
+	c := d.core
+	return c.Role() == proto.Leader && d.allowance.Lacking > fewLacking && d.isMakingRoom(now) &&
+		!d.isMajority(now, false, func(p *follower) bool { return now >= p.shortUntil })
+}
+
+// majorityHasRoom reports whether full voters leave a majority in contact, with or without this leader.
+func (d *Driver) majorityHasRoom(now time.Duration, withLeader bool) bool {
+	c := d.core
+	if withLeader && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.isFull && c.Configuration().IsVoter(p.ID()) }) {
+		return true
+	}
+	return d.isMajority(now, withLeader, func(p *follower) bool { return !p.isFull })
+}
+
+// isMajority reports whether the followers in contact that meet a condition are a majority, with or without this leader.
+func (d *Driver) isMajority(now time.Duration, withLeader bool, meets func(*follower) bool) bool {
+	c := d.core
+	return d.quorumValue(proto.BoolToUint(withLeader), func(p *follower) uint64 {
+		return proto.BoolToUint(meets(p) && now < p.Contact()+c.ElectionTimeout())
+	}) == 1
+}
+
+// admission is how a leader deals with commands for which there is no room.
+type admission struct {
+	granted   int64         // bytes that the next step may append
+	next      int64         // the size of the first batch that waits in the inbox; 0: none does
+	isBlocked bool          // there is no room for that batch, or for any
+	blockedAt time.Duration // since when, or when progress last grew
+	progress  proto.Index   // the sum of the commit index and the compacted one
+	refuses   bool          // the commands have waited long enough
+
+	isStuck  bool // see [Driver.checkStuck]; only for one batch of steps
+	wasStuck bool // since this node last had room
+}
+
+// NoteWaiting tells the driver the LogBytes of the first batch that stays in the inbox, or 0.
+func (d *Driver) NoteWaiting(bytes int) { d.admission.next = int64(bytes) }
+
+// DiskRoom returns how many LogBytes of batches the loop may dequeue. Unlike ProposalRoom, it must not be exceeded.
+func (d *Driver) DiskRoom() int {
+	switch a := &d.admission; {
+	case d.core.Role() != proto.Leader, a.refuses && a.granted == 0:
+		return math.MaxInt
+	case a.refuses:
+		return int(a.next) // smaller ones may still fit
+	default:
+		return int(min(a.granted, math.MaxInt))
+	}
+}
+
+// commandRoom returns how many bytes of commands this node may append as a leader.
+func (d *Driver) commandRoom(now time.Duration) int64 {
+	return min(d.measuredRoom(now), d.room.belowCeiling())
+}
+
+// measuredRoom is commandRoom without the ceiling of a host's logs.
+func (d *Driver) measuredRoom(now time.Duration) int64 {
+	switch c := d.core; {
+	case d.room.isExhausted, c.Role() == proto.Leader && !d.majorityHasRoom(now, true):
+		return 0
+	case d.room.isLimited:
+		return max(0, d.room.commands)
+	default:
+		return math.MaxInt64
+	}
+}
+
+// refusalForRoom returns nil if this leader may append that many bytes, and otherwise an error that matches ErrDiskFull.
+func (d *Driver) refusalForRoom(now time.Duration, bytes int) error {
+	if int64(bytes) <= d.commandRoom(now) {
+		return nil
+	}
+	return d.diskFullError(now)
+}
+
+func (d *Driver) diskFullError(now time.Duration) error {
+	if c := d.core; !d.majorityHasRoom(now, true) {
+		return fmt.Errorf("%w: no majority of the voters has room, says leader %s", proto.ErrDiskFull, c.ID())
+	}
+	if d.exceedsLogShare() {
+		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.ID(), d.describeRoom())
+	}
+	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.budget.disk.Free)
+}
+
+// admit reports whether a batch fits into what was granted before it was dequeued. Otherwise it refuses the batch.
+func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
+	a, bytes := &d.admission, int64(b.LogBytes())
+	if bytes > a.granted {
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, d.diskFullError(now)})
+		return false
+	}
+	a.granted, a.isBlocked, d.budget.fullAt = a.granted-bytes, false, now
+	return true
+}
+
+// advanceAdmission decides what happens to the next commands. They wait for a moment if there is no room, and
+// longer while a snapshot or another leader may bring some. The wait begins again whenever entries are committed or
+// compacted, because room follows both. That ends, since no command is appended meanwhile.
+func (d *Driver) advanceAdmission(now time.Duration) {
+	c, a := d.core, &d.admission
+	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
+	a.granted = d.commandRoom(now)
+	a.isBlocked, a.refuses, a.isStuck = c.Role() == proto.Leader && a.granted < max(1, a.next), false, false
+	if !a.isBlocked {
+		a.wasStuck = a.wasStuck && d.room.isFull
+		if c.Role() == proto.Leader {
+			d.room.wanted = 0 // the command that did not fit is gone
+		}
+		return
+	}
+	if progress := c.Commit() + c.Log().Compacted().Index; !wasBlocked || progress != a.progress {
+		a.blockedAt, a.progress = now, progress
+	}
+	if d.room.isLimited && a.next > min(d.room.commands, d.room.belowCeiling()) {
+		d.room.wanted = a.next
+	}
+	wait := timeout / 2
+	mayHandOver := d.othersHaveRoom(now) && (d.room.isExhausted || !d.pausesHandover(now, forLargeCommand))
+	if mayHandOver || d.isMakingRoom(now) {
+		wait = 4 * timeout
+	}
+	a.refuses = now >= a.blockedAt+wait
+	d.checkStuck(now)
+}
+
+// othersHaveRoom reports whether commands wait because this leader is full, and a majority of the others is not.
+func (d *Driver) othersHaveRoom(now time.Duration) bool {
+	return d.admission.isBlocked && d.room.isFull && d.majorityHasRoom(now, false) && !d.sharesShortage(now)
+}
+
+// stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.
+const stuckCommandTimeouts = 10
+
+// checkStuck has this leader step down, once, if the others have no room for the entries that precede this
+// leader's first one. Until that is committed no read is served (§6.4). A leader with a shorter log can commit.
+// The same holds for pieces of a restore that precede its end, because until then nobody can compact them.
+// Commands that they cannot take block all later entries, also a change of the members. Their callers wait
+// longer, because a snapshot may still bring room.
+func (d *Driver) checkStuck(now time.Duration) {
+	c, a, timeout := d.core, &d.admission, d.core.ElectionTimeout()
+	isStuck, wait := c.Commit() < c.Log().Last(), timeout
+	if c.CommittedInTerm() && !c.ConfigurationAt(c.Commit()).Restore.IsUnderWay() {
+		wait = stuckCommandTimeouts * timeout
+	}
+	if a.wasStuck || !isStuck || now < a.blockedAt+wait || d.majorityHasRoom(now, true) ||
+		!d.isMajority(now, false, func(*follower) bool { return true }) {
+		return
+	}
+	a.isStuck, a.wasStuck = true, true
+}

@@ -1,0 +1,254 @@
+package driver
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+const rigReserve = 4 << 10
+
+// volumeWith returns the measurement of a volume of 1 MiB whose log has only its reserve allocated.
+func volumeWith(free int64) proto.DiskRoom {
+	return proto.DiskRoom{Free: free, Total: 1 << 20, Secured: rigReserve, Reserve: rigReserve, Segment: 16 << 10, Margin: 16 << 10}
+}
+
+// measure reports the free space to nodes. They hear nothing of their disks until the next call.
+func (r *rig) measure(free int64, ids ...proto.NodeID) {
+	for _, id := range ids {
+		r.do(id, RoomMeasured(volumeWith(free)))
+	}
+}
+
+func commandOf(index proto.Index, bytes int) proto.LogEntry {
+	return proto.LogEntry{Term: 2, Index: index, Kind: proto.EntryCommand, Data: make([]byte, bytes)}
+}
+
+// fullFollower returns a rig whose node b has entry 1, and room for commands of its overdraft only.
+func fullFollower(t *testing.T) *rig {
+	r := newRig(t, "a b c")
+	r.start("b")
+	r.measure(48<<10, "b")
+	return r
+}
+
+func TestD10FollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
+	r := fullFollower(t)
+	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000), commandOf(4, 10))
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
+	require.True(t, response.Success && response.DiskFull)
+	require.EqualValues(t, 2, response.Match)
+	require.Equal(t, "1 2", r.saved("b"))
+	require.EqualValues(t, 2, r.core("b").Commit())
+	require.True(t, r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderCommit: 4}).DiskFull)
+
+	r.measure(512<<10, "b")
+	response = r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
+	require.False(t, response.DiskFull)
+	require.EqualValues(t, 4, response.Match)
+}
+
+// The log needs the free space for cleaning. A write that it refuses would hold up the follower's votes.
+func TestFollowerAcceptsOnlyWhatASharedLogTakes(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.start("b")
+	disk := volumeWith(512 << 10)
+	disk.Share.Step, disk.Entries, disk.Secured = 1<<10, 4000, rigReserve+4000
+	r.do("b", RoomMeasured(disk))
+	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000))
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
+	require.True(t, response.DiskFull)
+	require.EqualValues(t, 2, response.Match)
+}
+
+// The entries that the follower has from an earlier leader are not the committed ones.
+func TestD10FullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1 2 2"})
+	r.measure(0, "b")
+	response := r.askAppend("a", "b", proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1, Entries: r.tail("1 3 3", 2), LeaderCommit: 3})
+	require.True(t, response.DiskFull)
+	require.EqualValues(t, 1, response.Match)
+	require.EqualValues(t, 1, r.core("b").Commit())
+}
+
+func TestFullFollowerAnswersAnEarlierReleaseWithAnError(t *testing.T) {
+	r := fullFollower(t)
+	r.driver("b").leaderCommit.isOmitted = true
+	request := &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 30<<10))}
+	require.ErrorIs(t, r.askAndDrain("a", "b", request).err, proto.ErrDiskFull)
+}
+
+func TestD10FullClusterElectsALeaderThatRefusesCommands(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.measure(0, r.ids...)
+	r.elect("a")
+	require.True(t, r.core("a").CommittedInTerm(), "its first entry uses the reserve")
+	last := r.core("a").Log().Last()
+	refused := r.propose("a", "x")[0]
+	require.ErrorIs(t, refused.err, proto.ErrDiskFull)
+	require.ErrorIs(t, refused.err, proto.ErrNotAccepted)
+	require.Equal(t, last, r.core("a").Log().Last())
+	require.Contains(t, r.reason("a"), "the disk is full")
+}
+
+func TestLeaderSpendsItsRoomBetweenMeasurements(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.measure(78<<10, "a") // 30 KiB are not set aside
+	accepted := 0
+	for ; r.propose("a", strings.Repeat("x", 1000))[0].err == nil; accepted++ {
+		require.Less(t, accepted, 100)
+	}
+	require.Equal(t, 9, accepted, "each byte counts three times")
+	require.ErrorIs(t, r.node("a").driver.refusalForRoom(r.now, 1000), proto.ErrDiskFull)
+	require.NoError(t, r.node("a").driver.refusalForRoom(r.now, 100))
+}
+
+func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
+	r := newCluster(t, "a b c d e")
+	r.elect("a")
+	for _, full := range []proto.NodeID{"b", "c", "d"} {
+		o := r.propose("a", "x")[0]
+		r.drain()
+		require.True(t, o.ended && o.err == nil, "before %s is full: %v", full, o.err)
+		r.measure(0, full)
+		r.pass(2 * heartbeatInterval)
+	}
+	require.ErrorIs(t, r.propose("a", "y")[0].err, proto.ErrDiskFull)
+	require.Contains(t, r.reason("a"), "no majority of the voters has room")
+}
+
+func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.measure(48<<10, "b", "c")
+	large := strings.Repeat("x", 6000)
+	r.propose("a", large, large)
+	r.drain()
+	a, before := &r.node("a").driver.admission, r.core("a").Commit()
+	require.True(t, a.isBlocked)
+	began := r.now
+
+	r.pass(heartbeatInterval)
+	r.driver("b").room.overdraft = 7000
+	r.pass(began + electionTimeout/2 + heartbeatInterval/2 - r.now)
+	r.do("a", core.Tick{})
+	require.Equal(t, before+1, r.core("a").Commit())
+	require.True(t, a.isBlocked && !a.refuses)
+	r.pass(electionTimeout / 2)
+	require.True(t, a.refuses)
+}
+
+// leaderWithFullFollower returns a rig in which a leads and c has no room, and a count of the AppendEntries to c.
+func leaderWithFullFollower(t *testing.T) (*rig, *int) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.measure(0, "c")
+	sent := 0
+	r.sent = func(p *packet) {
+		if _, isAppend := p.request.(*proto.AppendEntries); isAppend && p.to == "c" {
+			sent++
+		}
+	}
+	return r, &sent
+}
+
+// If each attempt takes several messages, nothing else would pace the leader.
+func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T) {
+	r, sent := leaderWithFullFollower(t)
+	r.propose("a", "x")
+	r.propose("a", "y")
+	r.drain()
+	require.Equal(t, 2, *sent)
+}
+
+func TestFullFollowerIsAskedOnceInAHeartbeatInterval(t *testing.T) {
+	r, sent := leaderWithFullFollower(t)
+	r.propose("a", "x")
+	r.pass(10 * heartbeatInterval)
+	require.InDelta(t, 10, *sent, 2)
+	r.measure(512<<10, "c")
+	r.pass(2 * heartbeatInterval)
+	r.requireEqual()
+}
+
+// Reads need a committed entry of the leader's term, and the others have no room for the entries before it.
+func TestLeaderWhoseLogFitsNoMajorityStepsDown(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("a", nodeState{log: "1 2 2"})
+	for _, id := range []proto.NodeID{"b", "c"} {
+		r.startAt(id, nodeState{log: "1", term: 2})
+		r.measure(0, id)
+	}
+	r.elect("a")
+	r.passUntil(6*electionTimeout, "a leader that serves reads", func() bool { return r.leader() != "" && r.core(r.leader()).CommittedInTerm() })
+	require.NotEqual(t, proto.NodeID("a"), r.leader())
+}
+
+func TestRoomIsMeasuredRarelyWhileThereIsPlenty(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	measured, isAsked := 0, false
+	r.watch = func(_ *rigNode, _ step, w Work) { isAsked = isAsked || w.Room.Measure }
+	plenty := RoomMeasured{Free: 1 << 39, Total: 1 << 40, Secured: 32 << 20, Reserve: 128 << 10, Segment: 32 << 20, Margin: 512 << 10}
+	r.do("a", plenty)
+	for range 500 {
+		r.propose("a", strings.Repeat("x", 1000))
+		if r.pass(electionTimeout / 100); isAsked {
+			measured, isAsked = measured+1, false
+			r.do("a", plenty)
+		}
+	}
+	require.InDelta(t, 5, measured, 1)
+}
+
+func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.measure(0, "a")
+	d := r.node("a").driver
+	require.True(t, d.budget.measuring)
+	d.noteFilesChanged()
+	r.measure(512<<10, "a")
+	require.Error(t, d.refusalForRoom(r.now, 1))
+	r.measure(512<<10, "a")
+	require.NoError(t, d.refusalForRoom(r.now, 1))
+}
+
+// A leader that waits for a slow follower compacts a few entries at a time, and each compaction outdates a measurement.
+func TestCompactionGrantsAnOverdrawnLogNoRoomUntilItIsMeasured(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	r.propose("a", "x", "y", "z")
+	r.drain()
+	r.core("a").CompactLog(r.now, 1, 1)
+	refusalAfter := func(share proto.LogShare) error {
+		d := r.node("a").driver
+		d.handleRoomMeasured(r.now, proto.DiskRoom{Share: share})
+		return d.refusalForRoom(r.now, 1)
+	}
+	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true}))
+	require.ErrorIs(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true, IsOverdrawn: true}), proto.ErrDiskFull)
+	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, Compacted: 1}))
+}
+
+// Only a further command lets a sync cover the no-ops and configurations at the end of a log.
+func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
+	r := newCluster(t, "a")
+	r.elect("a")
+	d := r.node("a").driver
+	d.budget.disk.Share.IsOverdrawn = true
+	d.compaction.captured.index = d.applied
+	d.handleSynced(r.now, StateSynced{})
+	require.True(t, d.exceedsLogShare(), "a later sync may cover more")
+	d.handleSynced(r.now, StateSynced{IsComplete: true})
+	require.False(t, d.exceedsLogShare())
+	r.propose("a", "x")
+	r.drain()
+	require.True(t, d.exceedsLogShare())
+}

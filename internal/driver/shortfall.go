@@ -1,0 +1,81 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Shortfall names members on which a group cannot count, and which cannot tell that themselves. Only a leader has any.
+type Shortfall struct {
+	Vacant   proto.NodeID // it is between two disks
+	NewVoter proto.NodeID // it has got its vote before the log, and so takes itself for a newcomer
+	Missing  proto.NodeID // its host answers, and has not shown that it has this voter
+}
+
+// Shortfall returns one member of each kind, if there is one.
+func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
+	c := d.core
+	if c.Role() != proto.Leader {
+		return s
+	}
+	for _, q := range d.reconciler.searches {
+		if c.Configuration().Slot(q.id).IsVacant {
+			s.Vacant = q.id
+		}
+		if d.missesVoter(now, q.id) {
+			s.Missing = q.id
+		}
+	}
+	for _, p := range d.followers {
+		if d.mayVoteWithoutLog(p) {
+			s.NewVoter = p.ID()
+		}
+		if d.missesVoter(now, p.ID()) {
+			s.Missing = p.ID()
+		}
+	}
+	return s
+}
+
+// missesVoter reports whether a leader lacks the proof that a voter still has its disk, or has got its vote back. A host
+// without its disk cannot know which groups have yet to call it, so only an answer counts. Founders have just answered
+// their first leader. The pulses announce the followers that are left out, see [PeerReturned].
+func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
+	c := d.core
+	slot, p := c.Configuration().Slot(id), d.follower(id)
+	switch {
+	case !slot.HoldsVote() || d.isHostDown(id):
+		return false
+	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.HasOtherDisk():
+		return true
+	default:
+		isFirstLeader := c.Log().LastTermStart() <= core.FoundingIndex+1
+		return p.restsUntil != core.Never && (now >= p.Contact()+c.ElectionTimeout() || p.Answered() == 0 && !isFirstLeader)
+	}
+}
+
+// isHostDown reports whether the pulses to a peer fail, or the calls of this leader if it gets no pulses, as in group 0.
+func (d *Driver) isHostDown(id proto.NodeID) bool {
+	c := d.core
+	if link := d.links().To(id); link.Peer != "" {
+		return link.IsAbsent
+	}
+	p := d.follower(id)
+	return p != nil && p.LastError() != "" && !p.HasOtherDisk() && c.Configuration().IsVoter(id) // one that returns refuses calls too
+}
+
+// mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows
+// that of no follower, and trusts a silent one only if an earlier leader has had it as a learner.
+func (d *Driver) mayVoteWithoutLog(p *follower) bool {
+	c := d.core
+	slot := c.Configuration().Slot(p.ID())
+	if !slot.IsMember() || slot.Role != proto.Voter {
+		return false
+	}
+	needsSnapshot := p.Transfer() != nil || p.AwaitsTransfer()
+	isSilent := p.IsProbing() && (p.LastError() != "" || p.HasOtherDisk() || d.sleep.isAsleep || d.links().To(p.ID()).IsAbsent)
+	wasLearner := slot.Added < slot.Generation && slot.Added < c.Log().LastTermStart()
+	return p.Match() < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.Match() < slot.Generation
+}

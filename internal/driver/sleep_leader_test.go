@@ -1,0 +1,58 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// A sleeper has no alarm that could be late, so it gets no ProcessPaused.
+func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	r.pass(electionTimeout)
+	members, d := r.membersOf("a"), r.node("a").driver
+	d.settings.RemoveDeadAfter = 20 * electionTimeout
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
+	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return d.sleep.leading.stateOf("b") == offered })
+	r.do("a", NoticeReceived{Peer: "b", Link: 1, SleepNotice: proto.SleepNotice{Term: d.core.Term(), Offer: 1, Sleeps: true}})
+	require.Equal(t, core.Never, d.Deadline())
+
+	r.now += 30 * electionTimeout
+	r.do("a")
+	require.Equal(t, members, r.membersOf("a"))
+
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true}}}})
+	r.do("a")
+	r.now += 20 * electionTimeout
+	r.do("a")
+	require.Equal(t, "a", r.membersOf("a"), "silence after the pause counts")
+}
+
+func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	c := r.node("a").driver.core
+	interval := c.HeartbeatInterval()
+	links := &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1}}, Period: 2 * interval}
+	r.node("a").driver.SeeHost(HostState{Links: links})
+	rounds := func() int {
+		r.pass(4 * interval)
+		before := c.Round()
+		r.pass(6 * interval)
+		return int(c.Round() - before)
+	}
+	require.Equal(t, 6, rounds())
+	r.driver("a").allowance.IsBusy = true
+	require.Equal(t, 3, rounds())
+	*inside.Field[time.Duration](c, "settings.ElectionTimeout") *= 2
+	require.Equal(t, 6, rounds(), "for a follower with a shorter timeout")
+	*inside.Field[time.Duration](c, "settings.ElectionTimeout") /= 2
+	links.Out[0].ID = 0
+	require.Equal(t, 6, rounds(), "without a link")
+}

@@ -1,0 +1,620 @@
+package driver
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/inside"
+)
+
+// The rules about snapshots and compaction, one by one.
+
+// sendingSnapshot returns a rig in which b leads, with a snapshot of entry 10 and a log from 11 on, and sends that
+// snapshot to the stub a.
+func sendingSnapshot(t *testing.T) *rig {
+	r := newRig(t, "a b c")
+	r.tune = func(c *core.Settings) { c.ChunkBytes = 100 }
+	r.startAt("b", nodeState{log: "1 1 1 1 1 1 1 1 1 1 1 1", term: 1, commit: 12, compacted: 10})
+	r.drain()
+	r.appoint("b")
+	r.reject("b", "a", 12, 3, 1)
+	r.drain()
+	return r
+}
+
+// chunk returns the chunk that is under way to a.
+func (r *rig) chunk() *proto.InstallSnapshot {
+	r.drain()
+	chunks := takeSent[*proto.InstallSnapshot](r, "b", "a")
+	require.Len(r.t, chunks, 1, "one chunk at a time")
+	return chunks[0]
+}
+
+func (r *rig) answerChunk(m *proto.InstallSnapshot, response proto.SnapshotResponse) {
+	response.Term, response.Incarnation = m.Term, r.node("a").incarnation
+	r.do("b", snapshotAnswered("a", m.Term, proto.EntryID{Index: m.LastIndex, Term: m.LastTerm}, &response, nil))
+	r.drain()
+}
+
+// Whatever a follower answers, the leader continues with a valid offset.
+func TestAnswersToChunks(t *testing.T) {
+	for name, test := range map[string]struct {
+		response proto.SnapshotResponse
+		offset   uint64 // of the next chunk; -: none
+	}{
+		"the next one":         {proto.SnapshotResponse{Next: 100}, 100},
+		"in the middle":        {proto.SnapshotResponse{Next: 37}, 37},
+		"from the start":       {proto.SnapshotResponse{}, 0},
+		"behind the end":       {proto.SnapshotResponse{Next: math.MaxUint64}, 0},
+		"all, but not applied": {proto.SnapshotResponse{Next: math.MaxInt64}, 0},
+		"beyond the log":       {proto.SnapshotResponse{Next: 100, Match: 1000}, 100},
+		"less than is kept":    {proto.SnapshotResponse{Next: 100, Match: 9}, 100},
+	} {
+		r := sendingSnapshot(t)
+		first := r.chunk()
+		require.Zero(t, first.Offset)
+		if name == "all, but not applied" {
+			test.response.Next = first.Size
+		}
+		r.answerChunk(first, test.response)
+		require.True(t, r.up("b"), name)
+		require.Equal(t, test.offset, r.chunk().Offset, name)
+	}
+	for name, response := range map[string]proto.SnapshotResponse{
+		"the snapshot": {Match: 10, Next: 300}, "what the log starts with": {Match: 10}, "more": {Match: 12, Next: 1},
+	} {
+		r := sendingSnapshot(t)
+		r.answerChunk(r.chunk(), response)
+		require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"), name)
+		require.Nil(t, r.core("b").Peer("a").Transfer(), name)
+		entries := takeSent[*proto.AppendEntries](r, "b", "a")
+		require.Equal(t, response.Match, entries[len(entries)-1].PrevLogIndex, name)
+	}
+}
+
+// An answer that belongs to another leadership, or to another snapshot, says nothing.
+func TestStaleAnswersToChunks(t *testing.T) {
+	r := sendingSnapshot(t)
+	first := r.chunk()
+	stale := &proto.SnapshotResponse{Term: first.Term, Match: 12, Incarnation: r.node("a").incarnation}
+	r.do("b", snapshotAnswered("a", first.Term-1, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm}, stale, nil))
+	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: first.LastIndex - 1, Term: first.LastTerm}, stale, nil))
+	r.do("b", snapshotAnswered("c", first.Term, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm}, stale, nil))
+	r.drain()
+	require.Zero(t, r.core("b").Peer("a").Match())
+	require.True(t, r.core("b").Peer("a").Transfer().IsBusy(), "its answer is still waited for")
+	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
+	require.EqualValues(t, 100, r.chunk().Offset)
+
+	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: first.LastIndex, Term: first.LastTerm},
+		&proto.SnapshotResponse{Term: 9, Incarnation: r.node("a").incarnation}, nil))
+	require.Equal(t, proto.Follower, r.core("b").Role(), "a later term ends the leadership")
+	require.Equal(t, proto.Term(9), r.core("b").Term())
+}
+
+// Invalid chunks are refused before they are stored.
+func TestInvalidChunksAreRefused(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1 1", term: 2})
+	good := r.snapshotOf(2, r.log("1 1 1 2"))
+	for name, change := range map[string]func(*proto.InstallSnapshot){
+		"no term":                     func(m *proto.InstallSnapshot) { m.Term = 0 },
+		"no index":                    func(m *proto.InstallSnapshot) { m.LastIndex = 0 },
+		"no last term":                func(m *proto.InstallSnapshot) { m.LastTerm = 0 },
+		"of a term to come":           func(m *proto.InstallSnapshot) { m.LastTerm = 3 },
+		"no size":                     func(m *proto.InstallSnapshot) { m.Size = 0 },
+		"more than there is":          func(m *proto.InstallSnapshot) { m.Size-- },
+		"behind the end":              func(m *proto.InstallSnapshot) { m.Offset = m.Size },
+		"so far behind that it wraps": func(m *proto.InstallSnapshot) { m.Offset = math.MaxUint64 - 5 },
+	} {
+		m := *good
+		change(&m)
+		answer := r.ask("a", "b", &m)
+		r.drain()
+		require.True(t, answer.done, name)
+		require.ErrorIs(t, answer.err, proto.ErrInvalidMessage, name)
+		require.Empty(t, r.node("b").storedSnapshots())
+		require.Nil(t, r.core("b").Incoming())
+	}
+	for name, change := range map[string]func(*proto.InstallSnapshot){
+		"too small for a file": func(m *proto.InstallSnapshot) { m.Size, m.Data = 10, nil },
+		"too large for a disk": func(m *proto.InstallSnapshot) { m.Size, m.Data = math.MaxUint64, nil },
+	} {
+		m := *good
+		change(&m)
+		answer := r.ask("a", "b", &m)
+		r.drain()
+		require.True(t, answer.done, name)
+		require.Error(t, answer.err, name)
+		require.True(t, r.up("b"), name)
+	}
+	require.EqualValues(t, 4, r.askSnapshot("a", "b", good).Match)
+}
+
+// L8: a snapshot that cannot be read stops the leader, and nothing leaves.
+func TestL8NothingLeavesThatCouldNotBeRead(t *testing.T) {
+	r := sendingSnapshot(t)
+	takeSent[*proto.InstallSnapshot](r, "b", "a")
+	p := r.core("b").Peer("a")
+	r.do("b", snapshotAnswered("a", r.core("b").Term(), *inside.Field[proto.EntryID](p.Transfer(), "id"), nil, errReadInRig))
+	r.node("b").snapshots.slow = true
+	r.now += heartbeatInterval
+	r.do("b")
+	require.Len(t, r.node("b").snapshots.reads, 1)
+	r.do("b", core.ChunkRead{SnapshotRead: r.node("b").snapshots.reads[0], Err: errReadInRig})
+	require.False(t, r.up("b"))
+	require.ErrorIs(t, r.node("b").failure, errReadInRig)
+	require.ErrorContains(t, r.node("b").failure, "raft: node b cannot read its snapshot of entry 10: ")
+	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
+}
+
+// The snapshot that a chunk is read from may have been replaced by then: it begins anew
+// with the newer one.
+func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
+	r := sendingSnapshot(t)
+	takeSent[*proto.InstallSnapshot](r, "b", "a")
+	r.acknowledge("b", "c", 13)
+	r.drain()
+	require.Equal(t, proto.Index(13), r.takeSnapshot("b"))
+	p := r.core("b").Peer("a")
+	r.do("b", snapshotAnswered("a", r.core("b").Term(), *inside.Field[proto.EntryID](p.Transfer(), "id"),
+		&proto.SnapshotResponse{Term: r.core("b").Term(), Next: 100, Incarnation: r.node("a").incarnation}, nil))
+	require.Equal(t, proto.Index(10), r.chunk().LastIndex, "it goes on: both are there")
+	r.do("b", core.ChunkRead{SnapshotRead: proto.SnapshotRead{Peer: "a", Term: r.core("b").Term(), ID: *inside.Field[proto.EntryID](p.Transfer(), "id")}, Err: errReadInRig})
+	require.True(t, r.up("b"))
+	require.Equal(t, proto.Index(13), r.chunk().LastIndex)
+}
+
+// A file that is not sent any more is closed. Otherwise its space would not be freed while this node leads.
+func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
+	for name, end := range map[string]func(r *rig, first *proto.InstallSnapshot){
+		"it has another one": func(r *rig, first *proto.InstallSnapshot) { r.answerChunk(first, proto.SnapshotResponse{Match: 12}) },
+		"it went away": func(r *rig, first *proto.InstallSnapshot) {
+			r.answerChunk(first, proto.SnapshotResponse{Next: 100})
+			r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
+			r.acknowledge("b", "c", 13)
+			r.now += electionTimeout
+			r.acknowledge("b", "c", 13)
+			r.drain()
+			require.Equal(r.t, proto.Index(13), r.takeSnapshot("b"))
+			r.now += heartbeatInterval
+			r.do("b")
+		},
+		"the read was late": func(r *rig, first *proto.InstallSnapshot) {
+			r.node("b").snapshots.slow = true
+			r.answerChunk(first, proto.SnapshotResponse{Next: 100})
+			r.acknowledge("b", "a", 12)
+			require.Len(r.t, r.node("b").snapshots.reads, 1)
+			r.node("b").snapshots.slow = false
+			r.drain()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := sendingSnapshot(t)
+			first := r.chunk()
+			require.Equal(t, 1, store.SnapshotsOf(r.node("b")).OpenFiles())
+			end(r, first)
+			require.Nil(t, r.core("b").Peer("a").Transfer())
+			require.Zero(t, store.SnapshotsOf(r.node("b")).OpenFiles())
+		})
+	}
+}
+
+// D17: a file that is corrupted while it is sent is checked again once the receiver reports that. Otherwise the
+// same bytes would be sent forever.
+func TestD17SnapshotIsCorruptedWhileItIsSent(t *testing.T) {
+	r := sendingSnapshot(t)
+	first := r.chunk()
+	disk := store.SnapshotsOf(r.node("b")).FS.(*vfs.Memory)
+	for name := range disk.Files() {
+		require.NoError(t, disk.Corrupt(name, 150, 1))
+	}
+	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
+	corrupt := r.chunk()
+	receiver := store.SnapshotReceiver{Store: store.SnapshotsOf(store.NewMemoryStorage())}
+	require.NoError(t, receiver.Store.Open(r.fingerprint))
+	require.NoError(t, receiver.StoreChunk(proto.SnapshotChunk{Request: first}).Err)
+	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: corrupt})
+	require.ErrorIs(t, stored.Err, proto.ErrInvalidMessage)
+	require.Equal(t, proto.CodeInvalidMessage, proto.CodeOf(stored.Err), "the leader learns that")
+	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, &proto.RemoteError{Peer: "a", Code: proto.CodeOf(stored.Err)}))
+	r.pass(2 * heartbeatInterval)
+	require.False(t, r.up("b"))
+	require.ErrorIs(t, r.node("b").failure, proto.ErrCorrupt)
+}
+
+// refuseToOpen makes a disk fail to open files with a suffix, as if the process had too many open. A nil err ends
+// that.
+func refuseToOpen(disk vfs.FS, suffix string, err error) {
+	disk.(*vfs.Memory).Inject(func(op vfs.Op) error {
+		if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, suffix) {
+			return err
+		}
+		return nil
+	})
+}
+
+// A leader that cannot open its snapshot for the moment says so, and tries again.
+func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
+	r := sendingSnapshot(t)
+	first := r.chunk()
+	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
+	closeSent(store.SnapshotsOf(r.node("b")), "a")
+	disk := store.SnapshotsOf(r.node("b")).FS
+	refuseToOpen(disk, ".snap", syscall.EMFILE)
+	r.now += heartbeatInterval
+	r.do("b")
+	r.drain()
+	require.True(t, r.up("b"))
+	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
+	require.Contains(t, r.core("b").Peer("a").LastError(), syscall.EMFILE.Error())
+	refuseToOpen(disk, ".snap", nil)
+	r.now += heartbeatInterval
+	r.do("b")
+	require.Equal(t, first, r.chunk())
+	require.Empty(t, r.core("b").Peer("a").Transfer().LastError())
+}
+
+// A chunk of a snapshot that the node already has is answered with the newest usable snapshot. A newer one that is
+// damaged, and could not be removed, is ignored.
+func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
+	r := newRig(t, "a b c")
+	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
+	files := store.SnapshotsOf(store.NewMemoryStorage())
+	files.Options = r.fileOptions()
+	r.writeSnapshot(files, proto.EntriesUpTo(r.log(terms), 10))
+	r.writeSnapshot(files, r.log(terms))
+	disk := files.FS.(*vfs.Memory)
+	require.NoError(t, disk.Corrupt(slices.Max(proto.SortedKeys(disk.Files())), 100, 1))
+	require.ErrorIs(t, store.DiskError(files.Files.Verify(t.Context(), store.FileID(proto.EntryID{Index: 20, Term: 1}))), proto.ErrCorrupt)
+	receiver := store.SnapshotReceiver{Store: files}
+	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: r.snapshotOf(1, proto.EntriesUpTo(r.log(terms), 10))})
+	require.NoError(t, stored.Err)
+	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, stored.Complete.EntryID)
+}
+
+// withReplacedLog returns a former leader whose log a snapshot has replaced. Its state machine holds one unapplied
+// proposal and two more follow, all committed.
+func withReplacedLog(t *testing.T, cache int) (r *rig, first, others []*outcome) {
+	r = newRig(t, "a b c")
+	r.cache = cache
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("b")
+	r.node("b").slow = true
+	first = r.propose("b", "x")
+	r.drain()
+	require.NotNil(t, r.node("b").task)
+	others = r.propose("b", "y", "z")
+	r.drain()
+	require.Equal(t, proto.Index(5), r.core("b").Commit())
+	r.isolate("b")
+	r.elect("a")
+	r.propose("a", "later", "latest")
+	r.drain()
+	r.pass(2 * electionTimeout) // nothing is kept for b any more
+	index := r.takeSnapshot("a")
+	r.drain()
+	require.Greater(t, r.core("a").Log().FirstKept(), proto.Index(6))
+	r.heal()
+	r.pass(4 * heartbeatInterval)
+	require.Equal(t, index, r.core("b").Snapshot().Index)
+	return r, first, others
+}
+
+// A caller whose entry a snapshot has replaced gets an unknown outcome. The state machine may still finish the
+// task that it has.
+func TestWaitsForWhatASnapshotHasReplaced(t *testing.T) {
+	for name, cache := range map[string]int{"entries in memory": 1 << 20, "entries on disk": 1} {
+		t.Run(name, func(t *testing.T) {
+			r, first, others := withReplacedLog(t, cache)
+			for _, o := range others {
+				require.True(t, o.ended)
+				unknown, ok := o.err.(*proto.OutcomeUnknownError)
+				require.True(t, ok, "%v", o.err)
+				require.Equal(t, ErrReplacedBySnapshot, unknown.Cause)
+			}
+			require.False(t, first[0].ended)
+			r.node("b").slow = false
+			r.pass(heartbeatInterval)
+			require.True(t, first[0].ended)
+			if cache == 1 {
+				require.ErrorIs(t, first[0].err, ErrReplacedBySnapshot)
+			} else {
+				require.NoError(t, first[0].err)
+			}
+			require.Equal(t, 1, r.node("b").machine.restores)
+			r.requireHealthy()
+		})
+	}
+}
+
+// A snapshot that newer ones have replaced before the state machine could restore it is
+// not needed: the log is there, or a newer one.
+func TestRestoreOfASnapshotThatIsGone(t *testing.T) {
+	terms := strings.TrimSpace(strings.Repeat("1 ", 30))
+	r := newRig(t, "a b c")
+	r.node("b").slow = true
+	r.startAt("b", nodeState{log: terms, term: 1, commit: 30, snapshot: 10})
+	r.drain()
+	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.node("b").task.Restore)
+	for _, index := range []proto.Index{20, 25} {
+		written := store.SnapshotsOf(r.node("b")).Write(t.Context(),
+			proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}}, View: store.StateView(nil)})
+		require.NoError(t, written.Err)
+	}
+	r.node("b").slow = false
+	r.drain()
+	require.True(t, r.up("b"))
+	r.requireApplied("b", terms)
+	require.Zero(t, r.node("b").machine.restores)
+}
+
+// Callers that wait for entries that a snapshot covers get no result from a state machine that restores it, even
+// if the log still has the entries.
+func TestWaitsForWhatIsRestored(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.node("b").slow = true
+	r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 30, snapshot: 20})
+	r.drain()
+	require.Equal(t, proto.EntryID{Index: 20, Term: 1}, r.node("b").task.Restore)
+	var outcomes []error
+	wait := Proposal{Caller: callerFunc(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })}
+	r.node("b").driver.waiting = []WaitingRun{{19, 1, []Proposal{wait, wait, wait}}}
+	r.node("b").slow = false
+	r.drain()
+	require.Len(t, outcomes, 3)
+	for _, err := range outcomes[:2] {
+		require.ErrorIs(t, err, ErrReplacedBySnapshot)
+		require.ErrorIs(t, err, proto.ErrOutcomeUnknown)
+	}
+	require.NoError(t, outcomes[2])
+}
+
+// Entries that arrive while the last part of a snapshot is stored are applied and not skipped, because a caller
+// may wait for their results.
+func TestLogIsFasterThanTheSnapshot(t *testing.T) {
+	const terms = "1 1 1 1 1 1 1 1 1 1"
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
+	r.drain()
+	require.Equal(t, proto.Index(2), r.node("b").driver.applied)
+	r.node("b").snapshots.slow = true
+	part := r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
+	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesFrom(r.log(terms), 3, math.MaxInt),
+		LeaderCommit: 2})
+	r.node("b").snapshots.slow = false
+	r.drain()
+	require.True(t, part.done)
+	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.core("b").Snapshot())
+	r.requireApplied("b", terms)
+	require.Zero(t, r.node("b").machine.restores)
+}
+
+// A snapshot never covers what is not on this node's own disk: that of a leader may be
+// behind what is committed and applied.
+func TestSnapshotWaitsForTheDisk(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.stall("a")
+	r.propose("a", "x", "y")
+	r.drain()
+	require.Greater(t, r.node("a").driver.applied, r.core("a").Log().Durable())
+	taken := proto.Index(0)
+	r.wantSnapshot("a", func(index proto.Index, err error) {
+		require.NoError(t, err)
+		taken = index
+	})
+	r.drain()
+	require.Zero(t, taken)
+	require.Empty(t, r.node("a").storedSnapshots())
+	r.resume("a")
+	require.Equal(t, proto.Index(4), taken)
+	require.Equal(t, []proto.EntryID{{Index: 4, Term: 2}}, r.node("a").storedSnapshots())
+}
+
+// The members as of its last entry come with a snapshot, and go on into the next one.
+func TestMembersComeWithASnapshot(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
+	entries := r.log("1 1 1 2 2 2 2 2")
+	members := slices.Clone(r.core("b").Configuration().Members)
+	members[2].Address = "elsewhere:1"
+	moved := proto.ConfigurationEntry{Index: 7, Data: proto.Configuration{Members: members}.Encode()}
+	files := store.SnapshotsOf(store.NewMemoryStorage())
+	require.NoError(t, files.Open(r.fingerprint))
+	written := files.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: 8, Term: 2},
+		Configuration: moved}, View: store.StateView(stateAfter(entries)), Backup: nil, ForChecksum: false})
+	require.NoError(t, written.Err)
+	chunk := files.Read(t.Context(), proto.SnapshotRead{ID: proto.EntryID{Index: 8, Term: 2}, Bytes: math.MaxInt32})
+	require.NoError(t, chunk.Err)
+	m := r.snapshotOf(2, entries)
+	m.Transfer, m.Size, m.Data = chunk.Number, chunk.Size, chunk.Data
+
+	require.Equal(t, proto.Index(8), r.askSnapshot("a", "b", m).Match)
+	r.restart("b")
+	r.drain()
+	require.Equal(t, moved.Index, r.core("b").Configuration().Index)
+	require.Equal(t, members, r.core("b").Configuration().Members)
+	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
+	r.drain()
+	require.Equal(t, proto.Index(9), r.takeSnapshot("b"))
+	metadata, err := store.SnapshotsOf(r.node("b")).Metadata(store.FileID(proto.EntryID{Index: 9, Term: 2}))
+	require.NoError(t, err)
+	require.Equal(t, moved, metadata.Configuration)
+}
+
+// What followers in contact lack is kept, up to a bound; for others nothing is.
+func TestWhatIsKeptForFollowers(t *testing.T) {
+	compacted := func(change func(*rig, *core.Progress)) proto.Index {
+		r := newRig(t, "a b c")
+		r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 20})
+		r.drain()
+		r.appoint("b")
+		r.drain()
+		r.acknowledge("b", "a", 8)
+		r.acknowledge("b", "c", 31)
+		r.drain()
+		require.Equal(t, proto.Index(31), r.node("b").driver.applied)
+		change(r, r.core("b").Peer("a"))
+		require.Equal(t, proto.Index(31), r.takeSnapshot("b"))
+		return r.core("b").Log().Compacted().Index
+	}
+	require.Equal(t, proto.Index(8), compacted(func(*rig, *core.Progress) {}), "a is there, and has that much")
+	require.Equal(t, proto.Index(30), compacted(func(r *rig, _ *core.Progress) {
+		r.now += electionTimeout
+		r.acknowledge("b", "c", 31)
+	}), "a has not been heard of for a timeout")
+	require.Equal(t, proto.Index(30), compacted(func(_ *rig, p *core.Progress) { *inside.Field[bool](p, "otherDisk") = true }))
+	require.Equal(t, proto.Index(25), compacted(func(r *rig, p *core.Progress) {
+		transfer := new(core.Transfer)
+		inside.Set(transfer, "id", proto.EntryID{Index: 25, Term: 1})
+		inside.Set(p, "transfer", transfer)
+		r.core("b").CompactLog(r.now, 30, 0)
+	}), "it will need what is behind its snapshot")
+	require.Equal(t, proto.Index(20), compacted(func(r *rig, _ *core.Progress) {
+		r.node("b").driver.settings.SnapshotBytes = 1
+		r.node("b").driver.compaction.marks = []appliedMark{{20, 0}, {31, 10_000}}
+		r.node("b").driver.compaction.bytes = 10_000
+	}), "there is a bound in bytes")
+}
+
+// What is applied while a snapshot is written counts towards the next one.
+func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
+	r := newRig(t, "b")
+	r.snapshotEntries = 10
+	r.start("b")
+	r.elect("b")
+	r.node("b").snapshots.slow = true
+	for range 100 {
+		r.propose("b", strings.Repeat("x", 100))
+		r.drain()
+	}
+	require.NotNil(t, r.node("b").snapshots.writing)
+	require.Less(t, r.node("b").snapshots.writing.Metadata.Index, proto.Index(15))
+	r.node("b").snapshots.slow = false
+	r.drain()
+	require.Equal(t, r.node("b").driver.applied, r.core("b").Snapshot().Index, "the second snapshot needs no further proposal")
+}
+
+// Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.
+func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
+	for last, contradicts := range map[proto.EntryID]bool{
+		{Index: 1, Term: 1}: false, {Index: 1, Term: 3}: true, {Index: 2, Term: 2}: false, {Index: 2, Term: 1}: true,
+		{Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
+		{Index: 4, Term: 2}: true, {Index: 9, Term: 2}: true, {Index: 9, Term: 3}: false, {Index: 5, Term: 4}: false,
+	} {
+		r := following(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
+		c := r.core("b")
+		c.CompactLog(r.now, 2, 2)
+		late := clone(c) // it has committed the entries while the chunks were stored
+		request := &proto.InstallSnapshot{Header: proto.Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
+		r.fillHeader("a", "b", request)
+		_, refusal := c.ReceiveRequest(r.now, &core.RequestReceived{Request: request})
+		require.NoError(t, refusal)
+		failure := c.Finish(r.now).Failure
+		err := late.Install(r.now, proto.SnapshotMetadata{EntryID: last, Configuration: configurationEntries(c)[0]})
+		if !contradicts {
+			require.NoError(t, failure, last)
+			require.NoError(t, err, last)
+			continue
+		}
+		require.ErrorContains(t, failure, "conflicts with the committed", last)
+		var sent core.Messages
+		c.Release(&sent)
+		require.Equal(t, failure, sent.Replies[0].Err, "it acknowledges nothing")
+		require.Equal(t, failure, late.Finish(r.now).Failure, last)
+	}
+}
+
+// S17: the snapshot that makes a node a voter is not durable yet.
+func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)},
+		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
+	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
+	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
+	r.stall("d")
+	r.ask("a", "d", r.snapshotOf(2, r.log("1 1 1 2 2 2 2 2")))
+	r.drainUntil(func() bool { return r.core("d").IsInstalling() })
+	require.Equal(t, "a d", r.membersOf("d"))
+	r.now += 2 * electionTimeout
+	r.timeOut("d")
+	require.Equal(t, proto.Follower, r.core("d").Role())
+	vote := r.ask("a", "d", &proto.VoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 2, Transfer: true})
+	campaigns := r.ask("a", "d", &proto.TimeoutNow{Term: 2})
+	require.Equal(t, proto.Term(2), r.core("d").Term())
+	r.resume("d")
+	require.Equal(t, proto.RefusalInstalling, answerOf[*proto.VoteResponse](r, vote).Refusal)
+	require.False(t, answerOf[*proto.TimeoutNowResponse](r, campaigns).Started)
+	r.now += 2 * electionTimeout
+	r.timeOut("d")
+	require.Equal(t, proto.PreCandidate, r.core("d").Role())
+}
+
+// A snapshot has the members as of its last entry, not the current ones.
+func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
+	r := withJoiners(t, "a b c", "d")
+	r.partition("a", "b c d")
+	r.change("a", 0, r.adds("d"))
+	r.drain()
+	require.Equal(t, "a b c d", r.membersOf("a"))
+	require.Equal(t, proto.Index(2), r.takeSnapshot("a"))
+	metadata, err := store.SnapshotsOf(r.node("a")).Metadata(store.FileID(proto.EntryID{Index: 2, Term: 2}))
+	require.NoError(t, err)
+	require.Equal(t, proto.Index(1), metadata.Configuration.Index)
+}
+
+// A snapshot transfer ends when its receiver is removed. The file is closed, and the leader has no deadline for
+// it.
+func TestSnapshotEndsWithItsReceiver(t *testing.T) {
+	r := newRig(t, "a b c d")
+	r.tune = func(s *core.Settings) { s.ChunkBytes = 20 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("a")
+	r.isolate("d")
+	r.propose("a", "1", "2", "3", "4", "5")
+	r.pass(2 * electionTimeout)
+	r.takeSnapshot("a")
+	r.heal()
+	r.now += heartbeatInterval
+	r.do("a")
+	r.drainUntil(func() bool { return store.SnapshotsOf(r.node("a")).OpenFiles() > 0 })
+	r.change("a", 0, removes("d"))
+	r.drain()
+	require.Nil(t, r.core("a").Peer("d").Transfer())
+	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
+	require.Greater(t, r.core("a").Deadline(), r.now)
+}
+
+// The leader compacts the entries that it was about to read for a follower, and its host allows no snapshot to be sent yet.
+func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.isolate("c")
+	r.propose("a", "1", "2", "3", "4", "5")
+	r.pass(2 * electionTimeout)
+	r.takeSnapshot("a")
+	r.node("a").driver.Allow(Allowance{})
+	r.heal()
+	r.pass(electionTimeout)
+	p := r.core("a").Peer("c")
+	require.True(t, p.AwaitsTransfer())
+	inside.Set(p, "paced", true)
+	r.do("a")
+	require.Greater(t, r.core("a").Deadline(), r.now)
+}

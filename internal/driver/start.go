@@ -1,0 +1,76 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// What a driver is given between its creation and its first step.
+
+// RecoveredState is what a node that starts has found beside its log.
+type RecoveredState struct {
+	SnapshotBytes uint64      // of the snapshot that the core was given
+	Partial       proto.Index // the last entry of an incomplete snapshot; 0 if there is none
+	Damaged       []DamagedSnapshot
+
+	// The last entry that a DurableStateMachine has applied. If the log of a new disk does not reach
+	// it, it is in Kept instead, see [Driver].
+	Applied, Kept proto.Index
+
+	// A DurableStateMachine has not finished a restore, so its state is of no use. Applied is 0 then.
+	IsPartial bool
+}
+
+// DamagedSnapshot is a snapshot that failed its check at the start.
+type DamagedSnapshot struct {
+	Index proto.Index
+	Err   error
+}
+
+// Resume makes a new driver continue with what its node has found.
+func (d *Driver) Resume(found RecoveredState) {
+	c := d.core
+	c.Resume(found.Partial, found.Applied)
+	d.compaction.size, d.kept = found.SnapshotBytes, found.Kept
+	for _, snapshot := range found.Damaged {
+		c.Info("pass over snapshot", "", "that of entry %d is damaged: %v", snapshot.Index, snapshot.Err)
+		d.compaction.wanted = d.core.Settings().DurableMachine // otherwise nothing on disk would hold its sessions
+	}
+	if d.core.Settings().DurableMachine {
+		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
+		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.Log().Compacted().Index, c.Snapshot().Index))}
+	}
+}
+
+// ResumeAt makes the driver of a new disk continue with a state machine and sessions that are at an entry.
+func (d *Driver) ResumeAt(applied proto.Index) {
+	d.applied, d.compaction.last = applied, appliedMark{index: applied}
+}
+
+// HasPartialState reports whether the state machine can continue only from a snapshot.
+func (d *Driver) HasPartialState() bool { return d.compaction.isPartial }
+
+// RestoreFirst makes a DurableStateMachine begin with the newest snapshot, like any other.
+func (d *Driver) RestoreFirst() { d.compaction.fresh = true }
+
+// Progress returns where the applier begins. Commands up to kept change only the sessions. reached
+// is the entry that both the state machine and the sessions reflect. There is none while a restore
+// is due, because a DurableStateMachine gets its sessions only from that.
+func (d *Driver) Progress() (kept, reached proto.Index) {
+	if d.needsRestore() {
+		return d.kept, 0
+	}
+	return d.kept, d.applied
+}
+
+// StartClock shifts the waits of a driver that was made at time 0, so that they begin now. The time
+// in which a node reads its storage must not count, because no leader can reach it meanwhile.
+func (d *Driver) StartClock(now time.Duration) {
+	d.core.StartClock(now)
+	if d.budget.disk.Share.Step > 0 { // a host starts thousands of replicas, which have just measured the same volume
+		d.budget.dueAt = core.Never // the first step brings it forward to the usual interval
+	}
+	d.backlog.movedAt, d.comparison.since = now, now
+}

@@ -1,0 +1,144 @@
+package driver
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Callers that want another leader (thesis §3.10). The core hands over, see [handover].
+
+// TransferRequested asks for another leader.
+type TransferRequested struct {
+	To proto.NodeID // empty: the best successor
+	Done
+}
+
+// LeaveRequested reports that this node is about to stop, so any successor is better than none.
+type LeaveRequested struct{ Done }
+
+// handoverWaiter is a caller that waits for another leader.
+type handoverWaiter struct {
+	core.HandoverRequested
+	until time.Duration
+	Done
+	leaves bool               // this node is about to stop, so it tries the next successor if one is gone
+	wanted *postponedTransfer // to wait again if the successor turns out not to be ready; nil if this node leaves
+}
+
+// postponedTransfer is a caller whose successor cannot serve yet. The leader takes commands meanwhile.
+type postponedTransfer struct {
+	TransferRequested
+	until time.Duration
+}
+
+// PostponeTimeouts is for how many election timeouts a transfer waits for its successor. With the
+// handover it fits into the time of a forwarded call.
+const PostponeTimeouts = 8
+
+func (d *Driver) handleTransferRequested(now time.Duration, e TransferRequested) {
+	d.endPostponed(fmt.Errorf("%w: a later transfer has replaced it", proto.ErrTransferFailed))
+	d.reconfiguration.postponed = &postponedTransfer{e, now + PostponeTimeouts*d.core.ElectionTimeout()}
+	d.resumeTransfer(now)
+}
+
+func (d *Driver) handleLeaveRequested(now time.Duration, e LeaveRequested) {
+	d.endPostponed(fmt.Errorf("%w: %s stops", proto.ErrTransferFailed, d.core.ID()))
+	if c := d.core; c.Handover() != nil && !c.Handover().IsSent() {
+		d.step(now, core.HandoverCancelled{Because: fmt.Sprintf("%s stops, and chooses its successor anew", c.ID())})
+	}
+	if to, err := d.successorFor(now, ""); err != nil {
+		d.endWait(e.Done, 0, err)
+	} else {
+		d.beginTransfer(now, core.HandoverRequested{To: to}, e.Done)
+		d.reconfiguration.handover.leaves = true
+	}
+}
+
+// resumeTransfer hands over once the successor can serve, or is no worse than this node. What a restarted
+// successor reports may arrive only during the handover, which is then taken back.
+func (d *Driver) resumeTransfer(now time.Duration) {
+	c, r := d.core, &d.reconfiguration
+	if w, h := r.handover, c.Handover(); w != nil && w.wanted != nil && h != nil && h.To() == w.To && !h.IsSent() && d.isWorse(w.To) {
+		d.step(now, core.HandoverCancelled{Because: fmt.Sprintf("%s is not ready to serve", w.To)})
+		r.handover, r.postponed = nil, w.wanted
+	}
+	w := r.postponed
+	if w == nil {
+		return
+	}
+	switch to, err := d.successorFor(now, w.To); {
+	case err != nil || to == c.ID():
+		d.endPostponed(err)
+	case !d.isWorse(to):
+		d.beginTransfer(now, core.HandoverRequested{To: to, IsNamed: w.To != ""}, w.Done)
+		r.handover.wanted, r.postponed = w, nil
+	case now >= w.until || d.knownPenalty(d.follower(to)) == penaltyDiverged:
+		d.endPostponed(fmt.Errorf("%w: %s is not ready to serve, and its status says why", proto.ErrTransferFailed, to))
+	}
+}
+
+// endPostponed ends the wait of a transfer that has not begun, if there is one.
+func (d *Driver) endPostponed(err error) {
+	if w := d.reconfiguration.postponed; w != nil {
+		d.reconfiguration.postponed = nil
+		d.endWait(w.Done, 0, err)
+	}
+}
+
+// successorFor returns the voter to hand over to: the named one, which may be this node, or else the best.
+func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.NodeID, error) {
+	c := d.core
+	if c.Role() != proto.Leader && !(d.holdsCalls && c.SoleVoter()) { // the only voter knows the answer before it leads
+		return "", d.notLeader()
+	}
+	d.finishHandover(now) // the previous one may have failed just now
+	to := named
+	if to == "" {
+		to = d.bestSuccessor(now)
+	}
+	switch to {
+	case c.ID():
+		return to, nil
+	case "":
+		return "", fmt.Errorf("%w: %s has heard no other voter", proto.ErrTransferFailed, c.ID())
+	default:
+		return to, c.CheckSuccessor(to, named != "")
+	}
+}
+
+func (d *Driver) beginTransfer(now time.Duration, e core.HandoverRequested, done Done) {
+	d.step(now, e)
+	d.reconfiguration.handover = &handoverWaiter{HandoverRequested: e, until: now + 2*d.core.ElectionTimeout(), Done: done}
+}
+
+// finishHandover ends the wait for another leader once there is one, or once this node continues to
+// lead.
+func (d *Driver) finishHandover(now time.Duration) {
+	c, w := d.core, d.reconfiguration.handover
+	if w == nil {
+		return
+	}
+	var err error
+	switch {
+	case c.Leader() == w.To, !w.IsNamed && c.Role() != proto.Leader && c.Leader() != "":
+	case c.Role() == proto.Leader && c.Handover() == nil:
+		next := d.follower(d.bestSuccessor(now))
+		if w.leaves && now < w.until && next != nil && next.ID() != w.To && d.penaltyOf(now, next) < penaltySilent {
+			w.To = next.ID()
+			d.step(now, core.HandoverRequested{To: w.To})
+			return
+		}
+		err = fmt.Errorf("%w: %s", proto.ErrTransferFailed, c.HandoverEnd())
+	case c.Role() != proto.Leader && c.Leader() != "":
+		err = fmt.Errorf("%w: %s leads now, in term %d", proto.ErrTransferFailed, c.Leader(), c.Term())
+	case now >= w.until:
+		err = fmt.Errorf("%w: no leader is known", proto.ErrTransferFailed)
+	default:
+		return
+	}
+	d.reconfiguration.handover = nil
+	d.endWait(w.Done, 0, err)
+}

@@ -1,0 +1,41 @@
+package driver
+
+import (
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// View is what other layers may know of a driver and its core.
+type View struct {
+	core.View
+	LeaderAddress string
+	WatchedTerm   proto.Term      // whose leader's process is worth watching; 0: none
+	CommonKind    proto.EntryKind // the last kind of entries that all members understand
+	LeaseEnd      time.Duration   // 0: there is no lease
+
+	IsAsleep        bool
+	Applied         proto.Index
+	Applying        bool // the applier has a task
+	WritingSnapshot bool
+	Damage          error // nil unless the disk is to be repaired
+}
+
+// View returns what other layers may know of the driver.
+func (d *Driver) View() View {
+	return View{
+		View: d.core.View(), LeaderAddress: d.leaderAddress(),
+		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
+		IsAsleep: d.sleep.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+	}
+}
+
+// leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
+// may not.
+func (d *Driver) leaseEnd() time.Duration {
+	if d.core.Settings().Lease == 0 || d.applied < d.core.Commit() || d.hidesState() {
+		return 0
+	}
+	return d.core.LeaseEnd()
+}
