@@ -33,64 +33,14 @@ func TestFollowerFindsALeaderThatMoved(t *testing.T) {
 	r.hold("b", "a")
 	r.pass(heartbeatInterval)
 	book := &r.node("b").driver.addresses
-	require.Equal(t, "a.example:1", book.current["a"], "the address in the log is tried first")
+	require.Equal(t, "a.example:1", book.Current("a"), "the address in the log is tried first")
 
 	pings := r.remove(func(p *packet) bool { _, isPing := p.request.(*proto.VoteRequest); return isPing })
 	require.Len(t, pings, 1)
 	r.lose(pings[0])
 	r.heal()
 	r.pass(heartbeatInterval)
-	require.Equal(t, "moved:1", book.current["a"])
-}
-
-// A member that does not answer at its address in the log is tried at the address that it advertises. Otherwise
-// all known addresses are tried in turn.
-func TestAddressesAreTriedInTurns(t *testing.T) {
-	a := newAddresses(map[proto.NodeID]string{"b": "configured"}, false)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-	fail := func(times int) {
-		for range times {
-			a.recordResult("b", errUnreachableInRig, triesPerAddress)
-		}
-	}
-	fail(triesPerAddress - 1)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-	a.recordResult("b", nil, triesPerAddress)
-	fail(triesPerAddress)
-	require.Equal(t, "configured", a.pick("b", "logged"))
-	a.recordAdvertised("b", "heard")
-	require.Equal(t, "heard", a.pick("b", "logged"))
-	fail(triesPerAddress)
-	require.Equal(t, "configured", a.pick("b", "logged"))
-	fail(triesPerAddress)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.pass(2 * heartbeatInterval)
-	book := &r.node("a").driver.addresses
-	inside.Set(r.core("c"), "settings.Address", "0.0.0.0:1")
-	r.pass(2 * heartbeatInterval)
-	inside.Set(r.core("b"), "settings.Address", "moved:1")
-	book.recordResult("b", errUnreachableInRig, 1)
-	book.recordAdvertised("b", "moved:1")
-	r.pass(heartbeatInterval)
-	require.Equal(t, "moved:1", book.current["b"])
-	r.pass(electionTimeout)
-	for id, address := range map[proto.NodeID]string{"b": "moved:1", "c": "c.example:1"} {
-		m, _ := r.core("c").Configuration().Member(id)
-		require.Equal(t, address, m.Address, "the log says where each was found")
-	}
-
-	// A caller sets the future address of b, while b still advertises the present one.
-	there := r.promotes("b")
-	there.Member.Address = "soon:1"
-	o := r.change("a", 0, there)
-	r.pass(electionTimeout)
-	require.True(t, o.ended && o.err == nil)
-	m, _ := r.core("c").Configuration().Member("b")
-	require.Equal(t, "soon:1", m.Address)
-	require.Equal(t, "soon:1", book.current["b"])
+	require.Equal(t, "moved:1", book.Current("a"))
 }
 
 // A member has moved, and was away so long that it does not know the leader. A voter's refusal gives it the
@@ -107,26 +57,26 @@ func TestMovedMemberAsksTheLeader(t *testing.T) {
 	require.Len(t, questions, 1)
 	require.True(t, questions[0].PreVote)
 	require.Equal(t, "c.example:1", questions[0].Address)
-	require.Equal(t, "g.example:1", r.node("c").driver.addresses.current["g"])
+	require.Equal(t, "g.example:1", r.node("c").driver.addresses.Current("g"))
 
 	r = withJoiners(t, "a b c", "g")
 	r.change("a", 0, r.addsLearner("g"))
 	r.pass(heartbeatInterval)
-	delete(r.node("a").driver.addresses.lastAdvertised, "g")
+	delete(*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"), "g")
 	r.hold("a", "g")
 	r.pass(2 * electionTimeout)
-	require.Equal(t, "g.example:1", r.node("a").driver.addresses.lastAdvertised["g"])
+	require.Equal(t, "g.example:1", (*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"))["g"])
 }
 
 // The address of an unknown leader is dropped once the log names that leader, because it may be removed and return
 // elsewhere.
 func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	r := withJoiners(t, "a b c", "g")
-	r.node("c").driver.addresses.newLeader = proto.Member{ID: "g", Address: "before:1"}
+	r.node("c").driver.addresses.RecordNewLeader("g", "before:1")
 	r.change("a", 0, r.addsLearner("g"))
 	r.pass(2 * heartbeatInterval)
-	require.Equal(t, "g.example:1", r.node("c").driver.addresses.current["g"])
-	require.Zero(t, r.node("c").driver.addresses.newLeader)
+	require.Equal(t, "g.example:1", r.node("c").driver.addresses.Current("g"))
+	require.Zero(t, r.node("c").driver.addresses.NewLeader())
 }
 
 // W1: the address of a disk that does not count is not recorded.
@@ -136,5 +86,34 @@ func TestW1AddressOfAReplacedDisk(t *testing.T) {
 	r.pass(heartbeatInterval)
 	r.node("c").incarnation = 0xcc
 	r.ask("c", "a", &proto.VoteRequest{Header: proto.Header{Disk: 0xa0}, Term: 3, PreVote: true, Address: "elsewhere:1"})
-	require.Equal(t, "c.example:1", r.node("a").driver.addresses.lastAdvertised["c"])
+	require.Equal(t, "c.example:1", (*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"))["c"])
+}
+
+func TestLeaderWritesDownWhereMembersWereFound(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(2 * heartbeatInterval)
+	book := &r.node("a").driver.addresses
+	inside.Set(r.core("c"), "settings.Address", "0.0.0.0:1")
+	r.pass(2 * heartbeatInterval)
+	inside.Set(r.core("b"), "settings.Address", "moved:1")
+	book.RecordResult("b", proto.ErrUnreachable, 1)
+	book.RecordAdvertised("b", "moved:1")
+	r.pass(heartbeatInterval)
+	require.Equal(t, "moved:1", book.Current("b"))
+	r.pass(electionTimeout)
+	for id, address := range map[proto.NodeID]string{"b": "moved:1", "c": "c.example:1"} {
+		m, _ := r.core("c").Configuration().Member(id)
+		require.Equal(t, address, m.Address, "the log says where each was found")
+	}
+
+	// A caller sets the future address of b, while b still advertises the present one.
+	there := r.promotes("b")
+	there.Member.Address = "soon:1"
+	o := r.change("a", 0, there)
+	r.pass(electionTimeout)
+	require.True(t, o.ended && o.err == nil)
+	m, _ := r.core("c").Configuration().Member("b")
+	require.Equal(t, "soon:1", m.Address)
+	require.Equal(t, "soon:1", book.Current("b"))
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -66,16 +67,12 @@ type Demand struct {
 
 // Allow limits the steps that follow.
 func (d *Driver) Allow(a Allowance) {
-	if taken := a.OthersRoom - d.allowance.OthersRoom; taken > 0 && d.budget.disk.Total > 0 { // only a measurement gives room back
-		d.room.shrink(taken / copies)
-		d.admission.granted = min(d.admission.granted, max(0, d.room.commands))
-	}
 	d.allowance, d.isHosted = a, true
-	d.room.allLogs, d.room.ceiling, d.room.isExempt = a.LogBytes, a.LogCeiling, !d.couldCompact()
+	host := space.Host{Others: a.OthersRoom, Logs: a.LogBytes, Ceiling: a.LogCeiling, IsExempt: !d.couldCompact()}
 	if d.mustGrowLog() {
-		d.room.ceiling = 0
+		host.Ceiling = 0
 	}
-	d.admission.granted = min(d.admission.granted, d.room.belowCeiling())
+	d.admission.granted = min(d.admission.granted, d.space.SeeHost(host))
 }
 
 // Demand returns what the last step has left in use or waiting.
@@ -85,9 +82,10 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	demand.Writes = d.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
 	demand.Elects = d.place.isWanted || d.place.isUsed
-	demand.IsUrgent = d.place.isWanted && (now < d.place.urgentUntil || len(d.sleep.rollCalls) > 0)
+	demand.IsUrgent = d.place.isWanted && (now < d.place.urgentUntil || len(d.rollCalls) > 0)
 	demand.Unwritten = c.Log().BytesAfter(c.Log().Durable())
-	if demand.Room = demand.Unwritten + d.budget.growth + int64(c.Log().Grown()-d.budget.grown); c.Role() != proto.Leader {
+	demand.Room = demand.Unwritten + d.space.Claim(c.Log().Grown())
+	if c.Role() != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
 	for _, p := range d.followers {
@@ -152,7 +150,7 @@ const busyCacheBytes = 128 << 10
 // because the others are copied then.
 func (d *Driver) evictNeedless() {
 	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
-	if d.sleep.isAsleep { // it would not notice that others need the memory
+	if d.isAsleep { // it would not notice that others need the memory
 		c.EvictUpTo(needless, 0)
 	}
 	if !d.allowance.IsBusy || d.allowance.MayKeepNeedless || c.Log().CachedBytes() <= limit {
@@ -162,32 +160,6 @@ func (d *Driver) evictNeedless() {
 		needless = min(needless, p.Match())
 	}
 	c.EvictUpTo(needless, limit/2)
-}
-
-// logShare returns what the last measurement says about this replica's part of a shared log. A compaction
-// outdates that.
-func (d *Driver) logShare() proto.LogShare {
-	if share := d.budget.disk.Share; share.Compacted == d.core.Log().Compacted().Index {
-		return share
-	}
-	return proto.LogShare{}
-}
-
-// exceedsLogShare reports whether the replica must take no further commands until it has compacted its log. One that
-// is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
-// shows otherwise, because a compaction may free little.
-func (d *Driver) exceedsLogShare() bool {
-	isFull := d.budget.disk.Share.IsOverdrawn || d.logShare().IsFull && !d.compaction.writing || d.room.isAtCeiling()
-	return isFull && d.isBoundByLogShare()
-}
-
-// isBoundByLogShare is false for a replica that could compact nothing, because it might wait for ever.
-func (d *Driver) isBoundByLogShare() bool { return d.couldCompact() && !d.mustGrowLog() }
-
-// mustGrowLog reports whether the log must reach some later entry before it can be compacted: the end of a restore, or
-// what a repaired state machine has kept.
-func (d *Driver) mustGrowLog() bool {
-	return d.core.Configuration().Restore.IsUnderWay() || d.isAhead()
 }
 
 // yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 )
 
 // It skips its checks between two heartbeats, and calls about members may send those before they are due.
@@ -99,7 +100,7 @@ func TestReplicasLookForRoomLessOftenTheMoreLackIt(t *testing.T) {
 		require.False(t, d.Demand(r.now).LacksRoom)
 		r.measure(0, "b", "b") // the first has the next one begin
 		require.True(t, d.Demand(r.now).LacksRoom)
-		require.Equal(t, r.now+interval, d.roomDeadline(), "%d lack room", lacking)
+		require.Equal(t, r.now+interval, d.space.Deadline(d.shortage.unsaved != nil), "%d lack room", lacking)
 	}
 }
 
@@ -121,9 +122,9 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 			r.measure(0, c.wasFull...)
 			r.pass(2 * heartbeatInterval)
 			r.measure(512<<10, "c", "c") // the first may not show its snapshot
-			require.False(t, r.driver("c").room.isFull)
+			require.False(t, r.driver("c").space.IsFull())
 			r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 20, Lacking: c.lacking})
-			r.node("a").driver.budget.lacked = c.lacked
+			inside.Set(&r.driver("a").space, "lacked", c.lacked)
 			r.measure(0, "a")
 			r.pass((shortageTimeouts - 1) * electionTimeout)
 			require.Equal(t, c.stays, r.core("a").Role() == proto.Leader)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 )
 
 // The defects of the program that this library descends from. Each comment describes the defect.
@@ -177,7 +178,7 @@ func TestSeedDefect11UnknownPeersAreHarmless(t *testing.T) {
 		require.Equal(t, role, r.core("b").Role())
 		require.Equal(t, term, r.core("b").Term())
 		require.NotContains(t, r.core("b").Configuration().Origins, proto.NodeID("x"))
-		require.NotContains(t, r.node("b").driver.addresses.lastAdvertised, proto.NodeID("x"))
+		require.NotContains(t, (*inside.Field[map[proto.NodeID]string](&r.node("b").driver.addresses, "lastAdvertised")), proto.NodeID("x"))
 		answer := r.ask("x", "b", &proto.VoteRequest{Term: 1})
 		require.Equal(t, proto.RefusalStaleTerm, answerOf[*proto.VoteResponse](r, answer).Refusal)
 	}

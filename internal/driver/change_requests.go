@@ -111,7 +111,9 @@ func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuratio
 		next.Origins[id] = proto.Origin{Disk: disk}
 	}
 	d.step(now, core.ConfigurationProposed{Next: next})
-	d.addresses.moved = d.addresses.moved || len(next.Vacancies) > 0 // a member may have moved to the vacant address
+	if len(next.Vacancies) > 0 { // a member may have moved to the vacant address
+		d.addresses.SuspectMoves()
+	}
 }
 
 // handleChangeCancelled drops an addition or an intent that is not in the log yet. Otherwise a node

@@ -135,7 +135,7 @@ func (d *Driver) awaitSnapshot() {
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
 	switch limit, isAmidRestore := d.snapshotLimit(); {
-	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.awaitsRoom():
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.space.IsChanging():
 		return false
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
 		return false
@@ -236,7 +236,7 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 		return
 	}
 	p := &d.compaction
-	d.noteFilesChanged()
+	d.space.FilesChanged()
 	durable := min(e.Index, p.captured.index) // not the applied index, which may be amid the pieces of a restore
 	d.compact(now, p.markAt(durable), p.size)
 	p.last = p.captured // even if less is durable, it is not asked again at once
@@ -268,8 +268,7 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 		d.endBackup(e.Err)
 		return
 	}
-	d.budget.lacked = e.Lacked
-	d.noteFilesChanged()
+	d.space.SnapshotEnded(e.Lacked)
 	if d.rescue.isWriting && (e.Err == nil || e.Superseded && e.Newest.Index >= e.ID.Index) {
 		defer d.handleRescued(now, e.ID.Index)
 	}
@@ -354,7 +353,7 @@ func (d *Driver) compact(now time.Duration, at appliedMark, size uint64) {
 
 // trimLog is compact for a mark that is known to be covered. It keeps less if room is short.
 func (d *Driver) trimLog(now time.Duration, at appliedMark) {
-	p, covered, spare := &d.compaction, at.index, d.spareBytes()
+	p, covered, spare := &d.compaction, at.index, d.space.SpareBytes(d.compaction.size)
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
 	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
 	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
@@ -380,7 +379,7 @@ func (d *Driver) advanceMark(bytes int) {
 	if d.settings.SnapshotEntries == 0 {
 		return
 	}
-	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= min(uint64(d.settings.SnapshotBytes), max(d.spareBytes(), uint64(d.budget.disk.Margin)))/32 {
+	if n := len(p.marks); n == 0 || p.bytes-p.marks[n-1].bytes >= min(uint64(d.settings.SnapshotBytes), max(d.space.SpareBytes(d.compaction.size), uint64(d.space.Disk().Margin)))/32 {
 		p.marks = append(p.marks, appliedMark{d.applied, p.bytes})
 	}
 }
@@ -413,8 +412,8 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 	p := &d.compaction
 	d.applied, d.applying, p.isPartial = e.ID.Index, false, false
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
-	p.marks, p.lastError, p.retryAt, d.budget.lacked = nil, "", 0, 0
-	d.noteFilesChanged()
+	p.marks, p.lastError, p.retryAt = nil, "", 0
+	d.space.SnapshotEnded(0)
 	if e.SyncErr != nil {
 		p.lastError = proto.ErrorText(e.SyncErr)
 		d.core.Warn("cannot make restored state durable", "", "%s", p.lastError)

@@ -1,35 +1,19 @@
 package driver
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/quorum"
 )
 
 // Members compare their states. From time to time the leader appends a mark. Each member applies the log up to
 // exactly that entry, computes a checksum, and exchanges it with all others. Each member evaluates the checksums
 // itself.
-
-// DescribeComparison says in words what is wrong, if anything.
-func DescribeComparison(r proto.Comparison) string {
-	switch {
-	case r.Split:
-		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic",
-			r.Compared, r.Index)
-	case len(r.Differing) > 0:
-		return fmt.Sprintf("the state of %v differs from the majority's at entry %d", r.Differing, r.Index)
-	default:
-		return ""
-	}
-}
 
 // markBytes is the size of the entry of a mark.
 var markBytes = len(proto.AppendEntry(nil, proto.EntryNoop, []byte(core.ComparisonMark)))
@@ -46,28 +30,21 @@ const (
 
 // comparison is what a driver knows about checksums.
 type comparison struct {
-	source    ChecksumSource
-	since     time.Duration                        // when the last comparison began or ended on this node
-	passed    proto.Index                          // the last mark that the state machine has reached
-	viewing   bool                                 // the view that is captured or open is for a checksum
-	sums      map[proto.NodeID]proto.StateChecksum // the latest of each member, and of this node
-	waitUntil time.Duration                        // for the checksums of others; 0 once that is over
-	result    proto.Comparison
-	agreedAt  proto.Index // the last mark at which this node had the majority's checksum
+	source      ChecksumSource
+	since       time.Duration       // when the last comparison began or ended on this node
+	passed      proto.Index         // the last mark that the state machine has reached
+	viewing     bool                // the view that is captured or open is for a checksum
+	computedFor proto.Configuration // the members at the mark of that checksum; zero if it is of no mark
 
-	// A mark is evaluated among the members at that entry. A later configuration would weigh old checksums against
-	// fewer voters, or count twice a state that a new member got from an old one.
-	computedFor proto.Configuration // of the checksum that is being computed; zero if that is of no mark
-	members     proto.Configuration // of this node's last checksum
+	tally    compare.Tally
+	diverged []proto.NodeID   // members whose state is known to differ
+	report   divergenceReport // the latest, in a heartbeat or in an answer to one
+	agreedAt proto.Index      // the last mark at which this node had the majority's checksum
 
 	// With StopOnDivergence, a diverged node stops once this time has come and this change is durable.
 	stopAt     time.Duration
 	recordedBy uint64
 }
-
-// findings has the last entry at which each member of Comparison.Differing was found to differ. It
-// never changes.
-type findings map[proto.NodeID]proto.Index
 
 // ChecksumComputed reports the checksum of the state machine at an entry, or an error.
 type ChecksumComputed struct {
@@ -79,7 +56,7 @@ type ChecksumComputed struct {
 // isComparisonDue reports whether this node leads and is to begin a comparison.
 func (d *Driver) isComparisonDue(now time.Duration) bool {
 	c, p := d.core, &d.comparison
-	if d.sleep.isAsleep && !d.owesComparison() {
+	if d.isAsleep && !d.owesComparison() {
 		return false
 	}
 	return c.Role() == proto.Leader && now >= d.nextComparison() && len(c.Configuration().Members) > 1 &&
@@ -97,8 +74,10 @@ func (d *Driver) nextComparison() time.Duration {
 // owesComparison reports whether a sleeping leader has to wake for a comparison.
 func (d *Driver) owesComparison() bool {
 	c := d.core
-	hasMissed := func(r followerRest) bool { return r.state == agreed && d.comparison.sums[r.id].Index < c.Marked() }
-	isIncomplete := d.comparison.sums[c.ID()].Index < c.Marked() || slices.ContainsFunc(d.sleep.leading.peers, hasMissed)
+	hasMissed := func(p *follower) bool {
+		return d.sleep.HasAgreed(p.ID()) && d.comparison.tally.Sum(p.ID()).Index < c.Marked()
+	}
+	isIncomplete := d.comparison.tally.Sum(c.ID()).Index < c.Marked() || slices.ContainsFunc(d.followers, hasMissed)
 	return d.comparison.source != NoChecksums && len(d.followers) > 0 && (c.Marked() != c.Log().Last() || d.recompare || d.hasNewState || isIncomplete)
 }
 
@@ -117,41 +96,9 @@ func (d *Driver) advanceComparison(now time.Duration) {
 		d.append(now, markBytes, core.MarkProposed{})
 		p.since, d.recompare, d.hasNewState = now, false, false
 	}
-	if p.waitUntil > 0 && now >= p.waitUntil {
-		p.waitUntil = 0
+	if p.tally.EndWait(now) {
 		d.evaluateChecksums(now)
 	}
-}
-
-// updateDiverged lists the members that are known to differ. It drops those that were removed or
-// replaced since.
-func (d *Driver) updateDiverged() {
-	c, r := d.core, &d.comparison.result
-	if d.diverged = nil; len(r.Differing) == 0 && !c.IsDiverged() {
-		return
-	}
-	isGone := func(id proto.NodeID) bool {
-		from, isMember := c.Configuration().Origins[id]
-		return id != c.ID() && (!isMember || from.Added > r.Index)
-	}
-	if slices.ContainsFunc(r.Differing, isGone) {
-		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), isGone)
-	}
-	d.diverged = d.comparisonResult().Differing
-}
-
-// comparisonResult returns the last result, with this node among the differing exactly if its record
-// says so. It may have restarted since, or lack the checksums of others.
-func (d *Driver) comparisonResult() proto.Comparison {
-	c, r := d.core, d.comparison.result
-	switch isListed := slices.Contains(r.Differing, c.ID()); {
-	case c.IsDiverged() && !isListed:
-		r.Index, r.Split = cmp.Or(r.Index, c.Divergence().At), false
-		r.Differing = slices.Sorted(slices.Values(append(slices.Clip(r.Differing), c.ID())))
-	case !c.IsDiverged() && isListed:
-		r.Differing = slices.DeleteFunc(slices.Clone(r.Differing), func(id proto.NodeID) bool { return id == c.ID() })
-	}
-	return r
 }
 
 // wantsSource reports whether it is time to learn whether views have checksums. A leader needs that to begin a
@@ -216,8 +163,8 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 	}
 	own := proto.StateChecksum{Index: e.Index, Sum: e.Sum, Version: d.settings.Version, DifferedAt: c.Divergence().At,
 		IsUncertain: c.Divergence().IsUncertain}
-	p.since, p.members = now, p.computedFor
-	p.waitUntil = now + min(10*c.ElectionTimeout(), d.settings.CompareInterval/2) // over before the next mark begins a new wait
+	p.since = now
+	p.tally.Begin(p.computedFor, now+min(10*c.ElectionTimeout(), d.settings.CompareInterval/2)) // over before the next mark begins a new wait
 	for _, m := range c.Configuration().Members {
 		if m.ID != c.ID() {
 			d.sendSum(m.ID, own)
@@ -245,7 +192,7 @@ func (d *Driver) handleChecksum(now time.Duration, r *proto.ForwardRequest, resp
 			d.applyDivergenceReport(now, r.From, theirs.ReceiverDiffersAt)
 		}
 	}
-	own := d.comparison.sums[d.core.ID()]
+	own := d.comparison.tally.Sum(d.core.ID())
 	d.work.Replies = append(d.work.Replies, core.Reply{Respond: respond, Response: proto.NewForwardResponse(proto.Result{Response: own.Marshal()}, err)})
 }
 
@@ -257,121 +204,65 @@ func (d *Driver) handleChecksumAnswer(now time.Duration, e *core.ResponseReceive
 	}
 }
 
-// recordSum keeps the latest checksum of each member, and none of other nodes.
 func (d *Driver) recordSum(now time.Duration, id proto.NodeID, s proto.StateChecksum) {
-	p := &d.comparison
-	if s.Index <= p.sums[id].Index {
-		return
-	}
-	if p.sums == nil {
-		p.sums = map[proto.NodeID]proto.StateChecksum{}
-	}
-	p.sums[id] = s
-	maps.DeleteFunc(p.sums, func(id proto.NodeID, _ proto.StateChecksum) bool {
-		_, member := d.core.Configuration().Member(id)
-		return !member
-	})
-	if s.Index == p.sums[d.core.ID()].Index {
+	if d.comparison.tally.Record(id, s, d.core.ID(), d.core.Configuration()) {
 		d.evaluateChecksums(now)
 	}
 }
 
-// evaluateChecksums publishes a result once a member is found to differ, all have answered, or the wait is over.
+// evaluateChecksums acts on a result, if there is one.
 func (d *Driver) evaluateChecksums(now time.Duration) {
-	c, p, self := d.core, &d.comparison, d.core.ID()
-	before := d.comparisonResult()
-	o := compareSums(p.members, p.sums, p.sums[self], before.Differing)
-	isNew := func(id proto.NodeID) bool { return !slices.Contains(before.Differing, id) }
-	if o.Index == 0 || !slices.ContainsFunc(o.outvoted, isNew) && !o.isComplete && p.waitUntil > 0 {
+	c, p := d.core, &d.comparison
+	v := p.tally.Evaluate(d.asCompared())
+	if v.Index == 0 {
 		return
 	}
-	if finding := DescribeComparison(o.Comparison); finding != "" && finding != DescribeComparison(p.result) {
-		for _, id := range o.Differing {
+	if finding := compare.Describe(v.Comparison); v.IsNews {
+		for _, id := range v.Differing {
 			c.Warn("state differs", id, "%s", finding)
 		}
-		if o.Split {
+		if v.Split {
 			c.Warn("state differs", "", "%s", finding)
 		}
 	}
-	found := findings{}
-	for _, id := range o.Differing {
-		if found[id] = d.findings[id]; slices.Contains(o.outvoted, id) {
-			found[id] = o.Index
-		}
-	}
-	p.result, p.waitUntil, d.findings = o.Comparison, 0, found
-	if slices.Contains(o.outvoted, self) {
-		d.noteDiffering(now, o.Index)
-	} else if slices.Contains(o.confirmed, self) {
-		p.agreedAt = o.Index
-		d.noteAgreeing(o.Index)
+	if v.IsOutvoted {
+		d.noteDiffering(now, v.Index)
+	} else if v.IsConfirmed {
+		p.agreedAt = v.Index
+		d.noteAgreeing(v.Index)
 	}
 	d.updateDiverged()
 }
 
-// sumsOutcome is what the checksums of one mark show.
-type sumsOutcome struct {
-	proto.Comparison
-	outvoted   []proto.NodeID // differ from the majority at this mark; the rest of Differing did so earlier
-	confirmed  []proto.NodeID // agree with a majority of all voters
-	isComplete bool
+func (d *Driver) asCompared() compare.Self {
+	self := compare.Self{ID: d.core.ID()}
+	if d.core.IsDiverged() {
+		self.DiffersAt = d.core.Divergence().At
+	}
+	return self
 }
 
-// compareSums compares the checksums that have the index and version of own. A majority is counted among the
-// voters that may run this version. Voters that have not answered count against it, and a single voter of several
-// is no majority. A member that differed before needs a majority of all voters to be cleared, or else it could
-// clear itself during an upgrade.
-func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksum, own proto.StateChecksum, named []proto.NodeID) sumsOutcome {
-	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true
-	voters, votes, sound, unnamed := c.Voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
-	for _, m := range c.Members {
-		switch s, weight := sums[m.ID], int(proto.BoolToUint(c.IsVoter(m.ID))); {
-		case s.Index != own.Index:
-			isComplete = false
-		case s.Version != own.Version:
-			voters -= weight
-		default:
-			r.Compared = append(r.Compared, m.ID)
-			votes[s.Sum] += weight
-			if s.DifferedAt > 0 && !s.IsUncertain {
-				named = append(slices.Clip(named), m.ID)
-			} else if s.DifferedAt == 0 && weight > 0 && !slices.Contains(named, m.ID) {
-				sound[s.Sum]++
-			}
-		}
-	}
-	right, isDecided := majoritySum(votes, sound, max(quorum.Majority(voters), min(2, c.Voters())))
-	for _, m := range c.Members {
-		sum, isCompared := sums[m.ID].Sum, slices.Contains(r.Compared, m.ID)
-		isUpgraded := sums[m.ID].Index == own.Index && !isCompared
-		differs := slices.Contains(named, m.ID) && !isUpgraded
-		switch {
-		case !isCompared || !isDecided:
-		case sum != right:
-			differs, r.outvoted = true, append(r.outvoted, m.ID)
-		case votes[right] >= quorum.Majority(c.Voters()):
-			differs, r.confirmed = false, append(r.confirmed, m.ID)
-		}
-		if differs {
-			r.Differing = append(r.Differing, m.ID)
-		} else if isCompared {
-			unnamed[sum] = true
-		}
-	}
-	r.Split, r.isComplete = len(unnamed) > 1, isComplete
-	return r
+func (d *Driver) comparisonResult() proto.Comparison {
+	return d.comparison.tally.Result(d.asCompared())
 }
 
-// majoritySum returns the checksum of a majority, if there is one. sound counts the votes of members
-// that have not differed. The other votes count only if they join all of these. Otherwise a wrong
-// state would outvote the last right one as soon as sound voters are missing.
-func majoritySum(votes, sound map[uint64]int, majority int) (sum uint64, ok bool) {
-	for sum, count := range sound { // at most one has a majority
-		if count >= majority || len(sound) == 1 && votes[sum] >= majority {
-			return sum, true
-		}
+// updateDiverged lists the members that are known to differ.
+func (d *Driver) updateDiverged() {
+	c, p := d.core, &d.comparison
+	p.diverged = nil
+	if p.tally.HasFindings() || c.IsDiverged() {
+		p.tally.ForgetReplaced(c.ID(), c.Configuration())
+		p.diverged = d.comparisonResult().Differing
 	}
-	return 0, false
+}
+
+// differsAt returns the last entry at which a member was found to differ, or 0 if it is not known to
+// differ. A finding from before the member was added is about another disk.
+func (d *Driver) differsAt(id proto.NodeID) proto.Index {
+	if at := d.comparison.tally.FoundAt(id); slices.Contains(d.comparison.diverged, id) && at >= d.core.Configuration().Origins[id].Added {
+		return at
+	}
+	return 0
 }
 
 // comparisonStatus returns a copy, or nil if there has been no comparison.

@@ -71,7 +71,7 @@ func (d *Driver) startDiskQuery(now time.Duration, e ChangeRequested, purpose Di
 	}
 	q := &diskQuery{ChangeRequested: e, purpose: purpose, began: now}
 	r.diskQueries = append(r.diskQueries, q)
-	d.addresses.changed = true
+	d.addresses.Outdate()
 	d.restartDiskQuery(now, q)
 }
 
@@ -161,7 +161,7 @@ func (d *Driver) handleDiskAnswer(now time.Duration, question proto.Index, e *co
 
 // hasMoved reports whether a query names another address for a node than the log has.
 func (d *Driver) hasMoved(q *diskQuery, id proto.NodeID) bool {
-	logged := d.addresses.logged[id]
+	logged := d.addresses.Logged(id)
 	return logged != "" && slices.ContainsFunc(q.Changes, func(c proto.MemberChange) bool { return c.Member.ID == id && c.Member.Address != logged })
 }
 
@@ -174,7 +174,7 @@ func (d *Driver) hasTriedAddress(now time.Duration, q *diskQuery) bool {
 // endDiskQuery forgets a query, and with it the addresses of its newcomers.
 func (d *Driver) endDiskQuery(q *diskQuery) {
 	r := &d.reconfiguration
-	d.addresses.changed = true
+	d.addresses.Outdate()
 	r.diskQueries = slices.DeleteFunc(slices.Clone(r.diskQueries), func(other *diskQuery) bool { return other == q })
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/addresses"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -46,7 +47,7 @@ func (d *Driver) handleSearchAnswer(question proto.Index, e *core.ResponseReceiv
 		return
 	}
 	q := &d.reconciler.searches[i]
-	d.addresses.recordResult(q.id, e.Err, triesPerAddress)
+	d.addresses.RecordResult(q.id, e.Err, addresses.TriesPerAddress)
 	var err error
 	if q.disk, err = d.diskInAnswer(e); err != nil {
 		q.lastError = proto.ErrorText(err)

@@ -29,8 +29,8 @@ type divergenceReport struct {
 }
 
 func (d *Driver) recordDivergenceReport(by proto.NodeID, at proto.Index) {
-	if at > d.divergenceReport.at {
-		d.divergenceReport = divergenceReport{by, at}
+	if at > d.comparison.report.at {
+		d.comparison.report = divergenceReport{by, at}
 	}
 }
 
@@ -73,7 +73,7 @@ func (d *Driver) withholdIfSuspect(snapshot proto.Index) {
 // replaces a suspect snapshot.
 func (d *Driver) advanceDivergence(now time.Duration) {
 	c, p := d.core, &d.comparison
-	d.applyDivergenceReport(now, d.divergenceReport.by, d.divergenceReport.at)
+	d.applyDivergenceReport(now, d.comparison.report.by, d.comparison.report.at)
 	switch v := c.Divergence(); {
 	case c.IsDiverged():
 		if d.settings.StopOnDivergence && now >= p.stopAt && c.IsSaved(p.recordedBy) {

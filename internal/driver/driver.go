@@ -9,6 +9,10 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/addresses"
+	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/sleep"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -57,25 +61,25 @@ type Driver struct {
 	place     electionPlace
 	order     order
 
-	penalty      penalty // of this node
-	leaderCommit leaderCommit
-	version      versionDigest // of this node
-	supported    supportReport
+	penalty   fitness.Penalty // of this node
+	oldLeader oldLeader
+	version   versionDigest // of this node
+	supported supportReport
 
-	diverged         []proto.NodeID // members whose state is known to differ
-	findings         findings
-	divergenceReport divergenceReport // the latest, in a heartbeat or in an answer to one
+	sleep     sleep.Group
+	isAsleep  bool
+	alarm     time.Duration // replaces the deadline of the core meanwhile
+	rollCalls []rollCall
 
-	room            room
-	sleep           sleep
-	backlog         backlog
+	backlog         fitness.Backlog
 	survey          clusterSurvey
 	compaction      compaction
 	rescue          rescue
-	budget          budget
+	space           space.Account
+	shortage        shortage
 	admission       admission
 	comparison      comparison
-	addresses       addresses
+	addresses       addresses.Book
 	reconfiguration reconfiguration
 	reconciler      reconciler
 	reads           reads
@@ -239,7 +243,7 @@ func FailAll(runs []FailedRun, end func(Caller, error)) {
 func New(c *core.Core, settings Settings) *Driver {
 	d := &Driver{
 		core: c, settings: settings, verify: core.CheckInvariants, loggedAt: map[proto.NodeID]time.Duration{},
-		compaction: compaction{fresh: true}, addresses: newAddresses(settings.Peers, settings.StatesAddress),
+		compaction: compaction{fresh: true}, addresses: addresses.New(settings.Peers, settings.StatesAddress),
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		admission: admission{granted: math.MaxInt64},
 	}
@@ -282,6 +286,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceComparison(now)
 	d.finishResolutions(now)
 	d.advanceSleep(now)
+	d.work.Notices = d.sleep.TakeNotices()
 	d.finish(now)
 	d.work.Peers = d.UpdateAddresses()
 	if !d.applying {
@@ -336,12 +341,12 @@ func (d *Driver) finish(now time.Duration) {
 
 // Deadline returns when the driver must be advanced at the latest.
 func (d *Driver) Deadline() time.Duration {
-	next := earliest(d.reads.notifyAt, d.compaction.reopenAt, d.roomDeadline(), d.diskQueryDeadline())
+	next := earliest(d.reads.notifyAt, d.compaction.reopenAt, d.space.Deadline(d.shortage.unsaved != nil), d.diskQueryDeadline())
 	switch {
 	case d.isUnused():
 		return next
-	case d.sleep.isAsleep:
-		return min(next, d.sleep.alarm)
+	case d.isAsleep:
+		return min(next, d.alarm)
 	default:
 		return min(next, d.core.Deadline(), earliest(d.notice.dueAt, d.spare.dueAt, d.placeDeadline()))
 	}
@@ -435,7 +440,7 @@ func (d *Driver) endStep(now time.Duration, before *beforeStep) {
 func (d *Driver) append(now time.Duration, bytes int, proposal core.Event) {
 	d.addToSpareBatch(now, bytes+raftlog.RunBytes)
 	d.step(now, proposal)
-	d.room.spend(int64(bytes + raftlog.RunOverhead))
+	d.space.Spend(int64(bytes + raftlog.RunOverhead))
 	d.notice.noteCommand(now, d.core.Commit(), d.noticeDelay())
 }
 

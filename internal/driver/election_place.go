@@ -50,7 +50,7 @@ func (d *Driver) releasePlace(now time.Duration) {
 		return
 	}
 	p.isDecided = p.isDecided || c.Leader() != "" && (c.Role() != proto.Leader || c.Handover() == nil && c.CommittedInTerm())
-	p.isUsed = now < d.placeEnd() && !(p.isDecided && (d.sleep.isAsleep || d.hasWorked() || c.Leader() == ""))
+	p.isUsed = now < d.placeEnd() && !(p.isDecided && (d.isAsleep || d.hasWorked() || c.Leader() == ""))
 }
 
 // hasWorked reports whether the present term has seen commands, changes or reads.

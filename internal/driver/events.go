@@ -132,7 +132,7 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case RoomMeasured:
 		d.handleRoomMeasured(now, proto.DiskRoom(e))
 	case RoomChanged:
-		d.noteFilesChanged()
+		d.space.FilesChanged()
 	case NoticeReceived:
 		d.handleNotice(now, proto.RoutedNotice(e))
 	case PeerReturned:
@@ -149,9 +149,9 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case JoinAsked:
 		d.handleJoinAsked(e)
 	case AddressInUse:
-		d.addresses.recordInUse(e)
+		d.addresses.RecordInUse(e.ID, e.Address)
 	case FoundersNamed:
-		d.addresses.recordFounders(e.Members)
+		d.addresses.RecordFounders(e.Members)
 	case RepairAsked:
 		d.asksForRepair = e.IsUnderWay
 	case ConsentWithheld:

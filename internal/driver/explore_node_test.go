@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/test/inside"
@@ -370,12 +371,15 @@ func stopTime(c *core.Core) {
 // here waits have no length.
 func clearPenalties(d *Driver) {
 	c := d.core
-	d.backlog, d.leaderCommit = backlog{first: core.FoundingIndex, currentUntil: never, movedAt: stepTime}, leaderCommit{}
+	d.backlog, d.oldLeader = fitness.Backlog{}, oldLeader{}
+	d.backlog.Start(stepTime)
+	inside.Set(&d.backlog, "first", core.FoundingIndex)
+	inside.Set(&d.backlog, "currentUntil", never)
 	if c.Role() != proto.Leader {
 		d.attempts = nil
 	}
 	for _, p := range d.followers {
-		p.penalty, p.mayHaveRestarted = noPenalty, false
+		p.penalty, p.mayHaveRestarted = fitness.None, false
 		inside.Clear(p.Progress, "lastError")
 	}
 }

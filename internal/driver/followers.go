@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -16,7 +17,6 @@ type tenure struct {
 	notice commitNotice // when followers learn the commit index
 	spare  spareBatch   // when followers get entries that a commit does not need them for
 
-	newsRound   uint64        // the first with the last news of an idle leader on a host; 0: it is not idle
 	awakeSince  time.Duration // when the last long pause of this process ended
 	recompare   bool          // a diverged member may have been healed by a restart, so states are compared early
 	hasNewState bool          // a follower may have restarted since the last mark
@@ -27,7 +27,7 @@ type follower struct {
 	*core.Progress
 
 	// As it last reported.
-	penalty  penalty
+	penalty  fitness.Penalty
 	isFull   bool            // it has no room for commands
 	room     uint64          // see HeartbeatResponse.Room
 	lastKind proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
@@ -37,7 +37,6 @@ type follower struct {
 	mayHaveRestarted bool          // a message to it has failed since
 	shortUntil       time.Duration // see [Driver.sharesShortage]
 	pausedUntil      time.Duration // it had no room for the last entries
-	restsUntil       time.Duration // nothing is sent to it before, see [followerRest]
 	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
 	isSpare          bool          // the last commit did not need it, see [spareBatch]
 }

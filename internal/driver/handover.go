@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -77,16 +78,16 @@ func (d *Driver) divergence(time.Duration) string {
 }
 
 func (d *Driver) exhaustedDisk(now time.Duration) string {
-	return factIf(d.room.isExhausted && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+	return factIf(d.space.IsExhausted() && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
 }
 
 // largeCommand applies to a leader that has room only for smaller commands. The command may be too large for every member.
 func (d *Driver) largeCommand(now time.Duration) string {
-	return factIf(!d.room.isExhausted && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+	return factIf(!d.space.IsExhausted() && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
 }
 
 func (d *Driver) unreadiness(time.Duration) string {
-	return factIf(d.penalty == penaltyUnready, "this node cannot serve")
+	return factIf(d.penalty == fitness.Unready, "this node cannot serve")
 }
 
 func (d *Driver) drain(time.Duration) string {
@@ -102,22 +103,22 @@ func (d *Driver) isAnyVoter(time.Duration, *follower) bool { return true }
 // needsNoSnapshot accepts even an unready voter, because that gives no wrong answers.
 func (d *Driver) needsNoSnapshot(now time.Duration, p *follower) bool {
 	penalty := d.penaltyOf(now, p)
-	isCurrent := penalty == noPenalty && p.Match() > 0 || penalty < penaltySilent && p.Match() >= d.core.Commit()
+	isCurrent := penalty == fitness.None && p.Match() > 0 || penalty < fitness.Silent && p.Match() >= d.core.Commit()
 	return p.Answered() > 0 && !d.lacksCompacted(p) && isCurrent
 }
 
 func (d *Driver) hasRoom(now time.Duration, p *follower) bool {
-	return !p.isFull && d.penaltyOf(now, p) <= penaltySlow
+	return !p.isFull && d.penaltyOf(now, p) <= fitness.Slow
 }
 
 func (d *Driver) isFit(now time.Duration, p *follower) bool {
 	mayLag := d.settings.Balances || d.host.IsDraining // under load a spare follower always does
-	return p.Answered() > 0 && (p.Match() >= d.core.Commit() || mayLag) && d.penaltyOf(now, p) == noPenalty
+	return p.Answered() > 0 && (p.Match() >= d.core.Commit() || mayLag) && d.penaltyOf(now, p) == fitness.None
 }
 
 // isPreferred accepts only the best successor, so that leadership does not move twice.
 func (d *Driver) isPreferred(now time.Duration, p *follower) bool {
-	return d.isFit(now, p) && d.keepsVote(p.ID()) && d.comparePreferences(p.ID(), d.core.ID()) < 0 && p.ID() == d.bestSuccessor(now)
+	return d.isFit(now, p) && d.keepsVote(p.ID()) && d.isPreferredToSelf(p.ID()) && p.ID() == d.bestSuccessor(now)
 }
 
 // nextAttempt returns from when this leader may act on a reason.

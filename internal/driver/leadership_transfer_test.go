@@ -184,7 +184,7 @@ func TestLeaderPrefersASuccessorThatHasNotDiverged(t *testing.T) {
 	for diverged, other := range map[proto.NodeID]proto.NodeID{"b": "c", "c": "b"} {
 		r := withJoiners(t, "a b c", "d")
 		r.pass(heartbeatInterval)
-		r.driver("a").diverged = []proto.NodeID{diverged}
+		r.driver("a").comparison.diverged = []proto.NodeID{diverged}
 		require.Equal(t, other, r.driver("a").bestSuccessor(r.now))
 	}
 }

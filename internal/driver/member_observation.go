@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/quorum"
 )
@@ -108,7 +109,7 @@ func (d *Driver) isDispensable(now time.Duration, o observation) bool {
 	for _, m := range c.Configuration().Members {
 		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.Configuration().IsVoter(o.ID) && c.Configuration().Slot(m.ID).HoldsVote()))
 		switch p := d.follower(m.ID); {
-		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && d.knownPenalty(p) == penaltyDiverged:
+		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && d.knownPenalty(p) == fitness.Diverged:
 		case p == nil && c.Log().Durable() >= last, p != nil && p.Answered() > o.round && p.Match() >= last:
 			staying++
 		}

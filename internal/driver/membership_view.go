@@ -35,7 +35,7 @@ type MembershipView struct {
 // MembershipView returns this node's relation to its cluster.
 func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	c := d.core
-	s := MembershipView{Counts: c.Counts(c.Configuration()), IsSettled: c.IsConfigurationFinal(), NewLeader: d.addresses.newLeader.ID}
+	s := MembershipView{Counts: c.Counts(c.Configuration()), IsSettled: c.IsConfigurationFinal(), NewLeader: d.addresses.NewLeader()}
 	s.HasCommittedInTerm, s.Committed = c.CommittedInTerm(), c.ConfigurationAt(c.Commit())
 	s.WithholdsState, s.MayBeCopy = c.WithholdsState(), c.ClaimedName() != ""
 	s.FirstName = c.Learned().FirstName

@@ -49,7 +49,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 	if c.Role() == proto.Leader {
 		d.survey.leaderSeesOther = len(s.foreign) > 0
 	}
-	if now < s.dueAt || d.sleep.isAsleep {
+	if now < s.dueAt || d.isAsleep {
 		return
 	}
 	s.dueAt, s.asking = now+surveyTimeouts*timeout, nil
@@ -61,7 +61,8 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 	for _, id := range candidates {
 		call := &proto.ForwardRequest{Header: c.Header(id, 0), Kind: proto.ForwardStatus}
 		call.Founding = c.ConfigurationAt(c.Commit()).Founding // an uncommitted one may still be replaced
-		s.asking, d.addresses.changed = append(s.asking, id), true
+		s.asking = append(s.asking, id)
+		d.addresses.Outdate()
 		d.work.Requests = append(d.work.Requests, core.Request{To: id, Message: call, Term: c.Term(), Timeout: 4 * timeout})
 	}
 }
@@ -80,14 +81,15 @@ func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	case p != nil:
 		return now >= p.Contact()+timeout || !p.HasResponded() && slices.Contains(d.survey.foreign, id)
 	default:
-		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther || d.leaderCommit.isOmitted
+		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther || d.oldLeader.isFollowed
 	}
 }
 
 // handleSurveyAnswer records whether a peer answers for another cluster.
 func (d *Driver) handleSurveyAnswer(e *core.ResponseReceived) {
 	s := &d.survey
-	s.asking, d.addresses.changed = Without(s.asking, e.From), true
+	s.asking = Without(s.asking, e.From)
+	d.addresses.Outdate()
 	switch at, isKnown := slices.BinarySearch(s.foreign, e.From); {
 	case !isOtherCluster(e.Err):
 		s.foreign = Without(s.foreign, e.From)

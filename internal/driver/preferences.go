@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -18,11 +19,11 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 		Reluctance:   int(d.electionPenalty()),
 		IsLastResort: c.IsDiverged(),
 		IsPostponed:  d.allowance.LacksPlace,
-		Ahead:        d.membersAhead(),
+		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
 
 		// The leader may have chosen before it knew of a divergence. One of an earlier release knows no penalties.
-		DeclinesHandover: c.IsDiverged() || d.leaderCommit.isOmitted && d.penalty >= penaltyUnready,
+		DeclinesHandover: c.IsDiverged() || d.oldLeader.isFollowed && d.penalty >= fitness.Unready,
 
 		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
 		AnnouncedCommit:  d.notice.index,
@@ -59,7 +60,7 @@ func (d *Driver) limitFollowers(now time.Duration) {
 // nextEntries returns from when a follower gets entries.
 func (d *Driver) nextEntries(p *follower) time.Duration {
 	switch {
-	case p.restsUntil > 0:
+	case d.sleep.RestsUntil(p.ID()) > 0:
 		return core.Never
 	case d.awaitsSpareBatch(p):
 		return max(d.spare.dueAt, p.pausedUntil)
@@ -70,7 +71,10 @@ func (d *Driver) nextEntries(p *follower) time.Duration {
 
 // nextHeartbeat returns when a follower needs its next heartbeat. It is called when a round is due.
 func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
-	restsUntil := max(p.restsUntil, d.nextRareCall(p))
+	restsUntil := d.sleep.RestsUntil(p.ID())
+	if d.allowance.IsBusy && d.core.Settings().Lease == 0 && !p.isHasty {
+		restsUntil = max(restsUntil, d.sleep.NextRareCall(d.asSleeper(p), d.links(), d.core.HeartbeatInterval()))
+	}
 	if now < restsUntil {
 		p.slack = d.links().Period
 	}

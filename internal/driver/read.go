@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -398,7 +399,7 @@ func (d *Driver) endStrandedReads(now time.Duration) {
 		return
 	case c.Leader() == "" && now >= c.LeaderHeardAt()+10*c.ElectionTimeout():
 		err = d.notLeader()
-	case now >= r.delivery.movedAt+stallTimeouts*c.ElectionTimeout():
+	case now >= r.delivery.movedAt+fitness.StallTimeouts*c.ElectionTimeout():
 		err = fmt.Errorf("%w: committed entries do not reach node %s", proto.ErrNotAccepted, c.ID())
 	default:
 		return

@@ -8,11 +8,11 @@ import (
 // event may then wait for the leader's next message. The host counts the entries twice meanwhile, so they must be few.
 func (d *Driver) ReadyAck() core.ReadyAck {
 	c := d.core
-	if !d.allowance.IsBusy || d.budget.unsaved != nil {
+	if !d.allowance.IsBusy || d.shortage.unsaved != nil {
 		return core.ReadyAck{}
 	}
 	ack := c.ReadyAck()
-	if ack.Respond == nil || !d.isApplierServed() || c.Log().BytesAfter(c.Log().Durable()) > min(smallBatchBytes, d.room.belowCeiling()/64) {
+	if ack.Respond == nil || !d.isApplierServed() || c.Log().BytesAfter(c.Log().Durable()) > min(smallBatchBytes, d.space.BelowCeiling()/64) {
 		return core.ReadyAck{}
 	}
 	return ack

@@ -57,7 +57,7 @@ func (d *Driver) hasView() bool {
 func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
 	c, metadata := d.core, *d.rebuild.metadata
 	d.rebuild = rebuild{}
-	d.noteFilesChanged()
+	d.space.FilesChanged()
 	switch {
 	case metadata.Index <= c.Commit(): // a leader's snapshot was faster
 	case e.Err != nil:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/addresses"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -51,9 +52,9 @@ func (d *Driver) deliver(now time.Duration, e *core.RequestReceived) (response p
 	}
 	h := proto.HeaderOf(e.Request)
 	d.accept(h.From)
-	if address := addressIn(e.Request); address != "" && address != d.addresses.lastAdvertised[h.From] {
+	if address := addressIn(e.Request); d.addresses.IsNews(h.From, address) {
 		if _, member := c.Configuration().Member(h.From); member && c.CheckAnswer(h.From, h.Incarnation) == nil {
-			d.addresses.recordAdvertised(h.From, address)
+			d.addresses.RecordAdvertised(h.From, address)
 		}
 	}
 	return response, true
@@ -95,9 +96,9 @@ func (d *Driver) follows(sender proto.NodeID, term proto.Term) bool {
 
 // receiveEntries passes on as many of a leader's entries as the disk has room for.
 func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *core.RequestReceived) {
-	c, room := d.core, d.room
+	c := d.core
 	fresh := c.FreshEntries(r)
-	taken := room.take(fresh, r.LeaderCommit)
+	taken, cost := d.space.Fit(fresh, r.LeaderCommit)
 	lacksRoom := taken.Len() < fresh.Len()
 	if lacksRoom {
 		e = d.shortened(r, fresh.First()-1+proto.Index(taken.Len()), e.Respond)
@@ -106,35 +107,19 @@ func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *co
 	if !isAccepted || !d.follows(r.From, r.Term) {
 		return
 	}
-	d.leaderCommit.raise(r.LeaderCommit)
+	d.backlog.Raise(r.LeaderCommit)
 	ack, _ := response.(*proto.AppendResponse)
 	if ack == nil || !ack.Success {
 		return
 	}
-	d.room, ack.DiskFull = room, lacksRoom
-	if !d.leaderCommit.isConfirmed && c.Log().Matches(r.LeaderCommit, r.Term) {
-		d.leaderCommit.confirm(r.LeaderCommit)
+	d.space.Pay(cost)
+	ack.DiskFull = lacksRoom
+	if !d.backlog.IsConfirmed() && c.Log().Matches(r.LeaderCommit, r.Term) {
+		d.backlog.Confirm(r.LeaderCommit)
 	}
 	if lacksRoom { // the leader sends the log, so an incomplete snapshot only takes room
 		c.DiscardPartial()
 	}
-}
-
-// shortened returns a request that ends with an earlier entry. A leader of an earlier release pauses only after an error, so
-// it gets one in place of the acknowledgement.
-func (d *Driver) shortened(r *proto.AppendEntries, last proto.Index, respond proto.Responder) *core.RequestReceived {
-	short := *r
-	short.Entries = proto.EntriesUpTo(r.Entries, last)
-	if !d.leaderCommit.isOmitted {
-		return &core.RequestReceived{Request: &short, Respond: respond}
-	}
-	refusal := fmt.Errorf("%w: node %s has no room for entry %d", proto.ErrDiskFull, d.core.ID(), last+1)
-	return &core.RequestReceived{Request: &short, Respond: func(response proto.PeerResponse, err error) {
-		if ack, _ := response.(*proto.AppendResponse); ack != nil && ack.DiskFull {
-			response, err = nil, refusal
-		}
-		respond(response, err)
-	}}
 }
 
 func (d *Driver) receiveHeartbeat(now time.Duration, beat *proto.Heartbeat, e *core.RequestReceived) {
@@ -161,7 +146,7 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 	c := d.core
 	if r.Disk != proto.WhichDisk {
 		if _, isAccepted := d.deliver(now, e); isAccepted {
-			d.noteCandidate(now, r.From)
+			d.sleep.Call(now, c.Round(), r.From)
 		}
 		return
 	}
@@ -193,7 +178,7 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 	switch {
 	case isCall && call.Kind == proto.ForwardChecksum:
 		d.handleChecksumAnswer(now, e)
-	case isCall && call == d.backlog.question:
+	case isCall && call == d.oldLeader.question:
 		d.handleCommitAnswer(e)
 	case isCall && call.Kind == proto.ForwardStatus:
 		d.handleSurveyAnswer(e)
@@ -204,10 +189,10 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 	case e.Response != nil:
 		d.receiveResponse(now, e)
 	case isVote:
-		d.addresses.recordResult(e.From, e.Err, 1)
+		d.addresses.RecordResult(e.From, e.Err, 1)
 		d.report(now, e)
 	case isBeat:
-		d.addresses.recordResult(e.From, e.Err, triesPerAddress)
+		d.addresses.RecordResult(e.From, e.Err, addresses.TriesPerAddress)
 		d.noteRefusal(now, e.From, e.Err)
 		d.noteFailure(e.From, e.Term)
 		d.report(now, e)
@@ -240,12 +225,12 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 	receipt := d.report(now, e)
 	switch {
 	case receipt.Refusal != nil:
-		d.addresses.recordResult(e.From, receipt.Refusal, triesPerAddress)
+		d.addresses.RecordResult(e.From, receipt.Refusal, addresses.TriesPerAddress)
 		d.reject(now, e.From, receipt.Refusal)
 	case receipt.IsOfMember:
-		d.addresses.recordResult(e.From, nil, triesPerAddress)
+		d.addresses.RecordResult(e.From, nil, addresses.TriesPerAddress)
 		d.accept(e.From)
-		d.addresses.recordAdvertised(e.From, address)
+		d.addresses.RecordAdvertised(e.From, address)
 	}
 	switch r := e.Response.(type) {
 	case *proto.AppendResponse:
@@ -268,7 +253,7 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 
 func (d *Driver) handleAppendLost(now time.Duration, e core.AppendLost) {
 	d.noteRefusal(now, e.To, e.Err)
-	if p := d.follower(e.To); p != nil && p.restsUntil == core.Never && !p.AwaitsAck() {
+	if p := d.follower(e.To); p != nil && d.sleep.RestsUntil(p.ID()) == core.Never && !p.AwaitsAck() {
 		return // an empty stream has broken, as have those of all other sleepers
 	}
 	d.noteFailure(e.To, e.Term)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -104,7 +105,7 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 // refusal.
 func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) error {
 	mayRepair := s.Intent.Stage == proto.StageMayRepair
-	if mayRepair && d.follower(s.ID).penalty >= penaltyUnready { // it may hold a ticket, see [Driver.asksForRepair]
+	if mayRepair && d.follower(s.ID).penalty >= fitness.Unready { // it may hold a ticket, see [Driver.asksForRepair]
 		return nil
 	}
 	e := UpdateChange(s.Intended(), proto.Intent{})

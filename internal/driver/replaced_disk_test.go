@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -144,8 +145,8 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 		require.LessOrEqual(t, len(state.Configurations), 3)
 		require.LessOrEqual(t, len(earlier(r.core(id))), 2)
 		d := r.node(id).driver
-		require.LessOrEqual(t, len(d.addresses.current), 4)
-		for _, n := range []int{len(d.addresses.advertised), len(d.addresses.failures), len(d.rejected), len(d.loggedAt)} {
+		require.LessOrEqual(t, len(*inside.Field[map[proto.NodeID]string](&d.addresses, "current")), 4)
+		for _, n := range []int{len(*inside.Field[map[proto.NodeID]string](&d.addresses, "advertised")), len(*inside.Field[map[proto.NodeID]int](&d.addresses, "failures")), len(d.rejected), len(d.loggedAt)} {
 			require.LessOrEqual(t, n, 2)
 		}
 	}

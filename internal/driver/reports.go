@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -26,14 +27,17 @@ func (d *Driver) writeReports(m *core.Messages) {
 		if answer, ok := m.Replies[i].Response.(*proto.HeartbeatResponse); ok {
 			answer.Interval, answer.Timeout = interval, timeout
 			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
-			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.room.isFull, d.room.stated()
+			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.space.IsFull(), d.space.Stated()
 		}
 	}
 }
 
 // readLeaderReport reads a heartbeat of this node's leader. answer is nil if the core has refused it.
 func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
-	d.leaderCommit.record(beat.LeaderCommit)
+	d.oldLeader.isFollowed = beat.LeaderCommit == 0
+	if beat.LeaderCommit > core.FoundingIndex {
+		d.backlog.Confirm(beat.LeaderCommit)
+	}
 	d.survey.leaderSeesOther = beat.OtherCluster
 	d.supported = supportReportIn(beat)
 	d.recordDivergenceReport(beat.From, beat.DiffersAt)
@@ -45,7 +49,7 @@ func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.Heartbeat
 // readFollowerReport reads an answer to a heartbeat of this leader. isLatest says that no later round was answered before.
 func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *proto.HeartbeatResponse, isLatest bool) {
 	if isLatest {
-		d.recordPenalty(p, penalty(answer.Handicap))
+		d.recordPenalty(p, fitness.Penalty(answer.Handicap))
 		d.recordFullness(now, p, answer.DiskFull)
 		p.room = answer.Room
 	}
@@ -57,4 +61,14 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 	if d.core.IsAfterReads(answer.Round) {
 		p.pausedUntil = 0
 	}
+}
+
+// statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the
+// writes that were acknowledged, until it commits an entry of its term (§6.4).
+func (d *Driver) statedCommit() proto.Index {
+	c := d.core
+	if !c.CommittedInTerm() {
+		return core.FoundingIndex
+	}
+	return c.Commit()
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -130,7 +131,7 @@ func (d *Driver) hasSoundVoter(now time.Duration) bool {
 	c := d.core
 	return slices.ContainsFunc(d.followers, func(p *follower) bool {
 		isInContact := !p.HasOtherDisk() && now < p.Contact()+c.ElectionTimeout()+p.slack
-		return c.Configuration().IsVoter(p.ID()) && isInContact && !p.IsReading() && !d.lacksCompacted(p) && d.knownPenalty(p) == noPenalty
+		return c.Configuration().IsVoter(p.ID()) && isInContact && !p.IsReading() && !d.lacksCompacted(p) && d.knownPenalty(p) == fitness.None
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -629,7 +630,7 @@ func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id proto.NodeID) {
 	c := r.core(id)
-	letsOthersCampaign := c.Role() == proto.Follower && c.Leader() != "" && r.driver(id).penalty > noPenalty && c.MayLead() && !c.IsInstalling() &&
+	letsOthersCampaign := c.Role() == proto.Follower && c.Leader() != "" && r.driver(id).penalty > fitness.None && c.MayLead() && !c.IsInstalling() &&
 		!r.driver(id).diskHangs(r.now, electionTimeout)
 	inside.Set(c, "timer.deadline", r.now)
 	if r.do(id); letsOthersCampaign && r.up(id) && c.Role() == proto.Follower {

@@ -28,17 +28,15 @@ type rollCall struct {
 const rollCallTimeouts = 10
 
 func (d *Driver) handlePeerReturned(now time.Duration, e PeerReturned) {
-	if r := d.sleep.leading.restOf(e.Peer); r != nil && r.link == 0 {
-		d.callAgain(now, r)
-	}
-	d.sleep.rollCalls = append(d.sleep.rollCalls, rollCall{e, now + rollCallTimeouts*d.core.ElectionTimeout()})
+	d.sleep.CallReturned(now, d.core.Round(), e.Peer)
+	d.rollCalls = append(d.rollCalls, rollCall{e, now + rollCallTimeouts*d.core.ElectionTimeout()})
 }
 
 func (d *Driver) finishRollCalls(now time.Duration) {
-	if len(d.sleep.rollCalls) == 0 {
+	if len(d.rollCalls) == 0 {
 		return
 	}
-	d.sleep.rollCalls = slices.DeleteFunc(d.sleep.rollCalls, func(call rollCall) bool {
+	d.rollCalls = slices.DeleteFunc(d.rollCalls, func(call rollCall) bool {
 		isOver := d.isRollCallOver(now, call)
 		if isOver {
 			d.endWait(call.Done, 0, nil)

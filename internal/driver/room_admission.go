@@ -92,19 +92,15 @@ func (d *Driver) DiskRoom() int {
 
 // commandRoom returns how many bytes of commands this node may append as a leader.
 func (d *Driver) commandRoom(now time.Duration) int64 {
-	return min(d.measuredRoom(now), d.room.belowCeiling())
+	return min(d.measuredRoom(now), d.space.BelowCeiling())
 }
 
 // measuredRoom is commandRoom without the ceiling of a host's logs.
 func (d *Driver) measuredRoom(now time.Duration) int64 {
-	switch c := d.core; {
-	case d.room.isExhausted, c.Role() == proto.Leader && !d.majorityHasRoom(now, true):
+	if d.core.Role() == proto.Leader && !d.majorityHasRoom(now, true) {
 		return 0
-	case d.room.isLimited:
-		return max(0, d.room.commands)
-	default:
-		return math.MaxInt64
 	}
+	return d.space.Commands()
 }
 
 // refusalForRoom returns nil if this leader may append that many bytes, and otherwise an error that matches ErrDiskFull.
@@ -122,7 +118,7 @@ func (d *Driver) diskFullError(now time.Duration) error {
 	if d.exceedsLogShare() {
 		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.ID(), d.describeRoom())
 	}
-	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.budget.disk.Free)
+	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.space.Disk().Free)
 }
 
 // admit reports whether a batch fits into what was granted before it was dequeued. Otherwise it refuses the batch.
@@ -132,7 +128,8 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, d.diskFullError(now)})
 		return false
 	}
-	a.granted, a.isBlocked, d.budget.fullAt = a.granted-bytes, false, now
+	a.granted, a.isBlocked = a.granted-bytes, false
+	d.space.FoundRoom(now)
 	return true
 }
 
@@ -145,20 +142,18 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	a.granted = d.commandRoom(now)
 	a.isBlocked, a.refuses, a.isStuck = c.Role() == proto.Leader && a.granted < max(1, a.next), false, false
 	if !a.isBlocked {
-		a.wasStuck = a.wasStuck && d.room.isFull
+		a.wasStuck = a.wasStuck && d.space.IsFull()
 		if c.Role() == proto.Leader {
-			d.room.wanted = 0 // the command that did not fit is gone
+			d.space.WantNothing() // the command that did not fit is gone
 		}
 		return
 	}
 	if progress := c.Commit() + c.Log().Compacted().Index; !wasBlocked || progress != a.progress {
 		a.blockedAt, a.progress = now, progress
 	}
-	if d.room.isLimited && a.next > min(d.room.commands, d.room.belowCeiling()) {
-		d.room.wanted = a.next
-	}
+	d.space.Want(a.next)
 	wait := timeout / 2
-	mayHandOver := d.othersHaveRoom(now) && (d.room.isExhausted || !d.pausesHandover(now, forLargeCommand))
+	mayHandOver := d.othersHaveRoom(now) && (d.space.IsExhausted() || !d.pausesHandover(now, forLargeCommand))
 	if mayHandOver || d.isMakingRoom(now) {
 		wait = 4 * timeout
 	}
@@ -168,7 +163,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 
 // othersHaveRoom reports whether commands wait because this leader is full, and a majority of the others is not.
 func (d *Driver) othersHaveRoom(now time.Duration) bool {
-	return d.admission.isBlocked && d.room.isFull && d.majorityHasRoom(now, false) && !d.sharesShortage(now)
+	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasRoom(now, false) && !d.sharesShortage(now)
 }
 
 // stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.

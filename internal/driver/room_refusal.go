@@ -18,7 +18,7 @@ type refusedWrite struct {
 
 // handleSaveRefused keeps the write under way, to repeat it after the next measurement.
 func (d *Driver) handleSaveRefused(batch proto.SaveBatch) {
-	w := &d.budget.refusedWrite
+	w := &d.shortage.refusedWrite
 	if w.overtaking == 0 {
 		w.unsaved = &batch
 	}
@@ -27,7 +27,7 @@ func (d *Driver) handleSaveRefused(batch proto.SaveBatch) {
 
 // repeatWrite hands out a refused write again, or first a compaction of entries that are on the disk.
 func (d *Driver) repeatWrite() {
-	w, log := &d.budget.refusedWrite, d.core.Log()
+	w, log := &d.shortage.refusedWrite, d.core.Log()
 	if w.unsaved == nil || w.overtaking > 0 {
 		return
 	}
@@ -42,7 +42,7 @@ func (d *Driver) repeatWrite() {
 
 // handleSaveDone passes the end of a write to the core, unless it has overtaken that of the core.
 func (d *Driver) handleSaveDone(now time.Duration) {
-	w := &d.budget.refusedWrite
+	w := &d.shortage.refusedWrite
 	if w.overtaking == 0 {
 		d.step(now, core.SaveDone{})
 		d.finishBatches()

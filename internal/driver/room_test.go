@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 )
 
 const rigReserve = 4 << 10
@@ -78,7 +79,7 @@ func TestD10FullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
 
 func TestFullFollowerAnswersAnEarlierReleaseWithAnError(t *testing.T) {
 	r := fullFollower(t)
-	r.driver("b").leaderCommit.isOmitted = true
+	r.driver("b").oldLeader.isFollowed = true
 	request := &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 30<<10))}
 	require.ErrorIs(t, r.askAndDrain("a", "b", request).err, proto.ErrDiskFull)
 }
@@ -135,7 +136,7 @@ func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
 	began := r.now
 
 	r.pass(heartbeatInterval)
-	r.driver("b").room.overdraft = 7000
+	inside.Set(&r.driver("b").space, "overdraft", 7000)
 	r.pass(began + electionTimeout/2 + heartbeatInterval/2 - r.now)
 	r.do("a", core.Tick{})
 	require.Equal(t, before+1, r.core("a").Commit())
@@ -212,8 +213,8 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r.elect("a")
 	r.measure(0, "a")
 	d := r.node("a").driver
-	require.True(t, d.budget.measuring)
-	d.noteFilesChanged()
+	require.True(t, *inside.Field[bool](&d.space, "measuring"))
+	d.space.FilesChanged()
 	r.measure(512<<10, "a")
 	require.Error(t, d.refusalForRoom(r.now, 1))
 	r.measure(512<<10, "a")
@@ -242,7 +243,7 @@ func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	d := r.node("a").driver
-	d.budget.disk.Share.IsOverdrawn = true
+	inside.Set(&d.space, "disk.Share.IsOverdrawn", true)
 	d.compaction.captured.index = d.applied
 	d.handleSynced(r.now, StateSynced{})
 	require.True(t, d.exceedsLogShare(), "a later sync may cover more")

@@ -11,7 +11,7 @@ import (
 // replica on a host sends them after the replies of each step. That wait has no bound, and other groups would share it:
 // their answers follow in order, and an unanswered request holds receive budget. A refusal promises nothing.
 func (d *Driver) RefuseStalledRequests() []core.Reply {
-	if d.budget.unsaved == nil {
+	if d.shortage.unsaved == nil {
 		return nil
 	}
 	return d.core.RefuseAcks(fmt.Errorf("%w: a write of node %s waits for room", proto.ErrDiskFull, d.core.ID()))

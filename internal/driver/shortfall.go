@@ -52,7 +52,7 @@ func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
 		return true
 	default:
 		isFirstLeader := c.Log().LastTermStart() <= core.FoundingIndex+1
-		return p.restsUntil != core.Never && (now >= p.Contact()+c.ElectionTimeout() || p.Answered() == 0 && !isFirstLeader)
+		return d.sleep.RestsUntil(p.ID()) != core.Never && (now >= p.Contact()+c.ElectionTimeout() || p.Answered() == 0 && !isFirstLeader)
 	}
 }
 
@@ -75,7 +75,7 @@ func (d *Driver) mayVoteWithoutLog(p *follower) bool {
 		return false
 	}
 	needsSnapshot := p.Transfer() != nil || p.AwaitsTransfer()
-	isSilent := p.IsProbing() && (p.LastError() != "" || p.HasOtherDisk() || d.sleep.isAsleep || d.links().To(p.ID()).IsAbsent)
+	isSilent := p.IsProbing() && (p.LastError() != "" || p.HasOtherDisk() || d.isAsleep || d.links().To(p.ID()).IsAbsent)
 	wasLearner := slot.Added < slot.Generation && slot.Added < c.Log().LastTermStart()
 	return p.Match() < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.Match() < slot.Generation
 }

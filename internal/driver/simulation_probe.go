@@ -112,15 +112,15 @@ func (p Probe) AcceptsNameOf(candidate Probe) bool {
 func (p Probe) IsDiverged() bool                   { return p.d.core.IsDiverged() }
 func (p Probe) WithholdsState() bool               { return p.d.core.WithholdsState() }
 func (p Probe) OwesState() bool                    { return p.d.core.WithholdsNeededSnapshot() }
-func (p Probe) Comparison() proto.Comparison       { return p.d.comparison.result }
+func (p Probe) Comparison() proto.Comparison       { return p.d.comparison.tally.Last() }
 func (p Probe) Differing() []proto.NodeID          { return p.d.comparisonResult().Differing }
-func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.members }
+func (p Probe) ComparedAmong() proto.Configuration { return p.d.comparison.tally.Members() }
 
 // FoundAt returns the last entry at which this node has found a member to differ.
-func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.findings[id] }
+func (p Probe) FoundAt(id proto.NodeID) proto.Index { return p.d.comparison.tally.FoundAt(id) }
 
 // HasDiffered reports whether a member has said, with its last checksum, that it differed before.
-func (p Probe) HasDiffered(id proto.NodeID) bool { return p.d.comparison.sums[id].DifferedAt > 0 }
+func (p Probe) HasDiffered(id proto.NodeID) bool { return p.d.comparison.tally.Sum(id).DifferedAt > 0 }
 
 // What is held in memory.
 

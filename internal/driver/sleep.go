@@ -1,29 +1,16 @@
 package driver
 
 import (
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/sleep"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// An idle group on hosts sleeps. The leader and a follower agree that the pulses of a link stand for their heartbeats,
-// until the link ends or one of them says that it is awake. Each says so as soon as a heartbeat or its answer would differ
-// from the last one.
-//
-// Sleep replaces timers, never evidence. A pulse only moves the time of the last contact. It answers no round, so it
-// neither confirms a read nor renews a lease.
-
-// sleep is what a driver knows about the sleep of its group.
-type sleep struct {
-	leading   leaderSleep
-	following proto.RoutedNotice // the offer that this follower has agreed to; zero: none
-	offers    uint64
-
-	isAsleep  bool
-	alarm     time.Duration // replaces the deadline of the core meanwhile
-	rollCalls []rollCall
-}
+// What a driver tells package sleep, and what it does in place of the heartbeats that are left out.
 
 // NoticeReceived carries the notice of a peer.
 type NoticeReceived proto.RoutedNotice
@@ -32,57 +19,64 @@ func (NoticeReceived) IsEvent() {}
 
 // catchUpWithPulses begins a batch of steps. It does what the heartbeats since the last one would have done.
 func (d *Driver) catchUpWithPulses(now time.Duration) {
-	c, s := d.core, &d.sleep
-	if s.following.Sleeps {
-		if link := d.links().From(s.following.Link); link.ID != 0 {
+	c := d.core
+	if agreement := d.sleep.Agreement(); agreement.Sleeps {
+		if link := d.links().From(agreement.Link); link.ID != 0 {
 			d.step(now, core.LeaderHeard{At: link.HeardAt})
 		} else {
 			d.step(now, core.LeaderHeard{At: now - c.ElectionTimeout()})
-			d.wakeFollower()
+			d.sleep.WakeFollower()
 		}
 	}
-	for i := range s.leading.peers {
-		d.catchUpWithFollower(now, &s.leading.peers[i])
+	for _, p := range d.followers {
+		d.catchUpWithFollower(now, p)
 	}
-	if isUnused := d.isUnused(); s.isAsleep || isUnused {
+	if isUnused := d.isUnused(); d.isAsleep || isUnused {
 		d.survey.ledAt = now
 		if isUnused {
 			d.survey.dueAt = 0
 		}
-		d.updateBacklog(now)
+		d.backlog.Update(now, d.position(now))
 		d.reads.delivery.update(now, c)
+	}
+}
+
+// catchUpWithFollower counts the answers to pulses as contact with a follower that has agreed.
+func (d *Driver) catchUpWithFollower(now time.Duration, p *follower) {
+	timeout := d.core.ElectionTimeout()
+	switch pulses := d.sleep.CatchUp(now, d.core.Round(), p.ID(), d.links()); {
+	case pulses.HasEnded:
+		d.step(now, core.FollowerHeard{ID: p.ID(), At: max(pulses.HeardAt, now-timeout)})
+		p.mayHaveRestarted = true
+	case pulses.HasAgreed:
+		d.step(now, core.FollowerHeard{ID: p.ID(), At: pulses.HeardAt})
+		p.slack = d.links().Period
+		if now >= pulses.HeardAt+timeout { // a link outlasts such silence only if this process was paused
+			d.awakeSince = now
+		}
+	case pulses.WasUnasked:
+		d.awakeSince = now
 	}
 }
 
 // lastPulse returns when a sleeping follower has last heard its leader's host, or 0. Procedures ask before the driver has caught up.
 func (d *Driver) lastPulse() time.Duration {
-	return d.links().From(d.sleep.following.Link).HeardAt
+	return d.links().From(d.sleep.Agreement().Link).HeardAt
 }
 
 func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
-	if !n.IsOfLeader {
-		d.handleFollowerNotice(now, n)
-		return
+	if n.IsOfLeader {
+		d.sleep.HandleOffer(n, d.matchesOffer(n), d.links())
+	} else if d.sleep.HandleAnswer(now, d.core.Round(), n) {
+		d.hasNewState = true
 	}
-	if n.Link == d.sleep.following.Link {
-		d.wakeFollower()
-	}
-	if !n.Sleeps {
-		return
-	}
-	agrees := d.matchesOffer(n) && d.links().From(n.Link).ID != 0
-	if agrees {
-		d.wakeFollower()
-		d.sleep.following = n
-	}
-	d.answerOffer(n, agrees)
 }
 
 // matchesOffer reports whether this node follows the sender of an offer, and has nothing to learn from it or to tell it.
 func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderDisk() == n.LeaderDisk && !c.IsLeaderGone()
-	isInformed := d.leaderCommit.isConfirmed && d.reconfiguration.announced == c.Configuration().Index
+	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index
 	return follows && isInformed && c.Settings().Incarnation == n.FollowerDisk && c.Log().Last() == n.Last && d.isAtRest()
 }
 
@@ -90,71 +84,108 @@ func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 func (d *Driver) isAtRest() bool {
 	c, last := d.core, d.core.Log().Last()
 	isDone := d.applied == last && c.Commit() == last && c.Log().Durable() == last && c.IsConfigurationFinal() && !c.Configuration().Restore.IsUnderWay()
-	return isDone && d.penalty == noPenalty && !d.room.isFull && len(d.diverged) == 0 && c.Ending() == nil &&
+	return isDone && d.penalty == fitness.None && !d.space.IsFull() && len(d.comparison.diverged) == 0 && c.Ending() == nil &&
 		len(d.survey.foreign) == 0 && !d.survey.leaderSeesOther
-}
-
-func (d *Driver) answerOffer(n proto.RoutedNotice, sleeps bool) {
-	answer := proto.SleepNotice{Group: n.Group, Term: n.Term, Offer: n.Offer, Sleeps: sleeps}
-	d.work.Notices = append(d.work.Notices, proto.RoutedNotice{Peer: n.Peer, Link: n.Link, SleepNotice: answer})
-}
-
-func (d *Driver) wakeFollower() {
-	if s := &d.sleep; s.following.Sleeps {
-		d.answerOffer(s.following, false)
-		s.following = proto.RoutedNotice{}
-	}
 }
 
 // advanceSleep ends the agreements that the steps have outdated, and makes the offers that are due.
 func (d *Driver) advanceSleep(now time.Duration) {
-	s := &d.sleep
 	if d.host.Links == nil {
 		return
 	}
-	if s.following.Sleeps && !d.matchesOffer(s.following) {
-		d.wakeFollower()
+	if agreement := d.sleep.Agreement(); agreement.Sleeps && !d.matchesOffer(agreement) {
+		d.sleep.WakeFollower()
 	}
-	s.isAsleep = d.advanceLeaderSleep(now) || s.following.Sleeps
+	if d.isIdleLeader() {
+		d.isAsleep = d.leadIdly(now)
+	} else {
+		d.sleep.WakeLeader()
+		d.isAsleep = d.sleep.Agreement().Sleeps
+	}
 	d.finishRollCalls(now)
+}
+
+// isIdleLeader reports whether this node leads, and nothing waits for its followers.
+func (d *Driver) isIdleLeader() bool {
+	c, r, k := d.core, &d.reconfiguration, &d.reconciler
+	return c.Role() == proto.Leader && d.isAtRest() && c.Handover() == nil && c.Departure() == 0 && r.postponed == nil && d.restore == nil && !d.admission.isBlocked &&
+		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0 &&
+		!slices.ContainsFunc(d.followers, func(p *follower) bool { return p.IsReading() })
+}
+
+// leadIdly reports whether this leader sleeps.
+func (d *Driver) leadIdly(now time.Duration) bool {
+	c, report := d.core, d.supported
+	v := sleep.View{
+		News: sleep.News{
+			Term: c.Term(), Last: c.Log().Last(), ReadRound: c.ReadRound(),
+			Reports: [3]uint64{uint64(report.common.kind), uint64(report.common.version), uint64(report.configuration)},
+		},
+		Group: c.Settings().Group, Disk: c.Settings().Incarnation, Round: c.Round(),
+		Configuration: c.Configuration(), IsNewsWhole: report.configuration == c.Configuration().Index,
+		Links: d.links(), HeartbeatInterval: c.HeartbeatInterval(), ElectionTimeout: c.ElectionTimeout(),
+	}
+	peers := make([]sleep.Peer, 0, 8) // on the stack
+	for _, p := range d.followers {
+		peer := d.asSleeper(p)
+		peer.HasOneAddress, peer.MayHaveMoved = d.addresses.IsOnlyOneKnown(p.ID()), d.addresses.MayHaveMoved(p.ID())
+		peers = append(peers, peer)
+	}
+	isAsleep := d.sleep.Lead(now, &v, peers)
+	for _, p := range d.followers {
+		if d.sleep.IsLeftOut(p.ID()) {
+			d.addresses.EndSearch(p.ID())
+		}
+	}
+	return isAsleep
+}
+
+func (d *Driver) asSleeper(p *follower) sleep.Peer {
+	hasTrouble := p.LastError() != "" || p.HasOtherDisk() || p.penalty != fitness.None || p.isFull || p.mayHaveRestarted
+	return sleep.Peer{
+		ID: p.ID(), Disk: p.Disk(), IsRemoved: p.IsRemoved(),
+		IsFit: p.Match() == d.core.Log().Last() && !hasTrouble, IsFailing: p.LastError() != "", AwaitsAck: p.AwaitsAck(), IsFed: p.Transfer() != nil,
+		Asked: p.Asked(), Answered: p.Answered(), CalledAt: p.CalledAt(), Contact: p.Contact(),
+	}
 }
 
 // endSleep tells the peers of a node that stops.
 func (d *Driver) endSleep(err error) {
-	d.wakeFollower()
-	d.wakeLeader()
-	for _, call := range d.sleep.rollCalls {
+	d.sleep.WakeFollower()
+	d.sleep.WakeLeader()
+	d.work.Notices = append(d.work.Notices, d.sleep.TakeNotices()...)
+	for _, call := range d.rollCalls {
 		d.endWait(call.Done, 0, err)
 	}
-	d.sleep.rollCalls = nil
+	d.rollCalls = nil
 }
 
 // setSleepAlarm ends a batch of steps. It finds the next thing that a sleeper has to do by itself.
 func (d *Driver) setSleepAlarm(now time.Duration) {
-	c, s := d.core, &d.sleep
-	if !s.isAsleep {
+	c := d.core
+	if !d.isAsleep {
 		return
 	}
-	s.alarm = core.Never
+	d.alarm = core.Never
 	consider := func(isNeeded bool, at time.Duration) {
 		if isNeeded && at > now {
-			s.alarm = min(s.alarm, at)
+			d.alarm = min(d.alarm, at)
 		}
 	}
 	consider(d.hasOwnWork(), now+c.HeartbeatInterval())
 	consider(true, d.compaction.retryAt)
-	consider(true, d.comparison.waitUntil)
+	consider(true, d.comparison.tally.Deadline())
 	if c.Role() != proto.Leader {
 		return
 	}
-	consider(d.addresses.moved, now+c.HeartbeatInterval())
+	consider(d.addresses.SuspectsMoves(), now+c.HeartbeatInterval())
 	handoverAt, isOverdue := d.nextHandover(now)
 	consider(true, handoverAt)
 	consider(d.owesComparison(), max(d.nextComparison(), now+c.ElectionTimeout()))
-	for _, r := range s.leading.peers {
-		isPreferred := r.state == agreed && c.Configuration().IsVoter(r.id) && d.comparePreferences(r.id, c.ID()) < 0
+	for _, p := range d.followers {
+		isPreferred := d.sleep.HasAgreed(p.ID()) && c.Configuration().IsVoter(p.ID()) && d.isPreferredToSelf(p.ID())
 		consider(isPreferred && isOverdue, now+c.ElectionTimeout()) // a late pulse has made it seem silent
-		consider(d.settings.RemoveDeadAfter > 0 && r.state == leftOut, d.deadAt(d.follower(r.id)))
+		consider(d.settings.RemoveDeadAfter > 0 && d.sleep.IsLeftOut(p.ID()), d.deadAt(p))
 	}
 }
 
@@ -169,7 +200,7 @@ func (d *Driver) isUnused() bool {
 func (d *Driver) hasOwnWork() bool {
 	c := d.core
 	return c.IsWriting() || d.applying || d.compaction.writing || c.Incoming() != nil || d.reconfiguration.handover != nil ||
-		c.HoldsVotes() || len(d.resolutions)+len(d.sleep.rollCalls) > 0
+		c.HoldsVotes() || len(d.resolutions)+len(d.rollCalls) > 0
 }
 
 // noLinks is what a node without a host knows.

@@ -19,7 +19,7 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	members, d := r.membersOf("a"), r.node("a").driver
 	d.settings.RemoveDeadAfter = 20 * electionTimeout
 	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
-	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return d.sleep.leading.stateOf("b") == offered })
+	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return *inside.Field[uint64](&d.sleep, "offers") > 0 })
 	r.do("a", NoticeReceived{Peer: "b", Link: 1, SleepNotice: proto.SleepNotice{Term: d.core.Term(), Offer: 1, Sleeps: true}})
 	require.Equal(t, core.Never, d.Deadline())
 

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 )
 
 func TestReplicaHasNoTimerUntilItIsAdded(t *testing.T) {
@@ -19,5 +20,5 @@ func TestReplicaHasNoTimerUntilItIsAdded(t *testing.T) {
 	r.change("a", 0, r.addsLearner("b"))
 	r.pass(electionTimeout)
 	require.Less(t, d.Deadline(), r.now+2*electionTimeout)
-	require.Equal(t, noPenalty, d.penalty)
+	require.Equal(t, fitness.None, d.penalty)
 }

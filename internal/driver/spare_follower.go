@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -86,7 +87,7 @@ func (d *Driver) needsAllFollowers() bool {
 	switch {
 	case !d.notice.isBusy: // a follower may have callers that wait
 	case c.Configuration().Index > c.Commit(): // the majority may be another one
-	case c.Handover() != nil || d.penalty > noPenalty: // a successor needs the whole log
+	case c.Handover() != nil || d.penalty > fitness.None: // a successor needs the whole log
 	default:
 		return slices.ContainsFunc(d.followers, func(p *follower) bool { return !p.isSpare && p.IsProbing() })
 	}

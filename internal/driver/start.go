@@ -3,7 +3,6 @@ package driver
 import (
 	"time"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -69,8 +68,7 @@ func (d *Driver) Progress() (kept, reached proto.Index) {
 // in which a node reads its storage must not count, because no leader can reach it meanwhile.
 func (d *Driver) StartClock(now time.Duration) {
 	d.core.StartClock(now)
-	if d.budget.disk.Share.Step > 0 { // a host starts thousands of replicas, which have just measured the same volume
-		d.budget.dueAt = core.Never // the first step brings it forward to the usual interval
-	}
-	d.backlog.movedAt, d.comparison.since = now, now
+	d.space.Start()
+	d.backlog.Start(now)
+	d.comparison.since = now
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -21,7 +22,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		ConfigurationIndex: c.Configuration().Index, Joint: c.Configuration().IsJoint(),
 		SnapshotIndex: c.Snapshot().Index, SnapshotBytes: d.compaction.size,
 		Receiving:    c.Incoming().Status(now),
-		Asleep:       d.sleep.isAsleep,
+		Asleep:       d.isAsleep,
 		Refused:      d.refused,
 		Comparison:   comparisonStatus(d.comparisonResult()),
 		OtherCluster: append([]proto.NodeID(nil), d.survey.foreign...),
@@ -133,7 +134,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		}
 	}
 	s.AddReason(proto.CauseOtherCluster, d.survey.finding())
-	s.AddReason(proto.CauseStatesDiffer, DescribeComparison(d.comparisonResult()))
+	s.AddReason(proto.CauseStatesDiffer, compare.Describe(d.comparisonResult()))
 }
 
 // addLag says what a leader's uncommitted entries wait for.

@@ -1,30 +1,16 @@
 package driver
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Which member should lead: one that can serve, and among those one of the highest priority. These
-// are preferences. They delay a candidacy or choose a successor, and never decide a vote.
-
-// penalty says how badly a member would serve as leader. The numbers are those of HeartbeatResponse.Handicap.
-type penalty uint8
-
-const (
-	noPenalty       penalty = 0
-	penaltySlow     penalty = 1 // its first callers would wait
-	penaltyUnready  penalty = 2 // it cannot serve
-	penaltySilent   penalty = 3 // it does not answer its leader
-	penaltyDiverged penalty = 4 // it would give wrong answers
-)
-
 // recordPenalty records what a follower reports.
-func (d *Driver) recordPenalty(p *follower, reported penalty) {
-	isNamed, saysSo := slices.Contains(d.diverged, p.ID()), reported == penaltyDiverged
+func (d *Driver) recordPenalty(p *follower, reported fitness.Penalty) {
+	isNamed, saysSo := slices.Contains(d.comparison.diverged, p.ID()), reported == fitness.Diverged
 	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.Answered() == 0 { // the latter after an election
 		d.recompare = true
 	}
@@ -32,20 +18,10 @@ func (d *Driver) recordPenalty(p *follower, reported penalty) {
 	p.penalty, p.mayHaveRestarted = reported, false
 }
 
-// differsAt returns the last entry at which a member was found to differ, or 0 if it is not known to
-// differ. A finding from before the member was added is about another disk.
-func (d *Driver) differsAt(id proto.NodeID) proto.Index {
-	c := d.core
-	if at := d.findings[id]; at >= c.Configuration().Origins[id].Added && slices.Contains(d.diverged, id) {
-		return at
-	}
-	return 0
-}
-
 // knownPenalty returns what a follower has reported, unless a comparison has found worse.
-func (d *Driver) knownPenalty(p *follower) penalty {
-	if slices.Contains(d.diverged, p.ID()) {
-		return penaltyDiverged
+func (d *Driver) knownPenalty(p *follower) fitness.Penalty {
+	if slices.Contains(d.comparison.diverged, p.ID()) {
+		return fitness.Diverged
 	}
 	return p.penalty
 }
@@ -53,22 +29,22 @@ func (d *Driver) knownPenalty(p *follower) penalty {
 // isWorse reports whether a follower is known to be unable to serve, and is worse than this leader.
 func (d *Driver) isWorse(id proto.NodeID) bool {
 	p := d.follower(id)
-	return p != nil && d.knownPenalty(p) > max(d.penalty, penaltySlow)
+	return p != nil && d.knownPenalty(p) > max(d.penalty, fitness.Slow)
 }
 
 // penaltyOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
 // report nothing.
-func (d *Driver) penaltyOf(now time.Duration, p *follower) penalty {
+func (d *Driver) penaltyOf(now time.Duration, p *follower) fitness.Penalty {
 	c := d.core
-	seen, interval := noPenalty, c.HeartbeatInterval()
+	seen, interval := fitness.None, c.HeartbeatInterval()
 	isOverdue := p.Waited(now) >= c.ElectionTimeout()/2
 	switch {
 	case p.LastError() != "" || now >= p.Contact()+2*interval+p.slack:
-		seen = penaltySilent
+		seen = fitness.Silent
 	case d.lacksCompacted(p):
-		seen = penaltyUnready
+		seen = fitness.Unready
 	case p.mayHaveRestarted, p.Match() < c.Commit() && (isOverdue || p.IsProbing() || p.Next() < c.Log().CachedFrom()):
-		seen = penaltySlow
+		seen = fitness.Slow
 	}
 	return max(seen, d.knownPenalty(p))
 }
@@ -94,17 +70,13 @@ func (d *Driver) bestSuccessorAmong(now time.Duration, accepts func(*follower) b
 	return best.ID()
 }
 
-// compareSuccessors is negative if p is the better successor: by the least penalty, then by keeping its
-// vote, then by preference, then by the longest log, then by rank.
+// compareSuccessors is negative if p is the better successor.
 func (d *Driver) compareSuccessors(now time.Duration, p, q *follower) int {
-	c := d.core
-	return cmp.Or(
-		cmp.Compare(d.penaltyOf(now, p), d.penaltyOf(now, q)),
-		cmp.Compare(proto.BoolToUint(d.keepsVote(q.ID())), proto.BoolToUint(d.keepsVote(p.ID()))),
-		d.comparePreferences(p.ID(), q.ID()),
-		cmp.Compare(q.Match(), p.Match()),
-		CompareRanks(c.Settings().Group, p.ID(), q.ID()),
-	)
+	return d.ranking().CompareSuccessors(d.asSuccessor(now, p), d.asSuccessor(now, q))
+}
+
+func (d *Driver) asSuccessor(now time.Duration, p *follower) fitness.Successor {
+	return fitness.Successor{Member: d.asMember(p.ID()), Penalty: d.penaltyOf(now, p), LosesVote: !d.keepsVote(p.ID()), Match: p.Match()}
 }
 
 // keepsVote reports whether a member is a voter, also once the change under way has ended.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -75,7 +76,7 @@ func (d *Driver) resumeTransfer(now time.Duration) {
 	case !d.isWorse(to):
 		d.beginTransfer(now, core.HandoverRequested{To: to, IsNamed: w.To != ""}, w.Done)
 		r.handover.wanted, r.postponed = w, nil
-	case now >= w.until || d.knownPenalty(d.follower(to)) == penaltyDiverged:
+	case now >= w.until || d.knownPenalty(d.follower(to)) == fitness.Diverged:
 		d.endPostponed(fmt.Errorf("%w: %s is not ready to serve, and its status says why", proto.ErrTransferFailed, to))
 	}
 }
@@ -126,7 +127,7 @@ func (d *Driver) finishHandover(now time.Duration) {
 	case c.Leader() == w.To, !w.IsNamed && c.Role() != proto.Leader && c.Leader() != "":
 	case c.Role() == proto.Leader && c.Handover() == nil:
 		next := d.follower(d.bestSuccessor(now))
-		if w.leaves && now < w.until && next != nil && next.ID() != w.To && d.penaltyOf(now, next) < penaltySilent {
+		if w.leaves && now < w.until && next != nil && next.ID() != w.To && d.penaltyOf(now, next) < fitness.Silent {
 			w.To = next.ID()
 			d.step(now, core.HandoverRequested{To: w.To})
 			return

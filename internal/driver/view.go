@@ -27,7 +27,7 @@ func (d *Driver) View() View {
 	return View{
 		View: d.core.View(), LeaderAddress: d.leaderAddress(),
 		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
-		IsAsleep: d.sleep.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
 	}
 }
 

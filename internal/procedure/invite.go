@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -65,6 +65,6 @@ func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinRe
 // foundersByRank returns the Peers, with the one first that should lead.
 func foundersByRank(s *Settings) []proto.NodeID {
 	ids := proto.SortedKeys(s.Peers)
-	slices.SortFunc(ids, func(a, b proto.NodeID) int { return driver.CompareRanks(s.Group, a, b) })
+	slices.SortFunc(ids, func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) })
 	return ids
 }

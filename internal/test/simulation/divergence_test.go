@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/compare"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -243,15 +244,15 @@ func (n *node) checkComparison(before proto.Comparison) {
 		case isFound && (isWrongMajority(members) || r.Index == before.Index && slices.Contains(before.Differing, id)):
 			n.world.Count("comparisons without a sound majority")
 		default:
-			n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, driver.DescribeComparison(r), wrong)
+			n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, compare.Describe(r), wrong)
 		}
 		v.named[id] = true
 	}
 	switch {
-	case driver.DescribeComparison(r) == "":
+	case compare.Describe(r) == "":
 		n.world.Count("comparisons that agreed")
 	case r.Split && !slices.ContainsFunc(r.Compared, isWrong):
-		n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, driver.DescribeComparison(r), wrong)
+		n.judge.Failf("no sound member is named", "%s finds that %s, and %q have diverged", n.id, compare.Describe(r), wrong)
 	}
 }
 

@@ -1,0 +1,232 @@
+// Package space divides a node's disk between the log and the snapshots. Only a snapshot lets a node remove entries, so the
+// log never takes the room of the next one. As room gets short, the node removes what it can do without, and then takes that
+// snapshot early.
+package space
+
+import (
+	"math"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Account is what a node knows about its disk. The zero value sets no limit.
+type Account struct {
+	room
+	disk   proto.DiskRoom // the last measurement; zero if the size is unknown
+	plan   plan           // what followed from it
+	others int64          // see facts
+	fullAt time.Duration  // when the disk became full, or the node last found some room
+	lacked int64          // the size at which the last snapshot failed for lack of room; 0 if it did not
+
+	measuring bool
+	dueAt     time.Duration // of the next measurement
+	unwritten int64         // of entries that were not durable when the last one began
+	growth    int64         // Usage.Growth when the last one ended
+	grown     uint64        // Usage.Grown at that time
+	changes   int           // how many more measurements must end until one reflects the last change of the snapshots
+
+	dropping bool          // the older snapshot is being removed
+	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
+	dropAt   time.Duration // when to try that again
+}
+
+// Measured sets the limits of the log. It reports false if the measurement says nothing. The last limits then stay,
+// because the system may fail to answer for a moment.
+func (a *Account) Measured(now time.Duration, disk proto.DiskRoom, u Usage) bool {
+	a.measuring, a.changes = false, max(0, a.changes-1)
+	if disk.Total == 0 && disk.Share.Step == 0 {
+		return false
+	}
+	a.disk, a.growth, a.grown = disk, u.Growth, u.Grown
+	f := facts{
+		Usage: u, disk: disk, others: a.others, spent: a.spent, wanted: a.wanted,
+		nextSnapshot: a.NextSnapshot(u), most: math.MaxInt64, keepsOlder: a.keptFor == u.Snapshot,
+	}
+	if a.changes > 0 { // the measurement may lack a snapshot whose entries Growth does not count
+		f.most = a.commands
+	}
+	if a.ExceedsShare(u.Log) {
+		f.most = min(f.most, 0)
+	}
+	a.plan = divide(f)
+	a.isLimited, a.commands, a.physical, a.reserve = true, a.plan.commands, a.plan.physical, a.plan.reserve
+
+	wasFull := a.isFull
+	a.isExhausted = a.commands < a.reserve/4
+	a.isFull = a.isExhausted || a.commands < a.wanted
+	if !a.isExhausted || a.dueAt == 0 {
+		a.overdraft = disk.Segment / 4
+	}
+	if a.isFull && !wasFull {
+		a.fullAt = now
+	}
+	return true
+}
+
+// Host is what the other replicas of a host leave to this one.
+type Host struct {
+	Others   int64 // what they will still take of the volume
+	Logs     int64 // what all logs keep together
+	Ceiling  int64 // how far this replica's commands may raise that; 0: no limit
+	IsExempt bool  // from that ceiling, because it has nothing to compact
+}
+
+// SeeHost lowers the limits, and returns how many bytes of commands that were granted before may still come. Only a
+// measurement gives room on the volume back.
+func (a *Account) SeeHost(h Host) int64 {
+	left := int64(math.MaxInt64)
+	if taken := h.Others - a.others; taken > 0 && a.disk.Total > 0 {
+		a.shrink(taken / copies)
+		left = max(0, a.commands)
+	}
+	a.others, a.allLogs, a.ceiling, a.isExempt = h.Others, h.Logs, h.Ceiling, h.IsExempt
+	return min(left, a.BelowCeiling())
+}
+
+// Claim returns what the next snapshot will take of the volume for the entries so far.
+func (a *Account) Claim(grown uint64) int64 { return a.growth + int64(grown-a.grown) }
+
+// Disk returns the last measurement.
+func (a *Account) Disk() proto.DiskRoom { return a.disk }
+
+// Share returns what that says about this replica's part of a shared log. A compaction outdates it.
+func (a *Account) Share(compacted proto.Index) proto.LogShare {
+	if a.disk.Share.Compacted != compacted {
+		return proto.LogShare{}
+	}
+	return a.disk.Share
+}
+
+// ExceedsShare reports whether the replica must take no further commands until it has compacted its log. One that
+// is writing a snapshot goes further, because a large state takes long. An overdrawn log stays so until a measurement
+// shows otherwise, because a compaction may free little.
+func (a *Account) ExceedsShare(l Log) bool {
+	return l.CanShrink && (a.disk.Share.IsOverdrawn || a.Share(l.Compacted).IsFull && !l.IsSnapshotting || a.isAtCeiling())
+}
+
+// NextSnapshot estimates the size of the next snapshot.
+func (a *Account) NextSnapshot(u Usage) int64 {
+	return max(a.disk.Newest+u.Growth, a.lacked, int64(min(u.Incoming, uint64(a.disk.Total))))
+}
+
+// SpareBytes bounds the entries that stay in the log as a precaution, for followers that lag.
+func (a *Account) SpareBytes(snapshot uint64) uint64 {
+	disk := &a.disk
+	if disk.Total == 0 {
+		return math.MaxUint64
+	}
+	all := disk.Free + disk.Log + disk.Newest + disk.Older + disk.Unfinished
+	return uint64(max(0, all-2*int64(snapshot))) / 4
+}
+
+// IsTight reports whether the next snapshot needs the room of what is only kept as a precaution.
+func (a *Account) IsTight() bool { return a.plan.isTight }
+
+// IsShort reports whether the log has used half of its room, so that a snapshot is due.
+func (a *Account) IsShort() bool { return a.plan.isShort }
+
+// FullSince returns when the disk became full, or FoundRoom was last called.
+func (a *Account) FullSince() time.Duration { return a.fullAt }
+
+// FoundRoom records that commands have fitted, or that files are about to be freed.
+func (a *Account) FoundRoom(now time.Duration) { a.fullAt = now }
+
+// SnapshotEnded records the size at which a snapshot has found no room, or 0.
+func (a *Account) SnapshotEnded(lacked int64) {
+	a.lacked = lacked
+	a.FilesChanged()
+}
+
+// SnapshotLacksRoom reports whether the last one has found no room, and there is none since.
+func (a *Account) SnapshotLacksRoom() bool { return a.lacked > 0 }
+
+// RetrySnapshot reports once that a snapshot which has lacked room would fit now.
+func (a *Account) RetrySnapshot() bool {
+	fits := a.lacked > 0 && a.changes == 0 && a.disk.Free-a.disk.Margin >= a.lacked
+	if fits {
+		a.lacked = 0
+	}
+	return fits
+}
+
+// DropOlder reports whether the older snapshots are to be removed. Dropped must follow.
+func (a *Account) DropOlder(now time.Duration) bool {
+	isDue := a.plan.isTight && a.disk.Older > 0 && !a.IsChanging() && now >= a.dropAt
+	a.dropping = a.dropping || isDue
+	return isDue
+}
+
+// Dropped records the end of that.
+func (a *Account) Dropped() {
+	a.dropping = false
+	a.FilesChanged()
+}
+
+// KeepOlder records that a snapshot could not take the place of the older ones, and reports whether that is news. It is
+// tried again, because the next snapshot may fit in no other way.
+func (a *Account) KeepOlder(than proto.Index, retryAt time.Duration) bool {
+	isNews := a.keptFor != than
+	a.keptFor, a.dropAt = than, retryAt
+	return isNews
+}
+
+// FilesChanged asks for a measurement that begins after this moment.
+func (a *Account) FilesChanged() {
+	if a.isLimited {
+		a.changes = 1 + int(proto.BoolToUint(a.measuring))
+	}
+}
+
+// IsChanging reports whether room is about to be freed or measured.
+func (a *Account) IsChanging() bool { return a.dropping || a.changes > 0 }
+
+// Pace is what decides how often the disk is measured.
+type Pace struct {
+	Usual, Eager time.Duration // between two measurements; the second applies while room is lacking
+	IsWatched    bool          // something else notices when the volume fills
+	WriteWaits   bool          // a write has found no room
+}
+
+// IsMeasurementDue reports whether the disk is to be measured: after the usual time, after the log has used a part of its
+// room, and often while it lacks room. BeginMeasurement must follow.
+func (a *Account) IsMeasurementDue(now time.Duration, p Pace) bool {
+	if a.measuring || !a.isLimited && !p.WriteWaits || p.IsWatched && a.changes == 0 && !a.Lacks() && !p.WriteWaits {
+		return false
+	}
+	a.dueAt = min(a.dueAt, now+a.interval(p))
+	return now >= a.dueAt || a.changes > 0 || a.spent-a.unwritten >= max(1, a.plan.step)
+}
+
+// BeginMeasurement records that one begins while that many bytes of the log are not durable. Measured must follow.
+func (a *Account) BeginMeasurement(now time.Duration, p Pace, unwritten int64) {
+	a.measuring, a.dueAt, a.unwritten, a.spent = true, now+a.interval(p), unwritten, unwritten
+}
+
+func (a *Account) interval(p Pace) time.Duration {
+	switch {
+	case a.Lacks() || p.WriteWaits:
+		return p.Eager
+	case a.disk.Share.Step > 0 && !a.plan.isTight && !a.disk.Share.IsLong: // thousands of replicas measure the same volume
+		return 8 * p.Usual
+	default:
+		return p.Usual
+	}
+}
+
+// Start postpones the first measurement of a shared volume by the usual time. A host starts thousands of replicas, which
+// have just measured it.
+func (a *Account) Start() {
+	if a.disk.Share.Step > 0 {
+		a.dueAt = core.Never
+	}
+}
+
+// Deadline returns when a measurement is due that no heartbeat comes soon enough for, or 0.
+func (a *Account) Deadline(writeWaits bool) time.Duration {
+	if a.measuring || !a.Lacks() && !writeWaits {
+		return 0
+	}
+	return a.dueAt
+}

@@ -1,0 +1,96 @@
+package space
+
+import (
+	"math"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// Usage is what a node has on its disk, and is about to write.
+type Usage struct {
+	Log
+	Applied        int64       // bytes of the entries that were applied after the last compaction
+	Growth         int64       // how much all entries after it may add to the state
+	Grown          uint64      // bytes of all entries ever appended
+	Snapshot       proto.Index // the last entry that the newest snapshot covers
+	Incoming       uint64      // the size of the snapshot that a leader is sending
+	IsReceiving    bool
+	IsRestoring    bool // the log takes the pieces of a backup
+	CompactsBySync bool // the log is compacted without snapshots
+}
+
+// Log is what decides whether a log has used up its part of a shared one.
+type Log struct {
+	Compacted      proto.Index
+	IsSnapshotting bool
+	CanShrink      bool // otherwise it has no bound, because it might wait for ever
+}
+
+// facts are all that the division of a disk depends on.
+type facts struct {
+	Usage
+	disk         proto.DiskRoom
+	others       int64 // what the other replicas of a host will still take
+	spent        int64 // what the measurement may not include
+	wanted       int64 // the size of what did not fit
+	nextSnapshot int64
+	most         int64 // a bound on the commands from elsewhere
+	keepsOlder   bool  // the older snapshots cannot go
+}
+
+// plan is how many bytes the log may take, and what to do about more.
+type plan struct {
+	commands int64 // negative once it is overdrawn
+	physical int64 // what the log can write, without its reserve
+	reserve  int64
+	step     int64 // the next measurement is due once the log has grown by this much
+	isTight  bool  // the next snapshot needs the room of what is only kept as a precaution
+	isShort  bool  // the log has used half of its room, so that snapshot is due
+}
+
+// copies is how often each byte of a command counts against the room: in the log, and in two snapshots. A snapshot
+// may cover a part of a file of the log, which then stays until the next one is written.
+const copies = 3
+
+// divide turns a measurement into a plan.
+func divide(f facts) (p plan) {
+	disk := f.disk
+	if disk.Total == 0 { // only the shared log sets a limit
+		disk.Free, disk.Reserve = math.MaxInt64/4, 4<<10
+	}
+	need := f.nextSnapshot + f.Growth
+	unused := disk.Free + disk.Unfinished - disk.Margin - 2*disk.Segment // for the log's next file, and the overdraft
+	unused -= f.others
+	p.isTight = (unused-need)/copies < max(f.Applied, f.wanted, disk.Reserve)
+	unused += disk.Recycled
+	if !f.keepsOlder {
+		unused += disk.Older
+	}
+	switch {
+	case !f.CompactsBySync || f.IsReceiving:
+	case f.IsRestoring: // its pieces become a snapshot all the same
+		need = 2 * f.Growth
+	default:
+		need = f.Applied
+	}
+	forLog := (unused - need) / copies
+	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
+	p.commands = min(forLog-f.spent, p.physical, f.most)
+	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
+	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
+	if disk.Share.Step > 0 {
+		p.step = min(p.step, disk.Share.Step)
+	}
+	return p
+}
+
+// writableBytes returns how many bytes of commands the log can write. A node that accepts more cannot even vote
+// until there is room, because its writes stay in order.
+func writableBytes(disk proto.DiskRoom) int64 {
+	// Free space counts by half, because other programs may take it before the log does.
+	unsecured := (disk.Free - disk.Margin) / 2
+	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps room for cleaning, and more with each file
+		unsecured = min(unsecured, disk.Entries-disk.Segment)
+	}
+	return max(disk.Secured-disk.Reserve, unsecured)
+}
