@@ -133,3 +133,23 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 		})
 	}
 }
+
+func TestBusyLeaderOmitsOnlyTheHeartbeatsOfFollowersThatAcknowledge(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.driver("a").Allow(busyAllowance)
+	r.pass(heartbeatInterval)
+	r.stall("c")
+	beats := map[proto.NodeID]int{}
+	r.sent = func(p *packet) {
+		if _, isBeat := p.request.(*proto.Heartbeat); isBeat && p.answer == nil {
+			beats[p.to]++
+		}
+	}
+	for range 40 {
+		r.propose("a", "x")
+		r.pass(heartbeatInterval / 2)
+	}
+	require.InDelta(t, 10, beats["b"], 1)
+	require.InDelta(t, 20, beats["c"], 1)
+}

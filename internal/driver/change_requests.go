@@ -203,3 +203,18 @@ func (d *Driver) endMembershipWaits(err error) {
 		d.reconfiguration.handover = nil
 	}
 }
+
+func (d *Driver) addMembershipNeed(n *need) {
+	r, k := &d.reconfiguration, &d.reconciler
+	n.wakeAt(d.diskQueryDeadline())
+	n.needsFollowers = n.needsFollowers || len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) > 0
+	n.hasWork = n.hasWork || len(d.rollCalls) > 0 || d.core.Role() == proto.Leader && d.addresses.SuspectsMoves()
+	if d.settings.RemoveDeadAfter == 0 {
+		return
+	}
+	for _, p := range d.followers {
+		if d.sleep.IsLeftOut(p.ID()) {
+			n.wakeIfLater(d.deadAt(p))
+		}
+	}
+}

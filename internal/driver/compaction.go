@@ -460,3 +460,9 @@ func (d *Driver) endReplacedWaits(index proto.Index) {
 // ErrReplacedBySnapshot is the cause of an unknown outcome if a snapshot replaces the entry that a caller waits
 // for.
 var ErrReplacedBySnapshot = errors.New("a snapshot replaced the entry before it was applied here")
+
+func (d *Driver) addCompactionNeed(n *need) {
+	n.wakeAt(d.compaction.reopenAt)
+	n.wakeIfLater(d.compaction.retryAt)
+	n.hasWork = n.hasWork || d.compaction.writing
+}

@@ -273,3 +273,11 @@ func comparisonStatus(r proto.Comparison) *proto.Comparison {
 	r.Compared, r.Differing = slices.Clone(r.Compared), append([]proto.NodeID(nil), r.Differing...)
 	return &r
 }
+
+func (d *Driver) addComparisonNeed(n *need) {
+	n.wakeIfLater(d.comparison.tally.Deadline())
+	n.isUnsettled = n.isUnsettled || len(d.comparison.diverged) > 0
+	if d.isAsleep && d.owesComparison() {
+		n.wakeAt(max(d.nextComparison(), n.now+d.core.ElectionTimeout()))
+	}
+}

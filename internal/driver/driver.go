@@ -24,6 +24,8 @@ type Driver struct {
 	verify   bool // check invariants after every step
 	settings Settings
 
+	advancedAt time.Duration // the time of the last batch of steps
+
 	waiting       []WaitingRun  // callers whose proposals are in this leader's log, by index
 	applied       proto.Index   // after a repair it is ahead of the log for a while
 	kept          proto.Index   // a DurableStateMachine has applied up to here before a repair, and the sessions must catch up
@@ -68,7 +70,6 @@ type Driver struct {
 
 	sleep     sleep.Group
 	isAsleep  bool
-	alarm     time.Duration // replaces the deadline of the core meanwhile
 	rollCalls []rollCall
 
 	backlog         fitness.Backlog
@@ -261,6 +262,7 @@ func (d *Driver) isAboutToServe(now time.Duration) bool {
 // proposals, and returns the resulting work. The loop dequeues as many batches as ProposalRoom
 // allows.
 func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*CommandBatch) Work {
+	d.advancedAt = now
 	d.catchUpWithPulses(now)
 	for _, event := range events {
 		d.handle(now, event)
@@ -293,7 +295,6 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 		d.applyingSince = now
 	}
 	d.schedule(now)
-	d.setSleepAlarm(now)
 	d.evictNeedless()
 	d.core.Evict(d.cacheBytes(), d.applied)
 	d.work.SlowReads = d.reads.notifyAt == 0 && !d.WantsReads()
@@ -337,30 +338,6 @@ func (d *Driver) finish(now time.Duration) {
 	}
 	c.Release(&d.work.Messages)
 	d.writeReports(&d.work.Messages)
-}
-
-// Deadline returns when the driver must be advanced at the latest.
-func (d *Driver) Deadline() time.Duration {
-	next := earliest(d.reads.notifyAt, d.compaction.reopenAt, d.space.Deadline(d.shortage.unsaved != nil), d.diskQueryDeadline())
-	switch {
-	case d.isUnused():
-		return next
-	case d.isAsleep:
-		return min(next, d.alarm)
-	default:
-		return min(next, d.core.Deadline(), earliest(d.notice.dueAt, d.spare.dueAt, d.placeDeadline()))
-	}
-}
-
-// earliest returns the first of the times that are not 0, or Never.
-func earliest(times ...time.Duration) time.Duration {
-	first := core.Never
-	for _, at := range times {
-		if at > 0 {
-			first = min(first, at)
-		}
-	}
-	return first
 }
 
 // Reuse takes back the work that Advance returned, once it is carried out. Later work reuses its memory.

@@ -71,16 +71,13 @@ func (d *Driver) noteCallerWithoutLeader(now time.Duration) {
 	}
 }
 
-// placeDeadline returns when a node that does not lead has to look after its place, or 0.
-func (d *Driver) placeDeadline() time.Duration {
+// addPlaceNeed has a node that does not lead look after its place.
+func (d *Driver) addPlaceNeed(n *need) {
 	switch c := d.core; {
 	case c.Role() == proto.Leader:
-		return 0
 	case d.place.isWanted: // the driver's waits have bounds too
-		return d.place.since + 2*c.ElectionTimeout()
+		n.wakeAt(d.place.since + 2*c.ElectionTimeout())
 	case d.place.isUsed:
-		return d.placeEnd()
-	default:
-		return 0
+		n.wakeAt(d.placeEnd())
 	}
 }

@@ -177,17 +177,26 @@ func (d *Driver) mayHandOver() bool {
 	return c.Handover() == nil && (c.CommittedInTerm() || c.WithholdsNeededSnapshot())
 }
 
-// nextHandover returns when the next reason that applies gets due, or Never, and whether one is due already.
-func (d *Driver) nextHandover(now time.Duration) (at time.Duration, isOverdue bool) {
-	at = core.Never
+// addHandoverNeed wakes a sleeping leader for each reason that applies. One that is awake tries them at each heartbeat.
+func (d *Driver) addHandoverNeed(n *need) {
+	c := d.core
+	n.isUnsettled = n.isUnsettled || d.penalty != fitness.None
+	n.needsFollowers = n.needsFollowers || c.Handover() != nil || c.Departure() > 0 || d.reconfiguration.postponed != nil
+	n.hasWork = n.hasWork || d.reconfiguration.handover != nil
+	if !d.isAsleep || c.Role() != proto.Leader {
+		return
+	}
 	for i := range handoverReasons {
 		switch r := &handoverReasons[i]; {
-		case r.fact(d, now) == "":
-		case now < d.nextAttempt(r):
-			at = min(at, d.nextAttempt(r))
-		default:
-			isOverdue = true
+		case r.fact(d, n.now) == "":
+		case n.now < d.nextAttempt(r):
+			n.wakeAt(d.nextAttempt(r))
+		case slices.ContainsFunc(d.followers, d.sleepsAsPreferred): // a late pulse has made it seem silent
+			n.wakeAt(n.now + c.ElectionTimeout())
 		}
 	}
-	return at, isOverdue
+}
+
+func (d *Driver) sleepsAsPreferred(p *follower) bool {
+	return d.sleep.HasAgreed(p.ID()) && d.core.Configuration().IsVoter(p.ID()) && d.isPreferredToSelf(p.ID())
 }

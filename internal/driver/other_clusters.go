@@ -117,3 +117,7 @@ func (s *clusterSurvey) finding() string {
 func Without(ids []proto.NodeID, id proto.NodeID) []proto.NodeID {
 	return slices.DeleteFunc(slices.Clone(ids), func(other proto.NodeID) bool { return other == id })
 }
+
+func (s *clusterSurvey) addNeed(n *need) {
+	n.isUnsettled = n.isUnsettled || len(s.foreign) > 0 || s.leaderSeesOther
+}

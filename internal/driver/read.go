@@ -480,3 +480,9 @@ func (d *Driver) forgetCancelled() {
 	r.applies = slices.DeleteFunc(r.applies, func(a appliedWait) bool { return isCancelled(a.wait) })
 	r.cancelled = nil
 }
+
+func (d *Driver) addReadNeed(n *need) {
+	n.wakeAt(d.reads.notifyAt)
+	n.needsFollowers = n.needsFollowers || len(d.reads.batches) > 0
+	n.hasWork = n.hasWork || len(d.resolutions) > 0
+}

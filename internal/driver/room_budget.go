@@ -211,3 +211,9 @@ func (d *Driver) advanceRoom(now time.Duration) {
 }
 
 func (d *Driver) lacksRoom() bool { return d.space.Lacks() || d.shortage.unsaved != nil }
+
+func (d *Driver) addRoomNeed(n *need) {
+	n.wakeAt(d.space.Deadline(d.shortage.unsaved != nil))
+	n.isUnsettled = n.isUnsettled || d.space.IsFull()
+	n.needsFollowers = n.needsFollowers || d.admission.isBlocked
+}

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -77,15 +76,7 @@ func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderDisk() == n.LeaderDisk && !c.IsLeaderGone()
 	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index
-	return follows && isInformed && c.Settings().Incarnation == n.FollowerDisk && c.Log().Last() == n.Last && d.isAtRest()
-}
-
-// isAtRest reports whether the whole log is committed and applied, and this node has no trouble that heartbeats report.
-func (d *Driver) isAtRest() bool {
-	c, last := d.core, d.core.Log().Last()
-	isDone := d.applied == last && c.Commit() == last && c.Log().Durable() == last && c.IsConfigurationFinal() && !c.Configuration().Restore.IsUnderWay()
-	return isDone && d.penalty == fitness.None && !d.space.IsFull() && len(d.comparison.diverged) == 0 && c.Ending() == nil &&
-		len(d.survey.foreign) == 0 && !d.survey.leaderSeesOther
+	return follows && isInformed && c.Settings().Incarnation == n.FollowerDisk && c.Log().Last() == n.Last && !d.need().isUnsettled
 }
 
 // advanceSleep ends the agreements that the steps have outdated, and makes the offers that are due.
@@ -107,10 +98,11 @@ func (d *Driver) advanceSleep(now time.Duration) {
 
 // isIdleLeader reports whether this node leads, and nothing waits for its followers.
 func (d *Driver) isIdleLeader() bool {
-	c, r, k := d.core, &d.reconfiguration, &d.reconciler
-	return c.Role() == proto.Leader && d.isAtRest() && c.Handover() == nil && c.Departure() == 0 && r.postponed == nil && d.restore == nil && !d.admission.isBlocked &&
-		len(d.reads.batches)+len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) == 0 &&
-		!slices.ContainsFunc(d.followers, func(p *follower) bool { return p.IsReading() })
+	if d.core.Role() != proto.Leader {
+		return false
+	}
+	n := d.need()
+	return !n.isUnsettled && !n.needsFollowers
 }
 
 // leadIdly reports whether this leader sleeps.
@@ -160,47 +152,15 @@ func (d *Driver) endSleep(err error) {
 	d.rollCalls = nil
 }
 
-// setSleepAlarm ends a batch of steps. It finds the next thing that a sleeper has to do by itself.
-func (d *Driver) setSleepAlarm(now time.Duration) {
-	c := d.core
-	if !d.isAsleep {
-		return
-	}
-	d.alarm = core.Never
-	consider := func(isNeeded bool, at time.Duration) {
-		if isNeeded && at > now {
-			d.alarm = min(d.alarm, at)
-		}
-	}
-	consider(d.hasOwnWork(), now+c.HeartbeatInterval())
-	consider(true, d.compaction.retryAt)
-	consider(true, d.comparison.tally.Deadline())
-	if c.Role() != proto.Leader {
-		return
-	}
-	consider(d.addresses.SuspectsMoves(), now+c.HeartbeatInterval())
-	handoverAt, isOverdue := d.nextHandover(now)
-	consider(true, handoverAt)
-	consider(d.owesComparison(), max(d.nextComparison(), now+c.ElectionTimeout()))
-	for _, p := range d.followers {
-		isPreferred := d.sleep.HasAgreed(p.ID()) && c.Configuration().IsVoter(p.ID()) && d.isPreferredToSelf(p.ID())
-		consider(isPreferred && isOverdue, now+c.ElectionTimeout()) // a late pulse has made it seem silent
-		consider(d.settings.RemoveDeadAfter > 0 && d.sleep.IsLeftOut(p.ID()), d.deadAt(p))
-	}
-}
-
 // isUnused reports whether this replica only waits to be added or founded. It needs no timer either, and thousands
 // may wait for their turn.
 func (d *Driver) isUnused() bool {
 	c := d.core
-	return c.Term() == 0 && d.isHosted && c.IsNew() && !c.IsRemoved() && !d.holdsCalls && !d.hasOwnWork() && len(d.reads.batches) == 0
-}
-
-// hasOwnWork reports whether something is under way that the peers need not know of.
-func (d *Driver) hasOwnWork() bool {
-	c := d.core
-	return c.IsWriting() || d.applying || d.compaction.writing || c.Incoming() != nil || d.reconfiguration.handover != nil ||
-		c.HoldsVotes() || len(d.resolutions)+len(d.rollCalls) > 0
+	if c.Term() > 0 || !d.isHosted || !c.IsNew() || c.IsRemoved() || d.holdsCalls {
+		return false
+	}
+	n := d.need()
+	return !n.hasWork && !n.needsFollowers
 }
 
 // noLinks is what a node without a host knows.

@@ -84,7 +84,7 @@ func TestLS6TimeOfDayIsNotUsed(t *testing.T) {
 			case *ast.SelectorExpr:
 				assert.NotContains(t, wallClockMethods, n.Sel.Name, "%s: the time of day", s.at(n))
 			case *ast.CallExpr:
-				if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "Round" {
+				if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "Round" && len(n.Args) == 1 {
 					zero, ok := n.Args[0].(*ast.BasicLit)
 					assert.False(t, ok && zero.Value == "0", "%s: the time of day", s.at(n))
 				}

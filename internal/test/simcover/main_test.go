@@ -35,13 +35,16 @@ func TestEveryFileBelowTheBoundIsListed(t *testing.T) {
 
 func TestBlockCountsOnceIfAnyTestExecutesIt(t *testing.T) {
 	var out strings.Builder
-	again := root + "internal/core/raft.go:1.1,2.2 85 0\n" + root + "internal/core/log.go:3.1,4.2 15 1\n"
+	again := root + "internal/core/raft.go:1.1,2.2 85 0\n" + root + "internal/core/raft.go:3.1,4.2 15 1\n"
 	require.NoError(t, check(&out, enough+again+again))
 	require.Regexp(t, `internal/core/raft.go +100.0 %, 100 of 100 statements`, out.String())
 }
 
 func TestEveryPatternMustMatch(t *testing.T) {
-	for i, name := range []string{"internal/core/", "internal/procedure/", "internal/replica/", "internal/host/", "internal/host/pulse/"} {
+	for i, name := range []string{
+		"internal/core/", "internal/core/raftlog/", "internal/driver/", "internal/driver/sleep/",
+		"internal/procedure/", "internal/replica/", "internal/host/", "internal/host/pulse/",
+	} {
 		err := check(io.Discard, strings.ReplaceAll(enough, name, "internal/renamed/"))
 		require.ErrorContains(t, err, "matches no file")
 		require.ErrorContains(t, err, patterns[i])

@@ -1,0 +1,87 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// withReason puts a reason in place of the last one of the table, for one test. So that test cannot be parallel.
+func withReason(t *testing.T, r handoverReason) {
+	last := &handoverReasons[len(handoverReasons)-1]
+	before := *last
+	t.Cleanup(func() { *last = before })
+	*last = r
+}
+
+// reasonOf returns a fact that holds only for one node.
+func reasonOf(id proto.NodeID) func(*Driver, time.Duration) string {
+	return func(d *Driver, _ time.Duration) string { return factIf(d.core.ID() == id, "it is tired") }
+}
+
+func only(id proto.NodeID) func(*Driver, time.Duration, *follower) bool {
+	return func(_ *Driver, _ time.Duration, p *follower) bool { return p.ID() == id }
+}
+
+func (r *rig) timesLogged(id proto.NodeID, action string) (count int) {
+	for _, line := range r.node(id).logLines {
+		count += int(proto.BoolToUint(line.Action == action))
+	}
+	return count
+}
+
+func TestReasonWaitsForItsFirstAttemptAndChoosesAnAcceptedVoter(t *testing.T) {
+	withReason(t, handoverReason{name: "test", fact: reasonOf("a"), accepts: only("c"), first: 3})
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.pass(2 * electionTimeout)
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	r.pass(2 * electionTimeout)
+	require.Equal(t, proto.Leader, r.core("c").Role())
+	require.Equal(t, 1, r.timesLogged("a", "give up leadership"))
+}
+
+func TestReasonPausesAfterAFailedAttempt(t *testing.T) {
+	withReason(t, handoverReason{name: "test", fact: reasonOf("a"), accepts: only("c"), first: 3, pause: 5, isRoutine: true})
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.stall("c") // it never gets the next entry
+	r.propose("a", "x")
+	for attempts := 1; attempts <= 3; attempts++ {
+		r.pass(5 * electionTimeout)
+		require.Equal(t, attempts, r.timesLogged("a", "hand over leadership"))
+	}
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	require.Zero(t, r.timesLogged("a", "give up leadership"))
+}
+
+func TestPauseEndsWithTheTermUnlessItOutlastsIt(t *testing.T) {
+	for outlasts, leader := range map[bool]proto.NodeID{false: "c", true: "a"} {
+		withReason(t, handoverReason{name: "test", fact: reasonOf("a"), accepts: only("c"), first: 1, pause: 100, outlastsTerm: outlasts})
+		r := newCluster(t, "a b c")
+		r.elect("a")
+		r.pass(2 * electionTimeout)
+		r.do("c", TransferRequested{To: "a", Done: func(proto.Index, error) {}})
+		r.pass(2 * electionTimeout)
+		require.Equal(t, leader, r.core("b").Leader())
+	}
+}
+
+func TestReasonWithoutSuccessorStepsDown(t *testing.T) {
+	withReason(t, handoverReason{name: "test", fact: reasonOf("a"), first: 1, abstains: true})
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	r.passUntil(2*electionTimeout, "a steps down", func() bool { return r.core("a").Role() != proto.Leader })
+	require.Greater(t, r.core("a").ElectionDeadline(), r.now+4*electionTimeout)
+}
+
+func TestReasonsHaveTheirOwnNames(t *testing.T) {
+	names := map[string]bool{}
+	for _, r := range handoverReasons {
+		names[r.name] = true
+	}
+	require.Len(t, names, len(handoverReasons))
+}
