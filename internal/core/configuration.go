@@ -17,7 +17,12 @@ func (c *Core) Counts(configuration proto.Configuration) bool {
 
 // IsVoterOf reports whether this node, with its disk, is a voter of a configuration.
 func (c *Core) IsVoterOf(configuration proto.Configuration) bool {
-	return c.Counts(configuration) && configuration.IsVoter(c.settings.ID)
+	return c.Counts(configuration) && configuration.Votes(c.settings.ID)
+}
+
+// mayLeadIn reports whether a configuration lets this node, with its disk, lead.
+func (c *Core) mayLeadIn(configuration proto.Configuration) bool {
+	return c.Counts(configuration) && configuration.MayLead(c.settings.ID)
 }
 
 // SoleVoter reports whether this node alone is a majority.

@@ -96,7 +96,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && MayBeCalledSoon(c.conditions.Unheard, first.IsVoter):
+	case c.learned.Consent.Attempt == 0 && MayBeCalledSoon(c.conditions.Unheard, first.Votes):
 		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
 	isFirst = first.Members[0].ID == id

@@ -97,7 +97,7 @@ func (c *Core) IsAboutToLead(now time.Duration) bool {
 // committed. In the second case its log may be the longest, so that no other node can win (§4.2.2).
 // It then does not count its own vote, and leads only until the change ends.
 func (c *Core) MayLead() bool {
-	return c.IsVoterOf(c.configuration) || c.IsVoterOf(c.ConfigurationAt(c.commitIndex))
+	return c.mayLeadIn(c.configuration) || c.mayLeadIn(c.ConfigurationAt(c.commitIndex))
 }
 
 // startElection campaigns in the next term. The requests are sent once the new term, the node's own
@@ -120,7 +120,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 		request.Members = &members
 	}
 	for _, m := range c.configuration.Members {
-		if m.ID == c.settings.ID || !c.configuration.IsVoter(m.ID) {
+		if m.ID == c.settings.ID || !c.configuration.Votes(m.ID) {
 			continue
 		}
 		r := request
@@ -332,7 +332,7 @@ func (c *Core) countVotes(now time.Duration) {
 	}
 	granted := 0
 	for _, m := range c.configuration.Members {
-		granted += int(proto.BoolToUint(c.configuration.IsVoter(m.ID) && c.hasVoteOf(m.ID)))
+		granted += int(proto.BoolToUint(c.configuration.Votes(m.ID) && c.hasVoteOf(m.ID)))
 	}
 	c.Info("become leader", "", "%d of %d voters granted their vote", granted, c.configuration.Voters())
 	c.becomeLeader(now)

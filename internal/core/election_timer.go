@@ -100,7 +100,7 @@ func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
 // leader's last heartbeat. If this node is reluctant by the time of [Core.campaign], it waits for the voter's next
 // attempt. The quiet period bounds the delay.
 func (c *Core) letAskAgain(now time.Duration, r *proto.VoteRequest) {
-	if c.role == proto.Follower && c.configuration.IsVoter(r.From) && !c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
+	if c.role == proto.Follower && c.configuration.MayLead(r.From) && !c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.timer.askedAgainBy = now + 2*c.settings.ElectionTimeout
 	}
 }

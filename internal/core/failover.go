@@ -53,7 +53,7 @@ func (c *Core) handleLeaderEnded(now time.Duration, e LeaderEnded) {
 	f.isGone, f.turn = true, now
 	f.turn += time.Duration(c.conditions.Reluctance*c.configuration.Voters()) * c.settings.ElectionTimeout / TurnsPerTimeout
 	for _, id := range c.conditions.Ahead {
-		if id != c.leader && c.configuration.IsVoter(id) {
+		if id != c.leader && c.configuration.MayLead(id) {
 			f.turn += c.settings.ElectionTimeout / TurnsPerTimeout
 		}
 	}
@@ -103,7 +103,7 @@ func (c *Core) advanceFailover(now time.Duration) {
 		return
 	}
 	f.turn = 0
-	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.IsVoterOf(c.configuration) || c.obstacle() != "" {
+	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.mayLeadIn(c.configuration) || c.obstacle() != "" {
 		return
 	}
 	if !c.getsTurn() {

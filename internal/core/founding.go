@@ -186,7 +186,7 @@ func (c *Core) namedByVoters() proto.Configuration {
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
 	for id, from := range next.Origins {
-		if from.Disk == 0 && from.Added > 0 && !next.IsVoter(id) {
+		if from.Disk == 0 && from.Added > 0 && !next.Votes(id) {
 			next.Origins[id] = proto.Origin{Added: from.Added, Disk: proto.AwaitedDisk}
 		}
 		disk := c.ballots[id].disk

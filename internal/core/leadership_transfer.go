@@ -30,7 +30,7 @@ type HandoverCancelled struct{ Because string }
 // MaySucceed is [Core.MayLead] for another member. A change may depend on a voter that leaves, because
 // that can send what this leader withholds or cannot read.
 func (c *Core) MaySucceed(id proto.NodeID) bool {
-	return c.configuration.IsVoter(id) || c.ConfigurationAt(c.commitIndex).IsVoter(id)
+	return c.configuration.MayLead(id) || c.ConfigurationAt(c.commitIndex).MayLead(id)
 }
 
 // CheckSuccessor returns an error if leadership cannot be handed over to a member. The best successor may be
@@ -44,7 +44,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 		return nil
 	case !known:
 		return fmt.Errorf("%w: %q", proto.ErrUnknownMember, to)
-	case m.Role != proto.Voter:
+	case !proto.Votes(m.Role) || !c.configuration.MayLead(to):
 		return fmt.Errorf("%w: %s is a %s", proto.ErrTransferFailed, to, m.Role)
 	case to != c.settings.ID && c.Peer(to).otherDisk:
 		return fmt.Errorf("%w: %s came back with another disk, and does not count", proto.ErrTransferFailed, to)

@@ -74,7 +74,7 @@ func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
 	})
 	after := afterJoint(next)
 	isNew := func(id proto.NodeID) bool {
-		return !c.configuration.IsVoter(id) && !c.configuration.Slot(id).HoldsVote()
+		return !c.configuration.Votes(id) && !c.configuration.Slot(id).HoldsVote()
 	}
 	longDead := c.SilentVoters(now, 10*timeout, after)
 	stops := !HasMajorityWithout(next, dead, 0)
@@ -220,7 +220,7 @@ func (c *Core) configurationCommitted(now time.Duration) {
 	case c.configuration.IsJoint() && c.HasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
 	case c.configuration.IsJoint():
 		c.appendConfiguration(now, afterJoint(c.configuration))
-	case !c.IsVoterOf(c.configuration) && c.departure == 0:
+	case !c.mayLeadIn(c.configuration) && c.departure == 0:
 		c.departure = now + c.settings.HeartbeatInterval // until then it tells all members
 	}
 }

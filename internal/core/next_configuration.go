@@ -65,11 +65,11 @@ func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated ma
 // keeps any claim to a vote unless it is demoted, and a call that fails does not remove it.
 func intentAfterAddition(s proto.Slot, role proto.MemberRole, stated proto.Intent) proto.Intent {
 	switch {
-	case !s.IsVacant || role == proto.Voter:
+	case !s.IsVacant || proto.Votes(role):
 		return stated
-	case stated.Role == proto.Voter && s.HoldsVote():
+	case proto.Votes(stated.Role) && s.HoldsVote():
 		return proto.Intent{Role: proto.Voter, Stage: proto.StageReturning}
-	case stated.Role == 0 && (s.Role == proto.Voter || s.Intent.Role == proto.Learner):
+	case stated.Role == 0 && (proto.Votes(s.Role) || s.Intent.Role == proto.Learner):
 		return proto.Intent{Role: proto.Learner}
 	default:
 		return stated.WithoutRemoval()
@@ -80,14 +80,14 @@ func intentAfterAddition(s proto.Slot, role proto.MemberRole, stated proto.Inten
 // keeps that intent if the change sets another field. Otherwise the change can only mean that it stays a learner.
 func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.NodeID]proto.Intent) error {
 	switch m := change.Member; {
-	case change.Kind != proto.ChangeUpdate || s.Role == proto.Voter && m.Role == proto.Voter:
-	case m.Role == proto.Voter && s.Disk == proto.AwaitedDisk:
+	case change.Kind != proto.ChangeUpdate || proto.Votes(s.Role) && proto.Votes(m.Role):
+	case proto.Votes(m.Role) && s.Disk == proto.AwaitedDisk:
 		return fmt.Errorf("%w: %s has not answered since it was added, so its disk is not known: start it with Join", proto.ErrCannotFollow, m.ID)
-	case m.Role == proto.Voter && s.Intent.Stage == proto.StageMayRepair && !change.Force:
+	case proto.Votes(m.Role) && s.Intent.Stage == proto.StageMayRepair && !change.Force:
 		return fmt.Errorf("%w: %s is about to repair its storage", proto.ErrChangeInProgress, m.ID)
-	case m.Role == proto.Voter:
+	case proto.Votes(m.Role):
 		intents[m.ID] = proto.Intent{}
-	case s.Role == proto.Voter, s.Intent.Role == proto.Voter && proto.EqualMembers(m, s.Member):
+	case proto.Votes(s.Role), proto.Votes(s.Intent.Role) && proto.EqualMembers(m, s.Member):
 		intents[m.ID] = s.Intent.WithRole(proto.Learner, proto.FallbackRetry)
 	}
 	return nil
@@ -154,7 +154,7 @@ func applyChange(change proto.MemberChange, members map[proto.NodeID]proto.Membe
 func nextConfiguration(c proto.Configuration, after map[proto.NodeID]proto.Member) proto.Configuration {
 	differ := 0
 	for _, id := range c.Incoming {
-		if after[id].Role != proto.Voter {
+		if !proto.Votes(after[id].Role) {
 			differ++
 		}
 	}
@@ -162,7 +162,7 @@ func nextConfiguration(c proto.Configuration, after map[proto.NodeID]proto.Membe
 	for _, id := range proto.SortedKeys(after) {
 		m := after[id]
 		next.Members = append(next.Members, m)
-		if m.Role == proto.Voter {
+		if proto.Votes(m.Role) {
 			next.Incoming = append(next.Incoming, id)
 			differ += int(proto.BoolToUint(!slices.Contains(c.Incoming, id)))
 		}

@@ -58,7 +58,7 @@ func (c *Core) askedRound() uint64 {
 // asked, or nil if it has asked all.
 func (c *Core) fastestUnaskedVoter(now time.Duration) (quickest *Progress) {
 	for _, p := range c.peers {
-		if p.asked < c.round && c.configuration.IsVoter(p.id) && (quickest == nil || p.latency(now) < quickest.latency(now)) {
+		if p.asked < c.round && c.configuration.Votes(p.id) && (quickest == nil || p.latency(now) < quickest.latency(now)) {
 			quickest = p
 		}
 	}

@@ -61,7 +61,7 @@ func (c *Core) addBallots(s *proto.Status) {
 	for _, m := range c.configuration.Members {
 		b, answered := c.ballots[m.ID]
 		switch {
-		case !c.configuration.IsVoter(m.ID):
+		case !c.configuration.Votes(m.ID):
 		case m.ID == c.settings.ID:
 			if c.role == proto.Candidate && c.candidacy > c.durableChange {
 				s.Addf(proto.CauseNoLeader, "its own vote is not on disk yet")

@@ -166,7 +166,7 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 	p.since = now
 	p.tally.Begin(p.computedFor, now+min(10*c.ElectionTimeout(), d.settings.CompareInterval/2)) // over before the next mark begins a new wait
 	for _, m := range c.Configuration().Members {
-		if m.ID != c.ID() {
+		if m.ID != c.ID() && c.Configuration().HasState(m.ID) {
 			d.sendSum(m.ID, own)
 		}
 	}

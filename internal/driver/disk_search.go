@@ -81,7 +81,7 @@ func (d *Driver) advanceSearch(now time.Duration, q *diskSearch) {
 // leader may have moved away from the member's address, and then states its own.
 func Addition(c proto.Configuration, m proto.Member, leader proto.NodeID, leaderAddress string) ChangeRequested {
 	e := ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(m, proto.Member{Role: proto.Learner})}}}
-	if m.Role == proto.Voter {
+	if proto.Votes(m.Role) {
 		e.Intents = map[proto.NodeID]proto.Intent{m.ID: {Role: proto.Voter}}
 	}
 	if own, _ := c.Member(leader); own.Address == m.Address {

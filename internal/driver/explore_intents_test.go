@@ -118,8 +118,8 @@ func (s *intentScenario) check() {
 		require.NoError(s.t, err)
 		follows := func(decision proto.Index) bool { return decision > 0 && entry.Index >= decision }
 		require.False(s.t, follows(s.removed) && c.Slot("c").ID != "", "%q: entry %d undoes a removal", s.history, entry.Index)
-		require.False(s.t, follows(s.demoted) && c.IsVoter("c"), "%q: entry %d undoes a demotion", s.history, entry.Index)
-		require.False(s.t, follows(s.repairAllowed) && c.IsVoter("c"), "%q: entry %d counts a disk that may be repaired", s.history, entry.Index)
+		require.False(s.t, follows(s.demoted) && c.Votes("c"), "%q: entry %d undoes a demotion", s.history, entry.Index)
+		require.False(s.t, follows(s.repairAllowed) && c.Votes("c"), "%q: entry %d counts a disk that may be repaired", s.history, entry.Index)
 	}
 }
 

@@ -235,7 +235,7 @@ func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberCha
 func grantedPreVotes(c *core.Core) []core.Event {
 	var events []core.Event
 	for _, m := range c.Configuration().Members {
-		if m.ID != c.ID() && c.Configuration().IsVoter(m.ID) {
+		if m.ID != c.ID() && c.Configuration().Votes(m.ID) {
 			response := &proto.VoteResponse{Term: c.Term(), VoteGranted: true, PreVote: true}
 			events = append(events, voteAnswered(m.ID, c.Term()+1, true, response, nil))
 		}

@@ -198,5 +198,5 @@ func (d *Driver) addHandoverNeed(n *need) {
 }
 
 func (d *Driver) sleepsAsPreferred(p *follower) bool {
-	return d.sleep.HasAgreed(p.ID()) && d.core.Configuration().IsVoter(p.ID()) && d.isPreferredToSelf(p.ID())
+	return d.sleep.HasAgreed(p.ID()) && d.core.Configuration().MayLead(p.ID()) && d.isPreferredToSelf(p.ID())
 }

@@ -88,13 +88,13 @@ func (d *Driver) finishIntentWaits(now time.Duration) {
 
 func (d *Driver) intentOutcome(now time.Duration, w intentWait) (isOver bool, err error) {
 	switch s := d.core.Configuration().Slot(w.ID); {
-	case s.IsMember() && (s.Role == proto.Voter || w.Role == proto.Learner):
+	case s.IsMember() && (proto.Votes(s.Role) || w.Role == proto.Learner):
 		return true, nil
 	case w.Withdrawal != nil && w.failure == nil && !w.withdraws(s):
 		return true, &proto.OutcomeUnknownError{Cause: w.Withdrawal}
 	case s.ID == "":
 		return true, cmp.Or(w.failure, RemovedError(w.ID))
-	case w.Role == proto.Voter && s.Intended().Role != proto.Voter:
+	case proto.Votes(w.Role) && !proto.Votes(s.Intended().Role):
 		return true, cmp.Or(w.failure, DemotedError(w.ID))
 	case s.IsVacant && now >= max(w.since, d.searchOf(w.ID).since)+10*d.core.ElectionTimeout():
 		return true, silentNewcomer(w.ID, 10*d.core.ElectionTimeout(), d.searchOf(w.ID).lastError)

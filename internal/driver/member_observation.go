@@ -103,13 +103,13 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 // a diverged voter cannot replace it, because that voter may stop at any moment.
 func (d *Driver) isDispensable(now time.Duration, o observation) bool {
 	c := d.core
-	works := c.Configuration().IsVoter(o.ID) && now < d.follower(o.ID).Contact()+c.ElectionTimeout()
+	works := c.Configuration().Votes(o.ID) && now < d.follower(o.ID).Contact()+c.ElectionTimeout()
 	last := max(o.last, c.Configuration().Index) // a crash must not bring back voters that need the member
 	votes, staying := 0, 0
 	for _, m := range c.Configuration().Members {
-		votes += int(proto.BoolToUint(m.Role == proto.Voter || c.Configuration().IsVoter(o.ID) && c.Configuration().Slot(m.ID).HoldsVote()))
+		votes += int(proto.BoolToUint(proto.Votes(m.Role) || c.Configuration().Votes(o.ID) && c.Configuration().Slot(m.ID).HoldsVote()))
 		switch p := d.follower(m.ID); {
-		case m.Role != proto.Voter || m.ID == o.ID, works && p != nil && d.knownPenalty(p) == fitness.Diverged:
+		case !proto.Votes(m.Role) || !c.Configuration().StoresEntries(m.ID) || m.ID == o.ID, works && p != nil && d.knownPenalty(p) == fitness.Diverged:
 		case p == nil && c.Log().Durable() >= last, p != nil && p.Answered() > o.round && p.Match() >= last:
 			staying++
 		}

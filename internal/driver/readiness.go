@@ -68,7 +68,7 @@ func (d *Driver) wasElectedBehind() bool {
 // awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
 // its present disk a voter. Where the log states no intent, the node's own settings decide.
 func (d *Driver) awaitsPromotion() bool {
-	c, asks := d.core, d.settings.AsksToVote || d.settings.ReturnsAs == proto.Voter
+	c, asks := d.core, d.settings.AsksToVote || proto.Votes(d.settings.ReturnsAs)
 	committed, own := c.ConfigurationAt(c.Commit()), c.Configuration().Origins[c.ID()]
 	isUnnamed := own.Disk == 0 && own.Added > 0 && c.Configuration().Index >= d.reconfiguration.announced // by a leader of version 0.1.0
 	switch s := committed.Slot(c.ID()); {
@@ -76,11 +76,11 @@ func (d *Driver) awaitsPromotion() bool {
 		return asks
 	case !s.IsMember(), s.Added != own.Added: // its addition is not committed yet
 		latest := c.Configuration().Slot(c.ID())
-		return asks || latest.Intent.Role == proto.Voter || own.Added > 0 && latest.Role == proto.Voter
-	case committed.IsVoter(s.ID):
+		return asks || proto.Votes(latest.Intent.Role) || own.Added > 0 && proto.Votes(latest.Role)
+	case committed.Votes(s.ID):
 		return false
 	case s.Intent.Role != 0:
-		return s.Intent.Role == proto.Voter
+		return proto.Votes(s.Intent.Role)
 	default:
 		return asks && s.Added > 0 // a founder that does not vote was demoted
 	}

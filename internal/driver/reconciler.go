@@ -109,7 +109,7 @@ func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) erro
 		return nil
 	}
 	e := UpdateChange(s.Intended(), proto.Intent{})
-	if s.Intent.Role != proto.Voter {
+	if !proto.Votes(s.Intent.Role) {
 		return d.tryChange(now, UpdateChange(s.Member, proto.Intent{Role: s.Intent.Role}), nil)
 	}
 	if d.settings.RemoveDeadAfter > 0 {
@@ -155,7 +155,7 @@ func (d *Driver) tryChange(now time.Duration, e ChangeRequested, disks map[proto
 func ConsentToRepair(s proto.Slot) ChangeRequested {
 	next := proto.Intent{Role: s.Intent.Role, Stage: proto.StageMayRepair, Added: s.Intent.Added, LacksVote: !s.HoldsVote()}
 	change := proto.MemberChange{Kind: proto.ChangeIntent, Member: s.Member}
-	if s.IsMember() && s.Role == proto.Voter {
+	if s.IsMember() && proto.Votes(s.Role) {
 		next.Role, change.Kind, change.Member.Role = proto.Voter, proto.ChangeUpdate, proto.Learner
 	}
 	return ChangeRequested{Changes: []proto.MemberChange{change}, Intents: map[proto.NodeID]proto.Intent{s.ID: next}}

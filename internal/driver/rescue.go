@@ -131,7 +131,8 @@ func (d *Driver) hasSoundVoter(now time.Duration) bool {
 	c := d.core
 	return slices.ContainsFunc(d.followers, func(p *follower) bool {
 		isInContact := !p.HasOtherDisk() && now < p.Contact()+c.ElectionTimeout()+p.slack
-		return c.Configuration().IsVoter(p.ID()) && isInContact && !p.IsReading() && !d.lacksCompacted(p) && d.knownPenalty(p) == fitness.None
+		hasCopy := c.Configuration().Votes(p.ID()) && c.Configuration().HasState(p.ID())
+		return hasCopy && isInContact && !p.IsReading() && !d.lacksCompacted(p) && d.knownPenalty(p) == fitness.None
 	})
 }
 

@@ -48,7 +48,7 @@ func (d *Driver) sharesShortage(now time.Duration) bool {
 // majorityHasRoom reports whether full voters leave a majority in contact, with or without this leader.
 func (d *Driver) majorityHasRoom(now time.Duration, withLeader bool) bool {
 	c := d.core
-	if withLeader && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.isFull && c.Configuration().IsVoter(p.ID()) }) {
+	if withLeader && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.isFull && c.Configuration().Votes(p.ID()) }) {
 		return true
 	}
 	return d.isMajority(now, withLeader, func(p *follower) bool { return !p.isFull })

@@ -48,7 +48,7 @@ func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
 	switch {
 	case !slot.HoldsVote() || d.isHostDown(id):
 		return false
-	case p == nil || slot.IsVacant || slot.Role != proto.Voter || p.HasOtherDisk():
+	case p == nil || slot.IsVacant || !proto.Votes(slot.Role) || p.HasOtherDisk():
 		return true
 	default:
 		isFirstLeader := c.Log().LastTermStart() <= core.FoundingIndex+1
@@ -63,7 +63,7 @@ func (d *Driver) isHostDown(id proto.NodeID) bool {
 		return link.IsAbsent
 	}
 	p := d.follower(id)
-	return p != nil && p.LastError() != "" && !p.HasOtherDisk() && c.Configuration().IsVoter(id) // one that returns refuses calls too
+	return p != nil && p.LastError() != "" && !p.HasOtherDisk() && c.Configuration().Votes(id) // one that returns refuses calls too
 }
 
 // mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows
@@ -71,7 +71,7 @@ func (d *Driver) isHostDown(id proto.NodeID) bool {
 func (d *Driver) mayVoteWithoutLog(p *follower) bool {
 	c := d.core
 	slot := c.Configuration().Slot(p.ID())
-	if !slot.IsMember() || slot.Role != proto.Voter {
+	if !slot.IsMember() || !proto.Votes(slot.Role) {
 		return false
 	}
 	needsSnapshot := p.Transfer() != nil || p.AwaitsTransfer()

@@ -235,7 +235,7 @@ func (j *judge) checkReplica(m *machine) {
 	if d.Commit() > core.FoundingIndex {
 		j.checkCommitted(m, d)
 	}
-	if c := d.Configuration(); m.lives > 1 && !j.hasForgotten && d.Counts(c) && c.IsVoter(m.id) && c.Origins[m.id].Added > 0 {
+	if c := d.Configuration(); m.lives > 1 && !j.hasForgotten && d.Counts(c) && c.Votes(m.id) && c.Origins[m.id].Added > 0 {
 		j.reached |= laterReplicaIsVoter
 	}
 }

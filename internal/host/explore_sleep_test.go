@@ -147,7 +147,7 @@ func (j *judge) checkSleepAtRest() {
 		d, runs := m.driver()
 		switch {
 		case !runs:
-		case leader == nil && m.hasQuorum() && d.Counts(d.Configuration()) && d.Configuration().IsVoter(m.id):
+		case leader == nil && m.hasQuorum() && d.Counts(d.Configuration()) && d.Configuration().Votes(m.id):
 			j.failf("%s talks to a majority, and nobody leads", m.id)
 		case d.Role() == proto.Leader && (m != leader || !m.hasQuorum()):
 			j.failf("%s leads without a majority", m.id)

@@ -61,7 +61,7 @@ func (p *addMember) plan(m *StepContext) Action {
 			Changes:      []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
 			MayAwaitDisk: p.member.Role == proto.Learner,
 		}
-		if p.member.Role == proto.Voter {
+		if proto.Votes(p.member.Role) {
 			e.Intents = map[proto.NodeID]proto.Intent{id: {Role: proto.Voter, Fallback: proto.FallbackRemove}}
 		}
 		return m.change(e)
@@ -74,7 +74,7 @@ func (p *addMember) plan(m *StepContext) Action {
 		return observe(id, driver.DiskKnown)
 	}
 	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
-	if p.ownsIntent = s.Intent.Role != proto.Voter; p.ownsIntent {
+	if p.ownsIntent = !proto.Votes(s.Intent.Role); p.ownsIntent {
 		next = s.Intent.WithRole(proto.Voter, proto.FallbackStay)
 	} else if proto.EqualMembers(updated, s.Member) {
 		return p.await()
@@ -90,14 +90,14 @@ func (p *addMember) proposeUpdate(m *StepContext, member proto.Member, next prot
 
 func (p *addMember) afterChange(m *StepContext) Action {
 	err := m.Result.Err
-	p.ownsIntent = p.member.Role == proto.Voter && (p.ownsIntent || p.state == addProposing)
+	p.ownsIntent = proto.Votes(p.member.Role) && (p.ownsIntent || p.state == addProposing)
 	switch {
 	case m.Result.IsAbandoned && p.ownsIntent:
 		return p.withdraw(m)
 	case isMismatch(err), errors.Is(err, proto.ErrMemberExists) && m.Configuration.Slot(p.member.ID).IsMember():
 		p.ownsIntent = false
 		return p.plan(m)
-	case p.member.Role == proto.Voter && errors.Is(err, proto.ErrOutcomeUnknown):
+	case proto.Votes(p.member.Role) && errors.Is(err, proto.ErrOutcomeUnknown):
 		return fail(afterChange(err))
 	case err != nil || p.member.Role == proto.Learner:
 		return fail(err)

@@ -109,8 +109,8 @@ func (p *ensureMember) next(m *StepContext) Action {
 		return p.await(m)
 	case ensureCheckingDisk:
 		s := m.Committed.Slot(id)
-		isVoter := m.IsSettled && s.IsMember() && s.Role == proto.Voter // it may lead by now
-		if !isVoter && (p.member.Role == proto.Voter || p.member.Role == 0 && !p.hasChanged) {
+		isVoter := m.IsSettled && s.IsMember() && proto.Votes(s.Role) // it may lead by now
+		if !isVoter && (proto.Votes(p.member.Role) || p.member.Role == 0 && !p.hasChanged) {
 			return p.await(m)
 		}
 	}
@@ -153,7 +153,7 @@ func (p *ensureMember) slot(m *StepContext) (proto.Slot, error) {
 	case err != nil:
 	case s.ID == "" && (isLater || p.original.ID != ""):
 		err = driver.RemovedError(id)
-	case isLater && p.member.Role == proto.Voter && s.Intent.Role == proto.Learner:
+	case isLater && proto.Votes(p.member.Role) && s.Intent.Role == proto.Learner:
 		err = driver.DemotedError(id)
 	case p.known == nil && p.consent != nil && s.Generation != p.consent.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)
@@ -226,7 +226,7 @@ func (p *ensureMember) update(m *StepContext) Action {
 		return fail(err)
 	}
 	updated, next := proto.MergeMember(s.Member, p.member), s.Intent
-	if updated.Role == proto.Voter {
+	if proto.Votes(updated.Role) {
 		updated.Role = s.Role // a learner has to catch up first
 	}
 	if role := p.member.Role; role != 0 && (role != s.Intended().Role || s.Intent.Fallback != proto.FallbackRetry) {
@@ -280,7 +280,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 		return fail(err)
 	}
 	vacancy, next := proto.MergeMember(s.Intended(), p.member), proto.Intent{Disk: p.newDisk, Added: s.Added, LacksVote: !s.HoldsVote()}
-	if vacancy.Role == proto.Learner && (s.Intended().Role == proto.Voter || s.Intent.Role == proto.Learner) {
+	if vacancy.Role == proto.Learner && (proto.Votes(s.Intended().Role) || s.Intent.Role == proto.Learner) {
 		next.Role = proto.Learner
 	}
 	p.state = ensureVacating

@@ -146,7 +146,7 @@ func (p *foundCluster) check(m *StepContext) error {
 		if _, isListed := first.Origins[member.ID]; isListed {
 			return fmt.Errorf("%w: %q is listed twice", proto.ErrInvalidChange, member.ID)
 		}
-		if first.Origins[member.ID] = (proto.Origin{Disk: proto.AnyFounder}); member.Role == proto.Voter {
+		if first.Origins[member.ID] = (proto.Origin{Disk: proto.AnyFounder}); proto.Votes(member.Role) {
 			first.Incoming = append(first.Incoming, member.ID)
 		}
 		additions = append(additions, proto.MemberChange{Kind: proto.ChangeAdd, Member: member})

@@ -157,7 +157,7 @@ func (a *foundAttempt) afterCommit(answer proto.Founder, err error) (foundProgre
 	hasJoined := err == nil && answer.Cluster.Fingerprint == a.fingerprint
 	switch {
 	case hasJoined:
-		a.isFounded, a.hasVoter = true, a.hasVoter || asked.Role == proto.Voter
+		a.isFounded, a.hasVoter = true, a.hasVoter || proto.Votes(asked.Role)
 	case err != nil && (!a.isFounded || asked.ID == a.self):
 		return a.restart(err)
 	case !a.isFounded:

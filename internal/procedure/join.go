@@ -88,7 +88,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
 	p.noteBeginning(m)
 	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
-	isJoined := m.Counts && (own.Role == proto.Voter || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
+	isJoined := m.Counts && (proto.Votes(own.Role) || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent:

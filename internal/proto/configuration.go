@@ -42,11 +42,6 @@ type Configuration struct {
 // IsJoint reports whether decisions need majorities of two configurations (§4.3).
 func (c Configuration) IsJoint() bool { return len(c.Outgoing) > 0 }
 
-// IsVoter reports whether id is a voter, in a joint phase of either half.
-func (c Configuration) IsVoter(id NodeID) bool {
-	return slices.Contains(c.Incoming, id) || slices.Contains(c.Outgoing, id)
-}
-
 // Voters returns the number of voters, in a joint phase of both halves together.
 func (c Configuration) Voters() int {
 	n := len(c.Incoming)
@@ -265,7 +260,7 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 		m, from := c.decodeMember(&r)
 		c.Members = append(c.Members, m)
 		c.Origins[m.ID] = from
-		if m.Role == Voter {
+		if Votes(m.Role) {
 			c.Incoming = append(c.Incoming, m.ID)
 		}
 	}

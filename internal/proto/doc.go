@@ -8,7 +8,7 @@
 //   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go, restore.go.
 //   - Messages: messages.go, checked by peer_request.go, and encoded by codec.go, checksum.go and marshalers.go.
 //   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go and divergence.go.
-//   - Members: member.go, configuration.go, intent.go, slot.go.
+//   - Members: member.go, duties.go, configuration.go, intent.go, slot.go.
 //   - Records on disk: storage.go, hard_state.go, learned.go, directory_copy.go, snapshot.go, backup.go,
 //     repair_ticket.go, cluster_record.go. The room for them: disk_room.go.
 //   - What callers pass and get: read_options.go, result.go, status.go, role.go, readiness.go.

@@ -62,7 +62,7 @@ func (i Intent) WithoutRemoval() Intent {
 }
 
 // IsPending reports whether a leader has something to do for a member with this intent.
-func (i Intent) IsPending() bool { return i.Role == Voter || i.Stage == StageMayRepair }
+func (i Intent) IsPending() bool { return Votes(i.Role) || i.Stage == StageMayRepair }
 
 // encode appends [role, stage, fallback, generation, disk, added], followed by LacksVote if that is set.
 func (i Intent) encode(dst []byte) []byte {

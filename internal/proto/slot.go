@@ -40,5 +40,5 @@ func (s Slot) Intended() Member {
 
 // HoldsVote reports whether the member is a voter, or is a learner only because its disk is being replaced.
 func (s Slot) HoldsVote() bool {
-	return !s.Intent.LacksVote && (s.Role == Voter || s.Intent.Role == Voter && s.Intent.Stage != stageNone)
+	return !s.Intent.LacksVote && (Votes(s.Role) || Votes(s.Intent.Role) && s.Intent.Stage != stageNone)
 }

@@ -24,7 +24,7 @@ func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksu
 	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true
 	voters, votes, sound, unnamed := c.Voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
 	for _, m := range c.Members {
-		switch s, weight := sums[m.ID], int(proto.BoolToUint(c.IsVoter(m.ID))); {
+		switch s, weight := sums[m.ID], int(proto.BoolToUint(c.Votes(m.ID))); {
 		case s.Index != own.Index:
 			isComplete = false
 		case s.Version != own.Version:

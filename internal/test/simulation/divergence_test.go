@@ -229,11 +229,11 @@ func (n *node) checkComparison(before proto.Comparison) {
 	}
 	isWrong := func(id proto.NodeID) bool { return slices.Contains(wrong, id) }
 	isWrongMajority := func(one proto.Configuration) bool {
-		agreeing := slices.DeleteFunc(slices.Clone(r.Compared), func(id proto.NodeID) bool { return !isWrong(id) || !one.IsVoter(id) })
+		agreeing := slices.DeleteFunc(slices.Clone(r.Compared), func(id proto.NodeID) bool { return !isWrong(id) || !one.Votes(id) })
 		return 2*len(agreeing) > one.Voters() && slices.ContainsFunc(agreeing, func(id proto.NodeID) bool { return !c.HasDiffered(id) })
 	}
 	hasWitness := slices.ContainsFunc(r.Compared, func(id proto.NodeID) bool {
-		return members.IsVoter(id) && !c.HasDiffered(id) && !slices.Contains(before.Differing, id) && (id != n.id || !c.IsDiverged())
+		return members.Votes(id) && !c.HasDiffered(id) && !slices.Contains(before.Differing, id) && (id != n.id || !c.IsDiverged())
 	})
 	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.Members)
 	for _, id := range r.Differing {
@@ -304,7 +304,7 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 		return nil
 	}
 	members := leader.driver.Configuration()
-	voters := slices.DeleteFunc(s.healthyMembers(), func(n *node) bool { return !members.IsVoter(n.id) || n.driver == nil })
+	voters := slices.DeleteFunc(s.healthyMembers(), func(n *node) bool { return !members.Votes(n.id) || n.driver == nil })
 	at := slices.IndexFunc(voters, func(n *node) bool { return n.machine.wrong })
 	if at < 0 || len(voters) < 3 || len(voters) != members.Voters() || len(voters)%2 == 0 || !slices.Contains(voters, leader) {
 		return nil

@@ -30,7 +30,7 @@ func (s *simulation) loseFounders(stop func() bool) {
 	}
 	members := leader.driver.Configuration()
 	isSurvivor := func(n *node) bool {
-		return !slices.Contains(founders, n) && members.IsVoter(n.id) && n.driver != nil
+		return !slices.Contains(founders, n) && members.Votes(n.id) && n.driver != nil
 	}
 	if !slices.ContainsFunc(s.nodes, isSurvivor) || slices.ContainsFunc(founders, func(n *node) bool { return n.moves > 0 }) {
 		return

@@ -17,7 +17,7 @@ func (r *hostRun) loseSoleFounder() {
 	g := r.groups[1+at]
 	founder := g.nodes[slices.IndexFunc(g.nodes, func(n *node) bool { return g.peers[n.id] != "" })]
 	isSurvivor := func(n *node) bool {
-		return n != founder && n.driver != nil && n.last > 0 && n.driver.Configuration().IsVoter(n.id) && n.driver.Configuration().IsVoter(founder.id)
+		return n != founder && n.driver != nil && n.last > 0 && n.driver.Configuration().Votes(n.id) && n.driver.Configuration().Votes(founder.id)
 	}
 	if leader := g.leader(); leader != nil && !slices.ContainsFunc(g.nodes, isSurvivor) {
 		operator{g, leader, r.random}.addReplica(func() {})

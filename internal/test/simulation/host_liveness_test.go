@@ -70,7 +70,7 @@ func (r *hostRun) checkComplete() error {
 }
 
 func (n *node) isJoiningInItsSleep() bool {
-	if !n.isAsleep() || !n.driver.Configuration().IsVoter(n.id) {
+	if !n.isAsleep() || !n.driver.Configuration().Votes(n.id) {
 		return false
 	}
 	status := n.replica.Status(n.clock.Now())

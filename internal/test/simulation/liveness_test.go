@@ -201,7 +201,7 @@ func (s *simulation) canElect(is func(*node) bool) bool {
 		}
 		c := n.driver
 		refuses := func(other *node) bool {
-			return other.driver != nil && is(other) && other.driver.MayLead() && other.driver.Configuration().IsVoter(n.id) &&
+			return other.driver != nil && is(other) && other.driver.MayLead() && other.driver.Configuration().Votes(n.id) &&
 				other.driver.Configuration().Disk(n.id) == n.durable.Incarnation && c.IsAheadOf(*other.driver)
 		}
 		return (c.MayLead() || slices.ContainsFunc(s.nodes, refuses)) && s.isQuorum(c.Configuration(), func(other *node) bool {

@@ -215,7 +215,7 @@ func (n *node) leaveDamagedDisk(cause error) {
 }
 
 func (n *node) checkRelease(what string) {
-	if one := n.members.committed; one.IsVoter(n.id) && one.Origins[n.id].Disk == n.durable.Incarnation {
+	if one := n.members.committed; one.Votes(n.id) && one.Origins[n.id].Disk == n.durable.Incarnation {
 		n.judge.Failf("repair never costs a working majority", "%s %s, and is a voter in entry %d: %v", n.id, what, one.Index, one)
 	}
 }

@@ -1,0 +1,49 @@
+package raft
+
+import "slices"
+
+// "Voter" can mean four things. Code asks for the one that it needs, so that a further kind of member is a row here.
+
+// duties are what a member of some role does.
+type duties struct {
+	votes         bool // it counts for majorities, also once the change under way has ended
+	storesEntries bool // a leader sends it the log
+	hasState      bool // it applies the entries
+	mayLead       bool // while it counts for majorities
+}
+
+// dutiesByRole has all roles. In a joint phase a learner or a leaving member may still count, see [Configuration.Votes].
+var dutiesByRole = [...]duties{
+	Voter:   {votes: true, storesEntries: true, hasState: true, mayLead: true},
+	Learner: {storesEntries: true, hasState: true, mayLead: true},
+	Leaving: {storesEntries: true, hasState: true, mayLead: true},
+}
+
+func dutiesOf(role MemberRole) duties {
+	if int(role) >= len(dutiesByRole) {
+		return duties{}
+	}
+	return dutiesByRole[role]
+}
+
+func (c Configuration) dutiesOf(id NodeID) duties {
+	m, _ := c.Member(id)
+	return dutiesOf(m.Role)
+}
+
+// Votes reports whether a member of a role counts for majorities, once no change is under way.
+func Votes(role MemberRole) bool { return dutiesOf(role).votes }
+
+// Votes reports whether a member counts for majorities, in a joint phase for that of either half.
+func (c Configuration) Votes(id NodeID) bool {
+	return slices.Contains(c.Incoming, id) || slices.Contains(c.Outgoing, id)
+}
+
+// StoresEntries reports whether a node is a member that keeps the log.
+func (c Configuration) StoresEntries(id NodeID) bool { return c.dutiesOf(id).storesEntries }
+
+// HasState reports whether a node is a member with a state machine.
+func (c Configuration) HasState(id NodeID) bool { return c.dutiesOf(id).hasState }
+
+// MayLead reports whether a member may campaign, and be handed leadership.
+func (c Configuration) MayLead(id NodeID) bool { return c.Votes(id) && c.dutiesOf(id).mayLead }
