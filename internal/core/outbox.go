@@ -9,7 +9,7 @@ import (
 )
 
 // promise is what must be durable before a message leaves (thesis §3.8). Otherwise a crash could make the node
-// forget what it has told a peer. [Core.release] holds each message until then.
+// forget what it has told a peer. [Core.Release] holds each message until then.
 //
 //   - Every response of the core waits for the hard state, which includes the term and the vote. So a node never votes twice
 //     in a term, and never restarts in an earlier term than it has used.

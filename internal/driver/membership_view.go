@@ -18,7 +18,7 @@ type MembershipView struct {
 	HasLeft   bool // this disk has recorded that it belongs to no member
 
 	WithholdsState     bool // it may differ from the majority's
-	MayBeCopy          bool // see [Core.claimedName]
+	MayBeCopy          bool // see [core.Core.ClaimedName]
 	HasCommittedInTerm bool
 	Committed          proto.Configuration
 	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none

@@ -199,7 +199,7 @@ func (d *Driver) LastCapture(applied proto.Index) *CaptureTask {
 }
 
 // LastCompaction returns the write that ends that rescue, or false if the log has to stay. The hard state is not written
-// with it, so it must say already that snapshots hold sessions, see [Core.noteSessionsIn].
+// with it, so it must say already that snapshots hold sessions, see [core.Core.NoteSessionsIn].
 func (d *Driver) LastCompaction(saved proto.SnapshotMetadata) (proto.SaveBatch, bool) {
 	c := d.core
 	isRecorded := len(saved.Sessions) == 0 || !c.Settings().DurableMachine || c.Learned().KeepsSessions && c.IsSaved(c.LastChange())

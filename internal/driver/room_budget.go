@@ -142,7 +142,7 @@ func (d *Driver) makeRoom(now time.Duration) {
 	}
 }
 
-// boundsWhileFull returns the bounds of [Core.compactLog]. A full node keeps no trailing entries. It waits a moment
+// boundsWhileFull returns the bounds of [core.Core.CompactLog]. A full node keeps no trailing entries. It waits a moment
 // for followers in contact, because they would need a snapshot otherwise.
 func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.Index) (proto.Index, proto.Index) {
 	switch c := d.core; {

@@ -20,7 +20,7 @@ type whole struct {
 
 func newWhole() *whole {
 	first := &part{1}
-	return &whole{first: first, list: []*part{first, {2}}, byKey: map[string][]int{"a": {3}, "b": {4}}, pair: [1]*part{{5}}, text: new(string)}
+	return &whole{own: part{6}, first: first, list: []*part{first, {2}}, byKey: map[string][]int{"a": {3}, "b": {4}}, pair: [1]*part{{5}}, text: new(string)}
 }
 
 var sharesText = &Copier{IsShared: func(t reflect.Type) bool { return t == reflect.TypeFor[*string]() }}
