@@ -8,7 +8,7 @@ import (
 )
 
 // The core decides what is safe, and its driver what is preferable. All that the driver prefers arrives in the values of this
-// file. They only make the core wait, or send less, so no value of theirs can break a guarantee.
+// file. They only make the core wait, or send less.
 
 // Conditions are the preferences of the driver for the next steps.
 type Conditions struct {
@@ -20,6 +20,7 @@ type Conditions struct {
 	Ahead            []proto.NodeID // the members that go before this node when nothing else decides
 
 	// Unheard are nodes that may belong to a cluster which knows this node, and have had no chance to call it.
+	// This is a fact and no preference: without it, a wiped node could consent to a second founding.
 	Unheard []proto.NodeID
 
 	HoldsHandover    bool        // a leader does not ask its successor to campaign yet

@@ -237,7 +237,7 @@ func (c *Core) Step(now time.Duration, event Event) {
 }
 
 // Finish ends a batch of steps. It sends each follower what has become due, merged over the whole
-// batch, and returns the effects of all steps. NextWrite and release follow.
+// batch, and returns the effects of all steps. NextWrite and Release follow.
 func (c *Core) Finish(now time.Duration) ImmediateEffects {
 	if c.role == proto.Leader {
 		c.advanceHandover(now)
