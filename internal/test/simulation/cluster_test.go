@@ -59,7 +59,7 @@ type simulation struct {
 // newSimulation returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
 func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
-	s := newCluster(w, "", drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")))
+	s := newCluster(w, "", drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")).withRollingUpdate(w.Random("update")))
 	s.seed, s.plan = seed, plan
 	if plan == nil && s.settings.targetStep == "" {
 		s.plan = s.drawPlan()
@@ -92,14 +92,14 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 	s := newEmptyCluster(w, name, settings)
 	s.network, s.faults = w.NewNetwork(s.settings.nodes+spareNodes, goodLink), injector{s}
 	for i := range s.settings.nodes + spareNodes {
-		id := proto.NodeID('a' + rune(i))
+		id := settings.firstID(i)
 		founds := i < s.settings.nodes
 		s.directory[id] = addressOf(id)
 		if founds {
 			s.peers[id] = s.directory[id]
 		}
 		n := &node{
-			simulation: s, number: i, id: id, disk: vfs.NewMemory(),
+			simulation: s, number: i, id: id, disk: vfs.NewMemory(), awaitsUpdate: settings.updates,
 			memberState: memberState{inUse: founds, joins: !founds || settings.allJoin},
 			location:    location{address: addressOf(id)},
 			clock:       w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),

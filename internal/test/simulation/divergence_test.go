@@ -100,8 +100,11 @@ func (n *node) checksums() driver.ChecksumSource {
 }
 
 func (n *node) version() string {
-	if n.finding().accepted {
+	switch {
+	case n.finding().accepted:
 		return "accepted"
+	case n.settings.updates && !n.awaitsUpdate:
+		return "updated"
 	}
 	return ""
 }
@@ -133,11 +136,16 @@ func (s *simulation) watchDeadEnds() {
 	if slices.ContainsFunc(s.healthyMembers(), canGive) {
 		return
 	}
-	f := leader.finding()
-	leader.kill()
+	leader.acceptState()
+}
+
+// acceptState restarts a node under another version and without comparisons, so that it gives its state to others.
+func (n *node) acceptState() {
+	f := n.finding()
+	n.kill()
 	*f = divergenceFinding{tolerated: true, accepted: true}
-	s.world.Count("wrong states that an operator accepted")
-	leader.start()
+	n.world.Count("wrong states that an operator accepted")
+	n.start()
 }
 
 // updateFinding updates the judge's copy of a node's knowledge. A process must know what the previous one had on
@@ -340,6 +348,10 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 		n.start()
 	}
 	wait(8 * electionTimeout)
+	if wrong == s.leader() && wrong.driver.OwesState() && s.random.IntN(2) == 0 {
+		wrong.acceptState()
+		wait(8 * electionTimeout)
+	}
 	for _, n := range ahead {
 		n.start()
 	}

@@ -35,6 +35,8 @@ type node struct {
 	admissionState
 	kept *machineSnapshot // by a state machine that keeps its own state
 
+	awaitsUpdate bool // see [runSettings.withRollingUpdate]
+
 	frozen    bool
 	hung      bool    // the disk hangs
 	inWrite   func()  // a fault that waits for the next write, or nil

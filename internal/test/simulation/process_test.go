@@ -29,6 +29,7 @@ func (n *node) start() {
 		return
 	}
 	n.process++
+	n.mayUpdate()
 	n.joins = n.joins || n.durable.Removed && !n.mayBelong(n) // as the error of a removed node advises
 	n.machine = &stateMachine{node: n, store: sim.NewStore()}
 	r := replica.New(n.replicaSettings(), n.machine.resume(), env{n})

@@ -41,7 +41,7 @@ var requiredEvents = []string{
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
 	"disks filled", "disk is full", "disk has room", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
-	"reads amid a restore",
+	"reads amid a restore", "nodes updated", "heartbeats without reports",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -60,6 +60,7 @@ var requiredRareEvents = []string{
 	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
 	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
+	"restores refused amid an update", "first ids with a colon", "wrong states that an operator accepted",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.

@@ -82,8 +82,11 @@ func (o operator) restore() *sim.Operation {
 func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
 	isAbsent := func(n *node) bool { return n.lost || n.isDamaged() }         // it may never say what it understands
 	isCramped := s.settings.volumeBytes > 0 && s.settings.volumeBytes < 1<<20 // a few files of the log leave no room for a backup
-	if someAreAway || isCramped || s.random.IntN(8) > 0 || slices.ContainsFunc(s.nodes, isAbsent) {
+	if someAreAway || isCramped || s.random.IntN(8) > 0 && !s.settings.updates || slices.ContainsFunc(s.nodes, isAbsent) {
 		return nil
+	}
+	if err := s.finishUpdate(stop); err != nil {
+		return err
 	}
 	for range 30 {
 		op := &sim.Operation{Outcome: sim.Refused}

@@ -59,6 +59,7 @@ type runSettings struct {
 	waits           bool   // see [foundingRun]
 	onlyMembers     bool   // Admit refuses every node that is not a member
 	labels          bool   // some nodes have Config.Metadata
+	updates         bool   // see [runSettings.withRollingUpdate]
 	disturbs        bool   // see [node.disturbSteps]
 	targetStep      string // see [simulation.runScenario]
 	removeDeadAfter time.Duration

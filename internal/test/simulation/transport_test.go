@@ -62,14 +62,16 @@ func sendCall[Request, Response any, Q interface {
 	encoding.BinaryUnmarshaler
 }](n *node, r core.Request) {
 	epoch, to := n.epoch, n.find(r.To)
-	arrive := func(b []byte, respond proto.Responder) { to.receive(Q(mustDecode[Request, Q](b)), respond) }
+	arrive := func(b []byte, respond proto.Responder) {
+		to.receive(Q(withoutReports(mustDecode[Request, Q](b), n, to)), respond)
+	}
 	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
 		switch {
 		case !n.isInEpoch(epoch):
 		case err != nil:
 			n.replica.Answered(r, nil, err)
 		default:
-			n.replica.Answered(r, A(mustDecode[Response, A](b)), nil)
+			n.replica.Answered(r, A(withoutReports(mustDecode[Response, A](b), to, n)), nil)
 		}
 	})
 }
