@@ -77,6 +77,7 @@ func (c *Core) putInForce(next proto.Configuration) {
 		c.removed, c.ending = false, nil
 	}
 	c.reconfigured++
+	c.contactEnds = 0 // the majority may be another one
 }
 
 // adoptFrom puts the configurations into force that are among appended entries, and notes marks.

@@ -86,6 +86,7 @@ type Core struct {
 type leadership struct {
 	peers        []*Progress   // the other members, and recently removed ones, sorted by ID
 	heartbeatDue time.Duration // when the next round to all peers starts
+	contactEnds  time.Duration // an election timeout after a majority was last found in contact; 0: not yet
 	round        uint64        // counts rounds of heartbeats
 	readRound    uint64        // the last round that was started for reads
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
@@ -270,8 +271,11 @@ func (c *Core) tick(now time.Duration) {
 // tickAsLeader steps down if that is due. Otherwise it keeps in contact with the followers (§3.4).
 func (c *Core) tickAsLeader(now time.Duration) {
 	// The others may have elected a new leader, and clients must learn that their commands may never be committed (§6.2).
-	if silence := now - c.majorityContact(now); silence >= c.settings.ElectionTimeout {
-		c.Info("step down", "", "no majority was in contact for %v", silence)
+	if now >= c.contactEnds {
+		c.contactEnds = c.majorityContact(now) + c.settings.ElectionTimeout
+	}
+	if now >= c.contactEnds {
+		c.Info("step down", "", "no majority was in contact for %v", now-c.majorityContact(now))
 		c.becomeFollower(now, c.currentTerm, "")
 		return
 	}

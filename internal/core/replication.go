@@ -285,8 +285,8 @@ func (c *Core) acknowledged(now time.Duration, p *Progress, match proto.Index) {
 		p.inflight, p.bytes = nil, 0
 	}
 	p.next = max(p.next, match+1)
-	if match > p.match {
-		p.match = match
+	p.match = max(p.match, match)
+	if match > c.commitIndex {
 		c.advanceCommit(now)
 	}
 }

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -65,11 +66,13 @@ func (d *Driver) addToSpareBatch(now time.Duration, bytes int) {
 // prefersSomeFollower reports whether a follower has a higher priority than another voter. With a shorter log it
 // would neither be handed leadership nor win an election.
 func (d *Driver) prefersSomeFollower() bool {
-	c := d.core
-	lowest, highest := d.priorityOf(c.ID()), uint8(0)
-	for _, id := range c.Configuration().Incoming {
-		if priority := d.priorityOf(id); id != c.ID() {
-			lowest, highest = min(lowest, priority), max(highest, priority)
+	lowest, highest := uint8(math.MaxUint8), uint8(0)
+	for _, m := range d.core.Configuration().Members {
+		if !proto.Votes(m.Role) {
+			continue
+		}
+		if lowest = min(lowest, m.Priority); m.ID != d.core.ID() {
+			highest = max(highest, m.Priority)
 		}
 	}
 	return highest > lowest

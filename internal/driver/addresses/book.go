@@ -45,8 +45,7 @@ const TriesPerAddress = 3
 func New(configured map[proto.NodeID]string, statesOwn bool) Book {
 	return Book{
 		configured: configured, lastAdvertised: map[proto.NodeID]string{}, advertised: map[proto.NodeID]string{},
-		logged: map[proto.NodeID]string{},
-		turns:  map[proto.NodeID]int{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
+		logged: map[proto.NodeID]string{}, current: map[proto.NodeID]string{}, changed: true, proposeOwn: statesOwn,
 	}
 }
 
@@ -60,7 +59,7 @@ func (a *Book) RecordAdvertised(id proto.NodeID, address string) {
 	a.lastAdvertised[id], a.advertised[id], a.changed = address, address, true
 	a.moved = true // an answer that states no address may have come first
 	if a.failures[id] > 0 && address != a.logged[id] {
-		a.turns[id] = 1
+		a.turnTo(id, 1)
 	}
 }
 
@@ -86,9 +85,15 @@ func (a *Book) RecordResult(id proto.NodeID, err error, tries int) {
 	}
 	a.failures[id]++
 	if a.failures[id]%tries == 0 {
-		a.turns[id]++
-		a.changed = true
+		a.turnTo(id, a.turns[id]+1)
 	}
+}
+
+func (a *Book) turnTo(id proto.NodeID, turn int) {
+	if a.turns == nil { // most books never need it
+		a.turns = map[proto.NodeID]int{}
+	}
+	a.turns[id], a.changed = turn, true
 }
 
 // pick returns the address to try for a member.
@@ -121,7 +126,7 @@ func (a *Book) MayHaveMoved(id proto.NodeID) bool {
 // EndSearch returns to the address in the log for a member that an idle leader leaves out. The host awaits it there.
 func (a *Book) EndSearch(id proto.NodeID) {
 	if a.failures[id] > 0 && a.turns[id] > 0 && !a.MayHaveMoved(id) {
-		a.turns[id], a.changed = 0, true
+		a.turnTo(id, 0)
 	}
 }
 

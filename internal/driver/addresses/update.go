@@ -87,7 +87,8 @@ func (a *Book) recordLogged(members []proto.Member) {
 		if before := a.logged[m.ID]; before != "" && before != m.Address {
 			delete(a.advertised, m.ID)     // the log has a newer address
 			delete(a.lastAdvertised, m.ID) // but perhaps the member has not moved yet
-			a.turns[m.ID], a.tried = 0, attempt{}
+			delete(a.turns, m.ID)
+			a.tried = attempt{}
 		}
 		a.logged[m.ID] = m.Address
 	}
