@@ -49,7 +49,9 @@ func TestDefaultDataDirOfAnAddress(t *testing.T) {
 
 // E15: a leader is asked for votes all the time when heartbeats are as rare as
 // elections. Such a configuration is refused.
-func TestE15HeartbeatsAsRareAsElectionsAreRefused(t *testing.T) {
+//
+// Scenario E15.
+func TestHeartbeatsAsRareAsElectionsAreRefused(t *testing.T) {
 	config := NewConfig("a", "a", map[NodeID]string{"a": "a"})
 	config.Storage = NewMemoryStorage()
 	config.HeartbeatInterval, config.ElectionTimeout = time.Second, time.Second

@@ -90,7 +90,9 @@ func waitingReads(n *Node) int {
 }
 
 // R7: a node forgets readers that share a round once all of them have left.
-func TestR7CancelledReadsAreForgotten(t *testing.T) {
+//
+// Scenario R7.
+func TestCancelledReadsAreForgotten(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startReaders(t, func(*Config) {})
@@ -128,7 +130,9 @@ func TestR7CancelledReadsAreForgotten(t *testing.T) {
 }
 
 // R7: reads leave nothing behind, whether they were answered, cancelled or refused.
-func TestR7NothingIsLeftOfReads(t *testing.T) {
+//
+// Scenario R7.
+func TestNothingIsLeftOfReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startReaders(t, func(*Config) {})
 		for range 16 {
@@ -194,7 +198,9 @@ func TestR7NothingIsLeftOfReads(t *testing.T) {
 
 // T3: a lease ends with the configuration under which it was given. Readers see that before any other
 // member has the entry.
-func TestT3LeaseEndsBeforeTheEntryIsSent(t *testing.T) {
+//
+// Scenario T3.
+func TestLeaseEndsBeforeTheEntryIsSent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		showsLease := func(n *Node) bool {

@@ -80,7 +80,9 @@ func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 }
 
 // W1: the address of a disk that does not count is not recorded.
-func TestW1AddressOfAReplacedDisk(t *testing.T) {
+//
+// Scenario W1.
+func TestAddressOfAReplacedDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.pass(heartbeatInterval)

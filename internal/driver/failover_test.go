@@ -14,7 +14,9 @@ import (
 )
 
 // Whichever survivor notices first and has the longest log, one election is enough.
-func TestE16SurvivorsNeedOneElection(t *testing.T) {
+//
+// Scenario E16.
+func TestSurvivorsNeedOneElection(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](16, 200) {
 		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
@@ -38,7 +40,9 @@ func TestE16SurvivorsNeedOneElection(t *testing.T) {
 }
 
 // Between distant members the turns are shorter than a round trip, so the requests cross.
-func TestE16CrossingRequestsElectTheFirstInTurn(t *testing.T) {
+//
+// Scenario E16.
+func TestCrossingRequestsElectTheFirstInTurn(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	r.crash("a")
@@ -68,7 +72,8 @@ func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
 	require.Equal(t, proto.NodeID("c"), r.leader())
 }
 
-func TestE17PromisedQuietPeriodIsKept(t *testing.T) {
+// Scenario E17.
+func TestPromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){
 		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
 			*inside.Field[time.Duration](r.core("a"), "settings.Lease") = electionTimeout / 2

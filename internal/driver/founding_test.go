@@ -61,7 +61,9 @@ func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
 
 // W3: a wrong address leads the first candidate to a founder of another cluster, which refuses its
 // vote. That does not put its disk into the log, in the place of the one that never started.
-func TestW3RefusedVoteNamesNoFounder(t *testing.T) {
+//
+// Scenario W3.
+func TestRefusedVoteNamesNoFounder(t *testing.T) {
 	r := newFoundingWithoutC(t)
 	term := r.core("a").Term()
 	r.do("a", voteAnswered("c", term, false, &proto.VoteResponse{Term: term, Refusal: proto.RefusalLongerLog, Incarnation: 0xcc}, nil))
@@ -75,7 +77,9 @@ func TestW3RefusedVoteNamesNoFounder(t *testing.T) {
 
 // W1: a founder that never answered may still have promised something. So a node that waits to be added never
 // takes its place.
-func TestW1JoinerIsNoFounder(t *testing.T) {
+//
+// Scenario W1.
+func TestJoinerIsNoFounder(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("a")
@@ -106,7 +110,9 @@ func foundingEntry(r *rig, number uint64) proto.LogEntry {
 // W3: two foundings from the same Peers may both have a leader in term 2. A node that switches to the other
 // founding treats none of its entries as common, although their terms are equal. Once its founding is committed it
 // follows no other, even after a crash.
-func TestW3FoundingsDoNotMix(t *testing.T) {
+//
+// Scenario W3.
+func TestFoundingsDoNotMix(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("b")
@@ -139,7 +145,9 @@ func TestW3FoundingsDoNotMix(t *testing.T) {
 
 // W3: nothing is applied, and so no caller is answered, before the disk records that the founding is committed.
 // Otherwise the node could follow another founding after a crash.
-func TestW3FoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
+//
+// Scenario W3.
+func TestFoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("b")
@@ -157,7 +165,9 @@ func TestW3FoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 
 // W1: a founder that lost its disk learns that before it can lead, even if it was the only founder and the others
 // joined later.
-func TestW1SoleFounderComesBackEmpty(t *testing.T) {
+//
+// Scenario W1.
+func TestSoleFounderComesBackEmpty(t *testing.T) {
 	r := newRig(t, "a")
 	r.founding = true
 	r.addJoiners("b c")
@@ -181,7 +191,9 @@ func TestW1SoleFounderComesBackEmpty(t *testing.T) {
 
 // W1: a founder that lost its disk stops at any request for the old one. A candidate may be the only node left
 // that knows of the cluster, and the next node that it asks may know nothing.
-func TestW1VoteRequestStopsAWipedFounder(t *testing.T) {
+//
+// Scenario W1.
+func TestVoteRequestStopsAWipedFounder(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.isolate("c")
 	r.elect("a")
@@ -209,7 +221,9 @@ func TestW1VoteRequestStopsAWipedFounder(t *testing.T) {
 
 // W1: entries for its lost disk may be all that a founder hears from its cluster, before it meets another founder
 // that has never heard of it.
-func TestW1EntriesKeepAWipedFounderFromFounding(t *testing.T) {
+//
+// Scenario W1.
+func TestEntriesKeepAWipedFounderFromFounding(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		r := newFoundingWithoutC(t)
 		r.pass(heartbeatInterval)
@@ -254,7 +268,9 @@ func TestStoppedFounderForgetsItsRemovalWhenItIsAdded(t *testing.T) {
 
 // W1: a founder that came back empty may give its disk up at any time, once it hears of the cluster.
 // So it is not added before it was started with Join: a joint phase of two such voters never ends.
-func TestW1FounderIsNotAdded(t *testing.T) {
+//
+// Scenario W1.
+func TestFounderIsNotAdded(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.elect("a")
 	r.pass(heartbeatInterval)
@@ -276,7 +292,9 @@ func TestW1FounderIsNotAdded(t *testing.T) {
 
 // W3: a voter's log may name no other disk, because the others were removed or never answered. It has still
 // committed entries that others rely on, so a heartbeat of another cluster does not stop it.
-func TestW3HeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
+//
+// Scenario W3.
+func TestHeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("a")
@@ -345,7 +363,9 @@ func newUncommittedFounding(t *testing.T) *rig {
 }
 
 // W3: a snapshot of another founding does not commit entries of this one.
-func TestW3SnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
+//
+// Scenario W3.
+func TestSnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	r := newUncommittedFounding(t)
 	r.ask("c", "b", &proto.InstallSnapshot{Header: proto.Header{Founding: 9}, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
 	require.Equal(t, proto.Term(3), r.core("b").Term())

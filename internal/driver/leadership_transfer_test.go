@@ -12,7 +12,9 @@ import (
 )
 
 // T4: leadership is not handed over to a member that cannot lead, and a late TimeoutNow starts no election.
-func TestT4BadSuccessors(t *testing.T) {
+//
+// Scenario T4.
+func TestBadSuccessors(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
 	r.drain()
@@ -64,7 +66,9 @@ func TestT4BadSuccessors(t *testing.T) {
 }
 
 // T4: the transfer flag lifts a voter's quiet period, but not its vote (thesis §3.10, §4.2.3).
-func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
+//
+// Scenario T4.
+func TestTransferLeavesVotesAsTheyAre(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1 1", term: 2})
 	r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
@@ -86,7 +90,9 @@ func TestT4TransferLeavesVotesAsTheyAre(t *testing.T) {
 }
 
 // T4: of two transfers the second may begin in the instant in which the first fails.
-func TestT4TransferAfterOneThatFailed(t *testing.T) {
+//
+// Scenario T4.
+func TestTransferAfterOneThatFailed(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.hold("a", "b")
@@ -100,7 +106,9 @@ func TestT4TransferAfterOneThatFailed(t *testing.T) {
 }
 
 // T4: voters would refuse a successor that lacks an entry which its leader has appended after asking it.
-func TestT4SuccessorHasTheLastEntry(t *testing.T) {
+//
+// Scenario T4.
+func TestSuccessorHasTheLastEntry(t *testing.T) {
 	takesOver := func(t *testing.T, r *rig, meanwhile func()) {
 		transfer := r.transfer("a", "b")
 		r.hold("a", "b")
@@ -138,7 +146,8 @@ func TestT4SuccessorHasTheLastEntry(t *testing.T) {
 	})
 }
 
-func TestT4JointPhaseEndsAfterAFailedHandover(t *testing.T) {
+// Scenario T4.
+func TestJointPhaseEndsAfterAFailedHandover(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	others := []proto.NodeID{"c", "d", "e"}

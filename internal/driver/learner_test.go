@@ -11,7 +11,9 @@ import (
 )
 
 // C6: the acknowledgements, heartbeat responses and votes of learners do not count.
-func TestC6LearnersAreNotCounted(t *testing.T) {
+//
+// Scenario C6.
+func TestLearnersAreNotCounted(t *testing.T) {
 	learning := func(t *testing.T) *rig {
 		r := newRig(t, "a b c")
 		r.addJoiners("d e")
@@ -82,7 +84,9 @@ func TestC6LearnersAreNotCounted(t *testing.T) {
 }
 
 // C6: a alone is a majority of the old voters, but not of the new ones.
-func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
+//
+// Scenario C6.
+func TestOldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
 	r.start("a")
@@ -99,7 +103,9 @@ func TestC6OldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
 }
 
 // A learner that campaigned and counted itself would have a majority at once.
-func TestC6LearnerDoesNotCampaign(t *testing.T) {
+//
+// Scenario C6.
+func TestLearnerDoesNotCampaign(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
 	r.drain()

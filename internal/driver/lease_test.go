@@ -62,7 +62,9 @@ func (r *rig) requireLease(id proto.NodeID, held bool, why string) {
 }
 
 // LS1: the lease counts from when the round was sent, however late the answer is.
-func TestLS1LeaseCountsFromTheSending(t *testing.T) {
+//
+// Scenario LS1.
+func TestLeaseCountsFromTheSending(t *testing.T) {
 	r := leaseLeader(t)
 	sent, round := r.now, r.core("b").Round()
 	r.now += electionTimeout * 8 / 10
@@ -75,7 +77,9 @@ func TestLS1LeaseCountsFromTheSending(t *testing.T) {
 }
 
 // LS1: the same holds if another round has been sent since, which a read may do at any time.
-func TestLS1LeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
+//
+// Scenario LS1.
+func TestLeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
 	r := leaseLeader(t)
 	first, sent := r.core("b").Round(), r.now
 	r.now += heartbeatInterval
@@ -99,7 +103,9 @@ func leaseCluster(t *testing.T) *rig {
 }
 
 // LS2: a leader that was paused gets a read before any tick.
-func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
+//
+// Scenario LS2.
+func TestFrozenLeaderDoesNotAnswer(t *testing.T) {
 	r := leaseCluster(t)
 	r.node("a").frozen = true
 	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "a" })
@@ -112,7 +118,9 @@ func TestLS2FrozenLeaderDoesNotAnswer(t *testing.T) {
 }
 
 // LS2: the lease ends before the leader steps down. From then on a read needs a round.
-func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
+//
+// Scenario LS2.
+func TestLeaseEndsBeforeTheLeadership(t *testing.T) {
 	r := leaseLeader(t)
 	round := r.core("b").Round()
 	r.quietRound("b", "a", round, electionTimeout)
@@ -127,7 +135,9 @@ func TestLS2LeaseEndsBeforeTheLeadership(t *testing.T) {
 }
 
 // LS5: a voter whose quiet period is shorter than the leader assumes does not count.
-func TestLS5ShorterQuietDoesNotCount(t *testing.T) {
+//
+// Scenario LS5.
+func TestShorterQuietDoesNotCount(t *testing.T) {
 	r := leaseLeader(t)
 	round := r.core("b").Round()
 	r.quietRound("b", "a", round, electionTimeout-1)
@@ -138,7 +148,9 @@ func TestLS5ShorterQuietDoesNotCount(t *testing.T) {
 
 // LS5: as long as the clocks are within the bound, no follower votes while an isolated leader has its lease. The
 // follower has the rig's clock here, and the leader's is slower.
-func TestLS5NoVoteDuringALease(t *testing.T) {
+//
+// Scenario LS5.
+func TestNoVoteDuringALease(t *testing.T) {
 	r := leaseLeader(t)
 	r.startAt("a", nodeState{log: "1 1 2", term: 3, commit: 1})
 	heard := r.now
@@ -156,7 +168,9 @@ func TestLS5NoVoteDuringALease(t *testing.T) {
 }
 
 // R1: a lease does not apply before the leader has committed an entry of its own term.
-func TestR1NoLeaseBeforeTheFirstCommit(t *testing.T) {
+//
+// Scenario R1.
+func TestNoLeaseBeforeTheFirstCommit(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
 	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 1})
@@ -170,7 +184,9 @@ func TestR1NoLeaseBeforeTheFirstCommit(t *testing.T) {
 }
 
 // T3: the lease ends once a successor is asked to campaign, and does not return if the successor declines.
-func TestT3NoLeaseOnceASuccessorIsAsked(t *testing.T) {
+//
+// Scenario T3.
+func TestNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	r := leaseLeader(t)
 	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
 	r.transfer("b", "c")
@@ -185,7 +201,9 @@ func TestT3NoLeaseOnceASuccessorIsAsked(t *testing.T) {
 }
 
 // T3: the successor wins and commits while the lease would still hold, and the old leader does not know.
-func TestT3SuccessorCommitsDuringTheLease(t *testing.T) {
+//
+// Scenario T3.
+func TestSuccessorCommitsDuringTheLease(t *testing.T) {
 	r := leaseCluster(t)
 	r.hold("b", "a")
 	r.transfer("a", "b")
@@ -207,7 +225,9 @@ func TestT3SuccessorCommitsDuringTheLease(t *testing.T) {
 }
 
 // M6: a lease needs both halves of a joint configuration, and answers under another configuration do not count.
-func TestM6LeaseNeedsBothHalves(t *testing.T) {
+//
+// Scenario M6.
+func TestLeaseNeedsBothHalves(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
 	r.addJoiners("d e")
@@ -230,7 +250,9 @@ func TestM6LeaseNeedsBothHalves(t *testing.T) {
 }
 
 // M6: the same holds if no member is added, so that no round begins.
-func TestM6LeaseEndsWithTheConfiguration(t *testing.T) {
+//
+// Scenario M6.
+func TestLeaseEndsWithTheConfiguration(t *testing.T) {
 	r := leaseCluster(t)
 	r.partition("a", "b c")
 	round := r.core("a").Round()
@@ -242,7 +264,9 @@ func TestM6LeaseEndsWithTheConfiguration(t *testing.T) {
 
 // LS5: a read by lease relies on a clock. So it does not serve a later ReadConfirmed, whatever that read's
 // MaxStaleness.
-func TestLS5BoundedReadsThatAreConfirmedUseNoLease(t *testing.T) {
+//
+// Scenario LS5.
+func TestBoundedReadsThatAreConfirmedUseNoLease(t *testing.T) {
 	r := leaseLeader(t)
 	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
 	r.requireLease("b", true, "a has answered")
@@ -267,7 +291,9 @@ func TestConfirmedReadsNeedNoLease(t *testing.T) {
 }
 
 // LS5: a question about a read that must not rely on clocks is answered by a round.
-func TestLS5QuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
+//
+// Scenario LS5.
+func TestQuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
 	r := leaseLeader(t)
 	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
 	r.requireLease("b", true, "a has answered")
@@ -282,7 +308,9 @@ func TestLS5QuestionsAboutConfirmedReadsUseNoLease(t *testing.T) {
 }
 
 // LS5: a question has the strictest level of the reads that share it, in whatever order they arrive.
-func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
+//
+// Scenario LS5.
+func TestQuestionsAreForTheStrictest(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
@@ -300,7 +328,9 @@ func TestLS5QuestionsAreForTheStrictest(t *testing.T) {
 }
 
 // LS5: an answer that may rely on the leader's lease does not serve ReadConfirmed, whatever its MaxStaleness.
-func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
+//
+// Scenario LS5.
+func TestAnswersByTheClockAreNoRounds(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
@@ -315,7 +345,9 @@ func TestLS5AnswersByTheClockAreNoRounds(t *testing.T) {
 
 // R6: readers see no lease while a committed entry is unapplied, because only the loop waits for the state
 // machine.
-func TestR6LeaseViewWaitsForTheStateMachine(t *testing.T) {
+//
+// Scenario R6.
+func TestLeaseViewWaitsForTheStateMachine(t *testing.T) {
 	r := leaseLeader(t)
 	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
 	d := r.node("b").driver

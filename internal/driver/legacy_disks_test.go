@@ -33,7 +33,8 @@ func withUnnamedMember(t *testing.T, id proto.NodeID, role proto.MemberRole, con
 	return r
 }
 
-func TestV1SnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
+// Scenario V1.
+func TestSnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
 	want := map[proto.NodeID]uint64{"a": 0xa0, "b": 0, "d": 0xa2}
 	for _, id := range []proto.NodeID{"b", "d"} {
 		r := withUnnamedMember(t, id, proto.Voter, proto.Contact{ID: "a", Incarnation: 0xa0}, proto.Contact{ID: "d", Incarnation: 0xa2})
@@ -45,7 +46,8 @@ func TestV1SnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
 	}
 }
 
-func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
+// Scenario V1.
+func TestHeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter)
 	recordedDisk := func(configuration proto.Index, disk uint64) uint64 {
 		r.askAndDrain("a", "b", &proto.Heartbeat{Term: 2, Configuration: configuration, Contacts: []proto.Contact{{ID: "d", Incarnation: disk}}})
@@ -59,14 +61,16 @@ func TestV1HeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
 	require.ErrorIs(t, r.core("b").CheckAnswer("d", 0xdd), proto.ErrOtherDisk)
 }
 
-func TestV1HeartbeatNamesTheDiskOfItsSender(t *testing.T) {
+// Scenario V1.
+func TestHeartbeatNamesTheDiskOfItsSender(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter)
 	r.askAndDrain("d", "b", &proto.Heartbeat{Term: 3, Configuration: 2}) // before any entry of that term
 	r.restart("b")
 	require.Equal(t, uint64(0xa2), r.namedDisks("b")["d"])
 }
 
-func TestV1NameBelongsToOneAddition(t *testing.T) {
+// Scenario V1.
+func TestNameBelongsToOneAddition(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter, proto.Contact{ID: "d", Incarnation: 0xa2})
 	again := r.core("b").Configuration()
 	again.Origins = map[proto.NodeID]proto.Origin{"d": {Added: 4}}
@@ -75,7 +79,8 @@ func TestV1NameBelongsToOneAddition(t *testing.T) {
 	require.Equal(t, proto.Origin{Added: 4}, r.core("b").Configuration().Origins["d"])
 }
 
-func TestV1RemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
+// Scenario V1.
+func TestRemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter, proto.Contact{ID: "a", Incarnation: 0xa0}, proto.Contact{ID: "d", Incarnation: 0xa2})
 	r.appendRemoval("b", "d")
 	r.restart("b")
@@ -85,7 +90,9 @@ func TestV1RemovalThatIsRolledBackKeepsTheDisk(t *testing.T) {
 }
 
 // Its log is the longest, so no other node may be able to lead.
-func TestV1MemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
+//
+// Scenario V1.
+func TestMemberMayLeadUntilItsRemovalIsCommitted(t *testing.T) {
 	r := withUnnamedMember(t, "d", proto.Voter)
 	r.appendRemoval("d", "d")
 	r.restart("d")
@@ -102,7 +109,9 @@ func (r *rig) appendRemoval(id, removed proto.NodeID) {
 }
 
 // Any disk may become a learner's first. A voter may have promised something with another one.
-func TestV1UnnamedLearnerAwaitsADisk(t *testing.T) {
+//
+// Scenario V1.
+func TestUnnamedLearnerAwaitsADisk(t *testing.T) {
 	for role, want := range map[proto.MemberRole]uint64{proto.Learner: proto.AwaitedDisk, proto.Voter: 0} {
 		r := withUnnamedMember(t, "b", role)
 		r.appoint("b")
@@ -111,7 +120,9 @@ func TestV1UnnamedLearnerAwaitsADisk(t *testing.T) {
 }
 
 // Others may know the voter with another disk, which has acknowledged entries that this node lacks.
-func TestV1UnnamedVoterDoesNotCount(t *testing.T) {
+//
+// Scenario V1.
+func TestUnnamedVoterDoesNotCount(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter)
 	r.timeOut("b")
 	r.grantFrom("b", "d")

@@ -235,7 +235,9 @@ func TestLogIsTruncatedWhileAReadIsOut(t *testing.T) {
 var errReadInRig = errors.New("input/output error")
 
 // L8: a failed read stops the node with the reason, and no malformed message leaves.
-func TestL8FailedReadStopsTheLeader(t *testing.T) {
+//
+// Scenario L8.
+func TestFailedReadStopsTheLeader(t *testing.T) {
 	other := entry(2, 1)
 	for words, result := range map[string]core.EntriesRead{
 		"input/output error":    {Err: errReadInRig},

@@ -11,7 +11,9 @@ import (
 
 // W6: a commit index or a configuration beyond the log says nothing about what the log holds. The node neither
 // considers itself removed nor commits anything before the entries arrive.
-func TestW6CommitAndConfigurationBeyondTheLog(t *testing.T) {
+//
+// Scenario W6.
+func TestCommitAndConfigurationBeyondTheLog(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
@@ -45,7 +47,9 @@ func TestW6CommitAndConfigurationBeyondTheLog(t *testing.T) {
 
 // A member that returns with an older copy of its disk is detected by the match index of its leader. That disk
 // never counts again.
-func TestW6OlderCopyStops(t *testing.T) {
+//
+// Scenario W6.
+func TestOlderCopyStops(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.propose("a", "x")
@@ -62,7 +66,9 @@ func TestW6OlderCopyStops(t *testing.T) {
 }
 
 // W6: a follower stops if its leader has lost committed entries.
-func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
+//
+// Scenario W6.
+func TestLeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1 1 2", term: 2, commit: 3})
 	// In one batch with what raises the term: the answer must not be lost in it.
@@ -83,7 +89,9 @@ func TestW6LeaderThatLostCommittedEntriesStopsTheFollower(t *testing.T) {
 }
 
 // W6: a leader ignores the acknowledgement of an entry that it does not have.
-func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
+//
+// Scenario W6.
+func TestAcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.acknowledge("b", "a", 4)
@@ -95,7 +103,9 @@ func TestW6AcknowledgementBeyondTheLogIsIgnored(t *testing.T) {
 }
 
 // A node whose storage is inconsistent does not start.
-func TestW6StorageThatLostEntriesIsRefused(t *testing.T) {
+//
+// Scenario W6.
+func TestStorageThatLostEntriesIsRefused(t *testing.T) {
 	settings := core.Settings{ID: "a", ElectionTimeout: electionTimeout}
 	for _, state := range []proto.StorageState{
 		{HardState: proto.HardState{Term: 2}, Commit: 3, Last: 2, Terms: []proto.TermStart{{First: 1, Term: 1}}},

@@ -15,7 +15,9 @@ import (
 
 // M1: two leaders change one and the same configuration, one voter each. If the second
 // does not wait for an entry of its own term, each has a majority without the other.
-func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
+//
+// Scenario M1.
+func TestNoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		first, second func(*rig) []proto.MemberChange
@@ -64,7 +66,9 @@ func TestM1NoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 }
 
 // M1: the change that waits is made as soon as it may be.
-func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
+//
+// Scenario M1.
+func TestChangeWaitsForAnOwnEntry(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.skipQuietPeriod()
 	r.timeOut("b")
@@ -78,7 +82,9 @@ func TestM1ChangeWaitsForAnOwnEntry(t *testing.T) {
 }
 
 // M1: the first entry of a new leader commits the change of the previous one. A caller need not know that.
-func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
+//
+// Scenario M1.
+func TestChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
 	r.drainUntil(func() bool { return r.core("b").Configuration().Index == 3 && r.core("c").Configuration().Index == 3 })
@@ -94,7 +100,9 @@ func TestM1ChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 }
 
 // M3: an uncommitted configuration is dropped with its entry, from memory and from the disk.
-func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
+//
+// Scenario M3.
+func TestConfigurationGoesWithItsEntry(t *testing.T) {
 	for _, joint := range []bool{false, true} {
 		r := withJoiners(t, "a b c d e", "f g")
 		r.partition("a b", "c d e f g")
@@ -136,7 +144,9 @@ func TestM3ConfigurationGoesWithItsEntry(t *testing.T) {
 
 // M4: a new member is made a voter at once and cannot be reached, so the leader steps down. No leader has
 // contacted the new member then, and any leader needs its vote.
-func TestM4NewcomerVotesForACandidate(t *testing.T) {
+//
+// Scenario M4.
+func TestNewcomerVotesForACandidate(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b")
 	r.start("a")
@@ -152,7 +162,9 @@ func TestM4NewcomerVotesForACandidate(t *testing.T) {
 }
 
 // M13: a member cannot be given the role that only a joint phase gives.
-func TestM13RoleLeavingCannotBeRequested(t *testing.T) {
+//
+// Scenario M13.
+func TestRoleLeavingCannotBeRequested(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	leaves := func(id proto.NodeID) proto.MemberChange {
@@ -208,7 +220,9 @@ func TestConfigurationsFitIntoTheHardState(t *testing.T) {
 
 // M11: the wait for a new member that answers heartbeats, but whose disk hangs, ends. The number of waiting
 // callers is bounded.
-func TestM11NewcomerWhoseDiskHangs(t *testing.T) {
+//
+// Scenario M11.
+func TestNewcomerWhoseDiskHangs(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.change("a", 0, r.addsLearner("d"))
 	r.pass(3 * heartbeatInterval)
@@ -250,7 +264,9 @@ func TestStoppedLeaderEndsWaits(t *testing.T) {
 }
 
 // W4: no encoded configuration can list a member twice.
-func TestW4NoMemberIsThereTwice(t *testing.T) {
+//
+// Scenario W4.
+func TestNoMemberIsThereTwice(t *testing.T) {
 	a, b := proto.Member{ID: "a", Address: "x", Role: proto.Voter}, proto.Member{ID: "b", Address: "y", Role: proto.Voter}
 	for _, c := range []proto.Configuration{
 		{Members: []proto.Member{a, b, b}},
@@ -314,7 +330,9 @@ func winsInJoint(t *testing.T, others, set []proto.NodeID) bool {
 }
 
 // M6: with c, each half of a, b, c and of c, d, e needs one more.
-func TestM6BothHalvesMustAgree(t *testing.T) {
+//
+// Scenario M6.
+func TestBothHalvesMustAgree(t *testing.T) {
 	agree := func(set []proto.NodeID) bool {
 		has := func(id proto.NodeID) bool { return slices.Contains(set, id) }
 		return (has("a") || has("b")) && (has("d") || has("e"))
@@ -369,7 +387,9 @@ func TestM6BothHalvesMustAgree(t *testing.T) {
 
 // M14: of two changes at the same time one is refused. When one ends the next may
 // begin in the same instant, and both learn their outcomes.
-func TestM14OneChangeAtATime(t *testing.T) {
+//
+// Scenario M14.
+func TestOneChangeAtATime(t *testing.T) {
 	r := withJoiners(t, "a b c", "d e")
 	first, second := new(decision), new(decision)
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: first.end(t)},
@@ -402,7 +422,9 @@ func TestM14OneChangeAtATime(t *testing.T) {
 
 // M14: the leader changes at any point of a change. The result is one of the requested configurations, and not a
 // joint one.
-func TestM14LeaderChangesInAChange(t *testing.T) {
+//
+// Scenario M14.
+func TestLeaderChangesInAChange(t *testing.T) {
 	const before, one, two, both = "a b c, learners d e", "b c d e", "a b c d", "b c d"
 	seen := map[string]int{}
 	for steps := 0; steps < 80; steps += testenv.Size(7, 1) {
@@ -450,7 +472,9 @@ func TestM14LeaderChangesInAChange(t *testing.T) {
 }
 
 // M16: learners stay what they are when voters change.
-func TestM16LearnersStayWhenVotersChange(t *testing.T) {
+//
+// Scenario M16.
+func TestLearnersStayWhenVotersChange(t *testing.T) {
 	r := withJoiners(t, "a", "b c d")
 	for _, id := range []proto.NodeID{"b", "c", "d"} {
 		o := r.change("a", 0, r.addsLearner(id))
@@ -470,7 +494,9 @@ func TestM16LearnersStayWhenVotersChange(t *testing.T) {
 
 // M3: the disk of a leader has each configuration before the next one begins, so that it never has
 // to hold more of them than there is room for.
-func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
+//
+// Scenario M3.
+func TestChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.pass(heartbeatInterval)
@@ -492,7 +518,9 @@ func TestM3ChangeWaitsForTheLeadersOwnDisk(t *testing.T) {
 }
 
 // The second change adds no member, so it enters the log in the turn that commits the first.
-func TestM14ChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
+//
+// Scenario M14.
+func TestChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	r.hold("b", "a")
 	r.isolate("c")
@@ -508,7 +536,9 @@ func TestM14ChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
 }
 
 // A node that has learned of its removal forgets that once a later configuration counts it.
-func TestM2LaterConfigurationEndsARemoval(t *testing.T) {
+//
+// Scenario M2.
+func TestLaterConfigurationEndsARemoval(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
 	inside.Set(r.core("b"), "removed", true)
 	r.change("a", 0, r.demotes("c"))

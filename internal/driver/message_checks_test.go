@@ -13,7 +13,9 @@ import (
 )
 
 // W3: a node that waits to be added belongs to the first cluster whose leader addresses it, also after a restart.
-func TestW3JoinerBelongsToOneCluster(t *testing.T) {
+//
+// Scenario W3.
+func TestJoinerBelongsToOneCluster(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")
@@ -71,7 +73,9 @@ func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 }
 
 // L12: a request whose header does not match this node is refused.
-func TestL12WrongHeadersAreRefused(t *testing.T) {
+//
+// Scenario L12.
+func TestWrongHeadersAreRefused(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("c", nodeState{log: "1 1", term: 2})
 	heartbeat := &proto.Heartbeat{Term: 9, Commit: 99}
@@ -102,7 +106,9 @@ func TestL12WrongHeadersAreRefused(t *testing.T) {
 }
 
 // C6: responses of non-members do not count.
-func TestC6NonMembersAreNotCounted(t *testing.T) {
+//
+// Scenario C6.
+func TestNonMembersAreNotCounted(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	for _, nonMember := range []proto.NodeID{"x", "y", "z"} {
@@ -117,7 +123,9 @@ func TestC6NonMembersAreNotCounted(t *testing.T) {
 }
 
 // W4: a term near the largest number would wrap around. Requests and responses with such a term change nothing.
-func TestW4TermsBeyondTheLimitAreRefused(t *testing.T) {
+//
+// Scenario W4.
+func TestTermsBeyondTheLimitAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, term := range []proto.Term{proto.MaxTerm + 1, math.MaxUint64 - 1, math.MaxUint64} {
 		r := newCluster(t, "a b c")

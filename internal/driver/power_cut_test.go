@@ -61,7 +61,9 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 
 // Acknowledged commands survive a power cut of all nodes at the same instant. The cluster elects, replicates and
 // loses messages and nodes between repeated cuts.
-func TestD16WholeClusterPowerCut(t *testing.T) {
+//
+// Scenario D16.
+func TestWholeClusterPowerCut(t *testing.T) {
 	instants := 1000
 	if testenv.Brief() {
 		instants = testenv.Size(10, 60)
@@ -113,7 +115,9 @@ func newWalkInFiles(t *testing.T, seed uint64, names string) *walk {
 
 // A vote counts once it is on disk. A voter that loses power earlier has not voted, and one that loses it later
 // keeps its vote.
-func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
+//
+// Scenario E1.
+func TestVoteReplyWaitsForTheDisk(t *testing.T) {
 	for operation := 1; operation <= 3; operation++ { // the power fails before the write, before the sync, or after it
 		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKeep, vfs.CrashKill} {
 			for seed := range testenv.Size[uint64](2, 20) {
@@ -149,7 +153,9 @@ func TestE1VoteReplyWaitsForTheDisk(t *testing.T) {
 }
 
 // C4: what a sole voter has acknowledged survives a power cut. What was only written may be lost.
-func TestC4AcknowledgedMeansOnDisk(t *testing.T) {
+//
+// Scenario C4.
+func TestAcknowledgedMeansOnDisk(t *testing.T) {
 	for seed := range testenv.Size[uint64](10, 50) {
 		r := newRig(t, "a")
 		r.inFiles()

@@ -193,7 +193,9 @@ func TestReadsAskNoMoreThanAMajority(t *testing.T) {
 }
 
 // M6: in a joint phase a majority of either half is asked.
-func TestM6ReadsAskBothHalves(t *testing.T) {
+//
+// Scenario M6.
+func TestReadsAskBothHalves(t *testing.T) {
 	for quickest, asked := range map[string]string{"d b e c": "b d", "d e b c": "b d e", "b c e d": "b c e"} {
 		r := jointLeader(t)
 		r.heal()
@@ -209,7 +211,8 @@ func TestM6ReadsAskBothHalves(t *testing.T) {
 	}
 }
 
-func TestR3QuestionOfAVoterIsHalfOfARound(t *testing.T) {
+// Scenario R3.
+func TestQuestionOfAVoterIsHalfOfARound(t *testing.T) {
 	needsRound := func(r *rig, change func(*proto.ForwardRequest)) bool {
 		question := &proto.ForwardRequest{Kind: proto.ForwardReadIndex, SenderTerm: r.core("b").Term()}
 		r.fillHeader("a", "b", question)

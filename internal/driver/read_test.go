@@ -52,7 +52,9 @@ func committedLeader(t *testing.T) *rig {
 }
 
 // R1: a new leader knows what is committed once it has committed an entry of its own term.
-func TestR1NewLeaderWaitsForItsFirstCommit(t *testing.T) {
+//
+// Scenario R1.
+func TestNewLeaderWaitsForItsFirstCommit(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 	r.drain()
 	o := r.readIndex("b")
@@ -68,7 +70,9 @@ func TestR1NewLeaderWaitsForItsFirstCommit(t *testing.T) {
 }
 
 // R2: a leader that others have replaced does not answer, ever.
-func TestR2PartitionedLeaderDoesNotAnswer(t *testing.T) {
+//
+// Scenario R2.
+func TestPartitionedLeaderDoesNotAnswer(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.isolate("a")
@@ -95,7 +99,9 @@ func TestR2PartitionedLeaderDoesNotAnswer(t *testing.T) {
 }
 
 // R3: rounds that began before a read say nothing about what was committed before it.
-func TestR3OlderRoundsConfirmNothing(t *testing.T) {
+//
+// Scenario R3.
+func TestOlderRoundsConfirmNothing(t *testing.T) {
 	r := committedLeader(t)
 	r.now += heartbeatInterval
 	r.do("b")
@@ -111,7 +117,9 @@ func TestR3OlderRoundsConfirmNothing(t *testing.T) {
 }
 
 // R3: many reads share a round. Reads that arrive while one is under way share the next.
-func TestR3ReadsShareRounds(t *testing.T) {
+//
+// Scenario R3.
+func TestReadsShareRounds(t *testing.T) {
 	r := committedLeader(t)
 	var first, second []*decision
 	for range 3 {
@@ -135,7 +143,9 @@ func TestR3ReadsShareRounds(t *testing.T) {
 }
 
 // R3: the next heartbeats replace a lost round.
-func TestR3LostRound(t *testing.T) {
+//
+// Scenario R3.
+func TestLostRound(t *testing.T) {
 	r := committedLeader(t)
 	one := r.readIndex("b")
 	two := r.readIndex("b")
@@ -150,7 +160,9 @@ func TestR3LostRound(t *testing.T) {
 }
 
 // R3: the only voter needs no round.
-func TestR3OnlyVoterAnswersAtOnce(t *testing.T) {
+//
+// Scenario R3.
+func TestOnlyVoterAnswersAtOnce(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
 	r.drain()
@@ -173,7 +185,9 @@ func jointLeader(t *testing.T) *rig {
 }
 
 // M6: in a joint phase both halves must confirm the leader.
-func TestM6ReadsNeedBothHalves(t *testing.T) {
+//
+// Scenario M6.
+func TestReadsNeedBothHalves(t *testing.T) {
 	r := jointLeader(t)
 	o := r.readIndex("a")
 	r.drain()
@@ -186,7 +200,9 @@ func TestM6ReadsNeedBothHalves(t *testing.T) {
 }
 
 // R6: a confirmed read waits until the state machine has applied its index.
-func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
+//
+// Scenario R6.
+func TestReadsWaitForTheStateMachine(t *testing.T) {
 	r := committedLeader(t)
 	r.node("b").slow = true
 	r.propose("b", "x", "y")
@@ -204,7 +220,9 @@ func TestR6ReadsWaitForTheStateMachine(t *testing.T) {
 }
 
 // R7: waiting reads are bounded, and end with the leadership. Cancelled reads are dropped.
-func TestR7WaitingReadsAreBounded(t *testing.T) {
+//
+// Scenario R7.
+func TestWaitingReadsAreBounded(t *testing.T) {
 	r := committedLeader(t)
 	var events []core.Event
 	overloaded, lost := 0, 0
@@ -308,7 +326,9 @@ func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 
 // R6: a follower asks the leader for the read index, and waits until it has applied that. It also waits after a
 // restart, although it had applied more before.
-func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
+//
+// Scenario R6.
+func TestFollowerReadsWhatItHasApplied(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
@@ -341,7 +361,9 @@ func TestR6FollowerReadsWhatItHasApplied(t *testing.T) {
 
 // R3: reads of a follower share a question to the leader. One that is on its way covers
 // none that come later.
-func TestR3FollowersReadsShareQuestions(t *testing.T) {
+//
+// Scenario R3.
+func TestFollowersReadsShareQuestions(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
@@ -363,7 +385,9 @@ func TestR3FollowersReadsShareQuestions(t *testing.T) {
 }
 
 // R3: questions of several members share a round. The last one sees what was committed since the first.
-func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
+//
+// Scenario R3.
+func TestLaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
 	r := committedLeader(t)
 	r.readIndex("b") // its round is under way
 	first := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
@@ -381,7 +405,9 @@ func TestR3LaterQuestionSeesWhatWasCommittedSince(t *testing.T) {
 }
 
 // R3: after a read is cancelled, the answer to its question does not confirm a later read.
-func TestR3CancelledReadConfirmsNoOther(t *testing.T) {
+//
+// Scenario R3.
+func TestCancelledReadConfirmsNoOther(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.drain()
@@ -400,7 +426,9 @@ func TestR3CancelledReadConfirmsNoOther(t *testing.T) {
 }
 
 // R7: cancelled readers of a group are not counted, and the group is dropped with the last of them.
-func TestR7CancelledReadersAreNotCounted(t *testing.T) {
+//
+// Scenario R7.
+func TestCancelledReadersAreNotCounted(t *testing.T) {
 	for _, id := range []proto.NodeID{"a", "b"} {
 		r := newCluster(t, "a b c")
 		r.elect("a")
@@ -431,7 +459,9 @@ func TestR7CancelledReadersAreNotCounted(t *testing.T) {
 }
 
 // R2: the follower of a deposed leader gets no read confirmed. Its read ends as soon as it follows another leader.
-func TestR2FollowerOfAPartitionedLeader(t *testing.T) {
+//
+// Scenario R2.
+func TestFollowerOfAPartitionedLeader(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	r.partition("a b", "c d e")

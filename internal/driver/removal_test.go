@@ -12,7 +12,9 @@ import (
 
 // M5: a leader removes itself and restarts before any other node has the entry. Its log is the longest, so only it
 // can win. It campaigns although its own log says that it is not a voter (thesis §4.2.2), and finishes the change.
-func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
+//
+// Scenario M5.
+func TestRemovedLeaderIsStillNeeded(t *testing.T) {
 	r := newCluster(t, "a b")
 	r.elect("a")
 	r.partition("a", "b")
@@ -30,7 +32,9 @@ func TestM5RemovedLeaderIsStillNeeded(t *testing.T) {
 }
 
 // M5: a leader that removes itself needs a majority of the others.
-func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
+//
+// Scenario M5.
+func TestRemovedLeaderDoesNotCount(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.isolate("c")
@@ -44,7 +48,9 @@ func TestM5RemovedLeaderDoesNotCount(t *testing.T) {
 }
 
 // M5: a member that knows of its removal does not campaign.
-func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
+//
+// Scenario M5.
+func TestRemovedMemberDoesNotCampaign(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
 	r.change("a", 0, removes("d"))
@@ -57,7 +63,9 @@ func TestM5RemovedMemberDoesNotCampaign(t *testing.T) {
 }
 
 // M2, M5: the response of a removed member changes no term.
-func TestM2AnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
+//
+// Scenario M2.
+func TestAnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
 	r.isolate("d")
@@ -76,7 +84,9 @@ func TestM2AnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
 }
 
 // M2: a voter in a later term takes no entries from this leader, and so could not succeed it.
-func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
+//
+// Scenario M2.
+func TestVoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.hold("a", "c")
@@ -91,7 +101,9 @@ func TestM2VoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 
 // M2: a removed member that lacks the entries of a later leader cannot confirm its removal yet, so the leader
 // announces it again.
-func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
+//
+// Scenario M2.
+func TestRemovedMemberReadsUpToTheLeader(t *testing.T) {
 	r := newRig(t, "a b c d")
 	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
 	for _, id := range r.ids {
@@ -119,7 +131,9 @@ func TestM2RemovedMemberReadsUpToTheLeader(t *testing.T) {
 
 // M2: a removed node that restarts with Join waits, although its leader may still announce the removal. It is a
 // normal member once it is added.
-func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
+//
+// Scenario M2.
+func TestRemovedMemberMayJoinAgain(t *testing.T) {
 	r := newRig(t, "a b")
 	r.addJoiners("d")
 	for _, id := range []proto.NodeID{"a", "b", "d"} {
@@ -146,7 +160,9 @@ func TestM2RemovedMemberMayJoinAgain(t *testing.T) {
 
 // M2: a member is removed and added again at once, while it runs. It answers the leader's question
 // for its disk, and only then learns that it was removed, and stops. Started again it is a voter.
-func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
+//
+// Scenario M2.
+func TestMemberIsAddedAgainAtOnce(t *testing.T) {
 	r := newCluster(t, "a b")
 	r.elect("a")
 	o := r.change("a", 0, removes("b"))
@@ -167,7 +183,9 @@ func TestM2MemberIsAddedAgainAtOnce(t *testing.T) {
 }
 
 // M2: a removed node that is started again ends, but not while a candidate counts on its disk.
-func TestM2RemovedNodeWaitsForACall(t *testing.T) {
+//
+// Scenario M2.
+func TestRemovedNodeWaitsForACall(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.change("a", 0, removes("b"))
@@ -187,7 +205,9 @@ func TestM2RemovedNodeWaitsForACall(t *testing.T) {
 
 // M2: a member that was removed once, and added again, is started without Join before anything of
 // that has reached it. The leader has just died, so its vote is needed.
-func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
+//
+// Scenario M2.
+func TestVoterThatWasAddedAgainVotes(t *testing.T) {
 	for seed := range testenv.Size[uint64](2, 10) {
 		r := newRig(t, "a b c d")
 		r.seed = seed
@@ -218,7 +238,9 @@ func TestM2VoterThatWasAddedAgainVotes(t *testing.T) {
 
 // M2: a learner that is added again by a leader of version 0.1.0, while a cluster is upgraded: the entry
 // that adds it names no disk. It is started without Join, as members may be, while the leader is away.
-func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
+//
+// Scenario M2.
+func TestLearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.founding = true
 	r.start("c")
@@ -247,7 +269,9 @@ func TestM2LearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 }
 
 // M2: a member that is removed before it has ever answered learns of its removal too.
-func TestM2RemovedBeforeItAnswered(t *testing.T) {
+//
+// Scenario M2.
+func TestRemovedBeforeItAnswered(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
@@ -267,7 +291,9 @@ func TestM2RemovedBeforeItAnswered(t *testing.T) {
 
 // M2: a member that was added again replays its old removal and keeps running, because its leader has a later
 // configuration in force. Nor does a new member stop when it replays the time before its addition.
-func TestM2OldRemovalIsNoRemoval(t *testing.T) {
+//
+// Scenario M2.
+func TestOldRemovalIsNoRemoval(t *testing.T) {
 	for _, belongs := range []bool{true, false} {
 		r := newRig(t, "a b c")
 		r.addJoiners("d")

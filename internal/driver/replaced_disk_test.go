@@ -13,7 +13,9 @@ import (
 
 // W1: a voter returns with an empty disk, as a founding member or with Join. All members count it again once it
 // has been removed and added.
-func TestW1WipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
+//
+// Scenario W1.
+func TestWipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 	for _, joins := range []bool{false, true} {
 		r := newFounding(t, "a b c d")
 		r.elect("a")
@@ -70,7 +72,9 @@ func TestW1WipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 
 // W1: a member was removed and added with another disk while b was away. b learns of both from a snapshot, so its
 // own record of that member is outdated.
-func TestW1ReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
+//
+// Scenario W1.
+func TestReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	r.pass(heartbeatInterval)
@@ -104,7 +108,9 @@ func TestW1ReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
 
 // W1: a member starts without its disk, to be added again, while the leader still announces its removal. It does
 // not take that for the removal of its new disk.
-func TestW1ReplacedMemberWaitsToBeAdded(t *testing.T) {
+//
+// Scenario W1.
+func TestReplacedMemberWaitsToBeAdded(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
 	r.pass(heartbeatInterval)
@@ -126,7 +132,9 @@ func TestW1ReplacedMemberWaitsToBeAdded(t *testing.T) {
 
 // W1: what a node keeps of members does not pile up when they come and go, though the log is
 // never compacted.
-func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
+//
+// Scenario W1.
+func TestRecordsOfRemovedMembersGo(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.addJoiners("d")
@@ -154,7 +162,9 @@ func TestW1RecordsOfRemovedMembersGo(t *testing.T) {
 
 // M11: the sole voter restarts, and its learner has lost its disk meanwhile. The leader has no answer from it yet
 // and must not promote it, or no node could lead again.
-func TestM11PromotionOfALearnerThatLostItsDisk(t *testing.T) {
+//
+// Scenario M11.
+func TestPromotionOfALearnerThatLostItsDisk(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
 	r.drain()
@@ -189,7 +199,9 @@ func readdedWithNewDisk(t *testing.T) (r *rig, before uint64) {
 
 // W1: an acknowledgement of the disk that is gone does not count for the one that has
 // taken its place.
-func TestW1LateAnswerOfTheOldDisk(t *testing.T) {
+//
+// Scenario W1.
+func TestLateAnswerOfTheOldDisk(t *testing.T) {
 	r, before := readdedWithNewDisk(t)
 	term, round := r.core("b").Term(), r.core("b").Round()
 	r.do("b",
@@ -203,7 +215,9 @@ func TestW1LateAnswerOfTheOldDisk(t *testing.T) {
 }
 
 // A new member learns the disks of the others from the log, so it does not count a member that has lost its disk.
-func TestW1NewcomerLearnsDisksFromTheLog(t *testing.T) {
+//
+// Scenario W1.
+func TestNewcomerLearnsDisksFromTheLog(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
@@ -221,7 +235,9 @@ func TestW1NewcomerLearnsDisksFromTheLog(t *testing.T) {
 
 // The founder of a cluster of one is removed, and added again with an empty disk. It must not lead alone while it
 // replays the time when it was the only voter.
-func TestW1ReaddedFounderDoesNotLeadAlone(t *testing.T) {
+//
+// Scenario W1.
+func TestReaddedFounderDoesNotLeadAlone(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
 	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
@@ -257,7 +273,9 @@ func TestW1ReaddedFounderDoesNotLeadAlone(t *testing.T) {
 
 // W1: a member stops once it is certain that another disk has replaced it. That takes a later configuration than
 // the one that names its disk, because a message about an earlier one may be late.
-func TestW1ReplacedDiskStops(t *testing.T) {
+//
+// Scenario W1.
+func TestReplacedDiskStops(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.elect("a")
 	r.pass(heartbeatInterval)
@@ -282,7 +300,9 @@ func TestW1ReplacedDiskStops(t *testing.T) {
 }
 
 // W1: a leader is no exception: it counts itself only if the log names its disk.
-func TestW1LeaderCountsByItsDisk(t *testing.T) {
+//
+// Scenario W1.
+func TestLeaderCountsByItsDisk(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
 	r.core("b").Configuration().Origins["b"] = proto.Origin{Disk: 0xbb}
@@ -294,7 +314,9 @@ func TestW1LeaderCountsByItsDisk(t *testing.T) {
 
 // W1: a member is removed and added again at once, with another disk. A late refusal of a heartbeat for the old
 // disk does not count against the new one.
-func TestW1LateRefusalOfTheOldDisk(t *testing.T) {
+//
+// Scenario W1.
+func TestLateRefusalOfTheOldDisk(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	refusal := heartbeatAnswered("c", 2, nil, &proto.RemoteError{Peer: "c", Code: proto.CodeOtherDisk})
@@ -311,7 +333,9 @@ func TestW1LateRefusalOfTheOldDisk(t *testing.T) {
 
 // A new member loses its disk between two attempts to add it. Its answer to the first attempt arrives during the
 // second, and names a disk that is gone.
-func TestW1LateAnswerOfANewcomer(t *testing.T) {
+//
+// Scenario W1.
+func TestLateAnswerOfANewcomer(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.addJoiners("d")
@@ -355,7 +379,9 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 
 // W1: a vote is for an id and a disk. A member that does not know of its removal and its replacement may campaign
 // in the same term. So may two processes of a founder.
-func TestW1VoteIsForOneDisk(t *testing.T) {
+//
+// Scenario W1.
+func TestVoteIsForOneDisk(t *testing.T) {
 	r := newFounding(t, "a b c")
 	r.pass(heartbeatInterval)
 	first := r.node("b").incarnation
@@ -374,7 +400,9 @@ func TestW1VoteIsForOneDisk(t *testing.T) {
 
 // W1: three nodes are added to one at once. Two of them answer the leader, and lose their disks while it waits for
 // the third. They must be asked again, or the joint phase would never end.
-func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
+//
+// Scenario W1.
+func TestNewcomersThatLostTheirDisks(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	r.addJoiners("d e f")
@@ -396,7 +424,9 @@ func TestW1NewcomersThatLostTheirDisks(t *testing.T) {
 }
 
 // A member that returns with another disk does not count in any way, and the status says so.
-func TestW1MemberWithAnotherDiskDoesNotCount(t *testing.T) {
+//
+// Scenario W1.
+func TestMemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1", term: 1})
 	r.node("c").incarnation++

@@ -325,7 +325,9 @@ func countTerms(logs ...string) int {
 }
 
 // L6: long conflicting tails are found in a few rounds, not one per entry.
-func TestL6LongConflictTakesFewRounds(t *testing.T) {
+//
+// Scenario L6.
+func TestLongConflictTakesFewRounds(t *testing.T) {
 	tail := func(terms ...string) string {
 		var b strings.Builder
 		b.WriteString("1")
@@ -350,7 +352,9 @@ func TestL6LongConflictTakesFewRounds(t *testing.T) {
 }
 
 // N10: entries of an old connection arrive after those of the new one.
-func TestN10OldEntriesAfterNewOnes(t *testing.T) {
+//
+// Scenario N10.
+func TestOldEntriesAfterNewOnes(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.hold("a", "b")

@@ -37,7 +37,8 @@ func fullFollower(t *testing.T) *rig {
 	return r
 }
 
-func TestD10FollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
+// Scenario D10.
+func TestFollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
 	r := fullFollower(t)
 	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000), commandOf(4, 10))
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
@@ -67,7 +68,9 @@ func TestFollowerAcceptsOnlyWhatASharedLogTakes(t *testing.T) {
 }
 
 // The entries that the follower has from an earlier leader are not the committed ones.
-func TestD10FullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
+//
+// Scenario D10.
+func TestFullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1 2 2"})
 	r.measure(0, "b")
@@ -84,7 +87,8 @@ func TestFullFollowerAnswersAnEarlierReleaseWithAnError(t *testing.T) {
 	require.ErrorIs(t, r.askAndDrain("a", "b", request).err, proto.ErrDiskFull)
 }
 
-func TestD10FullClusterElectsALeaderThatRefusesCommands(t *testing.T) {
+// Scenario D10.
+func TestFullClusterElectsALeaderThatRefusesCommands(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.measure(0, r.ids...)
 	r.elect("a")

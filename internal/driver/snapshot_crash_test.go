@@ -90,7 +90,9 @@ func (r *rig) requireApplied(id proto.NodeID, terms string) {
 
 // S1: a snapshot of 8@2 arrives in parts and replaces a log of 1@1..5@1, whose entries 4 and 5 no other node has.
 // Wherever the power fails, the log is unchanged or starts after the snapshot.
-func TestS1InstallIsAtomic(t *testing.T) {
+//
+// Scenario S1.
+func TestInstallIsAtomic(t *testing.T) {
 	const old, terms = "1 1 1 1 1", "1 1 1 2 2 2 2 2"
 	send := func(r *rig) {
 		for _, part := range splitSnapshot(r.snapshotOf(2, r.log(terms)), 70) {
@@ -163,7 +165,9 @@ func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
 }
 
 // S1: the power fails again while the start completes what a crash interrupted.
-func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
+//
+// Scenario S1.
+func TestInstallIsAtomicAtTheStartToo(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
 	cutPowerAtEachOperation(t, powerCutScenario{
 		setUp: func(r *rig) {
@@ -190,7 +194,9 @@ func TestS1InstallIsAtomicAtTheStartToo(t *testing.T) {
 
 // S11: the power fails while a snapshot is taken and the log is compacted. The next start finds the newest
 // complete snapshot, removes the remains of others, and leaves foreign files alone.
-func TestS11TakingIsAtomic(t *testing.T) {
+//
+// Scenario S11.
+func TestTakingIsAtomic(t *testing.T) {
 	t.Parallel()
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
 	foreign := map[string]string{"notes.txt": "mine", "empty": "", "0000000000000014-0000000000000001.snap.crc": ""}
@@ -279,7 +285,9 @@ func eachBit(size int, visit func(offset int64, bit byte)) {
 
 // S12: one bit of the newest snapshot is damaged. If the log continues the older snapshot, the node starts from
 // that one, logs it, and reaches the same state.
-func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
+//
+// Scenario S12.
+func TestOlderSnapshotAndLogCoverTheGap(t *testing.T) {
 	t.Parallel()
 	const version = 8 // the offset of the format's version, behind which everything may be different
 	r, b, newest := withTwoSnapshots(t, 9)
@@ -310,7 +318,9 @@ func TestS12OlderSnapshotAndLogCoverTheGap(t *testing.T) {
 
 // S12: if nothing covers the gap the node does not start, says why, and leaves all
 // files as they are.
-func TestS12DamageThatNothingCoversIsRefused(t *testing.T) {
+//
+// Scenario S12.
+func TestDamageThatNothingCoversIsRefused(t *testing.T) {
 	r, b, newest := withTwoSnapshots(t, 15)
 	whole := b.disk
 	eachBit(len(whole.Files()[newest]), func(offset int64, bit byte) {
@@ -333,7 +343,9 @@ func TestS12DamageThatNothingCoversIsRefused(t *testing.T) {
 }
 
 // S12: an older snapshot suffices if the log continues right after it. One missing entry is a gap.
-func TestS12OneEntryIsAGap(t *testing.T) {
+//
+// Scenario S12.
+func TestOneEntryIsAGap(t *testing.T) {
 	for compacted, covered := range map[proto.Index]bool{10: true, 11: false} {
 		r, b, newest := withTwoSnapshots(t, compacted)
 		require.NoError(t, b.disk.Corrupt(newest, 100, 1))
@@ -359,7 +371,9 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 }
 
 // S11: a newest snapshot that is empty or truncated counts as damaged.
-func TestS11CutSnapshotIsPassedOver(t *testing.T) {
+//
+// Scenario S11.
+func TestCutSnapshotIsPassedOver(t *testing.T) {
 	r, b, newest := withTwoSnapshots(t, 9)
 	whole := b.disk
 	size := int64(len(whole.Files()[newest]))
@@ -410,7 +424,9 @@ func TestNoSnapshotOfWhatIsCompacted(t *testing.T) {
 }
 
 // D17: the snapshot of a leader is corrupt. The leader detects that before it sends the first byte.
-func TestD17DamagedSnapshotIsNotSent(t *testing.T) {
+//
+// Scenario D17.
+func TestDamagedSnapshotIsNotSent(t *testing.T) {
 	t.Parallel()
 	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
 	eachBit(200, func(offset int64, bit byte) {
@@ -435,7 +451,9 @@ func TestD17DamagedSnapshotIsNotSent(t *testing.T) {
 
 // D17: bytes that changed on the way are not stored, wherever they are, and the
 // transfer that carries the right ones succeeds.
-func TestD17DamagedPartIsNotStored(t *testing.T) {
+//
+// Scenario D17.
+func TestDamagedPartIsNotStored(t *testing.T) {
 	const terms = "1 1 1 2 2 2 2 2"
 	r := newRig(t, "a b c")
 	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
@@ -502,7 +520,9 @@ func TestDiskThatFailsForASnapshotStopsNothing(t *testing.T) {
 
 // S1: a snapshot with another configuration replaces a log with an uncommitted one. Wherever the power fails, the
 // configuration in force is that of the log on disk.
-func TestS1MembersAreInstalledWithTheSnapshot(t *testing.T) {
+//
+// Scenario S1.
+func TestMembersAreInstalledWithTheSnapshot(t *testing.T) {
 	t.Parallel()
 	const terms = "1 1 1 2 2 2 2 2"
 	members := func(ids ...proto.NodeID) []byte {

@@ -141,7 +141,9 @@ func TestInvalidChunksAreRefused(t *testing.T) {
 }
 
 // L8: a snapshot that cannot be read stops the leader, and nothing leaves.
-func TestL8NothingLeavesThatCouldNotBeRead(t *testing.T) {
+//
+// Scenario L8.
+func TestNothingLeavesThatCouldNotBeRead(t *testing.T) {
 	r := sendingSnapshot(t)
 	takeSent[*proto.InstallSnapshot](r, "b", "a")
 	p := r.core("b").Peer("a")
@@ -211,7 +213,9 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 
 // D17: a file that is corrupted while it is sent is checked again once the receiver reports that. Otherwise the
 // same bytes would be sent forever.
-func TestD17SnapshotIsCorruptedWhileItIsSent(t *testing.T) {
+//
+// Scenario D17.
+func TestSnapshotIsCorruptedWhileItIsSent(t *testing.T) {
 	r := sendingSnapshot(t)
 	first := r.chunk()
 	disk := store.SnapshotsOf(r.node("b")).FS.(*vfs.Memory)
@@ -538,7 +542,9 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 }
 
 // S17: the snapshot that makes a node a voter is not durable yet.
-func TestS17NewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
+//
+// Scenario S17.
+func TestNewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.addJoiners("d")
 	r.start("d")

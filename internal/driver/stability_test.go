@@ -17,7 +17,9 @@ import (
 
 // E13: the election wait starts anew without a vote being granted, so that a
 // stale candidate keeps good ones from campaigning.
-func TestE13StaleCandidateDoesNotHoldUpTheOthers(t *testing.T) {
+//
+// Scenario E13.
+func TestStaleCandidateDoesNotHoldUpTheOthers(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newRig(t, "a b c")
 		r.seed = seed
@@ -43,7 +45,9 @@ func (r *rig) delayUpTo(most time.Duration) {
 }
 
 // P1a: of three nodes two cannot see each other, and elections never end.
-func TestP1ThreeNodesWithOneLinkCutStabilize(t *testing.T) {
+//
+// Scenario P1.
+func TestThreeNodesWithOneLinkCutStabilize(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 12) {
 		r := newCluster(t, "a b c")
@@ -57,7 +61,9 @@ func TestP1ThreeNodesWithOneLinkCutStabilize(t *testing.T) {
 }
 
 // P1b: of five nodes two see only one other each.
-func TestP1FiveNodesInAChainStabilize(t *testing.T) {
+//
+// Scenario P1.
+func TestFiveNodesInAChainStabilize(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](1, 6) {
 		r := newCluster(t, "a b c d e")
@@ -93,7 +99,9 @@ func (r *rig) requireStable(term proto.Term, grows proto.Term) {
 
 // F1: the leader is paused repeatedly, for less or more than an election timeout, while clients write. Each pause
 // costs at most one election, and no acknowledged command.
-func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
+//
+// Scenario F1.
+func TestFrozenLeaderCostsAtMostOneElection(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		timeouts float64
@@ -138,7 +146,9 @@ func TestF1FrozenLeaderCostsAtMostOneElection(t *testing.T) {
 
 // F6: all nodes are paused and resumed together, so that all may campaign at the same moment. Terms grow little,
 // and a leader is elected soon.
-func TestF6CommonStallIsSoonOver(t *testing.T) {
+//
+// Scenario F6.
+func TestCommonStallIsSoonOver(t *testing.T) {
 	t.Parallel()
 	rounds := testenv.Size(8, 50)
 	r := newCluster(t, "a b c d e")

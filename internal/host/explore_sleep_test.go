@@ -60,7 +60,8 @@ func sleepScopes() []scope {
 	return scopes[1:4]
 }
 
-func TestW8ExplorationOfSleep(t *testing.T) { exploreAll(t, sleepScopes()) }
+// Scenario W8.
+func TestExplorationOfSleep(t *testing.T) { exploreAll(t, sleepScopes()) }
 
 func (m *machine) WakePulser()                   { m.pulseAt = 0 }
 func (m *machine) ReportPeer(proto.NodeID, bool) {}

@@ -160,7 +160,9 @@ func scopes() []scope {
 }
 
 // W7: a replica that is deleted or wiped, and created again, neither votes twice nor founds its group again.
-func TestW7ExplorationOfIdentity(t *testing.T) { exploreAll(t, scopes()) }
+//
+// Scenario W7.
+func TestExplorationOfIdentity(t *testing.T) { exploreAll(t, scopes()) }
 
 func exploreAll(t *testing.T, scopes []scope) {
 	percent := debug.SetGCPercent(800)

@@ -8,7 +8,9 @@ import (
 )
 
 // The bytes of a configuration are on the disks of users, and version 0.2.0 reads them too.
-func TestV1GoldenConfigurations(t *testing.T) {
+//
+// Scenario V1.
+func TestGoldenConfigurations(t *testing.T) {
 	plain := Configuration{
 		Members: []Member{
 			{ID: "a", Address: "a:1", Role: Voter},

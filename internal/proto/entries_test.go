@@ -227,7 +227,8 @@ func encodeGroup(term Term, first Index, count int) []byte {
 	return b
 }
 
-func TestL10EntriesWithAGapAreRefused(t *testing.T) {
+// Scenario L10.
+func TestEntriesWithAGapAreRefused(t *testing.T) {
 	ok, err := ParseEntries(5, slices.Concat(encodeGroup(1, 5, 2), encodeGroup(2, 7, 1)))
 	require.NoError(t, err)
 	requireUsable(t, ok, 5)
@@ -242,7 +243,8 @@ func TestL10EntriesWithAGapAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4MalformedEntriesAreRefused(t *testing.T) {
+// Scenario W4.
+func TestMalformedEntriesAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		first Index
 		raw   []byte
@@ -272,7 +274,8 @@ func TestW4MalformedEntriesAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4EntriesTruncatedOrChanged(t *testing.T) {
+// Scenario W4.
+func TestEntriesTruncatedOrChanged(t *testing.T) {
 	raw := slices.Concat(encodeGroup(1, 1000, 3), encodeGroup(300, 1003, 2), encodeGroup(1<<40, 1005, 17))
 	for end := 1; end < len(raw); end++ {
 		if e, err := ParseEntries(1000, raw[:end]); err == nil {
@@ -309,7 +312,8 @@ func TestEntriesInLongerForms(t *testing.T) {
 	}
 }
 
-func TestW4ClaimedLengthsOfEntriesAllocateLittle(t *testing.T) {
+// Scenario W4.
+func TestClaimedLengthsOfEntriesAllocateLittle(t *testing.T) {
 	for name, raw := range map[string][]byte{
 		"data":       {0x93, 1, 5, 0x91, 0x92, 1, 0xc6, 0x10, 0, 0, 0},
 		"entries":    {0x93, 1, 5, 0xdd, 0x10, 0, 0, 0},
@@ -335,7 +339,9 @@ func manyTerms(n int) [][]byte {
 
 // A follower may miss very many terms with a single no-op each. Their memory stays proportional to the bytes
 // received.
-func TestW4EntriesOfManyTerms(t *testing.T) {
+//
+// Scenario W4.
+func TestEntriesOfManyTerms(t *testing.T) {
 	const terms = 100_000
 	raw := slices.Concat(manyTerms(terms)...)
 	require.Less(t, leastAllocated(func() {

@@ -325,7 +325,8 @@ func goldenMessages() []anyMessage {
 
 const goldenFile = "testdata/golden/messages.txt"
 
-func TestV1GoldenBytesOfMessages(t *testing.T) {
+// Scenario V1.
+func TestGoldenBytesOfMessages(t *testing.T) {
 	var lines []string
 	for _, m := range goldenMessages() {
 		lines = append(lines, fmt.Sprintf("%s: %x", nameOf(m), testenv.Encode(t, m)))
@@ -359,7 +360,9 @@ func requireDecodes(t *testing.T, line string, m anyMessage) {
 }
 
 // Messages of an earlier release lack the later fields, which decode as zero.
-func TestV1MessagesOfEarlierReleasesAreRead(t *testing.T) {
+//
+// Scenario V1.
+func TestMessagesOfEarlierReleasesAreRead(t *testing.T) {
 	for version, missing := range map[string]map[string]int{
 		"0.1.0": laterFields,
 		"0.2.0": {"VoteRequest": 1, "Heartbeat": 5, "HeartbeatResponse": 2, "TimeoutNow": 1},
@@ -385,7 +388,8 @@ func withExtraFields(t *testing.T, data []byte, count int, more []byte) []byte {
 	return append(append(wire.AppendArrayLen(nil, n+count), r.Rest()...), more...)
 }
 
-func TestV1UnknownTrailingFieldIsSkipped(t *testing.T) {
+// Scenario V1.
+func TestUnknownTrailingFieldIsSkipped(t *testing.T) {
 	var later bytes.Buffer
 	require.NoError(t, msgpack.NewEncoder(&later).EncodeMulti(
 		7, -7, nil, true, 1.5, "text", []byte("bytes"), []any{1, []any{"nested", []any{}}}, map[string]any{"key": []any{2}},
@@ -407,7 +411,8 @@ func TestV1UnknownTrailingFieldIsSkipped(t *testing.T) {
 	})
 }
 
-func TestV1UnknownNumbersAreKept(t *testing.T) {
+// Scenario V1.
+func TestUnknownNumbersAreKept(t *testing.T) {
 	for _, m := range []anyMessage{
 		&VoteResponse{Refusal: 255},
 		&ForwardRequest{Header: Header{From: "a", To: "b"}, Kind: 255},
@@ -428,7 +433,8 @@ func requireInvalid(t *testing.T, m anyMessage, data []byte, why ...any) {
 	}
 }
 
-func TestW4TruncatedMessagesAreRefused(t *testing.T) {
+// Scenario W4.
+func TestTruncatedMessagesAreRefused(t *testing.T) {
 	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		data := testenv.Encode(t, m)
 		for end := range data {
@@ -445,13 +451,15 @@ func TestW4TruncatedMessagesAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4EmptyStreamReturnsEOF(t *testing.T) {
+// Scenario W4.
+func TestEmptyStreamReturnsEOF(t *testing.T) {
 	for _, m := range emptyMessages() {
 		require.Equal(t, io.EOF, m.DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(nil))))
 	}
 }
 
-func TestW4TooFewFieldsAreRefused(t *testing.T) {
+// Scenario W4.
+func TestTooFewFieldsAreRefused(t *testing.T) {
 	for _, m := range goldenMessages() {
 		fields := wireFields(reflect.ValueOf(m).Elem())
 		data := testenv.Encode(t, m)
@@ -467,7 +475,8 @@ func TestW4TooFewFieldsAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4TrailingBytesAreRefused(t *testing.T) {
+// Scenario W4.
+func TestTrailingBytesAreRefused(t *testing.T) {
 	forEachMessage(t, func(t *testing.T, m anyMessage) {
 		err := newLike(m).UnmarshalBinary(append(testenv.Encode(t, m), 0xc0))
 		require.ErrorIs(t, err, ErrInvalidMessage)
@@ -476,9 +485,11 @@ func TestW4TrailingBytesAreRefused(t *testing.T) {
 	})
 }
 
-// TestW4WrongTypesAreRefused puts a value of every other type in the place of
+// TestWrongTypesAreRefused puts a value of every other type in the place of
 // each field.
-func TestW4WrongTypesAreRefused(t *testing.T) {
+//
+// Scenario W4.
+func TestWrongTypesAreRefused(t *testing.T) {
 	types := map[string][]byte{
 		"nil": {0xc0}, "bool": {0xc3}, "negative": {0xff}, "unsigned": {0x01}, "signed": {0xd0, 0x01}, "float": {0xca, 0, 0, 0, 0},
 		"string": {0xa1, 'x'}, "bytes": {0xc4, 0x01, 0x01}, "array": {0x90}, "map": {0x80}, "extension": {0xd4, 0, 0}, "unused": {0xc1},
@@ -517,7 +528,9 @@ func TestW4WrongTypesAreRefused(t *testing.T) {
 }
 
 // The encoder refuses the same values as the decoder. The invalid bytes come from the reference encoder.
-func TestW4ValuesOutOfRangeAreRefused(t *testing.T) {
+//
+// Scenario W4.
+func TestValuesOutOfRangeAreRefused(t *testing.T) {
 	header := Header{From: "a", To: "b"}
 	badIDs := []NodeID{".a", "a b", "ä", "a/b", NodeID(strings.Repeat("a", MaxIDBytes+1))}
 	var bad []anyMessage
@@ -549,7 +562,8 @@ func TestW4ValuesOutOfRangeAreRefused(t *testing.T) {
 	}
 }
 
-func TestW4NumbersOutOfRangeAreRefused(t *testing.T) {
+// Scenario W4.
+func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 	replace := func(m anyMessage, field int, value uint64) []byte {
 		data := testenv.Encode(t, m)
 		r := wire.NewReader(data)
@@ -568,7 +582,8 @@ func TestW4NumbersOutOfRangeAreRefused(t *testing.T) {
 	requireInvalid(t, response, replace(response, 0, 65536))
 }
 
-func TestW4FingerprintsHaveSixteenBytes(t *testing.T) {
+// Scenario W4.
+func TestFingerprintsHaveSixteenBytes(t *testing.T) {
 	data := testenv.Encode(t, &TimeoutNow{Header: Header{From: "a", To: "b"}})
 	require.Equal(t, []byte{0x99, 0xc4, 16}, data[:3])
 	for _, n := range []int{0, 15, 17} {
@@ -576,7 +591,8 @@ func TestW4FingerprintsHaveSixteenBytes(t *testing.T) {
 	}
 }
 
-func TestL10AGapBeforeTheEntriesIsRefused(t *testing.T) {
+// Scenario L10.
+func TestAGapBeforeTheEntriesIsRefused(t *testing.T) {
 	m := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 2, PrevLogIndex: 4, PrevLogTerm: 1}
 	for _, first := range []Index{1, 4, 6} {
 		m.Entries = MakeEntries(LogEntry{Term: 2, Index: first, Kind: EntryNoop})
@@ -602,7 +618,8 @@ func requireStable(t *testing.T, m anyMessage) {
 	require.Equal(t, again, streamed)
 }
 
-func TestW4ChangedBytesNeverPanic(t *testing.T) {
+// Scenario W4.
+func TestChangedBytesNeverPanic(t *testing.T) {
 	for _, m := range goldenMessages() {
 		data := testenv.Encode(t, m)
 		for i, original := range data {
@@ -639,7 +656,9 @@ func leastAllocated(f func()) uint64 {
 }
 
 // The header of the message, and then each field in turn, claims a length that the data does not have.
-func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
+//
+// Scenario W4.
+func TestClaimedLengthsAllocateLittle(t *testing.T) {
 	claims := [][]byte{
 		{0xc6, 0x10, 0x00, 0x00, 0x00}, {0xc6, 0xff, 0xff, 0xff, 0xff}, {0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdd, 0xff, 0xff, 0xff, 0xff},
 		{0xdf, 0xff, 0xff, 0xff, 0xff}, {0xc9, 0xff, 0xff, 0xff, 0xff},
@@ -670,7 +689,9 @@ func TestW4ClaimedLengthsAllocateLittle(t *testing.T) {
 }
 
 // Skipping nested values takes no stack.
-func TestW4DeeplyNestedUnknownFields(t *testing.T) {
+//
+// Scenario W4.
+func TestDeeplyNestedUnknownFields(t *testing.T) {
 	deep := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<18, 8<<20)), 0xc0)
 	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
 	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
@@ -684,7 +705,8 @@ func TestW4DeeplyNestedUnknownFields(t *testing.T) {
 	}
 }
 
-func TestW4StreamedMessagesAreBounded(t *testing.T) {
+// Scenario W4.
+func TestStreamedMessagesAreBounded(t *testing.T) {
 	endless := io.MultiReader(bytes.NewReader([]byte{0xc6, 0xff, 0xff, 0xff, 0xff}), zeros{})
 	require.Less(t, leastAllocated(func() {
 		var m VoteResponse

@@ -10,7 +10,9 @@ import (
 )
 
 // LS2: readers check the end of a lease against the clock, even if the loop is stalled.
-func TestLS2LeaseViewEndsByTheClock(t *testing.T) {
+//
+// Scenario LS2.
+func TestLeaseViewEndsByTheClock(t *testing.T) {
 	e := new(manualEnv)
 	v := leaseView{clock: e}
 	requireRead := func(answered bool, o proto.ReadOptions) {

@@ -271,7 +271,9 @@ func TestCancelledCommandsFreeTheirRoom(t *testing.T) {
 }
 
 // A2: room that is granted to a caller at the moment when it cancels is not lost.
-func TestA2RoomOfACancelledCallerIsFreed(t *testing.T) {
+//
+// Scenario A2.
+func TestRoomOfACancelledCallerIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		q.pending = 1000
@@ -294,7 +296,9 @@ func TestA2RoomOfACancelledCallerIsFreed(t *testing.T) {
 }
 
 // A2: closing the queue ends the waits for room.
-func TestA2WaitForRoomEndsWithTheQueue(t *testing.T) {
+//
+// Scenario A2.
+func TestWaitForRoomEndsWithTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newInbox(1000, 1000, new(manualEnv))
 		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))

@@ -12,7 +12,9 @@ import (
 
 // Reads gather while the loop wants no more, except those that need no peer. A cancelled read leaves nothing in
 // the queue.
-func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
+//
+// Scenario R3.
+func TestReadsGatherBeforeTheLoop(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
 	read := func(o proto.ReadOptions) *driver.ReadWait {
 		w := &driver.ReadWait{Options: o}
@@ -50,7 +52,9 @@ func TestR3ReadsGatherBeforeTheLoop(t *testing.T) {
 
 // Readers of one level form a group, which is one read for the loop. They can skip watching their ctx only if the
 // loop will notify them when the read is slow.
-func TestR3ReadersOfAGroup(t *testing.T) {
+//
+// Scenario R3.
+func TestReadersOfAGroup(t *testing.T) {
 	q := newInbox(1<<20, 1000, new(manualEnv))
 	join := func(level proto.ReadLevel, wantNotice bool) *ReadGroup {
 		g, willNotify, err := q.JoinRead(level)

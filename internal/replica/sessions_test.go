@@ -168,7 +168,9 @@ func executedIn(t *testing.T, table *session.Table) map[proto.Index]executions {
 
 // A duplicate command is not executed, and gets the first one's answer, even a refusal. That holds within a batch
 // too.
-func TestCS1CommandInTheLogTwice(t *testing.T) {
+//
+// Scenario CS1.
+func TestCommandInTheLogTwice(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 10, 1<<20)
 	one := l.command(t, s, 1, 1, "one")
@@ -196,7 +198,9 @@ func TestCS1CommandInTheLogTwice(t *testing.T) {
 }
 
 // A session that reaches the largest sequence number frees its replies when it is closed.
-func TestCS3LastNumbersOfASession(t *testing.T) {
+//
+// Scenario CS3.
+func TestLastNumbersOfASession(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 10, 1<<20)
 	last := l.command(t, s, math.MaxUint64, math.MaxUint64-255, "last")
@@ -210,7 +214,9 @@ func TestCS3LastNumbersOfASession(t *testing.T) {
 }
 
 // The table depends on the log alone, not on the batching of entries or on restarts from snapshots.
-func TestCS3TheTableIsAFunctionOfTheLog(t *testing.T) {
+//
+// Scenario CS3.
+func TestTheTableIsAFunctionOfTheLog(t *testing.T) {
 	for seed := range testenv.Size[uint64](5, 30) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		l := randomSessions(t, random, 600)
@@ -280,7 +286,9 @@ func randomSessions(t *testing.T, random *rand.Rand, n int) *sessionLog {
 
 // A session beyond the limit evicts the least recently used one. Commands of the evicted session are never
 // executed.
-func TestCS4LeastRecentlyUsedSessionExpires(t *testing.T) {
+//
+// Scenario CS4.
+func TestLeastRecentlyUsedSessionExpires(t *testing.T) {
 	l := new(sessionLog)
 	first, second := l.open(t, 2, 1<<20), l.open(t, 2, 1<<20)
 	l.command(t, first, 1, 1, "one")
@@ -360,7 +368,9 @@ func TestSessionWindow(t *testing.T) {
 }
 
 // The bytes are part of the log and of snapshots, so they must not change.
-func TestV1BytesOfSessions(t *testing.T) {
+//
+// Scenario V1.
+func TestBytesOfSessions(t *testing.T) {
 	l := new(sessionLog)
 	s := l.open(t, 4096, 1000)
 	l.command(t, s, 1, 1, "one")

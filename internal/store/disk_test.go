@@ -97,7 +97,8 @@ func TestDiskStorageChecksEntries(t *testing.T) {
 	require.ErrorContains(t, err, "hard state")
 }
 
-func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
+// Scenario E3.
+func TestTermAndVoteAreSavedAtomically(t *testing.T) {
 	t.Parallel()
 	states := []proto.HardState{{ID: "a", Term: 5, VotedFor: "b", Incarnation: 1}, {ID: "a", Term: 6, Incarnation: 1},
 		{ID: "a", Term: 6, VotedFor: "c", Incarnation: 1}}
@@ -141,7 +142,9 @@ func TestE3TermAndVoteAreSavedAtomically(t *testing.T) {
 }
 
 // Term, vote, commit index and log change together, whatever the log was.
-func TestS1SnapshotReplacesTheLogAtomically(t *testing.T) {
+//
+// Scenario S1.
+func TestSnapshotReplacesTheLogAtomically(t *testing.T) {
 	before := proto.HardState{ID: "a", Term: 1, Incarnation: 1}
 	after := proto.HardState{ID: "a", Term: 3, VotedFor: "b", Incarnation: 1}
 	first := proto.SaveBatch{HardState: &before, Entries: commands(1, 1, 5, 0), Commit: 3}
@@ -256,7 +259,8 @@ func TestDiskStorageErrors(t *testing.T) {
 	require.Equal(t, proto.Index(3), state.Commit)
 }
 
-func TestD1AFailedSyncIsNeverTriedAgain(t *testing.T) {
+// Scenario D1.
+func TestAFailedSyncIsNeverTriedAgain(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		disk := vfs.NewMemory()
 		disk.KeepAfterFailedSync(keep)
@@ -285,7 +289,9 @@ func TestD1AFailedSyncIsNeverTriedAgain(t *testing.T) {
 }
 
 // A full disk fails the write and loses nothing that was acknowledged. Package wal tests a real file system.
-func TestD10DiskFull(t *testing.T) {
+//
+// Scenario D10.
+func TestDiskFull(t *testing.T) {
 	disk := vfs.NewMemory()
 	disk.SetCapacity(4 << 20)
 	fillDisk(t, disk, "a.raft", func() { disk.SetCapacity(0) })

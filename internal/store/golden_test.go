@@ -65,7 +65,9 @@ func openGolden(t *testing.T, dir string) *DiskStorage {
 }
 
 // The golden directories hold what was saved, and accept further entries.
-func TestV1GoldenDirectories(t *testing.T) {
+//
+// Scenario V1.
+func TestGoldenDirectories(t *testing.T) {
 	want := NewMemoryStorage()
 	saveGolden(t, want)
 	state, err := want.Load()
@@ -98,7 +100,8 @@ func TestV1GoldenDirectories(t *testing.T) {
 	}
 }
 
-func TestV1WrittenFilesMatchTheGoldenDirectories(t *testing.T) {
+// Scenario V1.
+func TestWrittenFilesMatchTheGoldenDirectories(t *testing.T) {
 	dir := t.TempDir()
 	s := openGolden(t, dir)
 	saveGolden(t, s)

@@ -82,7 +82,9 @@ func vanishing(vanishes *atomic.Bool, dial dialFunc, does func(address string) b
 
 // While attempts to connect to a peer hang the others are served at once, and
 // the peer is back soon after its network is.
-func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
+//
+// Scenario N4.
+func TestTCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var vanishes atomic.Bool
@@ -122,7 +124,9 @@ func TestN4TCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 
 // Two clusters whose nodes have the same names each have one node at the other's
 // address. They refuse each other, and both go on.
-func TestW3TCPClustersAtEachOthersAddresses(t *testing.T) {
+//
+// Scenario W3.
+func TestTCPClustersAtEachOthersAddresses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
@@ -213,7 +217,9 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 
 // A follower whose connections are dead without a sign gets entries again soon,
 // on new ones.
-func TestN2TCPHalfOpenConnectionsOfAFollower(t *testing.T) {
+//
+// Scenario N2.
+func TestTCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var mu sync.Mutex

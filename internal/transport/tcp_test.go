@@ -204,7 +204,9 @@ func dialRaw(t *testing.T, n *tcpNode) net.Conn {
 
 // Once it is connected a peer speaks for itself only, and in messages that can be read. Anything
 // else breaks the connection and reaches no handler, whatever the kind.
-func TestW3TCPRequestsThatBreakTheConnection(t *testing.T) {
+//
+// Scenario W3.
+func TestTCPRequestsThatBreakTheConnection(t *testing.T) {
 	_, b := startTCPPair(t, 2*time.Second)
 	b.handler.begin = func(*raft.AppendEntries, func(*raft.AppendResponse, error)) { t.Error("an append has arrived") }
 	b.handler.vote = func(context.Context, *raft.VoteRequest) (*raft.VoteResponse, error) { panic("a vote has arrived") }
@@ -230,7 +232,9 @@ func TestW3TCPRequestsThatBreakTheConnection(t *testing.T) {
 }
 
 // What is large is served on connections for bulk only, and unknown kinds nowhere.
-func TestV1TCPKindsThatAreServed(t *testing.T) {
+//
+// Scenario V1.
+func TestTCPKindsThatAreServed(t *testing.T) {
 	served := map[bool][]uint64{}
 	handler := transport.NewTCPHandler(new(fakeHandler))
 	for _, bulk := range []bool{false, true} {
@@ -294,7 +298,9 @@ func (n *tcpNode) askForward(t *testing.T, to *tcpNode, kind raft.ForwardKind) e
 
 // A1: the answer to a forwarded command fits into no frame. The command was executed, so
 // nothing may say that it was not accepted.
-func TestA1TCPAnswerThatIsTooLarge(t *testing.T) {
+//
+// Scenario A1.
+func TestTCPAnswerThatIsTooLarge(t *testing.T) {
 	t.Parallel()
 	a, b := startTCPPair(t, 20*time.Second, raft.WithSendQueue(1<<30))
 	answer := make([]byte, wire.MaxFrame)
@@ -309,7 +315,9 @@ func TestA1TCPAnswerThatIsTooLarge(t *testing.T) {
 
 // A1: more large answers are ready at once than the queue holds. Those that do not fit are
 // lost, and not the connection.
-func TestA1TCPAnswersThatFindNoRoom(t *testing.T) {
+//
+// Scenario A1.
+func TestTCPAnswersThatFindNoRoom(t *testing.T) {
 	t.Parallel()
 	const calls, size = 16, 1 << 20
 	a, b := startTCPPair(t, 20*time.Second, raft.WithSendQueue(2*size))

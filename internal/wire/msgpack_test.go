@@ -319,7 +319,8 @@ func oversizedClaims() map[string][]byte {
 	}
 }
 
-func TestW4HugeClaimsFailInConstantMemory(t *testing.T) {
+// Scenario W4.
+func TestHugeClaimsFailInConstantMemory(t *testing.T) {
 	for name, data := range oversizedClaims() {
 		for kind, read := range reads {
 			if kind == "ArrayLen" && strings.HasPrefix(name, "deep arrays") {
@@ -411,7 +412,8 @@ func TestReadValueKeepsItsLimit(t *testing.T) {
 	require.ErrorIs(t, err, ErrMalformed)
 }
 
-func TestW4ReadValueAllocatesOnlyForReceivedBytes(t *testing.T) {
+// Scenario W4.
+func TestReadValueAllocatesOnlyForReceivedBytes(t *testing.T) {
 	for name, data := range oversizedClaims() {
 		allocated := leastAllocated(func() {
 			_, err := ReadValue(fillFrom(data), 64<<20)

@@ -341,7 +341,9 @@ func TestOldWriteMakesNoSnapshotDurable(t *testing.T) {
 }
 
 // F5: the memory of evicted entries is freed, whatever their sizes.
-func TestF5EvictedEntriesAreFree(t *testing.T) {
+//
+// Scenario F5.
+func TestEvictedEntriesAreFree(t *testing.T) {
 	const bound = 1 << 20
 	total := testenv.Size(12<<20, 64<<20)
 	for _, size := range []int{100, 10_000, 3 << 20} {
@@ -364,7 +366,9 @@ func TestF5EvictedEntriesAreFree(t *testing.T) {
 }
 
 // F5: unapplied entries stay in memory unless the state machine is far behind.
-func TestF5UnappliedEntriesStayForAWhile(t *testing.T) {
+//
+// Scenario F5.
+func TestUnappliedEntriesStayForAWhile(t *testing.T) {
 	const bound, size = 1 << 10, 100
 	var l Log
 	for l.cachedBytes <= UnappliedCaches*bound-size {

@@ -187,7 +187,9 @@ func fixChecksums(file []byte) {
 }
 
 // Even under valid checksums, a length that exceeds the file is neither trusted nor allocated.
-func TestD11WrongLengths(t *testing.T) {
+//
+// Scenario D11.
+func TestWrongLengths(t *testing.T) {
 	f := newRemoteFile(t, at(3), 1)
 	end := int(f.Size) - trailerBytes
 	for _, field := range []struct{ at, bytes int }{
@@ -234,7 +236,9 @@ func TestChunkOfAnotherLength(t *testing.T) {
 }
 
 // A wrong announced size fails for lack of space, or when the bytes do not match it.
-func TestD11AnnouncedSizes(t *testing.T) {
+//
+// Scenario D11.
+func TestAnnouncedSizes(t *testing.T) {
 	f := newRemoteFile(t, at(3), 1)
 	for _, size := range []int64{f.Size - 1, f.Size + 200, 1 << 20, 1 << 40, math.MaxInt64} {
 		disk := vfs.NewMemory()

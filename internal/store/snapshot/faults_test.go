@@ -95,7 +95,9 @@ func checkFault(t *testing.T, steps []step, f *faultRange) {
 }
 
 // A snapshot that does not fit on the disk fails, and its space is freed.
-func TestD10FullDisk(t *testing.T) {
+//
+// Scenario D10.
+func TestFullDisk(t *testing.T) {
 	free := vfs.NewMemory()
 	mustTake(t, open(t, free, smallOptions(1)), at(10))
 	used := int64(len(free.Files()[dir+"/"+fileName(at(10))]))
@@ -125,7 +127,9 @@ func TestD10FullDisk(t *testing.T) {
 }
 
 // After a failed sync the only operation on that file is its removal.
-func TestD1NothingAfterFailedSync(t *testing.T) {
+//
+// Scenario D1.
+func TestNothingAfterFailedSync(t *testing.T) {
 	f := newRemoteFile(t, at(13), 1)
 	for n := 1; n < 8; n++ {
 		for _, receive := range []bool{false, true} {

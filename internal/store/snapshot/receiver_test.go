@@ -126,7 +126,9 @@ func TestResume(t *testing.T) {
 }
 
 // After a failed sync the system may show bytes that are not durable. They do not count after a restart.
-func TestD1FailedSyncIsNotForgotten(t *testing.T) {
+//
+// Scenario D1.
+func TestFailedSyncIsNotForgotten(t *testing.T) {
 	f := newRemoteFile(t, at(13), 1)
 	failed := 0
 	for n := 1; n < 4; n++ {

@@ -240,7 +240,9 @@ func TestVerifyCanBeCancelled(t *testing.T) {
 }
 
 // Clean removes incomplete files, and leaves unrelated ones.
-func TestS11Leftovers(t *testing.T) {
+//
+// Scenario S11.
+func TestLeftovers(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := open(t, disk, smallOptions(1))
 	mustTake(t, s, at(10), at(20))

@@ -187,7 +187,8 @@ func TestAllocatedSpaceIsZeros(t *testing.T) {
 	wantOutcomes(t, disk, CrashScatter, zeros+zeros, strings.Repeat("x", sectorSize)+zeros)
 }
 
-func TestD5NamesNeedSyncDir(t *testing.T) {
+// Scenario D5.
+func TestNamesNeedSyncDir(t *testing.T) {
 	disk := newDisk(t)
 	file := create(t, disk, "data/a")
 	write(t, file, 0, "content")
@@ -315,8 +316,10 @@ func TestRenameBetweenDirectories(t *testing.T) {
 	}
 }
 
-// TestD6MkdirAllIsDurable crashes at each of its operations, and after kills.
-func TestD6MkdirAllIsDurable(t *testing.T) {
+// TestMkdirAllIsDurable crashes at each of its operations, and after kills.
+//
+// Scenario D6.
+func TestMkdirAllIsDurable(t *testing.T) {
 	for kill := 1; ; kill++ {
 		disk := NewMemory()
 		disk.FailAfter(kill)
@@ -533,8 +536,10 @@ func checkScattered(t *testing.T, states [][]byte, got []byte) {
 	}
 }
 
-// TestD2TornLastWrite tears a write at each of its bytes.
-func TestD2TornLastWrite(t *testing.T) {
+// TestTornLastWrite tears a write at each of its bytes.
+//
+// Scenario D2.
+func TestTornLastWrite(t *testing.T) {
 	disk, file := newFile(t, strings.Repeat("-", 600))
 	if n := disk.LastWrite(); n != 0 {
 		t.Errorf("a durable write of %d bytes can be torn", n)
@@ -556,8 +561,10 @@ func TestD2TornLastWrite(t *testing.T) {
 	}
 }
 
-// TestD1FailedSyncLosesBytes fails one Sync; the later ones return nil.
-func TestD1FailedSyncLosesBytes(t *testing.T) {
+// TestFailedSyncLosesBytes fails one Sync; the later ones return nil.
+//
+// Scenario D1.
+func TestFailedSyncLosesBytes(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		disk, file := newFile(t, "old")
 		disk.KeepAfterFailedSync(keep)
@@ -605,7 +612,8 @@ func TestSyncCoversOnlyEarlierChanges(t *testing.T) {
 	wantStates(t, disk, CrashLose, "a=before b=")
 }
 
-func TestD10FullDisk(t *testing.T) {
+// Scenario D10.
+func TestFullDisk(t *testing.T) {
 	disk, file := newFile(t, "12345")
 	disk.SetCapacity(12)
 	put(t, disk, "data/b", "123")
@@ -690,8 +698,10 @@ func TestInjectedErrors(t *testing.T) {
 	wantStates(t, disk, CrashKeep, "a=content")
 }
 
-// TestD15Stall holds the syncs of one file while the disk does other work.
-func TestD15Stall(t *testing.T) {
+// TestStall holds the syncs of one file while the disk does other work.
+//
+// Scenario D15.
+func TestStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, file := newFile(t, "old")
 		other := create(t, disk, "data/b")

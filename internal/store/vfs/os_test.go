@@ -19,9 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestD13ShortWrites lets every call write at most 7 bytes, and signals
+// TestShortWrites lets every call write at most 7 bytes, and signals
 // interrupt at random.
-func TestD13ShortWrites(t *testing.T) {
+//
+// Scenario D13.
+func TestShortWrites(t *testing.T) {
 	disk := OS()
 	file := create(t, disk, filepath.ToSlash(t.TempDir())+"/a").(*osFile)
 	random := rand.New(rand.NewPCG(13, 0))
@@ -62,7 +64,8 @@ func TestD13ShortWrites(t *testing.T) {
 	}
 }
 
-func TestD13WriteEnds(t *testing.T) {
+// Scenario D13.
+func TestWriteEnds(t *testing.T) {
 	pieces := [][]byte{[]byte("abc"), nil, []byte("defg"), nil}
 	full := errors.New("full")
 	for _, test := range []struct {
@@ -168,9 +171,11 @@ func startLocker(t *testing.T, dir string) (refused bool, process *exec.Cmd) {
 	}
 }
 
-// TestD18LockOfAnotherProcess starts a second process on one directory, and
+// TestLockOfAnotherProcess starts a second process on one directory, and
 // kills the one that holds the lock.
-func TestD18LockOfAnotherProcess(t *testing.T) {
+//
+// Scenario D18.
+func TestLockOfAnotherProcess(t *testing.T) {
 	disk, dir := OS(), filepath.ToSlash(t.TempDir())
 	lock, err := disk.Lock(dir)
 	must(t, err)

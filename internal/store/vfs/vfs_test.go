@@ -280,8 +280,10 @@ func TestClosedFile(t *testing.T) {
 	})
 }
 
-// TestD18LockInOneProcess takes the lock of a directory twice.
-func TestD18LockInOneProcess(t *testing.T) {
+// TestLockInOneProcess takes the lock of a directory twice.
+//
+// Scenario D18.
+func TestLockInOneProcess(t *testing.T) {
 	onEachFS(t, func(t *testing.T, disk FS, dir string) {
 		lock, err := disk.Lock(dir)
 		must(t, err)

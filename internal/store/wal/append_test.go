@@ -238,7 +238,9 @@ func TestTooLarge(t *testing.T) {
 }
 
 // Each segment holds at least one batch, and no batch is in two segments.
-func TestD9SegmentsAreUsed(t *testing.T) {
+//
+// Scenario D9.
+func TestSegmentsAreUsed(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)

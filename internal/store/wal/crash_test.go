@@ -209,7 +209,9 @@ func TestCrashAtEveryOperation(t *testing.T) {
 // One batch replaces a short or conflicting log with a snapshot, and adds a vote and later entries. A
 // crash at any operation leaves all of it or nothing. That includes crashes during recovery, and while the
 // old segments are removed.
-func TestS1RestartIsAtomic(t *testing.T) {
+//
+// Scenario S1.
+func TestRestartIsAtomic(t *testing.T) {
 	t.Parallel()
 	conflicting := step{batch: Batch{State: []byte("term 1"), Runs: []Run{newRun(1, 1, "1", "2", "3", "4", "5")}, Commit: 3}}
 	long := []step{conflicting}
@@ -269,8 +271,10 @@ func TestCrashInRecovery(t *testing.T) {
 	t.Logf("%d crashes, all recovered", c.cases)
 }
 
-// TestD2Garbage replaces the sectors of an unsynced batch with arbitrary bytes.
-func TestD2Garbage(t *testing.T) {
+// TestGarbage replaces the sectors of an unsynced batch with arbitrary bytes.
+//
+// Scenario D2.
+func TestGarbage(t *testing.T) {
 	options := inline(8 << 10)
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", options)
@@ -356,8 +360,10 @@ func checkCutBatch(t *testing.T, fails bool) {
 	require.NoError(t, log.Append(next.batch))
 }
 
-// TestD5NamesAreDurable cuts the power after each append, including the first in each segment.
-func TestD5NamesAreDurable(t *testing.T) {
+// TestNamesAreDurable cuts the power after each append, including the first in each segment.
+//
+// Scenario D5.
+func TestNamesAreDurable(t *testing.T) {
 	for _, inlined := range []bool{true, false} {
 		c := newCrasher(t, 1<<10)
 		options := c.options
@@ -378,17 +384,21 @@ func TestD5NamesAreDurable(t *testing.T) {
 	}
 }
 
-// TestD6FirstStart crashes at each operation of the first start, and of the following recoveries.
-func TestD6FirstStart(t *testing.T) {
+// TestFirstStart crashes at each operation of the first start, and of the following recoveries.
+//
+// Scenario D6.
+func TestFirstStart(t *testing.T) {
 	c := newCrasher(t, 1<<10)
 	c.scatterSeeds, c.crashRecoveries = min(6, c.scatterSeeds), true
 	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
 	c.run(nil)
 }
 
-// TestD9LargeEntries crashes at each operation. The entries are about as large as a segment or larger, and
+// TestLargeEntries crashes at each operation. The entries are about as large as a segment or larger, and
 // some just fit or just do not.
-func TestD9LargeEntries(t *testing.T) {
+//
+// Scenario D9.
+func TestLargeEntries(t *testing.T) {
 	t.Parallel()
 	const segment = 1 << 10
 	overhead := int(headBytes + runRecordBytes + 4)
@@ -412,7 +422,9 @@ func TestD9LargeEntries(t *testing.T) {
 }
 
 // Append returns only once the vote is durable. An earlier crash leaves the previous vote.
-func TestE1VoteIsDurable(t *testing.T) {
+//
+// Scenario E1.
+func TestVoteIsDurable(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)
@@ -432,9 +444,11 @@ func TestE1VoteIsDurable(t *testing.T) {
 	require.Equal(t, "term 6, vote for A", string(contents.State))
 }
 
-// TestE3TermAndVoteTogether crashes at each operation between three pairs of a
+// TestTermAndVoteTogether crashes at each operation between three pairs of a
 // term and a vote.
-func TestE3TermAndVoteTogether(t *testing.T) {
+//
+// Scenario E3.
+func TestTermAndVoteTogether(t *testing.T) {
 	var steps []step
 	for _, state := range []string{"term 5, vote for B", "term 6, no vote", "term 6, vote for C"} {
 		steps = append(steps, step{batch: Batch{State: []byte(state)}})

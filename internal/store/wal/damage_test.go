@@ -41,8 +41,10 @@ func (s *fixture) flipOutcomes(name string) []flipOutcome {
 	return outcomes
 }
 
-// TestD2EveryBit flips each bit in turn.
-func TestD2EveryBit(t *testing.T) {
+// TestEveryBit flips each bit in turn.
+//
+// Scenario D2.
+func TestEveryBit(t *testing.T) {
 	t.Parallel()
 	stride := 1
 	if testenv.Brief() {
@@ -71,8 +73,10 @@ func TestD2EveryBit(t *testing.T) {
 	t.Logf("%d bits flipped, %d found and refused, no wrong data", flips, refused)
 }
 
-// TestD4EveryLength cuts every file at every length, and makes it longer.
-func TestD4EveryLength(t *testing.T) {
+// TestEveryLength cuts every file at every length, and makes it longer.
+//
+// Scenario D4.
+func TestEveryLength(t *testing.T) {
 	t.Parallel()
 	stride := 1
 	if testenv.Brief() {
@@ -195,8 +199,10 @@ func lengths(file []byte, p locatedHead) []int64 {
 	return fields
 }
 
-// TestD11Lengths writes wrong lengths under valid checksums.
-func TestD11Lengths(t *testing.T) {
+// TestLengths writes wrong lengths under valid checksums.
+//
+// Scenario D11.
+func TestLengths(t *testing.T) {
 	sample := fixtures(t)
 	for _, s := range testenv.Size(sample[:2], sample) {
 		for _, name := range s.order {
@@ -238,7 +244,9 @@ func (s *fixture) checkWrongLength(t *testing.T, name string, file []byte, mayLo
 }
 
 // The wrong lengths fit into a file of the usual size, and still cause no large allocation.
-func TestD11LengthOfALargeFile(t *testing.T) {
+//
+// Scenario D11.
+func TestLengthOfALargeFile(t *testing.T) {
 	h := header{number: 1, salt: 5, size: 64 << 20, firstBatch: 1}
 	for _, c := range []struct {
 		state uint32 // as the header says

@@ -18,7 +18,8 @@ const smallDiskVariable = "RAFT_TEST_SMALL_DISK"
 // mountRefused is the exit code of a child that may not mount.
 const mountRefused = 3
 
-func TestD10OnARealFileSystem(t *testing.T) {
+// Scenario D10.
+func TestOnARealFileSystem(t *testing.T) {
 	if dir := os.Getenv(smallDiskVariable); dir != "" {
 		err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m")
 		if os.IsPermission(err) { // Ubuntu grants the namespaces, but no rights in them
@@ -30,7 +31,7 @@ func TestD10OnARealFileSystem(t *testing.T) {
 		})
 		return
 	}
-	child := exec.Command(os.Args[0], "-test.run=^TestD10OnARealFileSystem$", "-test.v")
+	child := exec.Command(os.Args[0], "-test.run=^TestOnARealFileSystem$", "-test.v")
 	child.Env = append(os.Environ(), smallDiskVariable+"="+t.TempDir())
 	child.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
@@ -42,7 +43,7 @@ func TestD10OnARealFileSystem(t *testing.T) {
 		t.Skipf("only root may mount a file system here: %v", err)
 	}
 	require.NoError(t, err, "%s", output)
-	require.Contains(t, string(output), "--- PASS: TestD10OnARealFileSystem")
+	require.Contains(t, string(output), "--- PASS: TestOnARealFileSystem")
 }
 
 // fillDisk appends until the disk is full, frees space, and reads the log back.

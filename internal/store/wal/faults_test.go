@@ -14,9 +14,11 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// TestD1FailedSync fails each sync of a file or the directory in turn. The unsynced bytes stay readable,
+// TestFailedSync fails each sync of a file or the directory in turn. The unsynced bytes stay readable,
 // or vanish.
-func TestD1FailedSync(t *testing.T) {
+//
+// Scenario D1.
+func TestFailedSync(t *testing.T) {
 	for _, kind := range []vfs.OpKind{vfs.OpSync, vfs.OpSyncDir} {
 		for _, keep := range []bool{false, true} {
 			failEach(t, keep, func(n int) func(vfs.Op) error { return vfs.Nth(kind, n, vfs.ErrIO) })
@@ -31,8 +33,10 @@ func TestFailedOperation(t *testing.T) {
 	}
 }
 
-// TestD13ShortWrite cuts each write short in turn.
-func TestD13ShortWrite(t *testing.T) {
+// TestShortWrite cuts each write short in turn.
+//
+// Scenario D13.
+func TestShortWrite(t *testing.T) {
 	for _, bytes := range []int{0, 1, 45, 60, 600} {
 		failEach(t, false, func(n int) func(vfs.Op) error {
 			return vfs.Nth(vfs.OpWrite, n, &vfs.ShortWrite{Bytes: bytes, Err: vfs.ErrIO})
@@ -103,9 +107,11 @@ func (c *crasher) checkStopped(disk *vfs.Memory, log *Log, err error) {
 	require.ErrorIs(c.t, log.Append(c.acked.nextBatch()), errClosed)
 }
 
-// TestD10FullDisk runs out of space at many points. Acknowledged entries stay readable, also after a
+// TestFullDisk runs out of space at many points. Acknowledged entries stay readable, also after a
 // restart on the full disk. With free space the log is usable again.
-func TestD10FullDisk(t *testing.T) {
+//
+// Scenario D10.
+func TestFullDisk(t *testing.T) {
 	steps := newGenerator(5, 1<<10).steps(40)
 	stride := int64(97)
 	if testenv.Brief() {
@@ -179,8 +185,10 @@ func chop(call func([]byte, int64) (int, error), b []byte, offset int64) (int, e
 	return done, nil
 }
 
-// TestD13ChoppyDisk crashes between the parts of each write.
-func TestD13ChoppyDisk(t *testing.T) {
+// TestChoppyDisk crashes between the parts of each write.
+//
+// Scenario D13.
+func TestChoppyDisk(t *testing.T) {
 	t.Parallel()
 	steps := newGenerator(11, 1<<10).steps(8)
 	if testenv.Brief() {

@@ -35,7 +35,9 @@ func TestMain(m *testing.M) {
 
 // A process locks its open log. After it is killed, another one can open the log and finds all
 // acknowledged entries.
-func TestD18KilledProcess(t *testing.T) {
+//
+// Scenario D18.
+func TestKilledProcess(t *testing.T) {
 	dir := filepath.ToSlash(t.TempDir())
 	acked := 0
 	for range testenv.Size(2, 3) {

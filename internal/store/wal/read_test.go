@@ -38,7 +38,9 @@ func TestReadIsBounded(t *testing.T) {
 }
 
 // Read finds damage to an entry, and other entries stay readable.
-func TestD17DamageAtRest(t *testing.T) {
+//
+// Scenario D17.
+func TestDamageAtRest(t *testing.T) {
 	disk := vfs.NewMemory()
 	log, _, err := Open(disk, "log", inline(1<<10))
 	require.NoError(t, err)

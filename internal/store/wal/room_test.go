@@ -64,7 +64,9 @@ func TestRoomIsUnknownWithoutASizeOrAReserve(t *testing.T) {
 }
 
 // Wherever the log stands in its file when another program fills the volume, the reserve is there after a crash.
-func TestD10ReserveOutlastsAFullVolume(t *testing.T) {
+//
+// Scenario D10.
+func TestReserveOutlastsAFullVolume(t *testing.T) {
 	for entries := range 40 {
 		log, disk := openOnVolume(t, 256<<10, keepingReserve)
 		for range entries {
@@ -80,7 +82,8 @@ func TestD10ReserveOutlastsAFullVolume(t *testing.T) {
 	}
 }
 
-func TestD10BatchWithoutRoomChangesNothing(t *testing.T) {
+// Scenario D10.
+func TestBatchWithoutRoomChangesNothing(t *testing.T) {
 	for _, isInline := range []bool{true, false} {
 		options := Options{Inline: isInline, KeepsReserve: true, Prewrite: true}
 		log, disk := openOnVolume(t, 256<<10, options)

@@ -211,7 +211,9 @@ func TestSpareIsMadeAhead(t *testing.T) {
 }
 
 // A failure to create the spare ahead of time is harmless if space is free once it is needed.
-func TestD10NoSpaceForTheSpare(t *testing.T) {
+//
+// Scenario D10.
+func TestNoSpaceForTheSpare(t *testing.T) {
 	disk := vfs.NewMemory()
 	disk.SetCapacity(1 << 10)
 	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})

@@ -3,7 +3,7 @@
 //
 // Most tests run a cluster of cluster_test.go in the virtual time of a bubble, with the state machines of
 // machines_test.go and the disks of faulty_disk_test.go. sizes_test.go says how the default run samples the
-// full one. Ids in test names, such as A1 and P5, are explained in internal/test/scenarios.md.
+// full one. Ids of scenarios, such as A1 and P5, are explained in internal/test/scenarios.md.
 //
 // TestHosted in hosted_test.go runs the tests again on hosted nodes, with the hosts of process_hosted_test.go.
 // hosted_exceptions_test.go lists those that it leaves out.

@@ -114,7 +114,9 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 // A caller that ignores errors and proposes hundreds of thousands of times is slowed to the pace of its callbacks,
 // some of which block although they should not. At most about 16,384 callbacks are pending, and Stop waits for no
 // more than those.
-func TestA11CallbacksOfTheRefusedAreBounded(t *testing.T) {
+//
+// Scenario A11.
+func TestCallbacksOfTheRefusedAreBounded(t *testing.T) {
 	t.Parallel()
 	proposals := testenv.Size[int64](35_000, 300_000)
 	for _, stopped := range []bool{false, true} {
@@ -311,7 +313,9 @@ func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 
 // The callback of a successful command runs on the state machine's goroutine, so Goexit there stops the node. The
 // error names the callback.
-func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
+//
+// Scenario A3.
+func TestGoexitInACallbackStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: anyExit})
@@ -322,7 +326,9 @@ func TestA3GoexitInACallbackStopsTheNode(t *testing.T) {
 }
 
 // Commands behind such a callback still get their results if they were applied in the same batch.
-func TestA3GoexitInACallbackLosesNoResult(t *testing.T) {
+//
+// Scenario A3.
+func TestGoexitInACallbackLosesNoResult(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{

@@ -119,7 +119,9 @@ func (c *cluster) diverge(id raft.NodeID) {
 }
 
 // A follower that was cut off gets the mark amid commands, and still sums the state at the mark.
-func TestD31DivergedMemberIsNamed(t *testing.T) {
+//
+// Scenario D31.
+func TestDivergedMemberIsNamed(t *testing.T) {
 	t.Parallel()
 	for name, machine := range sample(map[string]func(raft.NodeID) raft.StateMachine{"machine": newSumming, "view": newSummingViews}, "view") {
 		for _, leader := range firstOf(1, []raft.NodeID{"a", "b"}) {

@@ -200,7 +200,8 @@ func TestRequireExisting(t *testing.T) {
 	}
 }
 
-func TestD18TwoNodesOnOneDirectory(t *testing.T) {
+// Scenario D18.
+func TestTwoNodesOnOneDirectory(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
@@ -416,7 +417,9 @@ func TestNodeDoesNotStartWithAHardStateThatItCannotRead(t *testing.T) {
 }
 
 // A leader detects damaged entries before it sends them, and stops. A member with an intact disk takes over.
-func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
+//
+// Scenario D17.
+func TestDamagedEntriesAreNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
@@ -449,7 +452,9 @@ func TestD17DamagedEntriesAreNotSpread(t *testing.T) {
 
 // A6: starts and stops with real files and sockets, including failed starts, leak no descriptors and leave no
 // files except those of the log.
-func TestA6DataDirectoriesAndSocketsAreReleased(t *testing.T) {
+//
+// Scenario A6.
+func TestDataDirectoriesAndSocketsAreReleased(t *testing.T) {
 	root := testenv.TempDir(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -22,7 +22,8 @@ const (
 	campaigns = "start election"
 )
 
-func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
+// Scenario E16.
+func TestKilledLeadersAreReplacedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{3, 5} {
 		bubble(t, func(t *testing.T) {
@@ -42,7 +43,8 @@ func TestE16KilledLeadersAreReplacedAtOnce(t *testing.T) {
 	}
 }
 
-func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
+// Scenario E17.
+func TestBrokenConnectionsAreNoEvidence(t *testing.T) {
 	t.Parallel()
 	incoming := func(id raft.NodeID) func(*wire) bool { return func(w *wire) bool { return w.to == id } }
 	for name, fault := range sample(map[string]struct {
@@ -71,7 +73,9 @@ func TestE17BrokenConnectionsAreNoEvidence(t *testing.T) {
 }
 
 // The leader is alive, behind a proxy that makes it look dead.
-func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
+//
+// Scenario E17.
+func TestProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	for _, leases := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
@@ -90,7 +94,8 @@ func TestE17ProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 	}
 }
 
-func TestE16EarlierFaultDoesNotSlowFailover(t *testing.T) {
+// Scenario E16.
+func TestEarlierFaultDoesNotSlowFailover(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*wired, raft.NodeID){
 		"false alarm": func(c *wired, leader raft.NodeID) {
@@ -118,7 +123,8 @@ func TestE16EarlierFaultDoesNotSlowFailover(t *testing.T) {
 	}
 }
 
-func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
+// Scenario E17.
+func TestConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
@@ -131,7 +137,9 @@ func TestE17ConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 }
 
 // No fault lasts for an election timeout, so any election would be one too many.
-func TestE17RunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
+//
+// Scenario E17.
+func TestRunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
 	for seed := range cmp.Or(*failoverRuns, testenv.Repeats[uint64](4, 20)) {
 		bubble(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })

@@ -19,7 +19,8 @@ import (
 
 // What a node does when its disk, its state machine or its transport fails, hangs or is slow.
 
-func TestF2SlowStateMachine(t *testing.T) {
+// Scenario F2.
+func TestSlowStateMachine(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const unapplied, pending, size = 100_000, 50_000, 1000
@@ -81,7 +82,9 @@ func isOverloadOrShutdown(err error) bool {
 }
 
 // Proposals that wait for a slow state machine continue as soon as it has caught up.
-func TestF2BackPressureEndsAtOnce(t *testing.T) {
+//
+// Scenario F2.
+func TestBackPressureEndsAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const applyTime, callers, each = time.Millisecond, 4, 50
@@ -105,7 +108,8 @@ func TestF2BackPressureEndsAtOnce(t *testing.T) {
 	})
 }
 
-func TestF4SlowDisksOfTheMinority(t *testing.T) {
+// Scenario F4.
+func TestSlowDisksOfTheMinority(t *testing.T) {
 	t.Parallel()
 	for nodes, slow := range map[int]int{3: 1, 5: 2} {
 		t.Run(fmt.Sprintf("%d of %d", slow, nodes), func(t *testing.T) {
@@ -159,7 +163,8 @@ func (c *cluster) rawTransport(leader, to raft.NodeID) (raft.Transport, raft.Hea
 	return spy, header
 }
 
-func TestW6CommitBeyondTheLog(t *testing.T) {
+// Scenario W6.
+func TestCommitBeyondTheLog(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -193,7 +198,8 @@ func TestW6CommitBeyondTheLog(t *testing.T) {
 	})
 }
 
-func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
+// Scenario C4.
+func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 	t.Parallel()
 	t.Run("one voter", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
@@ -250,7 +256,8 @@ func TestC4NothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 	})
 }
 
-func TestD15LeaderWhoseDiskHangs(t *testing.T) {
+// Scenario D15.
+func TestLeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -281,7 +288,8 @@ func TestD15LeaderWhoseDiskHangs(t *testing.T) {
 	})
 }
 
-func TestD15ShortStallsDoNotCostTheLeadership(t *testing.T) {
+// Scenario D15.
+func TestShortStallsDoNotCostTheLeadership(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})

@@ -26,16 +26,18 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var flipsFor = flag.Duration("flips", 0, "how long TestD30FlippedBytesLoseNothing goes on after its first three rounds")
+var flipsFor = flag.Duration("flips", 0, "how long TestFlippedBytesLoseNothing goes on after its first three rounds")
 
-// TestD30FlippedBytesLoseNothing flips random bytes in the files of node c, and in some rounds of b too, while
+// TestFlippedBytesLoseNothing flips random bytes in the files of node c, and in some rounds of b too, while
 // clients write and read. The three nodes use TCP and data directories. The full form is
 //
 //	go test -run FlippedBytes -v ./internal/test/acceptance -flips 10m -timeout 15m
 //
 // Each round waits until its flips are repaired or gone. Nodes compact only when the test asks, so an undetected
 // flip stays and fails the test.
-func TestD30FlippedBytesLoseNothing(t *testing.T) {
+//
+// Scenario D30.
+func TestFlippedBytesLoseNothing(t *testing.T) {
 	testenv.FullOnly(t, "keeps a cluster under load for seconds of real time", "flips")
 	t.Parallel()
 	c := startFlipping(t)

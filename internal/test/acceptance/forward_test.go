@@ -53,7 +53,9 @@ func TestForwardedProposals(t *testing.T) {
 
 // A1 with forwarding: an outcome has the same class as on the leader. If the call itself is lost, the error says
 // whether it may have arrived.
-func TestA1ForwardedOutcomes(t *testing.T) {
+//
+// Scenario A1.
+func TestForwardedOutcomes(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
@@ -88,7 +90,9 @@ func TestA1ForwardedOutcomes(t *testing.T) {
 
 // A2, A8 with forwarding: if the leader loses leadership, a forwarded proposal ends with an unknown outcome, and
 // not with the result of the entry that overwrites it.
-func TestA8ForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
+//
+// Scenario A8.
+func TestForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{configure: forwarding})
@@ -110,7 +114,9 @@ func TestA8ForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 }
 
 // A follower refuses a command that is too large, and all calls while it knows no leader.
-func TestA11NothingToForwardTo(t *testing.T) {
+//
+// Scenario A11.
+func TestNothingToForwardTo(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
@@ -150,7 +156,9 @@ func (c *cluster) countForwarded(kind raft.ForwardKind) *atomic.Int64 {
 
 // The leader executes a follower's command. Its response is lost, and so is that of the next leader. The session
 // retries, and the client gets the reply of the single execution.
-func TestCS1FollowersSession(t *testing.T) {
+//
+// Scenario CS1.
+func TestFollowersSession(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, machine: recorders(refuseNo)})
@@ -185,7 +193,9 @@ func TestCS1FollowersSession(t *testing.T) {
 
 // A session has the limits of the leader that opened it, whichever member it is used on. A dropped reply gives the
 // same error on a follower as on the leader.
-func TestCS3FollowersSession(t *testing.T) {
+//
+// Scenario CS3.
+func TestFollowersSessionHasTheLeadersLimits(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, each: func(id raft.NodeID, config *raft.Config) {
@@ -213,7 +223,9 @@ func TestCS3FollowersSession(t *testing.T) {
 
 // A follower's command is executed, the response is lost, and the session expires. That command has an unknown
 // outcome, and the next one is refused.
-func TestCS4FollowersSessionExpires(t *testing.T) {
+//
+// Scenario CS4.
+func TestFollowersSessionExpires(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
@@ -239,7 +251,9 @@ func TestCS4FollowersSessionExpires(t *testing.T) {
 }
 
 // A session on a learner waits until a leader is known, and retries a dead leader at most once per heartbeat.
-func TestA2FollowersSessionWaitsForALeader(t *testing.T) {
+//
+// Scenario A2.
+func TestFollowersSessionWaitsForALeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
@@ -265,7 +279,9 @@ func TestA2FollowersSessionWaitsForALeader(t *testing.T) {
 }
 
 // A2 with forwarding: a call in a follower's session ends with its ctx or with the node, at any stage.
-func TestA2WaitsInFollowersSessionsEnd(t *testing.T) {
+//
+// Scenario A2.
+func TestWaitsInFollowersSessionsEnd(t *testing.T) {
 	t.Parallel()
 	for name, injectFault := range map[string]func(c *cluster, leader, follower raft.NodeID){
 		"no answer": func(c *cluster, _, _ raft.NodeID) { c.loseAnswers() },
@@ -307,7 +323,9 @@ func TestA2WaitsInFollowersSessionsEnd(t *testing.T) {
 
 // A8 with forwarding: the entry of a follower's session is overwritten. The client gets the result of its own
 // command, which is executed once.
-func TestA8FollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
+//
+// Scenario A8.
+func TestFollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{configure: forwarding})
@@ -330,7 +348,9 @@ func TestA8FollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
 }
 
 // A proposal outside a session is forwarded once, whatever its outcome, even if the network duplicates requests.
-func TestA1ProposalsAreForwardedOnce(t *testing.T) {
+//
+// Scenario A1.
+func TestProposalsAreForwardedOnce(t *testing.T) {
 	t.Parallel()
 	for name, injectFault := range map[string]func(c *cluster, leader raft.NodeID) (want error){
 		"well": func(c *cluster, _ raft.NodeID) error {
@@ -383,7 +403,9 @@ func TestA1ProposalsAreForwardedOnce(t *testing.T) {
 }
 
 // A leader applies its own limits to forwarded commands, and refuses malformed requests.
-func TestA11WhatALeaderDoesNotProposeForOthers(t *testing.T) {
+//
+// Scenario A11.
+func TestWhatALeaderDoesNotProposeForOthers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, each: func(id raft.NodeID, config *raft.Config) {

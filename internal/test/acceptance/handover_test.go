@@ -17,7 +17,9 @@ import (
 // Leadership transfers, and how long writes pause when a leader leaves.
 
 // E14: a transfer to the leader itself changes nothing.
-func TestE14LeaderIsAskedToLead(t *testing.T) {
+//
+// Scenario E14.
+func TestLeaderIsAskedToLead(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -55,7 +57,9 @@ func TestLeadershipIsTransferred(t *testing.T) {
 }
 
 // T1: a transfer that fails leaves the leader at work.
-func TestT1FailedTransfer(t *testing.T) {
+//
+// Scenario T1.
+func TestFailedTransfer(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})

@@ -23,7 +23,9 @@ import (
 
 // W3: one founder has other Peers or another cluster name. It and the others refuse each other and say why, and
 // the others continue without it.
-func TestW3FoundersDisagree(t *testing.T) {
+//
+// Scenario W3.
+func TestFoundersDisagree(t *testing.T) {
 	t.Parallel()
 	for name, differs := range sample(map[string]func(*raft.Config){
 		"one more member": func(c *raft.Config) { c.Peers["d"] = "address of d" },
@@ -154,7 +156,8 @@ func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 	})
 }
 
-func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
+// Scenario W1.
+func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
@@ -211,7 +214,9 @@ func TestW1EmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 }
 
 // The log says which disks count, so even a member that never spoke to the node refuses its swapped disk.
-func TestW1SwappedDiskIsKnownThroughTheLeader(t *testing.T) {
+//
+// Scenario W1.
+func TestSwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
@@ -237,7 +242,9 @@ func TestW1SwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 
 // W1: the only founder returns empty while the others are unreachable, and leads alone for a moment. Once it has
 // learned of its old disk it serves nothing, however often it restarts.
-func TestW1SoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
+//
+// Scenario W1.
+func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
@@ -317,7 +324,9 @@ func keepingFounderPeers(n int) clusterOptions {
 
 // Two of five founders are replaced. Another founder, which has never run, reaches only the replacements, and must
 // not count them as founders.
-func TestW1ReplacementsAreNoFounders(t *testing.T) {
+//
+// Scenario W1.
+func TestReplacementsAreNoFounders(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 5, keepingFounderPeers(5))
@@ -340,7 +349,9 @@ func TestW1ReplacementsAreNoFounders(t *testing.T) {
 
 // A founder returns empty, beside a replaced member that waits to be added. The two are no majority, although
 // their ids were two of three.
-func TestW1LostFounderAndAReplacedOne(t *testing.T) {
+//
+// Scenario W1.
+func TestLostFounderAndAReplacedOne(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, keepingFounderPeers(3))
@@ -373,7 +384,9 @@ func TestW1LostFounderAndAReplacedOne(t *testing.T) {
 
 // W3: an address now belongs to a node of another cluster with the same name, Peers and addresses. Neither cluster
 // accepts anything from the other.
-func TestW3ClustersOfOneTemplate(t *testing.T) {
+//
+// Scenario W3.
+func TestClustersOfOneTemplate(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		one, other := startCluster(t, 3, keepingFounderPeers(3)), startCluster(t, 3, keepingFounderPeers(3))
@@ -398,7 +411,9 @@ func TestW3ClustersOfOneTemplate(t *testing.T) {
 }
 
 // A node that is configured for another cluster is not added, and the cluster stays as it is.
-func TestW3NewcomerOfAnotherCluster(t *testing.T) {
+//
+// Scenario W3.
+func TestNewcomerOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {

@@ -17,7 +17,8 @@ import (
 
 // Elections while links are cut and processes pause.
 
-func TestP1PartiallyConnectedThree(t *testing.T) {
+// Scenario P1.
+func TestPartiallyConnectedThree(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -38,7 +39,8 @@ func TestP1PartiallyConnectedThree(t *testing.T) {
 	})
 }
 
-func TestP1PartiallyConnectedFive(t *testing.T) {
+// Scenario P1.
+func TestPartiallyConnectedFive(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{})
@@ -56,7 +58,8 @@ func TestP1PartiallyConnectedFive(t *testing.T) {
 	})
 }
 
-func TestP2RejoiningNodeDeposesNoLeader(t *testing.T) {
+// Scenario P2.
+func TestRejoiningNodeDeposesNoLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -74,7 +77,8 @@ func TestP2RejoiningNodeDeposesNoLeader(t *testing.T) {
 	})
 }
 
-func TestP3NodeOfALowTermHelpsToElect(t *testing.T) {
+// Scenario P3.
+func TestNodeOfALowTermHelpsToElect(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
@@ -101,7 +105,8 @@ func TestP3NodeOfALowTermHelpsToElect(t *testing.T) {
 	})
 }
 
-func TestP5LeaderThatCannotReceive(t *testing.T) {
+// Scenario P5.
+func TestLeaderThatCannotReceive(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -117,7 +122,8 @@ func TestP5LeaderThatCannotReceive(t *testing.T) {
 	})
 }
 
-func TestP5LeaderThatCannotSend(t *testing.T) {
+// Scenario P5.
+func TestLeaderThatCannotSend(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -236,7 +242,9 @@ func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 }
 
 // P6: a member that was added just now has not been silent for long.
-func TestP6NewMemberIsNotTakenForDead(t *testing.T) {
+//
+// Scenario P6.
+func TestNewMemberIsNotTakenForDead(t *testing.T) {
 	t.Parallel()
 	for offset := time.Duration(0); offset < electionTimeout; offset += testenv.Size(heartbeat*5/4, heartbeat/4) {
 		bubble(t, func(t *testing.T) {

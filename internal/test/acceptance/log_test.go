@@ -258,7 +258,9 @@ func (m *heapMeter) Apply(command []byte) ([]byte, error) {
 }
 
 // F5: a log many times larger than its cache stays within the limit, while it grows and when it is replayed.
-func TestF5LogTakesNoMoreMemoryThanItMay(t *testing.T) {
+//
+// Scenario F5.
+func TestLogTakesNoMoreMemoryThanItMay(t *testing.T) {
 	const size = 32 << 10
 	commands := testenv.Size(600, 1600) // 19 or 50 MiB
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
@@ -342,7 +344,9 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 }
 
 // F5: compacted entries are freed. After many compactions the heap holds little more than the retained entries.
-func TestF5CompactedEntriesAreFree(t *testing.T) {
+//
+// Scenario F5.
+func TestCompactedEntriesAreFree(t *testing.T) {
 	testenv.Slow(t)
 	const size, window = 32 << 10, 100
 	commands := testenv.Size(800, 10_000)
@@ -376,7 +380,9 @@ func TestF5CompactedEntriesAreFree(t *testing.T) {
 
 // N3: a dead, isolated or slow follower costs little more memory than the limits allow, however much is written,
 // and delays no command. It catches up afterwards.
-func TestN3LogIsCompactedWithoutAFollower(t *testing.T) {
+//
+// Scenario N3.
+func TestLogIsCompactedWithoutAFollower(t *testing.T) {
 	testenv.Slow(t)
 	const size, limit = 256 << 10, 4 << 20
 	commands := 700

@@ -65,7 +65,9 @@ func TestLearnersCountForNothing(t *testing.T) {
 }
 
 // M5: a leader that removes itself commits the change, hands over and stops.
-func TestM5LeaderRemovesItself(t *testing.T) {
+//
+// Scenario M5.
+func TestLeaderRemovesItself(t *testing.T) {
 	t.Parallel()
 	for nodes := 2; nodes <= 4; nodes++ {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
@@ -106,7 +108,9 @@ func TestLeaderBecomesALearner(t *testing.T) {
 }
 
 // M2: a member is removed while it is isolated.
-func TestM2RemovedMemberDeposesNoLeader(t *testing.T) {
+//
+// Scenario M2.
+func TestRemovedMemberDeposesNoLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
@@ -208,7 +212,9 @@ func TestAllAreReplacedAtOnce(t *testing.T) {
 }
 
 // M11: an unreachable new node does not become a voter, and is removed again.
-func TestM11NewcomerThatCannotFollow(t *testing.T) {
+//
+// Scenario M11.
+func TestNewcomerThatCannotFollow(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -224,7 +230,9 @@ func TestM11NewcomerThatCannotFollow(t *testing.T) {
 }
 
 // M11: another call removes a new node that is still catching up.
-func TestM11NewcomerThatIsRemovedMeanwhile(t *testing.T) {
+//
+// Scenario M11.
+func TestNewcomerThatIsRemovedMeanwhile(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -244,7 +252,9 @@ func TestM11NewcomerThatIsRemovedMeanwhile(t *testing.T) {
 }
 
 // M13, M14: invalid changes are refused and block nothing.
-func TestM13ChangesThatAreRefused(t *testing.T) {
+//
+// Scenario M13.
+func TestChangesThatAreRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
@@ -320,7 +330,9 @@ func TestJoinerGetsASnapshot(t *testing.T) {
 }
 
 // M10: the removal of a dead voter is committed at once by the smaller quorum.
-func TestM10FewerVotersCommitAtOnce(t *testing.T) {
+//
+// Scenario M10.
+func TestFewerVotersCommitAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 4, clusterOptions{})
@@ -351,7 +363,9 @@ func (c *shortContext) Err() error {
 }
 
 // M11: AddVoter never says that nothing was accepted once its newcomer is a member.
-func TestM11NewcomerThatIsNotPromoted(t *testing.T) {
+//
+// Scenario M11.
+func TestNewcomerThatIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
@@ -376,7 +390,9 @@ func TestM11NewcomerThatIsNotPromoted(t *testing.T) {
 }
 
 // A2: membership changes and transfers end when leadership is lost or the node stops.
-func TestA2WaitsForChangesEnd(t *testing.T) {
+//
+// Scenario A2.
+func TestWaitsForChangesEnd(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(*cluster, ...raft.NodeID){
 		"quorum lost": func(*cluster, ...raft.NodeID) {},
@@ -413,7 +429,9 @@ func TestA2WaitsForChangesEnd(t *testing.T) {
 }
 
 // A2: every command proposed to a leader during its removal ends, with exactly one class of outcome.
-func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
+//
+// Scenario A2.
+func TestProposalsToALeaderThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		each := testenv.Size(150, 500)
@@ -455,7 +473,9 @@ func TestA2ProposalsToALeaderThatIsRemoved(t *testing.T) {
 }
 
 // N6: a peer that never answers holds up neither changes of the members nor a transfer.
-func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
+//
+// Scenario N6.
+func TestChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
@@ -483,7 +503,9 @@ func TestN6ChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 }
 
 // M11: the leader dies, and its successor is asked at once to remove the only other voter that works.
-func TestM11RemovalRightAfterAnElection(t *testing.T) {
+//
+// Scenario M11.
+func TestRemovalRightAfterAnElection(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
@@ -505,7 +527,9 @@ func TestM11RemovalRightAfterAnElection(t *testing.T) {
 
 // M11: whenever a leader dies, a member with a new id is added, as an autoscaler does. The addition is refused if
 // the next failure would stop the cluster.
-func TestM11ThrowawayNames(t *testing.T) {
+//
+// Scenario M11.
+func TestThrowawayNames(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})

@@ -69,7 +69,8 @@ func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
 	})
 }
 
-func TestA3PanicInApplyStopsTheNode(t *testing.T) {
+// Scenario A3.
+func TestPanicInApplyStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		armed := true
@@ -230,7 +231,8 @@ var handlers = []call{
 	}},
 }
 
-func TestA5CallsBeforeRunWaitForIt(t *testing.T) {
+// Scenario A5.
+func TestCallsBeforeRunWaitForIt(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
@@ -277,7 +279,8 @@ func TestA5CallsBeforeRunWaitForIt(t *testing.T) {
 	})
 }
 
-func TestA5CallsAfterStopEndAtOnce(t *testing.T) {
+// Scenario A5.
+func TestCallsAfterStopEndAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
@@ -307,7 +310,8 @@ func TestA5CallsAfterStopEndAtOnce(t *testing.T) {
 	})
 }
 
-func TestA5CallsDuringStop(t *testing.T) {
+// Scenario A5.
+func TestCallsDuringStop(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
@@ -354,7 +358,9 @@ func TestA5CallsDuringStop(t *testing.T) {
 }
 
 // Goexit on the applier's goroutine stops the node, like a panic.
-func TestA3GoexitInApplyStopsTheNode(t *testing.T) {
+//
+// Scenario A3.
+func TestGoexitInApplyStopsTheNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
@@ -383,7 +389,8 @@ func TestStatusOfANodeThatStarts(t *testing.T) {
 	})
 }
 
-func TestA5StopBeforeRun(t *testing.T) {
+// Scenario A5.
+func TestStopBeforeRun(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
@@ -413,7 +420,8 @@ func TestA5StopBeforeRun(t *testing.T) {
 	})
 }
 
-func TestA5RunTwice(t *testing.T) {
+// Scenario A5.
+func TestRunTwice(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
@@ -422,7 +430,8 @@ func TestA5RunTwice(t *testing.T) {
 	})
 }
 
-func TestA5EndOfContextStopsCleanly(t *testing.T) {
+// Scenario A5.
+func TestEndOfContextStopsCleanly(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -435,7 +444,8 @@ func TestA5EndOfContextStopsCleanly(t *testing.T) {
 	})
 }
 
-func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
+// Scenario A6.
+func TestStartsAndStopsLeaveNothingBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		synctest.Wait()
 		before := runtime.NumGoroutine()
@@ -477,7 +487,8 @@ func TestA6StartsAndStopsLeaveNothingBehind(t *testing.T) {
 	})
 }
 
-func TestA7SlowListenerSeesTheLatestLeadership(t *testing.T) {
+// Scenario A7.
+func TestSlowListenerSeesTheLatestLeadership(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -509,7 +520,8 @@ func TestA7SlowListenerSeesTheLatestLeadership(t *testing.T) {
 	})
 }
 
-func TestA7WatchingEndsWithItsContext(t *testing.T) {
+// Scenario A7.
+func TestWatchingEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})

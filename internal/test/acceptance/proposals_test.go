@@ -17,7 +17,8 @@ import (
 
 // The outcomes of proposals.
 
-func TestA1OnlyWhatWasAcceptedMayAppear(t *testing.T) {
+// Scenario A1.
+func TestOnlyWhatWasAcceptedMayAppear(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -46,7 +47,9 @@ func TestA1OnlyWhatWasAcceptedMayAppear(t *testing.T) {
 }
 
 // A1: Resolve determines an outcome that Propose reported as unknown.
-func TestA1OutcomeIsResolvedLater(t *testing.T) {
+//
+// Scenario A1.
+func TestOutcomeIsResolvedLater(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -120,7 +123,8 @@ func inFlight(c *cluster, leader raft.NodeID) chan outcome {
 	return outcomes
 }
 
-func TestA2EveryWaitEnds(t *testing.T) {
+// Scenario A2.
+func TestEveryWaitEnds(t *testing.T) {
 	t.Parallel()
 	ends := map[string]struct {
 		end    func(c *cluster, leader raft.NodeID)
@@ -160,7 +164,9 @@ func TestA2EveryWaitEnds(t *testing.T) {
 
 // A call that waits in the queue, because the unapplied entries are too many,
 // ends too when leadership is lost.
-func TestA2QueuedProposalsEndWithLeadership(t *testing.T) {
+//
+// Scenario A2.
+func TestQueuedProposalsEndWithLeadership(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
@@ -180,7 +186,8 @@ func TestA2QueuedProposalsEndWithLeadership(t *testing.T) {
 	})
 }
 
-func TestA3ErrorOfApplyIsAResult(t *testing.T) {
+// Scenario A3.
+func TestErrorOfApplyIsAResult(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		refusal := fmt.Errorf("no such account: %w", raft.ErrNotAccepted)
@@ -202,7 +209,8 @@ func TestA3ErrorOfApplyIsAResult(t *testing.T) {
 	})
 }
 
-func TestA8WaiterOfAnOverwrittenEntry(t *testing.T) {
+// Scenario A8.
+func TestWaiterOfAnOverwrittenEntry(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -228,7 +236,9 @@ func TestA8WaiterOfAnOverwrittenEntry(t *testing.T) {
 }
 
 // A8: a snapshot covers the index of the entry that a caller waits for.
-func TestA8WaiterOfAnEntryUnderASnapshot(t *testing.T) {
+//
+// Scenario A8.
+func TestWaiterOfAnEntryUnderASnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
@@ -259,7 +269,8 @@ func TestA8WaiterOfAnEntryUnderASnapshot(t *testing.T) {
 	})
 }
 
-func TestA11ProposalsThatAreRefused(t *testing.T) {
+// Scenario A11.
+func TestProposalsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -293,7 +304,9 @@ func TestA11ProposalsThatAreRefused(t *testing.T) {
 }
 
 // A11: learners refuse commands, and removed members report their removal.
-func TestA11LearnersAndRemovedMembersTakeNothing(t *testing.T) {
+//
+// Scenario A11.
+func TestLearnersAndRemovedMembersTakeNothing(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
@@ -321,7 +334,8 @@ func TestA11LearnersAndRemovedMembersTakeNothing(t *testing.T) {
 	})
 }
 
-func TestA11QueueIsBoundedInBytes(t *testing.T) {
+// Scenario A11.
+func TestQueueIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const size = 1000

@@ -54,7 +54,9 @@ func TestReadsOnEveryMember(t *testing.T) {
 }
 
 // A2: reads on the leader and on followers end when leadership is lost or the node stops, and are safe to retry.
-func TestA2EveryReadEnds(t *testing.T) {
+//
+// Scenario A2.
+func TestEveryReadEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*cluster, ...raft.NodeID){
 		"quorum lost": func(*cluster, ...raft.NodeID) {},
@@ -93,7 +95,9 @@ func TestA2EveryReadEnds(t *testing.T) {
 }
 
 // R7: cancelling ctx ends a read at once, on every member.
-func TestR7ReadersLeaveWithTheirContext(t *testing.T) {
+//
+// Scenario R7.
+func TestReadersLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -109,7 +113,9 @@ func TestR7ReadersLeaveWithTheirContext(t *testing.T) {
 }
 
 // R7: a read whose ctx ends as it completes returns either a valid index or the error of ctx.
-func TestR7ReadThatEndsWithItsContext(t *testing.T) {
+//
+// Scenario R7.
+func TestReadThatEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
@@ -135,7 +141,9 @@ func TestR7ReadThatEndsWithItsContext(t *testing.T) {
 
 // R7: readers ignore ctx while reads are fast, and watch it as soon as one is slow. This holds for a read in the
 // current round, in the next batch, or after both.
-func TestR7ReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
+//
+// Scenario R7.
+func TestReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	for _, first := range []raft.ReadOptions{{}, {MinIndex: 1}, {MaxStaleness: 1}} { // the last two watch ctx from the start
 		bubble(t, func(t *testing.T) {
@@ -168,7 +176,9 @@ func TestR7ReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 }
 
 // R7: readers also watch ctx if they arrive while a second batch, which was queued as an event, is in flight.
-func TestR7ReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
+//
+// Scenario R7.
+func TestReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -199,7 +209,9 @@ func losesRounds(_, _ raft.NodeID, message any) raft.Verdict {
 }
 
 // An isolated leader serves reads until its lease expires.
-func TestLS2LeaseReadsOfAnIsolatedLeader(t *testing.T) {
+//
+// Scenario LS2.
+func TestLeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
@@ -222,7 +234,9 @@ func TestLS2LeaseReadsOfAnIsolatedLeader(t *testing.T) {
 }
 
 // T3: the lease ends when TimeoutNow is sent, because the successor may commit at once.
-func TestT3ReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
+//
+// Scenario T3.
+func TestReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
@@ -246,7 +260,9 @@ func TestT3ReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 }
 
 // R3: the reads that queue during a round start their own round as soon as it ends.
-func TestR3NextRoundBeginsWhenOneEnds(t *testing.T) {
+//
+// Scenario R3.
+func TestNextRoundBeginsWhenOneEnds(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})

@@ -209,7 +209,9 @@ func (c *cluster) recoverFrom(survivor raft.NodeID, more func(leader raft.NodeID
 
 // A client still uses the id of a session that was lost with the majority. No new session gets that id, so no
 // client gets another's reply and no command is skipped.
-func TestCS4SessionThatARecoveryHasLost(t *testing.T) {
+//
+// Scenario CS4.
+func TestSessionThatARecoveryHasLost(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	bubble(t, func(t *testing.T) {

@@ -112,7 +112,8 @@ func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 
 const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
 
-func TestD30DamageIsRepaired(t *testing.T) {
+// Scenario D30.
+func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	places := sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
 	for name, damage := range exceptOnHosts(t, sample(map[string]func(c *cluster, id raft.NodeID){

@@ -279,7 +279,8 @@ func TestLossAfterAFailoverCausesNoLongDelay(t *testing.T) {
 	})
 }
 
-func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
+// Scenario N1.
+func TestBulkDelaysNoHeartbeat(t *testing.T) {
 	t.Parallel()
 	for name, slow := range map[string]int{"one slow link": 1, "both links slow": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -327,7 +328,8 @@ func TestN1BulkDelaysNoHeartbeat(t *testing.T) {
 	}
 }
 
-func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
+// Scenario N3.
+func TestSlowOrDeadPeerCostsNoMemory(t *testing.T) {
 	t.Parallel()
 	faults := map[string]func(c *cluster, leader, peer raft.NodeID){
 		"slow":    func(c *cluster, leader, peer raft.NodeID) { c.network.Bandwidth(leader, peer, 1000) },
@@ -379,7 +381,8 @@ func TestN3SlowOrDeadPeerCostsNoMemory(t *testing.T) {
 	}
 }
 
-func TestN6PeerThatNeverAnswers(t *testing.T) {
+// Scenario N6.
+func TestPeerThatNeverAnswers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()

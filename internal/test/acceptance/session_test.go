@@ -39,7 +39,9 @@ func (c *cluster) proposeNth(id raft.NodeID, s *raft.Session, n uint64, command 
 
 // The followers have a command, but their responses are lost. The session retries on the old leader while the
 // client retries on the next one. The command is executed once, and both get the same reply.
-func TestCS1RetryIsExecutedOnce(t *testing.T) {
+//
+// Scenario CS1.
+func TestRetryIsExecutedOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(refuseNo)})
@@ -85,7 +87,9 @@ func TestCS1RetryIsExecutedOnce(t *testing.T) {
 
 // Many clients, each with several commands under way in one session, while leaders come and
 // go: each command is executed once. With forwarding the sessions live on all members.
-func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
+//
+// Scenario CS1.
+func TestManyCommandsWhileLeadersChange(t *testing.T) {
 	t.Parallel()
 	for _, forwards := range []bool{false, true} {
 		t.Run(fmt.Sprintf("forwarding %t", forwards), func(t *testing.T) {
@@ -139,7 +143,9 @@ func TestCS1ManyCommandsWhileLeadersChange(t *testing.T) {
 
 // A client that numbers its own commands gets the same reply from every leader. A command below FirstAwaited is
 // not executed.
-func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
+//
+// Scenario CS1.
+func TestClientsThatKeepTheirNumbers(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(refuseNo)})
@@ -179,7 +185,9 @@ func TestCS1ClientsThatKeepTheirNumbers(t *testing.T) {
 }
 
 // An invalid SessionPlace is refused before any other check.
-func TestCS1InvalidPlacesAreRefused(t *testing.T) {
+//
+// Scenario CS1.
+func TestInvalidPlacesAreRefused(t *testing.T) {
 	t.Parallel()
 	node, err := raft.NewNode(raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"}), new(recorder), raft.NewMemoryNetwork().Transport("a"))
 	require.NoError(t, err)
@@ -198,7 +206,9 @@ func TestCS1InvalidPlacesAreRefused(t *testing.T) {
 
 // Snapshots include the sessions, so a member that installs one or restarts from one gives the same replies as the
 // others.
-func TestCS2SessionsAreInSnapshots(t *testing.T) {
+//
+// Scenario CS2.
+func TestSessionsAreInSnapshots(t *testing.T) {
 	t.Parallel()
 	for name, how := range map[string]struct{ streams, forwards bool }{
 		"at once": {false, false}, "streaming": {true, false}, "forwarding": {false, true},
@@ -260,7 +270,9 @@ func TestCS2SessionsAreInSnapshots(t *testing.T) {
 
 // The limits are in the log. When a leader with a lower MaxSessions opens a session, the same session expires on
 // all members, whatever their settings.
-func TestCS3MembersWithOtherSettings(t *testing.T) {
+//
+// Scenario CS3.
+func TestMembersWithOtherSettings(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
@@ -285,7 +297,9 @@ func TestCS3MembersWithOtherSettings(t *testing.T) {
 }
 
 // A command in an expired session is not executed, and not retried in another session.
-func TestCS4ExpiredSession(t *testing.T) {
+//
+// Scenario CS4.
+func TestExpiredSession(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxSessions = 2 }})
@@ -327,7 +341,9 @@ func TestCS4ExpiredSession(t *testing.T) {
 }
 
 // A2: a call in a session ends with its ctx or with the node.
-func TestA2WaitsInSessionsEnd(t *testing.T) {
+//
+// Scenario A2.
+func TestWaitsInSessionsEnd(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
@@ -384,7 +400,9 @@ func (c *cluster) crashAll(synced bool) {
 
 // A DurableStateMachine executes a command of a session once across crashes of all members, even if it applied the
 // command before the crash.
-func TestCS1DurableStateMachine(t *testing.T) {
+//
+// Scenario CS1.
+func TestDurableStateMachineExecutesOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(nil))
@@ -414,7 +432,9 @@ func TestCS1DurableStateMachine(t *testing.T) {
 
 // Once there are sessions, compacting the log of a DurableStateMachine takes snapshots, because those store the
 // sessions.
-func TestCS2DurableStateMachine(t *testing.T) {
+//
+// Scenario CS2.
+func TestSessionsOfADurableStateMachineAreInSnapshots(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(frequentSnapshots))

@@ -70,7 +70,9 @@ func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 }
 
 // N1: a snapshot of up to 100 MB over a link of 1 MB/s does not delay heartbeats.
-func TestN1SnapshotOverASlowLink(t *testing.T) {
+//
+// Scenario N1.
+func TestSnapshotOverASlowLink(t *testing.T) {
 	t.Parallel()
 	mib := testenv.Size(5, 100)
 	bubble(t, func(t *testing.T) {
@@ -230,7 +232,9 @@ func (c *cluster) awaitCaughtUp(within time.Duration, id, with raft.NodeID) {
 }
 
 // S15: the receiver restarts during a transfer, which resumes after the synced part.
-func TestS15ReceiverRestartsInATransfer(t *testing.T) {
+//
+// Scenario S15.
+func TestReceiverRestartsInATransfer(t *testing.T) {
 	t.Parallel()
 	const size, rate = 24 << 20, 4 << 20
 	bubble(t, func(t *testing.T) {
@@ -262,7 +266,9 @@ func TestS15ReceiverRestartsInATransfer(t *testing.T) {
 
 // S15: the leader is gone in the middle of a transfer. Another one begins anew, with
 // its own snapshot.
-func TestS15LeaderChangesInATransfer(t *testing.T) {
+//
+// Scenario S15.
+func TestLeaderChangesInATransfer(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
 	for name, end := range sample(map[string]func(*cluster, ...raft.NodeID){
@@ -292,7 +298,9 @@ func TestS15LeaderChangesInATransfer(t *testing.T) {
 }
 
 // S15: transfers from two leaders overlap, because chunks of the first arrive late.
-func TestS15TransfersOfTwoLeadersOverlap(t *testing.T) {
+//
+// Scenario S15.
+func TestTransfersOfTwoLeadersOverlap(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
 	bubble(t, func(t *testing.T) {
@@ -462,7 +470,9 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 }
 
 // W1: a node that returns with an empty disk is sent no snapshot, because it would not count anyway.
-func TestW1EmptyDiskIsSentNoSnapshot(t *testing.T) {
+//
+// Scenario W1.
+func TestEmptyDiskIsSentNoSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, 1<<20, func(*raft.Config) {})
@@ -488,7 +498,9 @@ func TestW1EmptyDiskIsSentNoSnapshot(t *testing.T) {
 
 // D17: a follower needs a snapshot that is damaged on the leader's disk. The leader detects that and stops without
 // sending a byte, and the next leader sends its own.
-func TestD17DamagedSnapshotIsNotSpread(t *testing.T) {
+//
+// Scenario D17.
+func TestDamagedSnapshotIsNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit

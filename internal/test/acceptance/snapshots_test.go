@@ -107,7 +107,9 @@ func (s *slowToCapture) Close() error {
 }
 
 // A5: TakeSnapshot waits for Run, and for something to cover. It needs no leader.
-func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
+//
+// Scenario A5.
+func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
@@ -144,7 +146,9 @@ func TestA5TakeSnapshotBeforeThereIsAnything(t *testing.T) {
 
 // F7: writing or copying a snapshot takes seconds while clients write. No heartbeat is missed and no leader is
 // deposed. Clients wait only if the state machine blocks.
-func TestF7TakingASnapshotDelaysNoHeartbeat(t *testing.T) {
+//
+// Scenario F7.
+func TestTakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 	testenv.Slow(t)
 	takes := testenv.Size(3*time.Second, 10*time.Second)
 	checkInvariants(t, false)
@@ -270,7 +274,9 @@ func snapshotsIn(t *testing.T, dir string) []string {
 }
 
 // S12: the newest snapshot in a data directory is damaged.
-func TestS12DamagedSnapshotInADirectory(t *testing.T) {
+//
+// Scenario S12.
+func TestDamagedSnapshotInADirectory(t *testing.T) {
 	t.Parallel()
 	for name, covered := range map[string]bool{"covered": true, "not covered": false} {
 		t.Run(name, func(t *testing.T) {
@@ -401,7 +407,9 @@ func (s *hookedRecorder) Restore(state []byte) error {
 
 // After a panic or a failed restore the state is unknown. The node stops with that cause, and waiting callers get
 // it.
-func TestA3PanicForASnapshotStopsTheNode(t *testing.T) {
+//
+// Scenario A3.
+func TestPanicForASnapshotStopsTheNode(t *testing.T) {
 	t.Parallel()
 	oops := func() { panic("oops") }
 	for name, test := range map[string]struct {

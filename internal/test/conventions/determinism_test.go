@@ -76,7 +76,9 @@ func checkStepped(t *testing.T, s source) {
 
 // LS6: setting the wall clock has no effect. Times are compared only with each other, by their
 // monotonic readings, and never leave the process. The methods listed here drop that reading.
-func TestLS6TimeOfDayIsNotUsed(t *testing.T) {
+//
+// Scenario LS6.
+func TestTimeOfDayIsNotUsed(t *testing.T) {
 	wallClockMethods := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano", "UTC", "Local", "AddDate", "Truncate", "Format", "AppendFormat"}
 	for _, s := range sources(t, layers...) {
 		ast.Inspect(s.File, func(node ast.Node) bool {

@@ -67,15 +67,15 @@ func ids(t *testing.T, page, pattern string) map[string]bool {
 	return found
 }
 
-// testedScenarios maps each id in the name of a test or script to one such name.
+// testedScenarios maps each id in the comment of a test, or in the name of a script, to one such test or script.
 func testedScenarios(t *testing.T) map[string]string {
 	tested := map[string]string{}
-	test := regexp.MustCompile(`(?m)^func (Test([A-Z]{1,2}[0-9]+)[A-Z]\w*)\(`)
+	test := regexp.MustCompile(`(?m)^// Scenario ([A-Z]{1,2}[0-9]+)\.\nfunc (Test\w+)\(`)
 	script := regexp.MustCompile(`^internal/driver/testdata/scripts/([A-Z]{1,2}[0-9]+)_\w+\.txt$`)
 	walk(t, ".", true, func(name string) {
 		if strings.HasSuffix(name, "_test.go") {
 			for _, match := range test.FindAllStringSubmatch(read(t, name), -1) {
-				tested[match[2]] = match[1]
+				tested[match[1]] = match[2]
 			}
 		}
 		if match := script.FindStringSubmatch(name); match != nil {

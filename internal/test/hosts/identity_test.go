@@ -95,7 +95,9 @@ func (f *fleet) requireNoMajority(group raft.GroupID, ids ...raft.NodeID) {
 }
 
 // Founder c has heard of no election, so it would count any disk of b. If b voted for it, "first" would be lost.
-func TestW7RecreatedFounderDoesNotVoteAgain(t *testing.T) {
+//
+// Scenario W7.
+func TestRecreatedFounderDoesNotVoteAgain(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		old := f.archiveRequestsTo("b")

@@ -16,7 +16,9 @@ import (
 )
 
 // Each host loses its disk at the first moment at which the previous one is ready.
-func TestW9RollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
+//
+// Scenario W9.
+func TestRollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		groups := f.foundIdle(testenv.Repeats(8, manyGroups))

@@ -63,7 +63,9 @@ func (s *simulation) setClocks() {
 // LS5: if clocks drift by more than leases allow for, lease reads are stale and confirmed reads are not. This
 // shows that the judge can see a stale read. Here a leader is cut off and paused, with its clock, while the others
 // elect another.
-func TestLS5LeasesBeyondTheBoundAreStale(t *testing.T) {
+//
+// Scenario LS5.
+func TestLeasesBeyondTheBoundAreStale(t *testing.T) {
 	t.Parallel()
 	counts := func(seed uint64, levels ...proto.ReadLevel) map[string]int {
 		s := newLeaseRun(seed, sim.Fault{For: 2 * time.Second, Kind: sim.Isolate}, sim.Fault{For: 3 * time.Second / 2, Kind: sim.Pause})
@@ -88,7 +90,9 @@ func TestLS5LeasesBeyondTheBoundAreStale(t *testing.T) {
 // LS5: within the bound no read is stale. A leader gets the answers to its heartbeats late, and is then cut off.
 // Its clock is as slow as allowed, or leaps. Or it is frozen until the others have a new leader, and only then
 // handles those answers.
-func TestLS5LeasesWithinTheBoundAreNotStale(t *testing.T) {
+//
+// Scenario LS5.
+func TestLeasesWithinTheBoundAreNotStale(t *testing.T) {
 	t.Parallel()
 	var faults []sim.Fault
 	for behind := 1; behind < 3+spareNodes; behind++ {
@@ -114,7 +118,9 @@ func TestLS5LeasesWithinTheBoundAreNotStale(t *testing.T) {
 
 // LS5: a leader may answer by its lease while it commits a change that leaves one voter. That voter restarts
 // within the lease. It is a majority by itself, and must still wait for the lease to end.
-func TestLS5SoleVoterWaitsForTheLeaseAfterARestart(t *testing.T) {
+//
+// Scenario LS5.
+func TestSoleVoterWaitsForTheLeaseAfterARestart(t *testing.T) {
 	t.Parallel()
 	restarts := 0
 	for seed := range testenv.Size[uint64](4, 10) {

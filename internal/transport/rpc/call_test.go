@@ -74,7 +74,9 @@ func TestHandlersAreBounded(t *testing.T) {
 }
 
 // Requests queued on a broken connection are not sent again on a new one.
-func TestN10NothingIsResent(t *testing.T) {
+//
+// Scenario N10.
+func TestNothingIsResent(t *testing.T) {
 	a, b := startPair(t, time.Second)
 	proxy := throughProxy(t, a, b)
 	var mu sync.Mutex

@@ -99,7 +99,9 @@ func TestPeerSetsTheKeepAliveInterval(t *testing.T) {
 }
 
 // Malformed bytes end the connection.
-func TestW4MalformedFrames(t *testing.T) {
+//
+// Scenario W4.
+func TestMalformedFrames(t *testing.T) {
 	t.Parallel()
 	_, b := startPair(t, 250*time.Millisecond)
 	random := make([]byte, 4096)
@@ -138,7 +140,9 @@ func TestW4MalformedFrames(t *testing.T) {
 }
 
 // A frame that is announced but never sent allocates 4 MiB, and times out.
-func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
+//
+// Scenario W4.
+func TestClaimedLengthsTakeLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const peers = 8
 		_, b, network := startPipePair(t, 300*time.Millisecond, 300*time.Millisecond)
@@ -166,7 +170,9 @@ func TestW4ClaimedLengthsTakeLittleMemory(t *testing.T) {
 }
 
 // One byte at a time keeps neither a handshake nor a frame open.
-func TestW4SlowLoris(t *testing.T) {
+//
+// Scenario W4.
+func TestSlowLoris(t *testing.T) {
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	_, b := startPair(t, timeout)

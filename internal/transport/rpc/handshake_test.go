@@ -15,7 +15,8 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-func TestW3ClustersRefuseEachOther(t *testing.T) {
+// Scenario W3.
+func TestClustersRefuseEachOther(t *testing.T) {
 	a, b := startPairOf(t, [16]byte{1}, [16]byte{9}, 500*time.Millisecond)
 	for range 3 {
 		err := a.heartbeat(t, b)
@@ -63,7 +64,9 @@ func TestJoinerWithoutFingerprint(t *testing.T) {
 
 // A later release negotiates a common version. Unknown kinds are refused. Without a common version the
 // connection ends.
-func TestV1Versions(t *testing.T) {
+//
+// Scenario V1.
+func TestVersions(t *testing.T) {
 	_, b := startPair(t, time.Second)
 	hello := helloFor(b, wire.PurposeControl)
 	hello.MaxVersion = 7

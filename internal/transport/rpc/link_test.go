@@ -18,7 +18,8 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-func TestN2HalfOpenConnectionIsReplaced(t *testing.T) {
+// Scenario N2.
+func TestHalfOpenConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	const timeout = 400 * time.Millisecond
 	a, b := startPair(t, timeout)
@@ -38,7 +39,8 @@ func TestN2HalfOpenConnectionIsReplaced(t *testing.T) {
 	assert.Less(t, time.Since(start), 3*time.Second)
 }
 
-func TestN4ContactSoonAfterHealing(t *testing.T) {
+// Scenario N4.
+func TestContactSoonAfterHealing(t *testing.T) {
 	t.Parallel()
 	const timeout = 300 * time.Millisecond
 	a, b := startPair(t, timeout)
@@ -71,7 +73,9 @@ func TestN4ContactSoonAfterHealing(t *testing.T) {
 }
 
 // A peer that accepts and never answers costs a timeout, no more.
-func TestN6PeerThatNeverAnswers(t *testing.T) {
+//
+// Scenario N6.
+func TestPeerThatNeverAnswers(t *testing.T) {
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	a, b := startPair(t, timeout)
@@ -89,7 +93,8 @@ func TestN6PeerThatNeverAnswers(t *testing.T) {
 	assert.Less(t, time.Since(start), 3*time.Second)
 }
 
-func TestN8FlappingLeavesNothingBehind(t *testing.T) {
+// Scenario N8.
+func TestFlappingLeavesNothingBehind(t *testing.T) {
 	t.Run("the first sockets of a process open files of the runtime", func(t *testing.T) { startPair(t, time.Second) })
 	goroutines, files := runtime.NumGoroutine(), openFiles(t)
 	t.Run("flap", func(t *testing.T) {
@@ -119,7 +124,9 @@ func openFiles(t *testing.T) int {
 }
 
 // A link that breaks over and over leaves nothing behind.
-func TestN8FlappingInVirtualTime(t *testing.T) {
+//
+// Scenario N8.
+func TestFlappingInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := testenv.NewPipeNetwork()
 		var mu sync.Mutex

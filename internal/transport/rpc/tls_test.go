@@ -277,7 +277,8 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	require.ErrorIs(t, reconnect(), ErrNoTLSConfig)
 }
 
-func TestW4TLSAgainstPlain(t *testing.T) {
+// Scenario W4.
+func TestTLSAgainstPlain(t *testing.T) {
 	listeners := [2]net.Listener{listen(t), listen(t)}
 	peers := map[string]string{"a": listeners[0].Addr().String(), "b": listeners[1].Addr().String()}
 	plain := start(t, peers, Node{ID: "a"}, testOptions(2*time.Second, withListener(listeners[0])))

@@ -18,7 +18,9 @@ import (
 )
 
 // Stalled bulk traffic delays no heartbeat.
-func TestN1HeartbeatsPassStuckBulk(t *testing.T) {
+//
+// Scenario N1.
+func TestHeartbeatsPassStuckBulk(t *testing.T) {
 	a, b := startPair(t, 2*time.Second)
 	throughProxy(t, a, b).rate.Store(1 << 20)
 	stream := a.open(b.local.ID)

@@ -33,7 +33,9 @@ func TestFrameKinds(t *testing.T) {
 }
 
 // The bytes of error frames and keep-alives are part of the protocol.
-func TestV1GoldenBytesOfFrames(t *testing.T) {
+//
+// Scenario V1.
+func TestGoldenBytesOfFrames(t *testing.T) {
 	const file = "testdata/frames.txt"
 	frames := []struct {
 		name string
