@@ -26,9 +26,13 @@ var rewrite = flag.Bool("rewrite", false, "write the files under testdata anew")
 func TestMain(m *testing.M) {
 	core.CheckInvariants = !testenv.Brief()
 	testenv.Begin()
-	allTests = testsOf(m)
+	if *small {
+		os.Unsetenv(testenv.FullVariable)
+	}
 	os.Exit(m.Run())
 }
+
+func TestHosted(t *testing.T) { runHosted(t) }
 
 // checkInvariants turns the drivers' checks on or off until a test ends. Long tests that compare the
 // results of all nodes themselves turn them off.

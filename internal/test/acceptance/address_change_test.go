@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -65,7 +66,7 @@ func awaitLeader(t *testing.T, nodes ...*raft.Node) *raft.Node {
 // needs no Peers.
 func TestAllMembersMove(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		moved := map[raft.NodeID]string{"a": "a:2", "b": "b:2", "c": "c:2"}
 		for _, peers := range []map[raft.NodeID]string{foundingAddresses, moved, nil} {
@@ -91,7 +92,7 @@ func TestAllMembersMove(t *testing.T) {
 // One of the last two members moves while there is no leader to update the log. It announces its address itself.
 func TestMemberOfTheLastMajorityMoves(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, b, c := m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)
 		if leader := awaitLeader(t, a, b, c); leader != a {
@@ -110,7 +111,7 @@ func TestMemberOfTheLastMajorityMoves(t *testing.T) {
 // alone would give two members one address, so the two find each other without the third.
 func TestMembersSwapAddresses(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		at := func(id raft.NodeID, address string) map[raft.NodeID]string {
 			return map[raft.NodeID]string{id: address}
@@ -163,7 +164,7 @@ func (m *movingCluster) startMovedLeader() (a *raft.Node, peers map[raft.NodeID]
 // A follower finds its leader before the first call needs it, though the log has the old address.
 func TestFollowerReachesALeaderThatMoved(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		_, peers := m.startMovedLeader()
 		b := m.startEmpty("b", "b:1", peers)
@@ -178,7 +179,7 @@ func TestFollowerReachesALeaderThatMoved(t *testing.T) {
 // Two members return with each other's address. One of them has lost its disk, or both have.
 func TestWipedMembersSwapAddresses(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, both := range firstOf(1, []bool{true, false}) {
 			m := newMovingCluster(t)
 			a, _, c := m.startOpen("")
@@ -204,7 +205,7 @@ func TestWipedMembersSwapAddresses(t *testing.T) {
 // A node gets the address that the log still has for the leader.
 func TestNodeJoinsWhereTheLeaderWas(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, peers := m.startMovedLeader()
 		m.startEmpty("b", "a:1", peers)
@@ -216,7 +217,7 @@ func TestNodeJoinsWhereTheLeaderWas(t *testing.T) {
 // No other leader will record the address of a sole voter.
 func TestSoleVoterRecordsItsNewAddress(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		for _, address := range []string{"a:1", "a:2", "a:3"} {
 			a := m.start("a", map[raft.NodeID]string{"a": address})

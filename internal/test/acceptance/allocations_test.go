@@ -13,6 +13,7 @@ import (
 
 // The counts are those of all three nodes, with TCP and logs on the disk.
 func TestAllocationsOfALoneCaller(t *testing.T) {
+	plainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
 	checkInvariants(t, false)
 	c := startLoopback(t, time.Second, func(config *raft.Config) *counting {
 		config.DiskStallLimit = time.Minute // a busy disk must not change the leader

@@ -65,7 +65,7 @@ func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
 			},
 		} {
 			t.Run(step+", "+words, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c, m := startHooked(t, 300<<10)
 					c.options.ended = anyExit // a panic in a capture stops the node
 					place(m)
@@ -84,7 +84,7 @@ func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
 
 func TestViewThatGivesUpSilentlyMakesNoSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := startHooked(t, 0)
 		m.write = func(ctx context.Context, _ io.Writer) error { <-ctx.Done(); return nil }
 		go c.node("a").TakeSnapshot(t.Context())
@@ -96,7 +96,7 @@ func TestViewThatGivesUpSilentlyMakesNoSnapshot(t *testing.T) {
 
 func TestRestoreThatIgnoresAFailedReadStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := startHooked(t, 1000)
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -115,7 +115,7 @@ func TestRestoreThatIgnoresAFailedReadStopsTheNode(t *testing.T) {
 
 func TestSlowBackupsUseOneTemporaryFile(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := startHooked(t, 17<<20)
 		for range 2 { // the file is free again after the first round
 			release, errs := make(chan struct{}), make([]error, 3)

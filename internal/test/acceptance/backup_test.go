@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -40,7 +41,7 @@ func startFromBackup(t *testing.T, copied io.Reader, id raft.NodeID) *cluster {
 // clients keep their sessions.
 func TestBackupBecomesAnotherCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.makeLeader("a")
 		c.proposeMany("a", 0, 50)
@@ -86,7 +87,7 @@ func TestBackupBecomesAnotherCluster(t *testing.T) {
 // A backup in the first version of the format can be restored. The golden file is never rewritten.
 func TestGoldenBackup(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const name = "testdata/golden/version1.backup"
 		if _, err := os.Stat(name); *rewrite && errors.Is(err, fs.ErrNotExist) {
 			c := startCluster(t, 1, clusterOptions{})
@@ -129,7 +130,7 @@ func (w *blockingWriter) Write(p []byte) (int, error) {
 // A blocked backup delays neither snapshots nor Stop.
 func TestSlowBackupHoldsUpNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: frequentSnapshots})
 		for i := range 40 {
 			c.propose("a", fmt.Sprint(i, strings.Repeat("x", 20_000)))
@@ -163,7 +164,7 @@ func TestSlowBackupHoldsUpNothing(t *testing.T) {
 // RestoreBackup changes nothing if the backup is incomplete or the directory has data.
 func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		c.propose("a", "x")
 		var copied bytes.Buffer
@@ -207,7 +208,7 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 
 func TestBackupEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

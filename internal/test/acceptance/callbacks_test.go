@@ -53,7 +53,7 @@ func TestProposeAsyncCallsBackExactlyOnce(t *testing.T) {
 	t.Parallel()
 	for name, s := range callbackCases {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{
 					configure: func(config *raft.Config) { config.MaxCommandBytes = 100 },
 					ended:     anyExit,
@@ -120,7 +120,7 @@ func TestCallbacksOfTheRefusedAreBounded(t *testing.T) {
 	t.Parallel()
 	proposals := testenv.Size[int64](35_000, 300_000)
 	for _, stopped := range []bool{false, true} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 				config.MaxCommandBytes, config.MaxPendingBytes = 100, 10_000
 			}})
@@ -163,7 +163,7 @@ func TestCallbacksOfTheRefusedAreBounded(t *testing.T) {
 func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
 	t.Parallel()
 	outstanding := testenv.Size(17_000, 40_000) // more than may wait without slowing down others
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		node := c.node(leader)
@@ -205,7 +205,7 @@ func TestCallbacksThatProposeAreNotSlowedDown(t *testing.T) {
 // meanwhile.
 func TestCallbacksOfSuccessesAreNotSlowedDown(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		node := c.node(c.leader())
 		release, ended := make(chan bool), make(chan bool)
@@ -234,7 +234,7 @@ func TestCallbacksOfSuccessesAreNotSlowedDown(t *testing.T) {
 // Status covers a command as soon as its callback runs, before the event loop is notified.
 func TestAnswersAreInTheStatus(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		node, answered := c.node(c.leader()), make(chan raft.Index, 10)
 		for range cap(answered) {
@@ -254,7 +254,7 @@ func TestAnswersAreInTheStatus(t *testing.T) {
 // A callback that proposes again and again keeps no node from stopping.
 func TestEndlessCallbackDoesNotKeepANodeFromStopping(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		node := c.node(c.others(c.leader())[0])
 		var calls, afterwards atomic.Int32
@@ -285,7 +285,7 @@ func TestEndlessCallbackDoesNotKeepANodeFromStopping(t *testing.T) {
 // A callback that exits its goroutine, as a failing assertion does, does not lose the other callbacks.
 func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		node := c.node(c.others(c.leader())[0])
 		var called atomic.Int32
@@ -317,7 +317,7 @@ func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 // Scenario A3.
 func TestGoexitInACallbackStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: anyExit})
 		c.node(c.leader()).ProposeAsync([]byte("x"), func(raft.Result, error) { runtime.Goexit() })
 		c.awaitEnd("a")
@@ -330,7 +330,7 @@ func TestGoexitInACallbackStopsTheNode(t *testing.T) {
 // Scenario A3.
 func TestGoexitInACallbackLosesNoResult(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
 			machine: func(raft.NodeID) raft.StateMachine { return &batcher{recorder: new(recorder)} },
 			ended:   anyExit,
@@ -412,7 +412,7 @@ func TestResponsesAreNotKept(t *testing.T) {
 	for _, batches := range []bool{false, true} {
 		t.Run(fmt.Sprintf("in batches %v", batches), func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var h allocations
 				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
 					r := responder{newRecorder(), &h}
@@ -439,7 +439,7 @@ func TestResponsesAreNotKept(t *testing.T) {
 
 func TestCallbacksAreNotKept(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var h allocations
 		c := startCluster(t, 3, clusterOptions{})
 		var called atomic.Int64

@@ -46,7 +46,7 @@ var machineKinds = []machineKind{durableKind, streamingKind, plainKind}
 // forKinds runs a test in a bubble for each kind of state machine.
 func forKinds(t *testing.T, kinds []machineKind, f func(*testing.T, machineKind)) {
 	for _, kind := range kinds {
-		t.Run(string(kind), func(t *testing.T) { bubble(t, func(t *testing.T) { f(t, kind) }) })
+		t.Run(string(kind), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { f(t, kind) }) })
 	}
 }
 

@@ -59,12 +59,6 @@ func leadSoon(config *raft.Config) {
 	config.ElectionTimeout, config.DiskStallLimit = 50*time.Millisecond, time.Minute
 }
 
-// bubble runs a test in a bubble of virtual time.
-func bubble(t *testing.T, f func(t *testing.T)) {
-	t.Helper()
-	synctest.Test(t, f)
-}
-
 // newCluster returns n nodes, a, b, c and so on, that do not run yet.
 func newCluster(t *testing.T, n int, options clusterOptions) *cluster {
 	c := &cluster{t: t, network: raft.NewMemoryNetwork(), members: map[raft.NodeID]*member{}, options: options}
@@ -86,7 +80,7 @@ func startCluster(t *testing.T, n int, options clusterOptions) *cluster {
 
 // awaitFounders lets hosted founders finish asking for admission, which they may still do when the first leader is elected.
 func (c *cluster) awaitFounders() {
-	if isHosted(c.t) {
+	if isHosted() {
 		time.Sleep(2 * electionTimeout)
 	}
 }
@@ -128,7 +122,7 @@ func (c *cluster) config(id raft.NodeID) raft.Config {
 		config.Peers, config.Join = nil, true
 	}
 	config.HeartbeatInterval, config.ElectionTimeout = heartbeat, electionTimeout
-	if config.Storage = c.members[id].disk; isHosted(c.t) {
+	if config.Storage = c.members[id].disk; isHosted() {
 		config.SegmentBytes = 1 << 20 // the files are on the heap, which some tests measure
 	}
 	if c.options.configure != nil {
@@ -172,7 +166,7 @@ func (c *cluster) build(id raft.NodeID) *member {
 func (c *cluster) failStart(id raft.NodeID) (*raft.Node, error) {
 	config, machine, transport := c.parts(id)
 	c.members[id].node = nil
-	if isHosted(c.t) {
+	if isHosted() {
 		p := startHosted(c.t, config, machine, transport)
 		defer time.AfterFunc(time.Hour, p.kill).Stop() // it has started after all
 		<-p.ended
@@ -248,7 +242,7 @@ func (c *cluster) status(id raft.NodeID) raft.Status { return c.members[id].node
 func (c *cluster) applied(id raft.NodeID) []string {
 	return c.members[id].machine.(interface{ seen() []string }).seen()
 }
-func (c *cluster) replicaDir(id raft.NodeID) string { return replicaDirIn(c.t, c.config(id).DataDir) }
+func (c *cluster) replicaDir(id raft.NodeID) string { return replicaDirIn(c.config(id).DataDir) }
 func (c *cluster) isRunning(id raft.NodeID) bool    { return c.members[id].node != nil }
 func (c *cluster) isLeader(id raft.NodeID) bool     { return c.status(id).Role == raft.Leader }
 func (c *cluster) others(id raft.NodeID) []raft.NodeID {
@@ -257,7 +251,7 @@ func (c *cluster) others(id raft.NodeID) []raft.NodeID {
 
 // offlineDir returns what RecoverCluster and the other functions for stopped nodes take as the directory of a node.
 func (c *cluster) offlineDir(id raft.NodeID) string {
-	if isHosted(c.t) {
+	if isHosted() {
 		return fmt.Sprintf("%s/groups/%d", c.config(id).DataDir, testedGroup)
 	}
 	return c.config(id).DataDir

@@ -126,7 +126,7 @@ func TestDivergedMemberIsNamed(t *testing.T) {
 	for name, machine := range sample(map[string]func(raft.NodeID) raft.StateMachine{"machine": newSumming, "view": newSummingViews}, "view") {
 		for _, leader := range firstOf(1, []raft.NodeID{"a", "b"}) {
 			t.Run(fmt.Sprint(name, " ", leader), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					sink, lines := observer.New(zap.WarnLevel)
 					c := startCluster(t, 3, clusterOptions{machine: machine, configure: func(config *raft.Config) { config.Logger = zap.New(sink) }})
 					c.makeLeader("a")
@@ -163,7 +163,7 @@ func TestDivergedMemberIsNamed(t *testing.T) {
 
 func TestDivergedMemberStops(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: stoppingOnDivergence,
 			ended: func(t *testing.T, id raft.NodeID, err error) {
 				require.Equal(t, id == "b", err != nil, "%s: %v", id, err)
@@ -183,7 +183,7 @@ func TestStatesWithoutAMajority(t *testing.T) {
 		"two against one": func(c *cluster) { c.diverge("b"); c.stop("d"); c.stop("e") },
 	}, "two against one") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 5, clusterOptions{machine: newSumming, configure: func(config *raft.Config) {
 					comparingRarely(config)
 					stoppingOnDivergence(config)
@@ -216,7 +216,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 		}},
 	}, "another version") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options.configure = func(config *raft.Config) { comparingRarely(config); stoppingOnDivergence(config) }
 				c := startCluster(t, 3, options)
 				c.diverge("b")
@@ -232,7 +232,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 // Snapshots and checksums take turns at the one view, and commands wait for neither.
 func TestComparisonsBesideSnapshots(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSummingViews, configure: func(config *raft.Config) {
 			config.SnapshotEntries, config.CompareInterval, config.StopOnDivergence = 5, time.Second, true
 		}})
@@ -250,7 +250,7 @@ func TestComparisonsBesideSnapshots(t *testing.T) {
 
 func TestNoMarksWithoutChecksums(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return viewsOnly{newSummingViews("").(*summingViews)} }})
 		time.Sleep(convergeTime)
 		before := c.status("a")
@@ -270,7 +270,7 @@ func (m viewsOnly) CaptureSnapshot() (raft.SnapshotView, error) {
 
 func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: func(config *raft.Config) { config.CompareInterval = time.Second }})
 		c.makeLeader("a")
 		c.stop("c")
@@ -289,7 +289,7 @@ func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {
 // voters agree, and nothing shows that they were found to differ.
 func TestOldMarkIsNotJudgedByLaterMembers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithFlawedMajority(t)
 		c.join("f")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("f")))
@@ -303,7 +303,7 @@ func TestOldMarkIsNotJudgedByLaterMembers(t *testing.T) {
 // Two silent voters are removed while the others wait for their checksums. Two of five are still no majority.
 func TestMarkIsJudgedAmongItsOwnMembers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 5, nil)
 		for _, id := range []raft.NodeID{"b", "c"} {
 			_, err := c.members[id].machine.Apply([]byte(flaw))

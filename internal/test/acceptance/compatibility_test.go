@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,20 +30,20 @@ func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 			return c
 		}
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) { require.NoError(t, call(timeoutContext(t), start(t).node("a"))) })
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { require.NoError(t, call(timeoutContext(t), start(t).node("a"))) })
+			synctest.Test(t, func(t *testing.T) {
 				c := start(t)
 				ctx, cancel := context.WithTimeout(t.Context(), heartbeat)
 				defer cancel()
 				require.ErrorIs(t, call(ctx, c.node("a")), context.DeadlineExceeded)
 				require.False(t, c.isLeader("a"))
 			})
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := start(t)
 				c.disk("a").stall()
 				require.ErrorIs(t, call(timeoutContext(t), c.node("a")), raft.ErrNotLeader)
 			})
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := start(t)
 				time.AfterFunc(heartbeat, c.members["a"].kill)
 				require.ErrorIs(t, call(timeoutContext(t), c.node("a")), raft.ErrStopped)
@@ -53,7 +54,7 @@ func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 
 func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.Peers = map[raft.NodeID]string{id: addressOf(id)}
 		}})
@@ -70,7 +71,7 @@ func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "c"} {
 		for _, pause := range firstOf(1, []time.Duration{0, time.Minute}) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 				c.makeLeader("a")
 				c.propose("a", "x")

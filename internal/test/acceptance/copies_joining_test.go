@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,7 @@ import (
 func forEachNamePair(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
 	for _, names := range firstOf(1, [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}}) {
 		t.Run(fmt.Sprintf("%q copied as %q", names[0], names[1]), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				production := newSite(t, testenv.NewPipeNetwork(), "production", names[0])
 				production.configure = repairingAtSite
 				production.start(siteIDs...)
@@ -33,6 +34,7 @@ func forEachNamePair(t *testing.T, f func(t *testing.T, production *site, copyNa
 
 // The directories are copied while c has a ticket and an empty new disk. The original c stays down.
 func TestCopyWithATicketReplacesNoMember(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 		staging := copyDuringRepair(t, production, copyName)
@@ -50,6 +52,7 @@ func TestCopyWithATicketReplacesNoMember(t *testing.T) {
 
 // The directories are copied before the first write to the new disk of c.
 func TestCopyWithOnlyATicketDoesNotStart(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 		staging := copyDuringRepair(t, production, copyName)
@@ -66,8 +69,9 @@ func TestCopyWithOnlyATicketDoesNotStart(t *testing.T) {
 
 // A directory of version 0.2.0, of a cluster without a name, is copied and started with a name and with Join.
 func TestSuspectCopyIsNotAdmitted(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		production := foundSite(t, "", true)
 		production.configure = func(config *raft.Config) { config.Admit = admitAll }
 		staging := production.copyAs("staging")
@@ -86,7 +90,7 @@ func TestSuspectCopyIsNotAdmitted(t *testing.T) {
 // The file that names the cluster of the directory still names the original.
 func TestCopyWithADamagedSnapshotIsRepaired(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		production := newSite(t, testenv.NewPipeNetwork(), "production", "production")
 		production.configure = repairingAtSite
 		production.start(siteIDs...)
@@ -176,7 +180,7 @@ func TestWipedMemberJoinsNoCopy(t *testing.T) {
 // Another cluster asks d for its disk after the cluster that adds d has asked, and before the first entry arrives.
 func TestNewcomerFollowsAnyClusterThatHasAskedForIt(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, directories(t))
 		var question atomic.Pointer[raft.VoteRequest]
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
@@ -206,7 +210,7 @@ func TestNewcomerFollowsAnyClusterThatHasAskedForIt(t *testing.T) {
 // Production has named the disk of d, which was down before the first entry reached it. The copy names it too.
 func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		c := startFilled(t, 3, options)
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
@@ -246,11 +250,12 @@ func repairingAtSite(config *raft.Config) {
 
 // Staging runs on copies of a and b, so its leader goes on calling c at the address of production.
 func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	for i := range testenv.Repeats(1, 16) { // which leader calls last is a matter of chance
 		name := []string{"production", ""}[i%2]
 		t.Run(fmt.Sprint(i, " named ", name), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				production := newSite(t, testenv.NewPipeNetwork(), "production", name)
 				production.configure = repairingAtSite
 				production.start(siteIDs...)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,7 +17,7 @@ import (
 
 func TestCopiesFormTheirOwnCluster(t *testing.T) {
 	t.Parallel()
-	for name, c := range exceptOnHosts(t, sample(map[string]struct {
+	for name, c := range exceptOnHosts(sample(map[string]struct {
 		original, copied string
 		isOld            bool
 	}{
@@ -27,7 +28,7 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 		"name added after 0.2.0":   {"", "staging", true},
 	}, "another name"), "another name after 0.2.0", "name added after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				production := foundSite(t, c.original, c.isOld)
 				if !c.isOld {
 					for _, id := range siteIDs {
@@ -51,7 +52,7 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 
 func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		staging := foundSite(t, "production", false).copyAs("staging")
 		staging.start("a", "b")
 		for range 3 {
@@ -65,10 +66,11 @@ func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
 }
 
 func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
 	for name, isOld := range sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				production := foundSite(t, "production", isOld)
 				staging := production.copyAs("staging")
 				production.stop("a")
@@ -93,9 +95,9 @@ func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
 
 func TestClusterIsRenamedInPlace(t *testing.T) {
 	t.Parallel()
-	for name, isOld := range exceptOnHosts(t, sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name"), "after 0.2.0") {
+	for name, isOld := range exceptOnHosts(sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name"), "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := foundSite(t, "first", isOld)
 				fingerprint := s.write().Status().Fingerprint
 				for _, s.name = range firstOf(1, []string{"second", "", "third"}) {
@@ -115,8 +117,9 @@ func TestClusterIsRenamedInPlace(t *testing.T) {
 }
 
 func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := foundSite(t, "first", true)
 		for id, storage := range s.storages {
 			s.storages[id] = unnamed{storage}
@@ -139,7 +142,7 @@ func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
 
 func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := foundSite(t, "first", false)
 		_, err := s.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -167,7 +170,7 @@ func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 }
 
 func laterCopyDoesNotPass(t *testing.T, compacts bool) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
 		production, root := startFilled(t, 3, options), t.TempDir()

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -43,7 +44,7 @@ func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 	for name, end := range sample(map[string]func(*cluster, ...raft.NodeID){"stopped": (*cluster).stop, "killed": (*cluster).kill}, "killed") {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, options)
 				var want []string
 				for i := range testenv.Size(120, 200) {
@@ -64,8 +65,9 @@ func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
 
 // Without Storage and DataDir, a node uses a directory named after its id.
 func TestDataDirectoryIsTheDefault(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Chdir(t.TempDir())
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Storage = nil }})
 		c.propose("a", "x")
 		c.stop("a")
@@ -81,11 +83,12 @@ func TestDataDirectoryIsTheDefault(t *testing.T) {
 // A node keeps its data directory when the working directory changes, and locks it under every spelling of its
 // path.
 func TestDataDirectoryIsOneUnderAllItsNames(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	root := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(root, "disk", "sub"), 0o755))
 	require.NoError(t, os.Symlink(filepath.Join("disk", "sub"), filepath.Join(root, "link")))
 	t.Chdir(root)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) {
 			config.Storage, config.DataDir = nil, "link/../data" // filepath.Clean would name another directory
 			config.SegmentBytes = 64 << 10
@@ -118,7 +121,7 @@ func TestDataDirectoryIsOneUnderAllItsNames(t *testing.T) {
 func TestInspectSurvivorWithoutWritePermission(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		c.propose(c.leader(), "x")
 		_, err := c.node("a").TakeSnapshot(t.Context())
@@ -148,7 +151,7 @@ func TestInspectSurvivorWithoutWritePermission(t *testing.T) {
 func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		leader := c.leader()
 		for _, command := range []string{"1", "2", "3"} {
@@ -165,6 +168,7 @@ func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
 }
 
 func TestRequireExisting(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	for name, storage := range map[string]func() raft.Storage{
 		"directory": func() raft.Storage { return nil },
@@ -181,7 +185,7 @@ func TestRequireExisting(t *testing.T) {
 				config.RequireExisting = required
 			}
 			options.ended = anyExit
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1, options)
 				c.start("a")
 				<-c.members["a"].ended
@@ -205,7 +209,7 @@ func TestTwoNodesOnOneDirectory(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		config := c.config("a")
 		second, err := raft.NewNode(config, newRecorder(), raft.NewMemoryNetwork().Transport("a"))
@@ -226,10 +230,11 @@ func TestTwoNodesOnOneDirectory(t *testing.T) {
 }
 
 func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		c.propose("a", "x")
 		c.stop("a")
@@ -258,10 +263,11 @@ func TestNodeDoesNotStartOnADamagedDirectory(t *testing.T) {
 }
 
 func TestNodeDoesNotStartOnTheDirectoryOfAnother(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		dir := c.config("a").DataDir
 		c.stop("a")
@@ -290,6 +296,7 @@ func runAlone(t *testing.T, dir string, requireExisting bool) error {
 }
 
 func TestRequireExistingMakesNothing(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	for name, has := range map[string]string{
 		"nothing": "", "its parent": "parent/", "empty directory": "parent/data/", "only a lock": "parent/data/LOCK",
 		"a foreign file": "parent/data/notes.txt",
@@ -320,7 +327,7 @@ func listTree(t *testing.T, dir string) (names []string) {
 func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		c.propose("a", "x")
 		c.stop("a")
@@ -353,9 +360,10 @@ func TestNodeDoesNotStartWithoutItsLog(t *testing.T) {
 // A node does not start from snapshots without their log. If the log files and the file "begun" are removed, the
 // error names a snapshot.
 func TestNodeDoesNotStartWithSnapshotsAlone(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		c.propose("a", "x")
 		_, err := c.node("a").TakeSnapshot(t.Context())
@@ -400,6 +408,7 @@ type snapshotsElsewhere struct {
 func (s snapshotsElsewhere) Snapshots() *raft.SnapshotStore { return s.snapshots }
 
 func TestNodeDoesNotStartWithAHardStateThatItCannotRead(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	dir := t.TempDir()
 	log, _, err := wal.Open(vfs.OS(), filepath.ToSlash(dir), wal.Options{SegmentBytes: 64 << 10})
 	require.NoError(t, err)
@@ -423,7 +432,7 @@ func TestDamagedEntriesAreNotSpread(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		leader := c.leader()
 		behind, other := c.others(leader)[0], c.others(leader)[1]
@@ -455,6 +464,7 @@ func TestDamagedEntriesAreNotSpread(t *testing.T) {
 //
 // Scenario A6.
 func TestDataDirectoriesAndSocketsAreReleased(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	root := testenv.TempDir(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -518,9 +528,10 @@ func listFiles(t *testing.T, dir string) []string { return slices.Sorted(maps.Ke
 
 // Run returns nil if ctx ends while the node reads its newest snapshot.
 func TestEndOfTheContextWhileASnapshotIsRead(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		c.propose("a", "x")
 		_, err := c.node("a").TakeSnapshot(t.Context())

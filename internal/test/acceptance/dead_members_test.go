@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -41,7 +42,7 @@ func startRemovingDead(t *testing.T) *cluster {
 func TestDeadLearnerIsRemoved(t *testing.T) {
 	t.Parallel()
 	for limit, after := range map[time.Duration]time.Duration{deadAfter: deadAfter, time.Nanosecond: electionTimeout} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWithLearner(t, func(config *raft.Config) { config.RemoveDeadAfter = limit })
 			c.requireStableRoles(threeVoters + " d:learner")
 			c.kill("d")
@@ -55,7 +56,7 @@ func TestDeadLearnerIsRemoved(t *testing.T) {
 
 func TestDeadMembersStayByDefault(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithLearner(t, nil)
 		c.kill("c", "d")
 		idle(5 * time.Minute)
@@ -86,7 +87,7 @@ func TestSilenceCountsFromTheElection(t *testing.T) {
 
 func TestLearnerIsNotDeadBeforeItHasRun(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: removingDead})
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("b")))
 		time.Sleep(3 * deadAfter)
@@ -100,7 +101,7 @@ func TestLearnerIsNotDeadBeforeItHasRun(t *testing.T) {
 // d is not meant to vote, so it replaces no voter.
 func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithLearner(t, removingDead)
 		c.kill("c")
 		c.requireStableRoles(threeVoters + " d:learner")
@@ -114,7 +115,7 @@ func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{"AddVoter", "EnsureMember"} {
 		for _, silence := range firstOf(1, []time.Duration{time.Second, 2 * deadAfter}) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startWithLearner(t, removingDead)
 				c.delayAll(20 * time.Millisecond) // every configuration lasts long enough to be seen
 				c.kill("c")
@@ -142,7 +143,7 @@ func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
 
 func TestVoterThatReturnsInTimeIsNotSwapped(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRemovingDead(t)
 		c.kill("c")
 		c.join("d")
@@ -156,7 +157,7 @@ func TestVoterThatReturnsInTimeIsNotSwapped(t *testing.T) {
 // Each machine, including the leader, is replaced under a new id without any call by an operator.
 func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRemovingDead(t)
 		c.propose("a", "x")
 		for _, step := range []struct {
@@ -198,7 +199,7 @@ func TestSwappedVoterComesBack(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	t.Run("without Join it disturbs no member", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWithLearner(t, removingDead)
 			c.kill("c")
 			require.NoError(t, c.node("a").AddVoter(t.Context(), newMember("d")))
@@ -208,7 +209,7 @@ func TestSwappedVoterComesBack(t *testing.T) {
 		})
 	})
 	t.Run("with Join it asks again", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRemovingDead(t)
 			c.kill("c")
 			c.join("d")
@@ -236,7 +237,7 @@ func TestReturningVoterReplacesNoMember(t *testing.T) {
 		},
 	}, "a lost disk") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 5, repairing(t, removingDead))
 				c.kill("e")
 				time.Sleep(2 * deadAfter)
@@ -250,7 +251,7 @@ func TestReturningVoterReplacesNoMember(t *testing.T) {
 // A voter is a learner during its repair. If it dies then, it is still swapped and not just removed.
 func TestVoterDiesDuringItsRepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, removingDead))
 		c.startRepair("c")
 		c.kill("c")
@@ -275,7 +276,7 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 		},
 	}, "wiped") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
 					if config.RemoveDeadAfter = testenv.Size(20*time.Second, time.Minute); config.Join {
 						config.Peers = map[raft.NodeID]string{"a": addressOf("a")}
@@ -295,7 +296,7 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 // The new machine gets the address of the one that it replaces.
 func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, testenv.NewPipeNetwork(), "production", "")
 		s.configure = func(config *raft.Config) {
 			if config.Admit, config.RemoveDeadAfter = admitAll, deadAfter; config.ID == "d" {
@@ -317,7 +318,7 @@ func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
 // b dies during its repair, d later. A spare could take the place of d.
 func TestDeadMemberWithConsentBlocksNoSwap(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 4, repairing(t, func(config *raft.Config) { config.RemoveDeadAfter = 10 * time.Second }))
 		c.corrupt("b", logFiles, "command 7")
 		c.eventually(time.Minute, "the consent", func() bool { return strings.Contains(c.roles("a"), "b:learner") })

@@ -34,7 +34,7 @@ func TestNodeStopsWhenItsLogIsDeleted(t *testing.T) {
 	for name, remove := range sample(deletions, "file deleted", "directory renamed") {
 		for _, load := range []string{"idle", "writing"} {
 			t.Run(name+", "+load, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					options := directories(t)
 					options.configure = withoutScrubbing
 					options.ended = func(t *testing.T, _ raft.NodeID, err error) {
@@ -57,11 +57,12 @@ func TestNodeStopsWhenItsLogIsDeleted(t *testing.T) {
 }
 
 func TestDeletedLogIsRepaired(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	for name, remove := range sample(deletions, "file deleted") {
 		for role, id := range map[string]raft.NodeID{"leader": "a", "follower": "b"} {
 			t.Run(name+", "+role, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startFilled(t, 3, repairing(t, frequentSnapshots, withoutScrubbing))
 					had := c.applied(id)
 					synctest.Wait()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,7 +46,7 @@ func TestHealingSurvivesInterruptions(t *testing.T) {
 		},
 	}, "the leader restarts") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startWithLog(t, new(admitRecorder))
 				c.wipe("c")
 				c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
@@ -60,7 +61,7 @@ func TestHealingSurvivesInterruptions(t *testing.T) {
 // Leadership moves between the removal of a member and its return. The member keeps its role and metadata.
 func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		require.NoError(t, c.node("a").EnsureMember(t.Context(), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
@@ -82,7 +83,7 @@ func TestReplacedMemberKeepsWhatItWas(t *testing.T) {
 // A node that may not be promoted while another voter is dead stays a learner and asks again.
 func TestNodeJoinsWhileAVoterIsDead(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOpenCluster(t, new(admitRecorder))
 		c.kill("c")
 		idle(time.Minute)
@@ -98,7 +99,7 @@ func TestNodeJoinsWhileAVoterIsDead(t *testing.T) {
 // disk does not count as lost.
 func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		m.configure = func(c *raft.Config) { c.Admit = admitAll }
 		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
@@ -120,7 +121,7 @@ func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 // A node that was removed asks the members in Config.Peers, not those that it knew.
 func TestRemovedNodeFindsItsPeers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		admit := func(c *raft.Config) { c.Admit = admitAll }
 		m.configure = admit
@@ -159,7 +160,7 @@ func TestRemovedNodeFindsItsPeers(t *testing.T) {
 // Admit sees the current state of the member, even while another change is in progress.
 func TestAdmitSeesThatTheDiskIsNew(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped, each: func(id raft.NodeID, config *raft.Config) {
 			config.Admit = func(_ context.Context, r raft.JoinRequest) error {
 				if time.Sleep(100 * time.Millisecond); r.Current != nil || r.NewDisk { // it asks an inventory
@@ -187,7 +188,7 @@ func TestAdmitSeesThatTheDiskIsNew(t *testing.T) {
 // do.
 func TestWipedMajorityIsNotHealed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		core, logs := observer.New(zapcore.WarnLevel)
@@ -210,7 +211,7 @@ func TestWipedMajorityIsNotHealed(t *testing.T) {
 // A forwarded change ends even if its leader never responds.
 func TestChangeOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		c.join("d")
@@ -227,7 +228,7 @@ func TestChangeOutlivesItsLeader(t *testing.T) {
 // The first attempt to add d succeeds in part, and its answer is lost with the leader. The second one fails.
 func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithLog(t, new(admitRecorder))
 		c.options.each = nil // d waits to be added
 		c.join("d")
@@ -245,7 +246,7 @@ func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 // If the new disk of a replaced member cannot follow, the outcome is unknown, because the removal has happened.
 func TestReplacementThatFailsHalfWay(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, by := range []raft.NodeID{"a", "b"} {
 			c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 			c.makeLeader("a")
@@ -265,7 +266,7 @@ func TestReplacementThatFailsHalfWay(t *testing.T) {
 // The leader accepts forwarded membership changes only from members.
 func TestNonMembersChangeNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
 		c.makeLeader("a")
 		requests := make(chan raft.ForwardRequest, 1)
@@ -287,7 +288,7 @@ func TestNonMembersChangeNothing(t *testing.T) {
 // The only node in Peers loses its disk, and asks the leader that calls it.
 func TestWipedSoleFounderHeals(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 1, admitAll)
 		c.propose("a", "x")
 		c.wipe("a")
@@ -299,7 +300,7 @@ func TestWipedSoleFounderHeals(t *testing.T) {
 // The leader stops calling a wiped founder, but still answers it. So the cluster exists.
 func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 1, func(_ context.Context, r raft.JoinRequest) error {
 			if r.Member.ID == "a" {
 				return errors.New("not in the inventory")
@@ -317,7 +318,7 @@ func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
 // The log of a node that was removed while down says that it votes. No leader confirms that, so it asks.
 func TestMemberRemovedWhileDownAsksAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := new(admitRecorder)
 		c := startWithSameConfig(t, 3, d.admit)
 		c.propose("a", "x")
@@ -355,7 +356,7 @@ func interruptHealing(t *testing.T) *cluster {
 // The next leader knows the role and fields of a member whose disk is being replaced.
 func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := interruptHealing(t)
 		leader := c.leaderOf("a", "b")
 		c.restart(leader)
@@ -372,7 +373,7 @@ func TestHealingMemberOutlivesItsLeader(t *testing.T) {
 // An operator removes a member while its disk is being replaced. Admit then sees a non-member.
 func TestMemberRemovedWhileHealingIsANonMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := interruptHealing(t)
 		leader := c.node(c.leaderOf("a", "b"))
 		require.NoError(t, leader.RemoveMember(t.Context(), "c"))
@@ -387,7 +388,7 @@ func TestMemberRemovedWhileHealingIsANonMember(t *testing.T) {
 func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithLog(t, new(admitRecorder))
 		c.wipe("c")
 		c.eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.roles("a"), "c:learner") })
@@ -400,7 +401,7 @@ func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
 // A node of another cluster has the id of a member that is down. Neither it nor an operator evicts that member.
 func TestNodeOfAnotherClusterEvictsNoMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, address := range firstOf(1, []string{"c:1", "c:2"}) {
 			m := newMovingCluster(t)
 			a, _, c := m.startOpen("production")
@@ -421,7 +422,7 @@ func TestNodeOfAnotherClusterEvictsNoMember(t *testing.T) {
 // The survivor cannot reach the new disks of a majority, and learns of them when they ask to join.
 func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, b, c := m.startOpen("")
 		require.NoError(t, b.Stop(t.Context()))
@@ -440,7 +441,7 @@ func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 // Admit agrees to a second process under the id of a follower, and the first one still answers.
 func TestFollowerThatAnswersIsNotReplaced(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		a, _, c := m.startOpen("")
 		before := a.Status().ConfigurationIndex
@@ -457,7 +458,7 @@ func TestFollowerThatAnswersIsNotReplaced(t *testing.T) {
 func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &admitRecorder{refuse: errors.New("not yet")}
 		c := startWithLog(t, d)
 		c.wipe("c")

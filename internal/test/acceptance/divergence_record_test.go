@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -38,7 +39,7 @@ func (c *cluster) divergeUnnotified(id, by raft.NodeID) {
 func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, stoppingOnDivergence)
 		c.divergeUnnotified("a", "b")
 		c.network.Isolate("b")
@@ -69,7 +70,7 @@ func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
 // The log from entry 1 on leads to the state of the lost majority.
 func TestRecoveredStateReachesNewcomers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.machine, options.configure = newSumming, func(config *raft.Config) { config.CompareInterval = compareEvery }
 		c := startFilled(t, 3, options)
@@ -88,7 +89,7 @@ func TestRecoveredStateReachesNewcomers(t *testing.T) {
 // c and the learner d are upgraded first. d has the state of two of three voters.
 func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{}
 		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
 		c.join("d")
@@ -108,7 +109,7 @@ func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely, ended: mayBeRemoved})
 		c.diverge("c")
 		time.Sleep(rareComparison + 2*convergeTime)
@@ -131,7 +132,7 @@ func TestRestartedMemberStillDiffers(t *testing.T) {
 	t.Parallel()
 	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options.machine, options.configure = newSumming, comparingRarely
 				c := startCluster(t, 3, options)
 				c.diverge("b")
@@ -155,7 +156,7 @@ func TestRestartedMemberStillDiffers(t *testing.T) {
 
 func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
 		c.diverge("c")
 		c.network.Cut("b", "c")
@@ -185,7 +186,7 @@ func startWithFlaw(t *testing.T, version *string) *cluster {
 func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
 	t.Parallel()
 	for _, later := range firstOf(1, []string{"1", "2"}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			version := "1"
 			c := startWithFlaw(t, &version)
 			c.stop("c")
@@ -201,7 +202,7 @@ func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
 
 func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		version := "1"
 		c := startWithFlaw(t, &version)
 		version = "2"

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,7 @@ import (
 func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) {
 			config.Admit = func(ctx context.Context, _ raft.JoinRequest) error {
@@ -48,8 +49,9 @@ func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
 
 // A member that StopOnDivergence has stopped, and whose log has one damaged entry at the next start.
 func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t, comparing, stoppingOnDivergence)
 		all := map[raft.NodeID]summingDurable{}
 		options.ended = mayDiverge
@@ -81,8 +83,9 @@ func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
 
 // The disk of c fails before c learns that it differs. Its state machine outlives the repair.
 func TestFindingReachesTheNextDisk(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t, comparing, stoppingOnDivergence, func(config *raft.Config) { config.ScrubInterval = time.Second })
 		options.machine, options.ended = newSumming, mayDiverge
 		c := startFilled(t, 3, options)
@@ -98,7 +101,7 @@ func TestFindingReachesTheNextDisk(t *testing.T) {
 // No comparison can clear c while it alone has its version.
 func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{}
 		options := repairing(t, comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
 		options.machine = newSumming
@@ -117,7 +120,7 @@ func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
 
 func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t, comparing)
 		options.machine = newSumming
 		c := startFilled(t, 3, options)
@@ -137,7 +140,7 @@ func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
 // The repair loses the record of the divergence with the log, but the durable state remains.
 func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options, machines := repairing(t, comparing), map[raft.NodeID]summingDurable{}
 		options.machine = func(id raft.NodeID) raft.StateMachine {
 			if _, exists := machines[id]; !exists {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -91,7 +92,7 @@ func (c *cluster) countChunks(id raft.NodeID) *atomic.Int64 {
 func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
 		c.prefer("a", 9)
 		c.injectFlaw("a")
@@ -134,7 +135,7 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 // The leader has no checksum from c, so it sees only that two states differ.
 func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			switch message.(type) {
@@ -161,7 +162,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 		return c
 	}
 	t.Run("entries suffice", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := strand(t, frequentSnapshots)
 			want := c.applied("c")
 			c.kill("c")
@@ -175,7 +176,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 		"a snapshot is needed": false, "a snapshot is needed after a restart": true,
 	}, "a snapshot is needed") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := strand(t, nil)
 				c.takeSnapshot("a")
 				chunks := c.countChunks("a")
@@ -197,7 +198,7 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 
 func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, func(config *raft.Config) { config.SnapshotRate = 64 << 10 })
 		c.propose("a", string(bytes.Repeat([]byte("x"), 900<<10)))
 		c.propose("a", string(bytes.Repeat([]byte("y"), 900<<10)))
@@ -226,7 +227,7 @@ func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 		"told by a heartbeat": func(c *cluster) { c.makeLeader("b"); c.network.Cut("a", "c"); c.network.Cut("c", "a") },
 	}, "the leader") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
 				prepare(c)
 				c.injectFlaw("a")
@@ -249,7 +250,7 @@ func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 
 func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, stoppingOnDivergence)
 		c.disk("b").slow(4 * electionTimeout) // the write of the mark is under way when b learns it
 		c.injectFlaw("b")
@@ -268,7 +269,7 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 		"an empty disk":            nil,
 	}, "another version", "an empty disk") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCompared(t, 3, stoppingOnDivergence)
 				c.injectFlaw("c")
 				c.awaitEnd("c")
@@ -297,7 +298,7 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		version := "1"
 		c := startCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = version })
 		c.injectFlaw("c")
@@ -317,7 +318,7 @@ func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
 
 func TestSnapshotFromTheTimeOfDivergenceIsNotUsed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
 		c.injectFlaw("c")
 		c.takeSnapshot("c")
@@ -353,7 +354,7 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	for _, restarts := range firstOf(1, []bool{false, true}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var refuses atomic.Bool
 			c := startFilled(t, 3, clusterOptions{configure: comparing, machine: func(raft.NodeID) raft.StateMachine {
 				return failingSnapshots{summing{nondeterministic{newRecorder()}}, &refuses}
@@ -395,7 +396,7 @@ func startWithFlawedMajority(t *testing.T) *cluster {
 
 func TestLastSoundMemberIsNotBlamed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithFlawedMajority(t)
 		c.kill("a")
 		c.start("a") // it forgets the names
@@ -418,7 +419,7 @@ func TestWaysOutForADivergedSoleVoter(t *testing.T) {
 		},
 	}, "a recovery") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				version, options := "1", directories(t)
 				options.machine, options.ended = newSumming, mayBeRemoved
 				options.configure = func(config *raft.Config) { comparing(config); config.ApplicationVersion = version }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,7 @@ import (
 // exactly the commands that it has lost.
 func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		c.proposeMany(c.leader(), 0, 110)
 		c.awaitEqual()
@@ -55,7 +56,7 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 // The leader takes a snapshot on demand for a follower that lacks compacted entries.
 func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		leader := c.leader()
 		away, other := c.others(leader)[0], c.others(leader)[1]
@@ -94,7 +95,7 @@ func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
 // A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
 func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := durableMachines(frequentSnapshots)
 		options.ended = anyExit
 		c := startCluster(t, 1, options)
@@ -120,7 +121,7 @@ func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 // A state machine that has lost entries which the log has compacted cannot catch up.
 func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := durableMachines(frequentSnapshots)
 		options.ended = anyExit
 		c := startCluster(t, 1, options)
@@ -140,7 +141,7 @@ func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
 // later.
 func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, durableMachines(frequentSnapshots))
 		a := c.durableMachine("a")
 		a.with(func(a *durableMachine) { a.syncErr = errMachine })
@@ -171,7 +172,7 @@ func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
 // log.
 func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, durableMachines(frequentSnapshots))
 		for i := range 10 {
 			c.proposeMany("a", 10*i, 10) // half as many as lead to a sync
@@ -187,7 +188,7 @@ func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
 func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 	t.Parallel()
 	directory := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := durableMachines(frequentSnapshots)
 		options.each = directory.each
 		c := startCluster(t, 1, options)
@@ -212,7 +213,7 @@ func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	directory := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := durableMachines(func(config *raft.Config) { config.SnapshotEntries, config.TrailingEntries = 20, 15 })
 		options.each = directory.each
 		c := startCluster(t, 1, options)
@@ -238,7 +239,7 @@ func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
 // was damaged. The node reports damage, which Repair can fix, and not a mix-up of nodes.
 func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := durableMachines(nil)
 		options.each, options.ended = directories(t).each, anyExit
 		c := startCluster(t, 1, options)
@@ -248,7 +249,7 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
 		c.stop("a")
-		require.NoError(t, os.CopyFS(replicaDirIn(t, before)+"/snapshots", os.DirFS(c.replicaDir("a")+"/snapshots")))
+		require.NoError(t, os.CopyFS(replicaDirIn(before)+"/snapshots", os.DirFS(c.replicaDir("a")+"/snapshots")))
 		require.NoError(t, errors.Join(os.RemoveAll(dir), os.Rename(before, dir)))
 		flipAt(t, c.newestFile("a", snapshotFiles), 100)
 		c.start("a")
@@ -261,7 +262,7 @@ func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
 // A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
 func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(nil))
 		leader := c.leader()
 		slow := c.others(leader)[0]

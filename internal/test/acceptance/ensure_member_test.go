@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +15,7 @@ import (
 // EnsureMember works on any member, and its result does not depend on the previous configuration.
 func TestEnsureMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		member := raft.Member{ID: "d", Address: addressOf("d")}
@@ -41,7 +42,7 @@ func TestEnsureMember(t *testing.T) {
 // A member that has lost its disk is replaced, and one that has not is left alone.
 func TestEnsureMemberReplacesALostDisk(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		c.propose("a", "before")
@@ -62,7 +63,7 @@ func TestEnsureMemberReplacesALostDisk(t *testing.T) {
 // Three calls at once each set another field of a member.
 func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for offset := range testenv.Size(2, 4) {
 			c := startCluster(t, 5, clusterOptions{})
 			c.makeLeader("a")
@@ -86,7 +87,7 @@ func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 // A caller without a majority learns that its context has ended.
 func TestEnsureMemberEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.kill("b", "c")
 		err := c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "b", Priority: 7})
@@ -97,7 +98,7 @@ func TestEnsureMemberEndsWithItsContext(t *testing.T) {
 
 func TestEnsureMemberChangesNothingForBadFields(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		c.options.each = func(_ raft.NodeID, config *raft.Config) { config.Address = "elsewhere" }
 		c.wipe("c")

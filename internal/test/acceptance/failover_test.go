@@ -26,7 +26,7 @@ const (
 func TestKilledLeadersAreReplacedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{3, 5} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWired(t, members, clusterOptions{})
 			leader := c.leaderExcept("")
 			for range members / 2 {
@@ -58,7 +58,7 @@ func TestBrokenConnectionsAreNoEvidence(t *testing.T) {
 		"proxy that refuses, for incoming connections only": {(*wire).refuse, incoming},
 	}, "frozen process", "proxy that resets") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startWired(t, 3, clusterOptions{})
 				leader, before := c.leaderExcept(""), c.count(campaigns)
 				c.disturb(fault.happen, fault.chosen(leader))
@@ -78,7 +78,7 @@ func TestBrokenConnectionsAreNoEvidence(t *testing.T) {
 func TestProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	for _, leases := range []bool{false, true} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWired(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = leases }})
 			old, began := c.leaderExcept(""), time.Now()
 			c.disturb((*wire).refuse, touching(old))
@@ -111,7 +111,7 @@ func TestEarlierFaultDoesNotSlowFailover(t *testing.T) {
 			synctest.Wait()
 		},
 	} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWired(t, 3, clusterOptions{})
 			leader := c.leaderExcept("")
 			fault(c, leader)
@@ -126,7 +126,7 @@ func TestEarlierFaultDoesNotSlowFailover(t *testing.T) {
 // Scenario E17.
 func TestConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
 		leader := c.leaderExcept("")
 		c.disturb((*wire).freeze, func(w *wire) bool { return w.from == leader })
@@ -142,7 +142,7 @@ func TestConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 func TestRunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
 	for seed := range cmp.Or(*failoverRuns, testenv.Repeats[uint64](4, 20)) {
-		bubble(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })
+		synctest.Test(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })
 	}
 }
 
@@ -170,7 +170,7 @@ func runWithBrokenConnections(t *testing.T, seed uint64) {
 
 func TestSessionFollowsANewLeaderWithoutAPause(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
 		leader := c.leaderExcept("")
 		session, err := c.node(c.lastCandidate(leader)).OpenSession(timeoutContext(t))

@@ -22,7 +22,7 @@ import (
 // Scenario F2.
 func TestSlowStateMachine(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const unapplied, pending, size = 100_000, 50_000, 1000
 		c := startCluster(t, 3, clusterOptions{
 			machine: recorders(func(string) error { time.Sleep(3 * time.Second); return nil }),
@@ -86,7 +86,7 @@ func isOverloadOrShutdown(err error) bool {
 // Scenario F2.
 func TestBackPressureEndsAtOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const applyTime, callers, each = time.Millisecond, 4, 50
 		c := startCluster(t, 3, clusterOptions{
 			machine:   recorders(func(string) error { time.Sleep(applyTime); return nil }),
@@ -113,7 +113,7 @@ func TestSlowDisksOfTheMinority(t *testing.T) {
 	t.Parallel()
 	for nodes, slow := range map[int]int{3: 1, 5: 2} {
 		t.Run(fmt.Sprintf("%d of %d", slow, nodes), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, nodes, clusterOptions{})
 				for _, id := range c.ids {
 					c.disk(id).slow(10 * time.Millisecond)
@@ -166,7 +166,7 @@ func (c *cluster) rawTransport(leader, to raft.NodeID) (raft.Transport, raft.Hea
 // Scenario W6.
 func TestCommitBeyondTheLog(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		healthy, lagging := c.others(leader)[0], c.others(leader)[1]
@@ -202,7 +202,7 @@ func TestCommitBeyondTheLog(t *testing.T) {
 func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 	t.Parallel()
 	t.Run("one voter", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 1, clusterOptions{})
 			c.disk("a").stall()
 			pending := c.proposeLater(t.Context(), "a", "x")
@@ -224,7 +224,7 @@ func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 		})
 	})
 	t.Run("the leader's disk is not needed", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{})
 			leader := c.leader()
 			c.disk(leader).stall()
@@ -237,7 +237,7 @@ func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 		})
 	})
 	t.Run("one disk of three is not enough", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{})
 			leader := c.leader()
 			c.disk(leader).stall()
@@ -259,7 +259,7 @@ func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 // Scenario D15.
 func TestLeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		c.disk(a).stall()
@@ -291,7 +291,7 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 // Scenario D15.
 func TestShortStallsDoNotCostTheLeadership(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		for range testenv.Size(5, 20) {
@@ -313,7 +313,7 @@ func TestShortStallsDoNotCostTheLeadership(t *testing.T) {
 
 func TestFailedWriteStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: func(t *testing.T, _ raft.NodeID, err error) {
 			if err != nil {
 				require.ErrorIs(t, err, errDisk)
@@ -350,7 +350,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 func TestFailedWriteEndsEveryProposal(t *testing.T) {
 	t.Parallel()
 	for lag := range testenv.Size(10, 40) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{ended: anyExit})
 			leader := c.leader()
 			c.disk(leader).slow(20 * time.Microsecond)
@@ -371,7 +371,7 @@ func TestFailedWriteEndsEveryProposal(t *testing.T) {
 func TestFailedWriteForgetsNoRefusal(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(15, 200) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{ended: anyExit})
 			leader := c.leader()
 			follower := c.others(leader)[0]
@@ -410,8 +410,9 @@ func (d *blockingUpdates) UpdatePeers(peers map[raft.NodeID]string) {
 }
 
 func TestTransportThatHangsHoldsUpNothing(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		c := startCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport {
 			return &blockingUpdates{Transport: transport, hangs: hangs}
@@ -441,8 +442,9 @@ func (p portInUse) Close() error {
 }
 
 func TestErrIsTheReasonAsSoonAsCallsSayStopped(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{
 			transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} },
 			ended:     func(t *testing.T, _ raft.NodeID, err error) { require.ErrorContains(t, err, "port in use") },
@@ -455,8 +457,9 @@ func TestErrIsTheReasonAsSoonAsCallsSayStopped(t *testing.T) {
 }
 
 func TestStopBeforeRunReturnsWithItsContext(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} }})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -488,8 +491,9 @@ func (s singleLockStorage) Snapshots() *raft.SnapshotStore {
 }
 
 func TestStorageThatHangsHoldsUpNothing(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		storage := singleLockStorage{raft.NewMemoryStorage(), make(chan struct{}, 1), make(chan struct{}, 1)}
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Storage = storage }})
 		n := c.node(c.leader())

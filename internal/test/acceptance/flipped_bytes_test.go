@@ -38,6 +38,7 @@ var flipsFor = flag.Duration("flips", 0, "how long TestFlippedBytesLoseNothing g
 //
 // Scenario D30.
 func TestFlippedBytesLoseNothing(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	testenv.FullOnly(t, "keeps a cluster under load for seconds of real time", "flips")
 	t.Parallel()
 	c := startFlipping(t)

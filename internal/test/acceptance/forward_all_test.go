@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +18,7 @@ func forwardingAll(c *raft.Config) { c.ForwardAll = true }
 
 func TestMembersChangeOnAnyMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		b := c.node("b")
@@ -53,7 +54,7 @@ func TestMembersChangeOnAnyMember(t *testing.T) {
 // Without ForwardAll these calls return ErrNotLeader.
 func TestMembersChangeOnTheLeaderOnly(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		c.makeLeader("a")
 		require.ErrorIs(t, c.node("b").RemoveMember(t.Context(), "c"), raft.ErrNotLeader)
@@ -63,7 +64,7 @@ func TestMembersChangeOnTheLeaderOnly(t *testing.T) {
 
 func TestAsynchronousCommandsOnAnyMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
 		c.makeLeader("a")
 		outcomes := make(chan error, 5000)
@@ -99,7 +100,7 @@ func TestAsynchronousCommandsOnAnyMember(t *testing.T) {
 // Stop ends the commands that the node has forwarded.
 func TestStopEndsForwardedCommands(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll})
 		c.makeLeader("a")
 		outcome := make(chan error, 1)
@@ -118,7 +119,7 @@ func TestStopEndsForwardedCommands(t *testing.T) {
 // A member is cut off while the leader works on its call. It never learns of another leader.
 func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
 			c := startCluster(t, 5, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
 			c.makeLeader("a")
@@ -138,7 +139,7 @@ func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 // A call whose context has ended does not leave the member.
 func TestChangeWithAnEndedContextIsNotForwarded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := newMovingCluster(t).startOpen("")
 		_, err := b.Propose(t.Context(), []byte("opens the connection"))
 		require.NoError(t, err)
@@ -153,7 +154,7 @@ func TestChangeWithAnEndedContextIsNotForwarded(t *testing.T) {
 // The deadline passes while the leader asks for the disk of d, and while it commits the entry that adds e.
 func TestAddVoterLeavesNoLearnerAfterItsDeadline(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, by := range []raft.NodeID{"a", "b"} {
 			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
 			c.makeLeader("a")
@@ -177,7 +178,7 @@ func TestAddVoterLeavesNoLearnerAfterItsDeadline(t *testing.T) {
 // A removal stops the node that sends the answer, or the one that waits for it. The answer is lost.
 func TestRemovalOfEitherEndOfACallSucceeds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, id := range []raft.NodeID{"a", "b"} {
 			c := startCluster(t, 3, clusterOptions{configure: forwardingAll, ended: mayBeRemovedOrWiped})
 			c.makeLeader("a")

@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,7 +32,7 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 	}, "cut off", "heartbeats only") {
 		for _, role := range firstOf(1, []raft.MemberRole{raft.Voter, raft.Learner}) {
 			t.Run(name+", "+role.String(), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
 					node, async, read, local := c.node("c"), make(chan error, 1), make(chan error, 1), make(chan error, 1)
 					require.NoError(t, node.EnsureMember(t.Context(), raft.Member{ID: "c", Role: role}))
@@ -59,7 +60,7 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 
 func TestForwardedCommandOutlastsAnElection(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{configure: forwardingAll})
 		c.dropEntriesTo("c")
 		proposed := c.proposeLater(t.Context(), "c", "x")
@@ -73,7 +74,7 @@ func TestForwardedCommandOutlastsAnElection(t *testing.T) {
 func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 	t.Parallel()
 	for _, arrives := range []bool{true, false} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, _, _, behind := startBehind(t, testenv.Size(3<<20, 4<<20), func(config *raft.Config) { config.ForwardAll, config.SnapshotRate = true, 100<<10 })
 			c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 				chunk, isChunk := message.(*raft.InstallSnapshot)
@@ -95,7 +96,7 @@ func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 
 func TestForwardedCommandOutlastsALongApply(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, machine: slowOn("c", time.Minute)})
 		c.makeLeader("a")
 		c.propose("a", "command")

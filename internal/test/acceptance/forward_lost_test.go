@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -25,7 +26,7 @@ func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(*cluster){"request": loseNext[*raft.ForwardRequest], "answer": loseNext[*raft.ForwardResponse]} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: forwarding})
 				c.makeLeader("a")
 				ctx, cancel := context.WithTimeout(t.Context(), 3*11*electionTimeout)
@@ -49,7 +50,7 @@ func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 	t.Parallel()
 	for _, hasDeadline := range []bool{true, false} {
 		t.Run(fmt.Sprint("deadline ", hasDeadline), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var isSlow atomic.Bool
 				c := startCluster(t, 3, clusterOptions{configure: forwarding, machine: func(id raft.NodeID) raft.StateMachine {
 					return &recorder{before: func(string) error {
@@ -93,7 +94,7 @@ func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
 // A leader that is gone was not slow, so its silence does not lengthen the next attempt.
 func TestSessionWaitsNoLongerAfterLeadersThatAreGone(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const losses = 5
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		c.makeLeader("a")

@@ -19,7 +19,7 @@ import (
 // A proposal on a follower gives the same results as on the leader.
 func TestForwardedProposals(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		refusal := errors.New("no such account")
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, machine: func(id raft.NodeID) raft.StateMachine {
 			return &recorder{before: func(command string) error {
@@ -57,7 +57,7 @@ func TestForwardedProposals(t *testing.T) {
 // Scenario A1.
 func TestForwardedOutcomes(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		a := c.leader()
 		follower := c.others(a)[0]
@@ -94,7 +94,7 @@ func TestForwardedOutcomes(t *testing.T) {
 // Scenario A8.
 func TestForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{configure: forwarding})
 		a := c.leader()
 		follower, rest := c.others(a)[0], c.others(a)[1:]
@@ -118,7 +118,7 @@ func TestForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
 // Scenario A11.
 func TestNothingToForwardTo(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		a := c.leader()
 		lonely := c.others(a)[0]
@@ -160,7 +160,7 @@ func (c *cluster) countForwarded(kind raft.ForwardKind) *atomic.Int64 {
 // Scenario CS1.
 func TestFollowersSession(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, machine: recorders(refuseNo)})
 		leader := c.leader()
 		follower, next := c.others(leader)[0], c.others(leader)[1]
@@ -197,7 +197,7 @@ func TestFollowersSession(t *testing.T) {
 // Scenario CS3.
 func TestFollowersSessionHasTheLeadersLimits(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, each: func(id raft.NodeID, config *raft.Config) {
 			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 1, "c": 3}[id]
 			config.SessionReplyBytes = map[raft.NodeID]int{"a": 1 << 20, "b": 1 << 20, "c": 1}[id]
@@ -227,7 +227,7 @@ func TestFollowersSessionHasTheLeadersLimits(t *testing.T) {
 // Scenario CS4.
 func TestFollowersSessionExpires(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 			forwarding(config)
 			config.MaxSessions = 1
@@ -255,7 +255,7 @@ func TestFollowersSessionExpires(t *testing.T) {
 // Scenario A2.
 func TestFollowersSessionWaitsForALeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		leader := c.leader()
 		c.join("d")
@@ -299,7 +299,7 @@ func TestWaitsInFollowersSessionsEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: forwarding})
 				leader := c.leader()
 				follower := c.others(leader)[0]
@@ -327,7 +327,7 @@ func TestWaitsInFollowersSessionsEnd(t *testing.T) {
 // Scenario A8.
 func TestFollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{configure: forwarding})
 		a := c.leader()
 		follower, rest := c.others(a)[0], c.others(a)[1:]
@@ -373,7 +373,7 @@ func TestProposalsAreForwardedOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: forwarding})
 				leader := c.leader()
 				follower := c.others(leader)[0]
@@ -407,7 +407,7 @@ func TestProposalsAreForwardedOnce(t *testing.T) {
 // Scenario A11.
 func TestWhatALeaderDoesNotProposeForOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding, each: func(id raft.NodeID, config *raft.Config) {
 			if id == "a" {
 				config.MaxCommandBytes = 10
@@ -452,7 +452,7 @@ func TestWhatALeaderDoesNotProposeForOthers(t *testing.T) {
 // the call waits for one.
 func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.ForwardProposals = true }})
 		c.start(c.ids...)
 		for _, id := range c.ids {
@@ -471,7 +471,7 @@ func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
 // The caller has no deadline, so it is the call to the leader that times out.
 func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwarding})
 		c.makeLeader("a")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {

@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,7 @@ func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
 	t.Parallel()
 	for _, list := range []string{"a", "ab"} {
 		for _, leader := range []raft.NodeID{"a", "x"} {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, founders := outgrow(t, list, clusterOptions{})
 				c.makeLeader(leader)
 				time.Sleep(heartbeat / 2)
@@ -47,7 +48,7 @@ func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
 func TestSoleFounderOfASecondClusterStopsOnceTheFirstReachesIt(t *testing.T) {
 	t.Parallel()
 	for _, restarts := range []bool{false, true} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, _ := outgrow(t, "a", clusterOptions{ended: mayLoseDisk})
 			c.network.Isolate("a")
 			c.wipe("a")

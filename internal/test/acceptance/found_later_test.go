@@ -3,6 +3,7 @@ package raft_test
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,7 +25,7 @@ func foundNamed(t *testing.T, name *string) *cluster {
 
 func TestFoundFailsOnARemovedNodeUntilItIsAddedAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := foundNamed(t, new(string))
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		c.eventually(convergeTime, "c to stop", func() bool { return c.node("c").Err() != nil })
@@ -38,7 +39,7 @@ func TestFoundFailsOnARemovedNodeUntilItIsAddedAgain(t *testing.T) {
 
 func TestFoundWaitsWhileItsNodeIsBeingAdded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := foundNamed(t, new(string))
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		c.wipe("c")
@@ -56,7 +57,7 @@ func TestFoundWaitsWhileItsNodeIsBeingAdded(t *testing.T) {
 // The snapshot is older than the addition, so its configuration says nothing about the node.
 func TestFoundWaitsOnANewcomerThatHasLostItsLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := foundNamed(t, new(string))
 		require.NoError(t, c.node("a").RemoveMember(t.Context(), "c"))
 		c.wipe("c")
@@ -78,7 +79,7 @@ func TestFoundWaitsOnANewcomerThatHasLostItsLeader(t *testing.T) {
 // The snapshot lists the node, and names no disk for it yet.
 func TestRemovedNodeKeepsItsDiskWhileItIsAddedAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = mayBeRemovedOrWiped
 		c := waitingNodes(t, 3, options, "a", "b", "c")
@@ -132,7 +133,7 @@ func (c *cluster) awaitSnapshotOn(id raft.NodeID) {
 func TestFoundRecognizesItsListAfterRenames(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"", "second", "third"}, {"first", "second", "", "fourth"}} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			name := names[0]
 			c := foundNamed(t, &name)
 			for _, name = range names[1:] {

@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -10,7 +11,7 @@ import (
 // A program may call Found at every start, also at one that finds damage.
 func TestFoundSucceedsDuringARepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, repairing(t, frequentSnapshots), "a", "b", "c")
 		require.NoError(t, c.found("abc"))
 		c.makeLeader("a")

@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -10,7 +11,7 @@ import (
 
 func TestReplacedFounderLearnsTheFirstNameFromTheOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		name := "first"
 		c := foundNamed(t, &name)
 		name = "second"

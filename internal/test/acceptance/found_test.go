@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -54,7 +55,7 @@ func TestOneCallerFoundsACluster(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := waitingNodes(t, 4, clusterOptions{connect: connect()}, "a", "b", "c", "d")
 				members := []raft.Member{newMember("c"), newMember("a"), newMember("d"), newMember("b")}
 				members[1].Role, members[2].Metadata = raft.Learner, []byte("rack 4")
@@ -76,7 +77,7 @@ func TestOneCallerFoundsACluster(t *testing.T) {
 
 func TestCallsWithEqualListsAllFound(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b")
 		c.delayAll(time.Millisecond)
 		calls := []<-chan error{c.foundLater(timeoutContext(t), "abc"), c.foundLater(timeoutContext(t), "bca")}
@@ -92,7 +93,7 @@ func TestCallsWithEqualListsAllFound(t *testing.T) {
 
 func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 5, clusterOptions{}, "a", "b", "c", "d", "e")
 		c.delayAll(time.Millisecond)
 		first, second := c.foundLater(timeoutContext(t), "acd"), c.foundLater(timeoutContext(t), "bcd")
@@ -110,7 +111,7 @@ func TestFailedFoundIsRepeatedWithAnyList(t *testing.T) {
 	t.Parallel()
 	for _, next := range []string{"abc", "bc", "cd"} {
 		for _, restarts := range []bool{false, true} {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := waitingNodes(t, 4, clusterOptions{}, "a", "b", "c", "d")
 				c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 					return raft.Verdict{Drop: to == "c" && foundStepIn(message) == proto.FoundConsent}
@@ -131,7 +132,7 @@ func TestFailedFoundIsRepeatedWithAnyList(t *testing.T) {
 
 func TestConsentOutlastsARestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b", "c")
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict { // b does not learn of the commit
 			_, isVote := message.(*raft.VoteRequest)
@@ -147,7 +148,7 @@ func TestConsentOutlastsARestart(t *testing.T) {
 
 func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 3, clusterOptions{}, "a", "b", "c")
 		require.NoError(t, c.found("abc"))
 		c.propose(c.leader(), "kept")
@@ -164,7 +165,7 @@ func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
 
 func TestFoundRefusesWrongCalls(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 4, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			switch id {
 			case "c":
@@ -190,7 +191,7 @@ func TestFoundRefusesWrongCalls(t *testing.T) {
 
 func TestCommitOfFoundSpreadsOnlyOnceItIsDurable(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := waitingNodes(t, 2, clusterOptions{}, "a", "b")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			if foundStepIn(message) == proto.FoundCommit {

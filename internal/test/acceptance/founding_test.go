@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -34,7 +35,7 @@ func withSameConfig(n int, admit func(context.Context, raft.JoinRequest) error) 
 func TestNodesFoundAClusterTogether(t *testing.T) {
 	t.Parallel()
 	for n, all := range sample(map[int]string{1: "a", 3: "abc", 5: "abcde"}, 1, 3) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, n, withSameConfig(n, nil))
 			c.start(c.ids[:n-1]...)
 			idle(5 * time.Minute)
@@ -70,7 +71,7 @@ func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) e
 func TestLateFounderIsAdmitted(t *testing.T) {
 	t.Parallel()
 	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": admitAll, "c": nil} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := foundWithoutC(t, admit)
 			require.Empty(t, c.status("c").Members)
 			require.Contains(t, c.status("c").Reason, "Peers")
@@ -105,7 +106,7 @@ func TestLateFounderOutlastsItsLeader(t *testing.T) {
 func TestLateFounderMakesAMajority(t *testing.T) {
 	t.Parallel()
 	for _, restarted := range firstOf(1, [][]raft.NodeID{{"a"}, {"a", "c"}}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := foundWithoutC(t, nil)
 			c.propose(c.anyLeader(), "x")
 			c.kill("b")
@@ -121,7 +122,7 @@ func TestLateFounderMakesAMajority(t *testing.T) {
 func TestFoundersThatKnowTheirClusterFoundNoOther(t *testing.T) {
 	t.Parallel()
 	for _, restarted := range firstOf(1, [][]raft.NodeID{nil, {"a", "b", "c"}}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWithSameConfig(t, 3, admitAll)
 			c.join("d")
 			c.join("e")
@@ -147,7 +148,7 @@ func TestFoundersThatKnowTheirClusterFoundNoOther(t *testing.T) {
 func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, n, clusterOptions{})
 			for _, joins := range []bool{true, false} {
 				c.stopAll()
@@ -167,7 +168,7 @@ func TestNodeThatOnlyWaitedFoundsACluster(t *testing.T) {
 // works.
 func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, keepingFounderPeers(3))
 		c.members["b"].joins, c.members["c"].joins = true, true
 		c.start(c.ids...)
@@ -184,7 +185,7 @@ func TestFounderAmongWaitingNodesSaysWhatToDo(t *testing.T) {
 // Members that have lost their disks do not found a second cluster while the member with data is down.
 func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, withSameConfig(3, admitAll))
 		c.start(c.ids...)
 		c.awaitVoters("abc")
@@ -206,7 +207,7 @@ func TestWipedFoundersWaitForTheOthers(t *testing.T) {
 // which is gone.
 func TestAllFoundersBeginAnew(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, withSameConfig(3, admitAll))
 		c.start(c.ids...)
 		c.awaitVoters("abc")
@@ -223,7 +224,7 @@ func TestAllFoundersBeginAnew(t *testing.T) {
 // The only founder of a cluster that has grown comes back without its disk.
 func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withSameConfig(1, admitAll))
 		c.start("a")
 		c.awaitVoters("a")
@@ -248,7 +249,7 @@ func TestWipedFounderIsCalledByItsCluster(t *testing.T) {
 // The address of a node may be its id.
 func TestAddressesAreIDs(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		m.configure = func(c *raft.Config) { c.Storage, c.Join = newDisk(), true }
 		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[fd00::1]:7000": "[fd00::1]:7000"}
@@ -261,7 +262,7 @@ func TestAddressesAreIDs(t *testing.T) {
 // Nodes of two clusters whose Peers differ found neither together.
 func TestFoundersWithOtherPeersWait(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, withSameConfig(3, nil))
 		c.options.each = func(id raft.NodeID, config *raft.Config) {
 			if id == "c" {
@@ -285,7 +286,7 @@ func TestFoundingSurvivesLostDisks(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	for seed := range cmp.Or(*foundings, testenv.Repeats[uint64](2, 30)) {
-		bubble(t, func(t *testing.T) { foundWithRandomFaults(t, seed) })
+		synctest.Test(t, func(t *testing.T) { foundWithRandomFaults(t, seed) })
 	}
 }
 
@@ -362,7 +363,7 @@ func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 		"more Peers": func(config *raft.Config) { config.Peers["d"] = addressOf("d") },
 	}, "a name") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := foundWithoutC(t, admitAll)
 				c.propose(c.anyLeader(), "x")
 				c.kill("c")
@@ -394,7 +395,7 @@ func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 		"another cluster":              {func(*raft.Config) {}, "second", "third", false, nil},
 	}, "a new name") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := newSite(t, testenv.NewPipeNetwork(), "production", "first")
 				s.configure = func(config *raft.Config) {
 					if config.Peers, config.Join = nil, config.ID != "a"; !config.Join {
@@ -430,7 +431,7 @@ func TestSoleFounderThatReturnsEmptyIsStopped(t *testing.T) {
 // The metadata and priority in each founder's Config reach all members.
 func TestFoundersHaveMetadata(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.Metadata = []byte("rack of " + id)
 			if id == "b" {

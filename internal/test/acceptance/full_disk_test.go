@@ -29,13 +29,13 @@ func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 	if testenv.Brief() {
 		percents, volumes = testenv.Size([]int{27}, []int{27, 40}), testenv.Size(2, 3)
 	}
-	if isHosted(t) { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
+	if isHosted() { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
 		percents = slices.DeleteFunc(percents, func(percent int) bool { return percent == 40 })
 	}
 	for _, percent := range percents {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				term := c.status("a").Term
 				c.putMany("a", keysFor(percent), volumes*volumeBytes/valueBytes)
@@ -51,7 +51,7 @@ func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 
 func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		versions := testenv.Size(4, 10) // four fill the volume
 		var callers sync.WaitGroup
@@ -71,7 +71,7 @@ func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
 
 func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		for range 2 {
 			c.putMany("a", 10, 10)
@@ -88,9 +88,10 @@ func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
 }
 
 func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
+	plainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		var err error
 		for key := 0; err == nil; key++ {
@@ -114,7 +115,7 @@ func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
 
 func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		session := c.session("b")
 		c.putMany("a", 20, 50)
@@ -147,7 +148,7 @@ func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
 
 func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
 		c.fill("b", "c")
@@ -166,7 +167,7 @@ func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
 		c.fill("c")
@@ -191,7 +192,7 @@ func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 
 func TestFullLeaderHandsOver(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 20, 20)
 		for i := range 300 {
@@ -208,7 +209,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 
 func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{ended: mayBeRemoved})
 		c.putMany("a", 20, 50)
 		c.fill(c.ids...)
@@ -236,7 +237,7 @@ func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
 
 func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		require.ErrorIs(t, c.submit("a", strings.Repeat("x", volumeBytes/2)), raft.ErrDiskFull)
 		c.awaitRoom()
@@ -247,7 +248,7 @@ func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 
 func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.volumes["a"].SetCapacity(64 * volumeBytes)
 		c.putMany("a", 5, 20)
@@ -262,7 +263,7 @@ func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
 // Another program may take the space between a measurement and a write.
 func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		synctest.Wait()
 		c.takeFreeSpace("a")
@@ -276,7 +277,7 @@ func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 
 func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		c.putMany("a", 20, 20)
 		c.fill("a")
@@ -290,7 +291,7 @@ func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
 
 func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, clusterOptions{})
 		for range 2 {
 			c.putMany("a", 10, 10)
@@ -316,7 +317,7 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, durableMachines(nil))
 		c.putMany("a", 1, 2*volumeBytes/valueBytes)
 		require.Len(t, c.awaitEqual(), 2*volumeBytes/valueBytes)
@@ -326,7 +327,7 @@ func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
 
 func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(nil))
 		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return 0 } })
 		var err error
@@ -353,8 +354,9 @@ func (m healingMachine) Sync() (raft.Index, error) {
 }
 
 func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
+	plainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		machine := healingMachine{new(durableMachine)}
 		c := startOnVolumes(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return machine }})
 		c.putMany("a", 1, keysFor(110))
@@ -369,7 +371,7 @@ func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
 // The state machine has synced less than the only snapshot covers, so no snapshot has the sessions of its state.
 func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(nil))
 		place := raft.SessionPlace{Session: c.session("a").ID(), FirstAwaited: 1}
 		for _, command := range []string{"first", "second"} {
@@ -395,7 +397,7 @@ func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 
 func TestSlowBackupLeavesRoomForCommands(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var isLarge atomic.Bool
 		machine := &streamer{writing: func(_ context.Context, w io.Writer, _ []byte) (err error) {
 			for chunk := make([]byte, 4<<10); isLarge.Load() && err == nil; {

@@ -124,7 +124,7 @@ func TestGoldenClusters(t *testing.T) {
 			var e goldenCluster
 			require.NoError(t, json.Unmarshal(data, &e))
 			options := directories(t)
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 0, options)
 				for _, id := range append(e.Founders, e.Joined...) {
 					c.add(id).joins = slices.Contains(e.Joined, id)
@@ -157,7 +157,7 @@ func writeGoldenClusters(t *testing.T) {
 		options := directories(t)
 		options.ended = mayBeRemoved
 		options.configure = func(config *raft.Config) { config.TrailingEntries = 1 }
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, options)
 			var e goldenCluster
 			goldenClusters[name](c, &e)
@@ -197,10 +197,11 @@ func keepDirectory(t *testing.T, from, to string) {
 // Version 0.1.0 records the disks of peers outside the log. A founder that has lost its disk does not count after
 // the upgrade either.
 func TestGoldenFounderComesBackWithoutItsDisk(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	options := directories(t)
 	options.ended = anyExit
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, options)
 		for _, id := range []raft.NodeID{"a", "b"} {
 			require.NoError(t, os.CopyFS(c.config(id).DataDir, os.DirFS("testdata/golden/clusters-0.1.0/founded/"+string(id))))
@@ -223,7 +224,7 @@ func TestGoldenFounderComesBackWithoutItsDisk(t *testing.T) {
 func TestGoldenClusterIsRecovered(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, options)
 		dir := c.config("a").DataDir
 		require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/golden/clusters-0.1.0/founded/a")))

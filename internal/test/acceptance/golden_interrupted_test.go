@@ -3,6 +3,7 @@ package raft_test
 import (
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,10 +37,11 @@ func (c *cluster) requireReturned(commands ...string) {
 
 // c has a ticket. The log still has its old disk, or has the new one as a learner.
 func TestGoldenRepairGoesOn(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	for _, name := range []string{"ticket", "ticket-learner"} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startInterrupted(t, name, repairing(t))
 				c.awaitRepair([]string{"command 0", "command 1", "command 2"}, "c")
 				c.requireReturned("command 0", "command 1", "command 2", "afterwards")
@@ -52,14 +54,14 @@ func TestGoldenRepairGoesOn(t *testing.T) {
 func TestGoldenReplacementGoesOn(t *testing.T) {
 	t.Parallel()
 	t.Run("by EnsureMember", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startInterrupted(t, "vacancy", directories(t))
 			require.NoError(t, c.node("b").EnsureMember(t.Context(), raft.Member{ID: "c"}))
 			c.requireReturned("command 0", "command 1", "command 2")
 		})
 	})
 	t.Run("by asking", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			options := directories(t)
 			options.configure = withSameConfig(3, admitMembers).configure
 			startInterrupted(t, "vacancy", options).requireReturned("command 0", "command 1", "command 2")

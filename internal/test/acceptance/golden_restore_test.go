@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -18,7 +19,7 @@ func writeGoldenRestore(t *testing.T, name string) {
 	if _, err := os.Stat(goldenRestores + name); !*rewrite || !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, durableKind, directories(t))
 		c.pauseRestore(restoreStages[name])
 		for _, id := range c.ids {
@@ -34,7 +35,7 @@ func TestGoldenRestoreGoesOn(t *testing.T) {
 	for name, want := range map[string]string{"trying": ownCommand, "committing": backupCommand} {
 		t.Run(name, func(t *testing.T) {
 			writeGoldenRestore(t, name)
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newRestorable(t, 3, durableKind, directories(t))
 				if name == "trying" {
 					c.durables["a"] = &durableMachine{durable: durableState{[]string{backupCommand}, backupIndex}}

@@ -21,7 +21,7 @@ import (
 // Scenario E14.
 func TestLeaderIsAskedToLead(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		term := c.status(leader).Term
@@ -37,7 +37,7 @@ func TestLeaderIsAskedToLead(t *testing.T) {
 
 func TestLeadershipIsTransferred(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		for range 5 {
 			leader := c.leader()
@@ -61,7 +61,7 @@ func TestLeadershipIsTransferred(t *testing.T) {
 // Scenario T1.
 func TestFailedTransfer(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		to := c.others(leader)[0]
@@ -82,7 +82,7 @@ func TestFailedTransfer(t *testing.T) {
 
 func TestPreferredMemberLeads(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		preferred := newMember(c.others(leader)[0])
@@ -210,7 +210,7 @@ func (c *cluster) measureGaps(leave func(leader raft.NodeID), comeBack func(raft
 // A leader hands over when it is stopped, so clients do not wait for an election.
 func TestStopHandsOver(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		gaps := c.measureGaps(func(id raft.NodeID) { c.stop(id) }, func(id raft.NodeID) { c.start(id) })
 		require.Less(t, gaps[trials/2], 2*heartbeat)
@@ -221,7 +221,7 @@ func TestStopHandsOver(t *testing.T) {
 // A removed leader hands over too, to a voter that has its whole log.
 func TestRemovedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		gaps := c.measureGaps(func(leader raft.NodeID) {
 			require.NoError(t, c.node(leader).RemoveMember(timeoutContext(t), leader))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -54,7 +55,7 @@ func (c *cluster) requireLost(id raft.NodeID, v sessionCommand) {
 
 func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		kept := c.proposeInNewSession("a")
 		backup := c.backupAt("a")
@@ -76,7 +77,7 @@ func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
 
 func TestSuccessiveRestoresRaiseTermsAndSessionIDs(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		visits := []sessionCommand{c.proposeInNewSession("a")}
 		for i := range testenv.Size(5, 50) {
@@ -97,7 +98,7 @@ func TestSuccessiveRestoresRaiseTermsAndSessionIDs(t *testing.T) {
 func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		kept := c.proposeInNewSession(c.leader())
 		c.awaitEqual()
@@ -127,7 +128,7 @@ func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 // The log of an idle cluster never reaches the index of the entry.
 func TestEntryOfAnotherHistoryIsResolvedAnywhere(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		original := startCluster(t, 3, clusterOptions{})
 		backup := original.backupAt(original.leader())
 		one, other := startFromBackup(t, bytes.NewReader(backup), "a"), startFromBackup(t, bytes.NewReader(backup), "a")
@@ -146,7 +147,7 @@ func TestEntryOfAnotherHistoryIsResolvedAnywhere(t *testing.T) {
 
 func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		original := startCluster(t, 1, clusterOptions{})
 		c := startFromBackup(t, bytes.NewReader(original.backupAt("a")), "a")
 		for _, id := range []raft.NodeID{"b", "c"} {
@@ -172,7 +173,7 @@ func TestLaterTermOfTheOwnHistoryIsAwaited(t *testing.T) {
 // c misses two handovers, from a to b and back. Then a confirms its read, in a term that c does not know.
 func TestEntryOfALaterTermOfTheSameLeaderIsAwaited(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFromBackup(t, bytes.NewReader(startCluster(t, 1, clusterOptions{}).backupAt("a")), "a")
 		c.addVoters("b", "c")
 		time.Sleep(convergeTime + heartbeat/2)

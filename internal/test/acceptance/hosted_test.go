@@ -1,16 +1,17 @@
 package raft_test
 
 import (
+	"bytes"
 	"flag"
+	"fmt"
 	"hash/crc32"
 	"maps"
-	"path"
-	"reflect"
-	"runtime"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,77 +20,61 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// allTests are the top-level tests of this package.
-var allTests []testing.InternalTest
+var (
+	hosted = flag.Bool("hosted", false, "make each node the replica of a group on its own host")
+	small  = flag.Bool("small", false, "keep the small sizes in the full run, whose drivers check their invariants")
+)
 
-// testsOf returns the tests that go test has found. Package testing does not export them, and a list in the source
-// would miss new ones.
-func testsOf(m *testing.M) []testing.InternalTest {
-	field := reflect.ValueOf(m).Elem().FieldByName("tests")
-	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface().([]testing.InternalTest)
+// isHosted reports whether nodes are replicas on hosts.
+func isHosted() bool { return *hosted }
+
+// plainOnly leaves a test out if nodes are hosted.
+func plainOnly(t *testing.T, reason string) {
+	t.Helper()
+	if isHosted() {
+		t.Skip("for plain nodes only: " + reason)
+	}
 }
 
-// fileOf returns the name of the file that holds a test.
-func fileOf(test testing.InternalTest) string {
-	f := runtime.FuncForPC(reflect.ValueOf(test.F).Pointer())
-	file, _ := f.FileLine(f.Entry())
-	return path.Base(file)
-}
-
-// TestHosted runs the other tests again, except for those in plainOnly. Each of their nodes is then the replica of
-// a group on its own host. A new test is included by itself.
-//
-// The full run has all of them in their small sizes. The default run and the race detector have a sample. With -run
-// there is no sample, and the sizes are those of the run:
-//
-//	RAFT_TEST_FULL=1 go test -run TestHosted ./internal/test/acceptance
-func TestHosted(t *testing.T) {
+// runHosted runs the tests of a package again with -hosted, in a process of their own and in their small sizes. The full
+// run has all of them. The default run and the race detector have a sample.
+func runHosted(t *testing.T) {
+	plainOnly(t, "this is the hosted run")
 	oneIn := uint32(1)
-	if flag.Lookup("test.run").Value.String() == "" {
-		if testenv.Brief() {
-			oneIn = testenv.Size[uint32](20, 4)
-		}
-		t.Setenv(testenv.FullVariable, "") // the drivers go on checking their invariants
+	if testenv.Brief() {
+		oneIn = testenv.Size[uint32](20, 4)
 	}
-	for _, test := range allTests {
-		if crc32.ChecksumIEEE([]byte(test.Name))%oneIn != 0 {
-			continue
-		}
-		if file := fileOf(test); file == "hosted_test.go" || slices.Contains(plainOnly, file) || slices.Contains(plainOnly, test.Name) {
-			continue
-		}
-		t.Run(test.Name, func(t *testing.T) {
-			t.Cleanup(func() {
-				_, hasHost := startedHosts.LoadAndDelete(test.Name)
-				require.True(t, hasHost || t.Skipped() && oneIn > 1, "the test has started no host: list it in plainOnly")
-			})
-			test.F(t)
-		})
-	}
+	names := slices.DeleteFunc(strings.Fields(runSelf(t, "-test.list=^Test")), func(name string) bool {
+		return crc32.ChecksumIEEE([]byte(name))%oneIn != 0
+	})
+	require.NotEmpty(t, names)
+	runSelf(t, "-hosted", "-small", "-test.run=^("+strings.Join(names, "|")+")$")
 }
 
-func TestPlainOnlyNamesTests(t *testing.T) {
-	for _, name := range plainOnly {
-		require.True(t, slices.ContainsFunc(allTests, func(test testing.InternalTest) bool {
-			return test.Name == name || fileOf(test) == name
-		}), name)
+// runSelf runs the test binary, and returns its output. It ends in time to show where it hangs.
+func runSelf(t *testing.T, arguments ...string) string {
+	self, err := os.Executable()
+	require.NoError(t, err)
+	if deadline, ok := t.Deadline(); ok {
+		arguments = append(arguments, fmt.Sprint("-test.timeout=", time.Until(deadline)*9/10))
 	}
+	output, err := exec.CommandContext(t.Context(), self, arguments...).CombinedOutput()
+	if err != nil && !bytes.Contains(output, []byte("--- FAIL")) { // a crash is passed on as one, see .ci/retry-race
+		fmt.Printf("with %s: %v\n%s", arguments[0], err, output)
+		os.Exit(2)
+	}
+	if err != nil {
+		t.Fatalf("with %s:\n%s", arguments[0], output)
+	}
+	return string(output)
 }
 
-// exceptOnHosts returns the cases of a test, under TestHosted without those that have these keys.
-func exceptOnHosts[V any](t *testing.T, cases map[string]V, keys ...string) map[string]V {
+// exceptOnHosts returns the cases of a test, for hosted nodes without those that have these keys.
+func exceptOnHosts[V any](cases map[string]V, keys ...string) map[string]V {
 	cases = maps.Clone(cases)
-	maps.DeleteFunc(cases, func(key string, _ V) bool { return isHosted(t) && slices.Contains(keys, key) })
+	maps.DeleteFunc(cases, func(key string, _ V) bool { return isHosted() && slices.Contains(keys, key) })
 	return cases
 }
-
-// isHosted reports whether a test runs under TestHosted.
-func isHosted(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestHosted/") }
-
-// startedHosts holds the names of the tests that have started a host.
-var startedHosts sync.Map
-
-func noteHost(t testing.TB) { startedHosts.Store(strings.Split(t.Name(), "/")[1], true) }
 
 // forwardedCallIn returns the call of a node in an intercepted message. A pulse of its host is none.
 func forwardedCallIn(message any) (*raft.ForwardRequest, bool) {
@@ -105,7 +90,7 @@ func forwardedAnswerIn(message any) (*raft.ForwardResponse, bool) {
 
 // wake ends the sleep of a hosted group, so that its leader sends heartbeats and its followers have timers.
 func (c *cluster) wake(leader raft.NodeID) {
-	if isHosted(c.t) {
+	if isHosted() {
 		c.propose(leader, "wake")
 		c.awaitEqual()
 	}

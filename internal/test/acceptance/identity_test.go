@@ -26,6 +26,7 @@ import (
 //
 // Scenario W3.
 func TestFoundersDisagree(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	for name, differs := range sample(map[string]func(*raft.Config){
 		"one more member": func(c *raft.Config) { c.Peers["d"] = "address of d" },
@@ -42,7 +43,7 @@ func TestFoundersDisagree(t *testing.T) {
 					differs(config)
 				}
 			}}
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3, options)
 				c.start(c.ids...)
 				leader := c.leaderOf("a", "b")
@@ -66,8 +67,9 @@ func TestFoundersDisagree(t *testing.T) {
 }
 
 func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			if id == "c" {
 				config.Cluster = "another"
@@ -84,8 +86,9 @@ func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 }
 
 func TestRequestsForOthersAreTurnedAway(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		target := c.others(leader)[0]
@@ -146,7 +149,7 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 // A refused peer may be a missing member, so the log line is a warning.
 func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zapcore.WarnLevel)
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.Logger = zap.New(core) }})
 		_, err := c.node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{Header: raft.Header{From: "b", To: "a", Fingerprint: [16]byte{1}}})
@@ -158,8 +161,9 @@ func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 
 // Scenario W1.
 func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
 		leader := c.leader()
 		for led := map[raft.NodeID]bool{leader: true}; len(led) < 3; led[leader] = true {
@@ -217,8 +221,9 @@ func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 //
 // Scenario W1.
 func TestSwappedDiskIsKnownThroughTheLeader(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
 		leader := c.leader()
 		others := c.others(leader)
@@ -246,7 +251,7 @@ func TestSwappedDiskIsKnownThroughTheLeader(t *testing.T) {
 // Scenario W1.
 func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()
 		for _, id := range []raft.NodeID{"b", "c"} {
@@ -274,7 +279,7 @@ func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 // AddLearner reports that an existing learner has lost its disk.
 func TestLearnerWithAnotherDisk(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.leader()
 		c.join("b")
@@ -290,7 +295,7 @@ func TestLearnerWithAnotherDisk(t *testing.T) {
 // An id comes back through remove and add, with another disk.
 func TestWipedMemberIsAddedAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.propose(leader, "1")
@@ -327,8 +332,9 @@ func keepingFounderPeers(n int) clusterOptions {
 //
 // Scenario W1.
 func TestReplacementsAreNoFounders(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5, keepingFounderPeers(5))
 		c.startWith("a", "b", "c", "d")
 		for _, id := range []raft.NodeID{"c", "d"} {
@@ -352,8 +358,9 @@ func TestReplacementsAreNoFounders(t *testing.T) {
 //
 // Scenario W1.
 func TestLostFounderAndAReplacedOne(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, keepingFounderPeers(3))
 		c.startWith("a", "b", "c")
 		c.propose("a", "x")
@@ -388,7 +395,7 @@ func TestLostFounderAndAReplacedOne(t *testing.T) {
 // Scenario W3.
 func TestClustersOfOneTemplate(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		one, other := startCluster(t, 3, keepingFounderPeers(3)), startCluster(t, 3, keepingFounderPeers(3))
 		leader := other.leader()
 		mixed := other.others(leader)[0]
@@ -415,7 +422,7 @@ func TestClustersOfOneTemplate(t *testing.T) {
 // Scenario W3.
 func TestNewcomerOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.Cluster = map[raft.NodeID]string{"a": "production", "b": "staging", "c": "production"}[id]
 		}})
@@ -445,8 +452,9 @@ func (s *slowToAnswer) HandleHeartbeat(ctx context.Context, request *raft.Heartb
 }
 
 func TestLeaderGetsTheRefusalThatStopsANode(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk,
 			transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
 		c.makeLeader("a")

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,7 +32,7 @@ func acrossLeaders(t *testing.T, scenario func(t *testing.T, succeed func(*clust
 	names := slices.Sorted(maps.Keys(ways))
 	for name, end := range sample(ways, names[len(t.Name())%len(names)]) { // tests differ in their sample
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				scenario(t, func(c *cluster) raft.NodeID { end(c); return c.anyLeader() })
 			})
 		})
@@ -56,7 +57,7 @@ var overrides = map[string]func(c *cluster, leader raft.NodeID) string{
 func TestVotersAreAddedTogether(t *testing.T) {
 	t.Parallel()
 	for _, by := range []raft.NodeID{"a", "b"} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 2, clusterOptions{configure: forwardingAll})
 			c.makeLeader("a")
 			c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
@@ -107,7 +108,7 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 	for _, before := range []string{threeVoters, threeVoters + " d:learner"} {
 		outcomes := map[bool]int{}
 		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 				c.makeLeader("a")
 				if c.join("d"); before != threeVoters {
@@ -135,7 +136,7 @@ func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 	t.Parallel()
 	for name, overrule := range overrides {
 		for _, call := range []func(*raft.Node, context.Context, raft.Member) error{(*raft.Node).AddVoter, (*raft.Node).EnsureMember} {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 2, clusterOptions{ended: mayBeRemoved})
 				c.makeLeader("a")
 				c.join("c")
@@ -177,7 +178,7 @@ func TestReplacementOutlastsItsCaller(t *testing.T) {
 
 func TestRepeatedEnsureMemberWaitsForTheVote(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := interruptReplacement(t)
 		ended := c.ensureLater(t.Context(), "b", newMember("c"))
 		time.Sleep(2 * electionTimeout)
@@ -189,9 +190,10 @@ func TestRepeatedEnsureMemberWaitsForTheVote(t *testing.T) {
 }
 
 func TestEnsureMemberKeepsAMemberWhoseNewDiskIsSilent(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	for _, by := range []raft.NodeID{"a", "b"} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{ended: mayLoseDisk})
 			c.makeLeader("a")
 			time.Sleep(time.Second)
@@ -208,7 +210,7 @@ func TestEnsureMemberKeepsAMemberWhoseNewDiskIsSilent(t *testing.T) {
 
 func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			switch id {
 			case "a":
@@ -278,7 +280,7 @@ func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
 // Admit accepts a member, which is removed before Admit returns.
 func TestAdmissionDoesNotUndoARemoval(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		asked, decided := make(chan struct{}), make(chan struct{})
 		var once sync.Once
 		c := startWithSameConfig(t, 3, func(ctx context.Context, r raft.JoinRequest) error {
@@ -297,7 +299,7 @@ func TestAdmissionDoesNotUndoARemoval(t *testing.T) {
 
 func TestDemotedMemberLosesItsDisk(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 3, admitAll)
 		c.propose("a", "x")
 		want := overrides["demotion"](c, "a")
@@ -327,7 +329,7 @@ func TestLearnerIsAddedBeforeItRuns(t *testing.T) {
 
 func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		a := c.node("a")
 		require.NoError(t, a.AddLearner(timeoutContext(t), newMember("b")))
@@ -345,8 +347,9 @@ func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 }
 
 func TestNodeOfAnotherClusterBecomesNoAwaitedLearner(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			if !config.Join {
 				config.Peers = map[raft.NodeID]string{id: addressOf(id)}
@@ -367,7 +370,7 @@ func TestNodeOfAnotherClusterBecomesNoAwaitedLearner(t *testing.T) {
 
 func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.makeLeader("a")
 		time.Sleep(time.Second)
@@ -391,7 +394,7 @@ func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
 	t.Parallel()
 	for _, joins := range firstOf(1, []bool{false, true}) {
 		t.Run(fmt.Sprint(joins), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 				c.stop("c")
 				require.NoError(t, c.node("a").RemoveMember(timeoutContext(t), "c"))

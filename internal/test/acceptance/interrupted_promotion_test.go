@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,7 +14,7 @@ import (
 // vote of d, the third voter needs that of a, and both are refused.
 func TestLearnerWithTheNewestLogEndsAnInterruptedPromotion(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		c.join("d")
 		preferred := newMember("d")

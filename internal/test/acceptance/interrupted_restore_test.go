@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -117,7 +118,7 @@ func TestInterruptedRestoreIsRepeated(t *testing.T) {
 		"no index":    {indexErr: errMachine},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, m := leaveBehind(t, withShortLog(directories(t)))
 				m.indexLast = tc.indexLast
 				interruptRestore(c, m)
@@ -131,7 +132,7 @@ func TestInterruptedRestoreIsRepeated(t *testing.T) {
 
 func TestFinishedRestoreIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		c.start("c")
 		c.propose("a", "after the snapshot")
@@ -153,7 +154,7 @@ func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 		"Sync lags":  func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return 1 } },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, m := leaveBehind(t, withShortLog(directories(t)))
 				m.with(hinder)
 				c.start("c")
@@ -173,7 +174,7 @@ func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 // The first attempt has stored the index of the snapshot, so that index does not show that the second one is durable.
 func TestRepeatedRestoreIsRecordedWhileSyncLags(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		c.takeSnapshot("a")
 		interruptRestore(c, m)
@@ -191,7 +192,7 @@ func TestRepeatedRestoreIsRecordedWhileSyncLags(t *testing.T) {
 // With sessions the log is compacted by snapshots, which need no Sync.
 func TestRecordOfARestoreEndsInAClusterWithSessions(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		c.session("a")
 		m.with(func(m *durableMachine) { m.syncErr = errMachine })
@@ -210,7 +211,7 @@ func TestRecordOfARestoreEndsInAClusterWithSessions(t *testing.T) {
 
 func TestNoReadSucceedsAmidARestore(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		stallRestore(c, m)
 		for _, options := range []raft.ReadOptions{{}, {Level: raft.ReadLocal}, {Level: raft.ReadLocal, MinIndex: 1}, {MaxStaleness: time.Hour}} {
@@ -225,7 +226,7 @@ func TestNoReadSucceedsAmidARestore(t *testing.T) {
 
 func TestInterruptedRestoreIsRepeatedAfterARepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, repairing(t, frequentSnapshots))
 		interruptRestore(c, m)
 		c.corrupt("c", snapshotFiles, "command 5")
@@ -237,7 +238,7 @@ func TestInterruptedRestoreIsRepeatedAfterARepair(t *testing.T) {
 
 func TestPartialStateWithoutItsSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		interruptRestore(c, m)
 		require.NoError(t, os.Remove(c.newestFile("c", snapshotFiles)))
@@ -249,7 +250,7 @@ func TestPartialStateWithoutItsSnapshotIsRefused(t *testing.T) {
 // The log from its first entry would be applied on top of the part.
 func TestPartialStateGetsNoEntries(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = anyExit
 		c, m := leaveBehind(t, options)
@@ -265,7 +266,7 @@ func TestPartialStateGetsNoEntries(t *testing.T) {
 
 func TestFailedSyncOfARestoreIsShown(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		c.takeSnapshot("a")
 		m.with(func(m *durableMachine) { m.syncErr = errMachine })
@@ -279,7 +280,7 @@ func TestFailedSyncOfARestoreIsShown(t *testing.T) {
 // A state machine may load its state in AppliedIndex, so a second call would undo the restore.
 func TestRestoreDoesNotAskForTheIndexAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, m := leaveBehind(t, withShortLog(directories(t)))
 		m.asked.Store(0)
 		c.start("c")
@@ -291,7 +292,7 @@ func TestRestoreDoesNotAskForTheIndexAgain(t *testing.T) {
 // The snapshot has no command that the state lacks, so Sync cannot show that it covers the restore.
 func TestFirstCommandEndsTheRecordOfAnEqualState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := withShortLog(directories(t))
 		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)

@@ -21,7 +21,7 @@ func (c *cluster) lead(ctx context.Context, id raft.NodeID, job func(context.Con
 
 func TestJobRunsOnceInEachTermAndNeverOverlaps(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		begun, release := make(chan context.Context, 4), make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -51,7 +51,7 @@ func TestJobRunsOnceInEachTermAndNeverOverlaps(t *testing.T) {
 
 func TestJobWaitsForTheState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: func(id raft.NodeID) raft.StateMachine {
 			if id != "b" {
 				return newRecorder()
@@ -69,7 +69,7 @@ func TestJobWaitsForTheState(t *testing.T) {
 
 func TestCommandOfAJobEntersTheLogInItsTermOrNever(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{configure: forwarding})
 		session, begun := c.session("a"), make(chan context.Context, 4)
 		c.lead(t.Context(), "a", func(ctx context.Context) { begun <- ctx })
@@ -103,7 +103,7 @@ func TestCommandOfAJobEntersTheLogInItsTermOrNever(t *testing.T) {
 
 func TestReadWithRetryOutlastsItsLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		written, follower := c.propose("a", "last"), c.node("b")
 		c.kill("a")

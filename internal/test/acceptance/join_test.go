@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -62,7 +63,7 @@ func startOpenCluster(t *testing.T, d *admitRecorder) *cluster {
 // A node joins by itself, through members that do not lead.
 func TestNodeJoinsByItself(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		c.propose("a", "before")
@@ -82,7 +83,7 @@ func TestNodeJoinsByItself(t *testing.T) {
 // A node that asks to join becomes a voter, whatever role its request names.
 func TestNodesThatAskBecomeVoters(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOpenCluster(t, new(admitRecorder))
 		role := func(r raft.MemberRole) []byte { return append([]byte(addressOf("d")), byte(r)) }
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -99,7 +100,7 @@ func TestNodesThatAskBecomeVoters(t *testing.T) {
 // A member that comes back without its disk is a full voter again by itself.
 func TestWipedMemberHeals(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := new(admitRecorder)
 		c := startOpenCluster(t, d)
 		for _, id := range []raft.NodeID{"c", "a", "b", "c"} {
@@ -118,7 +119,7 @@ func TestWipedMemberHeals(t *testing.T) {
 // A node does not join until Admit agrees.
 func TestNodeIsNotAdmitted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &admitRecorder{refuse: errors.New("not in the inventory")}
 		c := startOpenCluster(t, d)
 		c.join("d")
@@ -136,7 +137,7 @@ func TestNodeIsNotAdmitted(t *testing.T) {
 // A second process with the id of a healthy member does not replace it, by asking to join or through EnsureMember.
 func TestImpostorReplacesNoMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newMovingCluster(t)
 		m.configure = func(c *raft.Config) { c.Admit = admitAll }
 		nodes := []*raft.Node{m.start("a", foundingAddresses), m.start("b", foundingAddresses), m.start("c", foundingAddresses)}
@@ -169,7 +170,7 @@ func TestImpostorReplacesNoMember(t *testing.T) {
 
 func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
 		c.join("d")
 		c.eventually(3*time.Minute, "d to vote", func() bool { return voters(c.status("a")) == "abcd" })
@@ -179,7 +180,7 @@ func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
 // RemoveMember is acknowledged while a node that has joined by itself is still behind.
 func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := new(admitRecorder)
 		c := startWithLog(t, d)
 		c.network.Bandwidth("a", "d", 100_000)

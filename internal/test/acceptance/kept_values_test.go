@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
@@ -43,7 +44,7 @@ func (m *valueMaker) kept() (n int) {
 
 func TestWaitingCallKeepsNoValuesOfOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: forwardingAll, machine: func(raft.NodeID) raft.StateMachine { return new(valueMaker) }})
 		c.makeLeader("a")
 		waiting, other := c.session("b"), c.session("a")

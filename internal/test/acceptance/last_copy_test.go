@@ -64,7 +64,7 @@ func TestScrubbingRescuesTheLastCopy(t *testing.T) {
 	t.Parallel()
 	for _, k := range lastCopies(true, 1, 2, 3) {
 		t.Run(k.String(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, had := k.start(t)
 				began := time.Now()
 				c.eventually(time.Minute, "a good copy", func() bool {
@@ -88,7 +88,7 @@ func TestReadForANewMemberRescuesTheLastCopy(t *testing.T) {
 	t.Parallel()
 	for _, k := range lastCopies(false, 1, 2) {
 		t.Run(k.String(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, had := k.start(t)
 				c.join("d")
 				require.NoError(t, c.node("a").AddVoter(timeoutContext(t), newMember("d")))
@@ -105,7 +105,7 @@ func TestReadForANewMemberRescuesTheLastCopy(t *testing.T) {
 func TestLeaderRescuesWhatItsOnlyFollowerLacks(t *testing.T) {
 	t.Parallel()
 	for _, repairs := range []bool{false, true} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t, withoutScrubbing, func(config *raft.Config) { config.Repair = repairs }))
 			c.stop("c")
 			c.proposeMany("a", 30, 60)
@@ -122,7 +122,7 @@ func TestLeaderRescuesWhatItsOnlyFollowerLacks(t *testing.T) {
 
 func TestOnlyVoterReplacesASnapshotThatHasVanished(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, had := lastCopy{voters: 1, files: snapshotFiles}.start(t)
 		require.NoError(t, os.Remove(c.newestFile("a", snapshotFiles)))
 		c.join("b")
@@ -134,7 +134,7 @@ func TestOnlyVoterReplacesASnapshotThatHasVanished(t *testing.T) {
 // The others go on without the leader, and it needs no repair to return.
 func TestLeaderThatStopsForDamageStartsAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.ended = anyExit
 		c := startFilled(t, 3, options)
@@ -153,7 +153,7 @@ func TestLeaderThatStopsForDamageStartsAgain(t *testing.T) {
 
 func TestFollowerWithoutALeaderSavesItsState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.kill("a", "b")
 		c.corrupt("c", logFiles, "command 7")
@@ -164,7 +164,7 @@ func TestFollowerWithoutALeaderSavesItsState(t *testing.T) {
 // On a host this is the log of all groups.
 func TestStateOutlivesADeletedLog(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.ended = anyExit
 		c := startFilled(t, 1, options)

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -107,7 +108,7 @@ func TestLateCallUndoesNoLaterOne(t *testing.T) {
 		"transfer, stay":           {raft.ForwardTransfer, transferringTo("c"), []memberCall{transferringTo("a")}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startForwarders(t)
 				request := c.loseRequests("b", calls.kind, func() {
 					ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
@@ -125,7 +126,7 @@ func TestLateCallUndoesNoLaterOne(t *testing.T) {
 
 func TestCallsOfALaggingMemberSucceed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startForwarders(t)
 		c.dropEntriesTo("b")
 		require.NoError(t, updating("d", raft.Learner, 1)(t.Context(), c.node("a")))
@@ -141,7 +142,7 @@ func TestCallsOfALaggingMemberSucceed(t *testing.T) {
 // Version 0.3.0 sends none.
 func TestCallWithoutAStampIsServed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startForwarders(t)
 		request := c.loseRequests("b", raft.ForwardChangeMembers, func() { go removing("d")(timeoutContext(t), c.node("b")) })
 		require.NoError(t, addingLearner("d")(t.Context(), c.node("a")))
@@ -155,7 +156,7 @@ func TestCallWithoutAStampIsServed(t *testing.T) {
 
 func TestLateRequestToJoinUndoesNoRemoval(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		admits := new(admitRecorder)
 		c := startOpenCluster(t, admits)
 		request := c.loseRequests("d", raft.ForwardJoin, func() { c.join("d") })
@@ -170,7 +171,7 @@ func TestLateRequestToJoinUndoesNoRemoval(t *testing.T) {
 
 func TestLateRequestForARepairUndoesNoPromotion(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		request := c.loseRequests("c", raft.ForwardRepair, func() { c.corrupt("c", logFiles, "command 7") })
 		c.kill("c")

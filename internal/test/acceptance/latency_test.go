@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -64,7 +65,7 @@ func underLoad(t *testing.T, node *raft.Node, others, size int, f func()) {
 // The leader writes while it sends, and the followers write at the same time.
 func TestCommandAloneTakesOneCycle(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, node := startTimed(t, nil)
 		for _, took := range latencies(t, node, 100, 20) {
 			require.Equal(t, cycle, took)
@@ -75,7 +76,7 @@ func TestCommandAloneTakesOneCycle(t *testing.T) {
 // A command that arrives during a write waits for that write and its own, regardless of the number of callers.
 func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, node := startTimed(t, func(config *raft.Config) {
 			config.MaxInflightMessages = 1024 // if callers are scheduled late, each command may need a message
 		})
@@ -91,7 +92,7 @@ func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
 // ones.
 func TestLargeCommandsDoNotStarveASmallOne(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const others, size, bandwidth = 32, 64 << 10, 64 << 20
 		c, node := startTimed(t, nil)
 		c.network.Bandwidth("", "", bandwidth)

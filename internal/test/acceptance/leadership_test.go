@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,7 @@ import (
 // Scenario P1.
 func TestPartiallyConnectedThree(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		b, third := c.others(a)[0], c.others(a)[1]
@@ -42,7 +43,7 @@ func TestPartiallyConnectedThree(t *testing.T) {
 // Scenario P1.
 func TestPartiallyConnectedFive(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{})
 		leader := c.leader() // C in the scenario; D reaches only B, and E only C
 		rest := c.others(leader)
@@ -61,7 +62,7 @@ func TestPartiallyConnectedFive(t *testing.T) {
 // Scenario P2.
 func TestRejoiningNodeDeposesNoLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		lost := c.others(leader)[0]
@@ -79,8 +80,9 @@ func TestRejoiningNodeDeposesNoLeader(t *testing.T) {
 
 // Scenario P3.
 func TestNodeOfALowTermHelpsToElect(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.network.Isolate("c")
 		c.start(c.ids...)
@@ -108,7 +110,7 @@ func TestNodeOfALowTermHelpsToElect(t *testing.T) {
 // Scenario P5.
 func TestLeaderThatCannotReceive(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		c.network.Drop("", a, 1)
@@ -125,7 +127,7 @@ func TestLeaderThatCannotReceive(t *testing.T) {
 // Scenario P5.
 func TestLeaderThatCannotSend(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		term := c.status(a).Term
@@ -144,7 +146,7 @@ func TestLeaderThatCannotSend(t *testing.T) {
 // A short election timeout alone is a valid configuration: heartbeats follow.
 func TestShortElectionTimeoutHasShortHeartbeats(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 			config.HeartbeatInterval, config.ElectionTimeout = 0, 150*time.Millisecond
 		}})
@@ -169,8 +171,9 @@ func (s slowStorage) Load() (raft.StorageState, error) {
 // The election timer starts once the storage is open and the node listens, because no heartbeat can arrive
 // earlier.
 func TestElectionTimerStartsWhenTheNodeListens(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const slowLoad = 10 * time.Second
 		config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a", "b": "b", "c": "c"})
 		config.Storage = slowStorage{raft.NewMemoryStorage(), slowLoad}
@@ -215,7 +218,7 @@ func (h lateHandler) HandleHeartbeat(ctx context.Context, request *raft.Heartbea
 // A process is paused for longer than its election timeout. It reads the pending heartbeats before it campaigns.
 func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var until atomic.Pointer[time.Time]
 		core, logs := observer.New(zapcore.InfoLevel)
 		c := startCluster(t, 3, clusterOptions{
@@ -247,7 +250,7 @@ func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 func TestNewMemberIsNotTakenForDead(t *testing.T) {
 	t.Parallel()
 	for offset := time.Duration(0); offset < electionTimeout; offset += testenv.Size(heartbeat*5/4, heartbeat/4) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 2, clusterOptions{})
 			leader := c.leader()
 			term := c.status(leader).Term

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -32,7 +33,7 @@ func startAloneAt(t *testing.T, address string, transport raft.Transport) *raft.
 func TestStopEndsWhateverTheListenerDoes(t *testing.T) {
 	t.Parallel()
 	for _, closeTakes := range []time.Duration{0, time.Hour} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l := sharedPort{make(chan net.Conn), make(chan struct{})}
 			time.AfterFunc(closeTakes, func() { close(l.closed) })
 			node := startAloneAt(t, "a:1", raft.NewTCPTransport(nil, 0, raft.WithListener(l)))

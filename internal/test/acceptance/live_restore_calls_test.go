@@ -15,7 +15,7 @@ import (
 // The leader of a restore holds calls while it campaigns again. It has no followers to choose from then.
 func TestTransferIsRefusedWhileTheLeaderOfARestoreCampaigns(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{})
 		p := c.pauseRestore(campaigning)
 		for _, to := range []raft.NodeID{"b", "a", ""} {
@@ -55,7 +55,7 @@ func TestEveryCallEndsDuringARestore(t *testing.T) {
 func TestSessionDoesNotReachAcrossARestore(t *testing.T) {
 	t.Parallel()
 	for _, stage := range []restoreStage{tryingState, committingDecision, campaigning} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, 3, durableKind, clusterOptions{configure: forwarding})
 			sessions := []*raft.Session{c.session("a"), c.session("b")}
 			p := c.pauseRestore(stage)

@@ -216,7 +216,7 @@ func TestLeaderIsRepairedDuringARestore(t *testing.T) {
 func TestOutcomeOfARestoreIsResolvedMuchLater(t *testing.T) {
 	t.Parallel()
 	for _, stage := range []restoreStage{sendingDecision, committingDecision} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, 3, plainKind, clusterOptions{configure: frequentSnapshots})
 			p := c.pauseRestore(stage)
 			p.crash(c, "a")
@@ -260,7 +260,7 @@ func (c *restorable) crashInTrial() {
 func TestDurableMachineCrashesInTheTrial(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, n, durableKind, directories(t))
 			v := c.proposeInNewSession("a")
 			c.crashInTrial()
@@ -275,7 +275,7 @@ func TestDurableMachineCrashesInTheTrial(t *testing.T) {
 
 func TestDurableMachineCrashesInTheTrialAndIsRepaired(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, durableKind, repairing(t))
 		c.crashInTrial()
 		c.corrupt("a", logFiles, ownCommand)
@@ -288,7 +288,7 @@ func TestDurableMachineCrashesInTheTrialAndIsRepaired(t *testing.T) {
 
 func TestDurableMachineCrashesInTheTrialAndIsRecovered(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, durableKind, directories(t))
 		c.crashInTrial()
 		c.kill("b", "c")
@@ -300,7 +300,7 @@ func TestDurableMachineCrashesInTheTrialAndIsRecovered(t *testing.T) {
 // A repair would keep the state of the backup, and serve it as that of the cluster.
 func TestDurableMachineDoesNotStartWithADamagedCopyOfItsState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = anyExit
 		c := startRestorable(t, 3, durableKind, options)
@@ -396,7 +396,7 @@ func TestRestoreIsAllOrNothingIfAWriteFails(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		for _, kind := range testenv.Size([]machineKind{durableKind}, machineKinds) {
 			for write, hasFailed := 1, true; hasFailed; write++ {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startRestorable(t, n, kind, clusterOptions{ended: anyExit})
 					synctest.Wait()
 					c.disk("a").failNext(write)
@@ -418,7 +418,7 @@ func TestRestoreIsAllOrNothingIfAWriteFails(t *testing.T) {
 
 func TestOthersCompleteARestoreIfItsLeaderCannotReadThePieces(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{ended: anyExit})
 		p := c.pauseRestore(committingDecision)
 		c.disk("a").failReads(errDisk)
@@ -435,10 +435,11 @@ func TestOthersCompleteARestoreIfItsLeaderCannotReadThePieces(t *testing.T) {
 
 // The others go on if there are enough of them, and each node completes the restore once it can write again.
 func TestRestoreOutlastsSnapshotsThatCannotBeWritten(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
 	for _, failing := range [][]raft.NodeID{{"a"}, {"b"}, {"a", "b", "c"}} {
 		t.Run(fmt.Sprint(failing), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startRestorable(t, 3, plainKind, directories(t))
 				p := c.pauseRestore(committingDecision)
 				move := func(from, to string) {
@@ -467,7 +468,7 @@ func TestRestoreOutlastsSnapshotsThatCannotBeWritten(t *testing.T) {
 // A recovery gives a decided restore another index, and the caller knows only the first.
 func TestRestoreThatARecoveryCompletesIsNotResolvedAsLost(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, directories(t))
 		p := c.pauseRestore(committingDecision)
 		p.crash(c, c.ids...)

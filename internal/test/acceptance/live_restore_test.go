@@ -112,7 +112,7 @@ func TestRestoreTakesBackupsOfAnyOrigin(t *testing.T) {
 // Otherwise the state machine would skip the commands after the restore at its next start.
 func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, durableKind, clusterOptions{})
 		state := func(applied raft.Index) []byte {
 			return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["imported"],"Applied":%d}`, applied))
@@ -166,7 +166,7 @@ func TestRestoreEndsAllSessions(t *testing.T) {
 func TestJobOfALeaderBeginsAnewAfterARestore(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, n, plainKind, clusterOptions{})
 			type job struct {
 				ctx context.Context
@@ -193,7 +193,7 @@ func TestJobOfALeaderBeginsAnewAfterARestore(t *testing.T) {
 
 func TestJobOfALeaderDoesNotBeginInATrial(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{})
 		p, saw := c.pauseRestore(tryingState), make(chan []string, 10)
 		c.lead(t.Context(), "a", func(context.Context) { saw <- c.applied("a") })
@@ -208,7 +208,7 @@ func TestJobOfALeaderDoesNotBeginInATrial(t *testing.T) {
 
 func TestDamagedBackupChangesNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 1, plainKind, directories(t))
 		before, small, large := c.status("a"), c.backupOf(0, backupCommand), c.backupOf(600<<10, backupCommand)
 		refuse := func(want error, parts ...[]byte) {
@@ -248,7 +248,7 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 // The reader may be the body of a request, or the backup of another node. Its error is not that of the restore.
 func TestFailedReaderIsNoUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 1, plainKind, clusterOptions{})
 		c.requireNotRestored("a", iotest.ErrReader(&raft.OutcomeUnknownError{Index: 1, Term: 1, Cause: io.ErrClosedPipe}))
 	})
@@ -256,7 +256,7 @@ func TestFailedReaderIsNoUnknownOutcome(t *testing.T) {
 
 func TestRefusedRestoreLeavesTheBackupUnread(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{configure: forwardingAll})
 		backup := bytes.NewReader(c.backupOf(0, backupCommand))
 		var notLeader *raft.NotLeaderError
@@ -315,7 +315,7 @@ func TestRestoreNeedsACopyOfThePresentState(t *testing.T) {
 		"close":   func(m *streamer) { m.closing = func() error { return errMachine } },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startRestorable(t, 1, streamingKind, directories(t))
 				m := c.members["a"].machine.(hookedStreamer).streamer
 				fail(m)
@@ -339,7 +339,7 @@ func TestNoReadSeesTheTriedState(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
 		for _, isCancelled := range []bool{false, true} {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startRestorable(t, n, plainKind, clusterOptions{configure: leasing})
 				for _, options := range everyRead {
 					require.NoError(t, c.awaitOutcome(c.readLater(t.Context(), "a", options)).err)
@@ -484,7 +484,7 @@ func TestChangesAreRefusedDuringARestore(t *testing.T) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startRestorable(t, 3, plainKind, clusterOptions{})
 				c.join("d")
 				p, second := c.pauseRestore(stage), bytes.NewReader(c.backupOf(0, "second"))
@@ -504,7 +504,7 @@ func TestChangesAreRefusedDuringARestore(t *testing.T) {
 
 func TestOneOfSimultaneousRestoresSucceeds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, directories(t))
 		calls := map[string]<-chan outcome{}
 		for _, command := range []string{"first", "second", "third"} {
@@ -528,7 +528,7 @@ func TestOneOfSimultaneousRestoresSucceeds(t *testing.T) {
 func TestRestoreFollowsACancelledOneAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, stage := range []restoreStage{announcing, tryingState, undoingTrial, sendingPieces} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, 3, durableKind, clusterOptions{})
 			p := c.pauseRestore(stage)
 			p.cancel()
@@ -590,7 +590,7 @@ func (o olderRelease) CallHeartbeat(ctx context.Context, peer raft.NodeID, reque
 func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
 	t.Parallel()
 	for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var isUpdated atomic.Bool
 			c := startRestorable(t, 2, plainKind, clusterOptions{transport: func(inner raft.Transport) raft.Transport { return olderRelease{inner, &isUpdated} }})
 			c.join("c")
@@ -625,7 +625,7 @@ func TestRestoreEndsADivergence(t *testing.T) {
 	for _, id := range firstOf(1, []raft.NodeID{"a", "b"}) {
 		for _, isKnown := range []bool{false, true} {
 			t.Run(fmt.Sprint(id, " known ", isKnown), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startCompared(t, 3, nil)
 					backup, want := c.backupAt("c"), c.applied("c")
 					if isKnown {
@@ -653,7 +653,7 @@ func TestRestoreEndsADivergence(t *testing.T) {
 func TestDivergedLeaderRestores(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCompared(t, 3, nil)
 		backup, want := c.backupAt("b"), c.applied("b")
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -678,7 +678,7 @@ func TestDivergedLeaderRestores(t *testing.T) {
 // The pieces of a state are larger than any of these limits.
 func TestRestoreWithSmallLimits(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		pipes := testenv.NewPipeNetwork()
 		c := startRestorable(t, 3, streamingKind, clusterOptions{
 			configure: func(config *raft.Config) {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -36,7 +37,7 @@ func (c *cluster) makeLag(leader, follower raft.NodeID) {
 // A lagging follower catches up from the leader's storage. A slow read for it delays nothing else.
 func TestHungReadDelaysNoCommand(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, cached(16<<10))
 		leader := c.leader()
 		follower := c.others(leader)[0]
@@ -73,7 +74,7 @@ func TestLaggingFollowerIsCaughtUpAtARate(t *testing.T) {
 	for name, pause := range map[string]time.Duration{"idle": time.Hour, "a log that grows twice as fast": 20 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := cached(16 << 10)
 				inner := options.configure
 				options.configure = func(config *raft.Config) {
@@ -104,7 +105,7 @@ func TestLaggingFollowerIsCaughtUpAtARate(t *testing.T) {
 // The rate does not apply to a follower that the quorum needs, because commands would wait for it.
 func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := cached(16 << 10)
 		inner := options.configure
 		options.configure = func(config *raft.Config) {
@@ -126,7 +127,7 @@ func TestNeededFollowerIsCaughtUpAtFullSpeed(t *testing.T) {
 // it.
 func TestFailedReadStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := cached(16 << 10)
 		options.ended = func(t *testing.T, _ raft.NodeID, err error) {
 			if err != nil {
@@ -161,7 +162,7 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 	t.Parallel()
 	for _, bytes := range firstOf(2, []int{1, 4 << 10, 32 << 20}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, cached(min(bytes, 16<<20)))
 			var want []string
 			for i := range testenv.Size(120, 300) {
@@ -179,8 +180,9 @@ func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
 // A node does not start on a log whose beginning is gone: its state machine
 // would begin in the middle.
 func TestCompactedLogWithoutASnapshotIsRefused(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{ended: func(t *testing.T, _ raft.NodeID, err error) {
 			if err != nil {
 				require.ErrorContains(t, err, "raft: node a has no snapshot of entry 2, and its log starts behind that: ")
@@ -261,6 +263,7 @@ func (m *heapMeter) Apply(command []byte) ([]byte, error) {
 //
 // Scenario F5.
 func TestLogTakesNoMoreMemoryThanItMay(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	const size = 32 << 10
 	commands := testenv.Size(600, 1600) // 19 or 50 MiB
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
@@ -302,7 +305,7 @@ func TestLogTakesNoMoreMemoryThanItMay(t *testing.T) {
 // the next start, though nothing is added to it.
 func TestIdleLogIsCompacted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		few := 1 << 20
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 			config.SnapshotEntries, config.TrailingEntries = few, 5
@@ -325,7 +328,7 @@ func TestIdleLogIsCompacted(t *testing.T) {
 func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 	t.Parallel()
 	const size = 1_000_000
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: frequentSnapshots})
 		v := c.streamer("a")
 		c.propose("a", fmt.Sprintf("%0*d", size, 0))
@@ -397,7 +400,7 @@ func TestLogIsCompactedWithoutAFollower(t *testing.T) {
 	}
 	for name, fault := range sample(faults, "slow") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				before := testenv.HeapBytes()
 				c := startCluster(t, 3, clusterOptions{
 					machine: counters,

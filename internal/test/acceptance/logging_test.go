@@ -75,7 +75,7 @@ func logTo(t *testing.T, sink *logSink) (*cluster, *zap.Logger) {
 
 func TestLogThatHangsHoldsUpNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		sink := newLogSink()
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.Logger = sink.logger() }})
 		sink.hangs <- struct{}{}
@@ -90,8 +90,9 @@ func TestLogThatHangsHoldsUpNothing(t *testing.T) {
 }
 
 func TestLinesKeepTheirOrderAndNoneIsLostAtTheEnd(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		sink := newLogSink()
 		sink.each = func() { time.Sleep(900 * time.Millisecond) }
 		c, logger := logTo(t, sink)
@@ -108,7 +109,7 @@ func TestLinesKeepTheirOrderAndNoneIsLostAtTheEnd(t *testing.T) {
 
 func TestDroppedLogLinesAreCounted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		sink := newLogSink()
 		c, logger := logTo(t, sink)
 		synctest.Wait()
@@ -130,8 +131,9 @@ func TestDroppedLogLinesAreCounted(t *testing.T) {
 }
 
 func TestLoggerThatEndsItsGoroutineGetsTheNextLine(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		sink := newLogSink()
 		c, logger := logTo(t, sink)
 		synctest.Wait()

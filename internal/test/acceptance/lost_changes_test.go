@@ -3,6 +3,7 @@ package raft_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,8 +27,9 @@ func (c *cluster) commitNothing() {
 }
 
 func TestLateFounderStaysAVoterAfterALostRemoval(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.start("a", "b")
 		c.makeLeader("a")
@@ -45,7 +47,7 @@ func TestLateFounderStaysAVoterAfterALostRemoval(t *testing.T) {
 
 func TestRemovalHoldsAfterALostAddition(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 3, admitAll)
 		c.options.ended = mayBeRemoved
 		c.commitNothing()
@@ -70,7 +72,7 @@ func TestRemovalHoldsAfterALostAddition(t *testing.T) {
 
 func TestDemotionHoldsAgainstACallThatBeganAfterALostChange(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 4, clusterOptions{})
 		c.commitNothing()
 		go c.node("a").ChangeMembers(timeoutContext(t), 0, updateTo("b", raft.Voter))
@@ -90,7 +92,7 @@ func TestDemotionHoldsAgainstACallThatBeganAfterALostChange(t *testing.T) {
 // The entry that ends the joint phase is lost, and the next leader writes another.
 func TestJointChangeIsResolvedByItsFirstEntry(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 5, clusterOptions{})
 		a, joint := c.node("a"), c.status("a").LastIndex+1
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {

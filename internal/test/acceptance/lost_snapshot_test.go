@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -53,7 +54,7 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 		},
 	}, "its own") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, v := startWithOldSession(t, 3)
 				lose(c)
 				c.start("c")
@@ -70,7 +71,7 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 
 func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, v := startWithOldSession(t, 1)
 		c.loseSnapshots("a")
 		c.requireStartFails("a", "which sessions")
@@ -84,7 +85,7 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 
 func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := startWithOldSession(t, 3)
 		c.stopAll()
 		_, err := raft.RecoverCluster(c.offlineDir("a"), raft.Member{ID: "a"})

@@ -19,7 +19,7 @@ import (
 
 func TestVoterIsAdded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		c.propose(leader, "1")
@@ -42,7 +42,7 @@ func TestVoterIsAdded(t *testing.T) {
 
 func TestLearnersCountForNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		for _, id := range []raft.NodeID{"b", "c"} {
 			c.join(id)
@@ -71,7 +71,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 	t.Parallel()
 	for nodes := 2; nodes <= 4; nodes++ {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, nodes, clusterOptions{ended: mayBeRemoved})
 				leader := c.leader()
 				c.propose(leader, "1")
@@ -94,7 +94,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 // A leader that becomes a learner hands over, and goes on as one.
 func TestLeaderBecomesALearner(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		m := newMember(leader)
@@ -112,7 +112,7 @@ func TestLeaderBecomesALearner(t *testing.T) {
 // Scenario M2.
 func TestRemovedMemberDeposesNoLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		out := c.others(leader)[0]
@@ -131,7 +131,7 @@ func TestRemovedMemberDeposesNoLeader(t *testing.T) {
 // A removed member learns of its removal, and Run returns ErrRemoved.
 func TestRemovedMemberStops(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		out := c.others(leader)[0]
@@ -149,7 +149,7 @@ func TestRemovedMemberStops(t *testing.T) {
 // A removed member returns ErrRemoved again after a restart, even in isolation. With Join it waits to be added.
 func TestRemovedMemberStaysRemoved(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 4, clusterOptions{ended: mayBeRemoved})
 		for _, isLeader := range []bool{true, false} {
 			leader := c.leader()
@@ -183,7 +183,7 @@ func TestRemovedMemberStaysRemoved(t *testing.T) {
 // All voters are replaced in one change, through joint consensus.
 func TestAllAreReplacedAtOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.propose(leader, "1")
@@ -216,7 +216,7 @@ func TestAllAreReplacedAtOnce(t *testing.T) {
 // Scenario M11.
 func TestNewcomerThatCannotFollow(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		down := c.others(leader)[0]
@@ -234,7 +234,7 @@ func TestNewcomerThatCannotFollow(t *testing.T) {
 // Scenario M11.
 func TestNewcomerThatIsRemovedMeanwhile(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		c.join("d")
@@ -256,7 +256,7 @@ func TestNewcomerThatIsRemovedMeanwhile(t *testing.T) {
 // Scenario M13.
 func TestChangesThatAreRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		node, follower := c.node(leader), c.node(c.others(leader)[0])
@@ -309,7 +309,7 @@ func TestChangesThatAreRefused(t *testing.T) {
 // A snapshot carries the configuration.
 func TestJoinerGetsASnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
 		leader := c.leader()
 		for i := range 100 {
@@ -334,7 +334,7 @@ func TestJoinerGetsASnapshot(t *testing.T) {
 // Scenario M10.
 func TestFewerVotersCommitAtOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 4, clusterOptions{})
 		leader := c.leader()
 		others := c.others(leader)
@@ -367,7 +367,7 @@ func (c *shortContext) Err() error {
 // Scenario M11.
 func TestNewcomerThatIsNotPromoted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.join("d")
@@ -407,7 +407,7 @@ func TestWaitsForChangesEnd(t *testing.T) {
 				continue // these need no quorum
 			}
 			t.Run(name+"/"+call.name, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startCluster(t, 3, clusterOptions{})
 					leader := c.leader()
 					node := c.node(leader)
@@ -433,7 +433,7 @@ func TestWaitsForChangesEnd(t *testing.T) {
 // Scenario A2.
 func TestProposalsToALeaderThatIsRemoved(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		each := testenv.Size(150, 500)
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
@@ -477,7 +477,7 @@ func TestProposalsToALeaderThatIsRemoved(t *testing.T) {
 // Scenario N6.
 func TestChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		mute, next := c.others(leader)[0], c.others(leader)[1]
@@ -507,7 +507,7 @@ func TestChangesBesideAPeerThatNeverAnswers(t *testing.T) {
 // Scenario M11.
 func TestRemovalRightAfterAnElection(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		old := c.leader()
 		c.kill(old)
@@ -531,7 +531,7 @@ func TestRemovalRightAfterAnElection(t *testing.T) {
 // Scenario M11.
 func TestThrowawayNames(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		alive := []raft.NodeID{"a", "b", "c"}
 		for _, id := range []raft.NodeID{"d", "e", "f"} {
@@ -555,7 +555,7 @@ func TestThrowawayNames(t *testing.T) {
 // With default settings, frequent metadata changes, additions and removals accumulate no state.
 func TestManyChangesOfMembers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, keepingFounderPeers(3))
 		leader := c.leader()
 		members := c.status(leader).Members
@@ -580,12 +580,13 @@ func TestManyChangesOfMembers(t *testing.T) {
 
 // An addition is repeated while the entry that names the disk of a late founder is not committed.
 func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	for role, add := range map[string]func(*raft.Node, context.Context, raft.Member) error{
 		"learner": (*raft.Node).AddLearner, "voter": (*raft.Node).AddVoter,
 	} {
 		t.Run(role, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3, clusterOptions{})
 				c.start("a", "b")
 				c.makeLeader("a")

@@ -105,7 +105,7 @@ type memoryRig struct {
 // after. That the bubble ends proves that no goroutine is left.
 func memoryBubble(t *testing.T, f func(t *testing.T, rig *memoryRig), ids ...raft.NodeID) {
 	t.Helper()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		rig := &memoryRig{raft.NewMemoryNetwork(), t, map[raft.NodeID]raft.Transport{}, map[raft.NodeID]*memoryHandler{}}
 		for _, id := range ids {
 			rig.start(id)

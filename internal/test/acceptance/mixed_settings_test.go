@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +15,7 @@ import (
 
 func TestTuneChangesWhenSnapshotsAreTaken(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 1, clusterOptions{})
 		node := c.node("a")
 		require.NoError(t, node.Tune(func(config *raft.Config) {
@@ -39,7 +40,7 @@ func TestTuneTellsClosuresApart(t *testing.T) {
 	for _, verdict := range []error{nil, errHeld} {
 		admits = append(admits, func(context.Context, raft.JoinRequest) error { return verdict })
 	}
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Admit = admits[0] }})
 		require.NoError(t, c.node("a").Tune(func(config *raft.Config) { config.Admit = admits[0] }))
 		require.ErrorIs(t, c.node("a").Tune(func(config *raft.Config) { config.Admit = admits[1] }), raft.ErrConfig)
@@ -48,7 +49,7 @@ func TestTuneTellsClosuresApart(t *testing.T) {
 
 func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 1, clusterOptions{})
 		for field, change := range map[string]func(*raft.Config){
 			"ElectionTimeout": func(config *raft.Config) { config.ElectionTimeout *= 2 },
@@ -71,8 +72,9 @@ func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 }
 
 func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.WarnLevel)
 		c := newCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			if config.Logger = zap.New(core); id == "c" {
@@ -94,7 +96,7 @@ func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
 
 func TestClusterStatusShowsEachApplicationVersion(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = "of " + string(id) }})
 		all := c.node("a").ClusterStatus(t.Context())
 		require.Len(t, all, 3)
@@ -106,7 +108,7 @@ func TestClusterStatusShowsEachApplicationVersion(t *testing.T) {
 
 func TestLeaderContactStandsStillOnceTheLeaderIsLost(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.start("c")
 		time.Sleep(electionTimeout)

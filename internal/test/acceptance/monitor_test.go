@@ -16,9 +16,9 @@ import (
 
 func TestClusterStatus(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
-		if isHosted(t) { // a may have led since the founding, which was a while ago
+		if isHosted() { // a may have led since the founding, which was a while ago
 			c.makeLeader("b")
 			c.makeLeader("a")
 		}
@@ -48,7 +48,7 @@ func TestClusterStatus(t *testing.T) {
 
 func TestCauses(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		require.Empty(t, c.status("a").Causes)
 		c.network.Isolate("c")
@@ -69,7 +69,7 @@ func TestCauses(t *testing.T) {
 // Each stage takes a known time.
 func TestMetricsTimeTheStages(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const ms = time.Millisecond
 		c := startCluster(t, 3, clusterOptions{machine: recorders(func(string) error { time.Sleep(3 * ms); return nil })})
 		c.makeLeader("a")
@@ -101,7 +101,7 @@ func TestMetricsTimeTheStages(t *testing.T) {
 
 func TestMetricsCountFailures(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.configure = frequentSnapshots
 		c := startFilled(t, 3, options)
@@ -138,7 +138,7 @@ func TestMetricsCountFailures(t *testing.T) {
 
 func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 2, clusterOptions{})
 		c.makeLeader("a")
 		a := c.node("a")
@@ -148,7 +148,7 @@ func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 		c.makeLeader("b")
 		cancel()
 		e, fields := <-brief, map[string]string{}
-		if isHosted(t) {
+		if isHosted() {
 			fields["group"] = fmt.Sprint(testedGroup)
 		}
 		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead",

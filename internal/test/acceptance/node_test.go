@@ -26,7 +26,7 @@ import (
 func TestANodeAtAnotherAddressThanItsPeersKnow(t *testing.T) {
 	t.Parallel()
 	const moved = "listen at another address"
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
 		for _, address := range []string{"here", "there"} {
 			core, logs := observer.New(zapcore.InfoLevel)
@@ -50,7 +50,7 @@ func TestANodeAtAnotherAddressThanItsPeersKnow(t *testing.T) {
 // Config.Peers is what it was at the first start, and the members have changed since.
 func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
 		core, logs := observer.New(zapcore.InfoLevel)
 		for _, peers := range []map[raft.NodeID]string{{"a": "a"}, {"a": "a"}, {"a": "a", "b": "b"}} {
@@ -72,7 +72,7 @@ func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
 // Scenario A3.
 func TestPanicInApplyStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		armed := true
 		var mu sync.Mutex
 		c := startCluster(t, 1, clusterOptions{
@@ -233,8 +233,9 @@ var handlers = []call{
 
 // Scenario A5.
 func TestCallsBeforeRunWaitForIt(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
 		m := c.build("a")
 		node := m.node
@@ -282,7 +283,7 @@ func TestCallsBeforeRunWaitForIt(t *testing.T) {
 // Scenario A5.
 func TestCallsAfterStopEndAtOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		node := c.node("a")
 		c.propose("a", "x")
@@ -313,7 +314,7 @@ func TestCallsAfterStopEndAtOnce(t *testing.T) {
 // Scenario A5.
 func TestCallsDuringStop(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		node := c.node("a")
 		c.disk("a").stall() // so that Stop cannot finish
@@ -362,7 +363,7 @@ func TestCallsDuringStop(t *testing.T) {
 // Scenario A3.
 func TestGoexitInApplyStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{
 			machine: recorders(func(string) error { runtime.Goexit(); return nil }),
 			ended:   anyExit,
@@ -376,8 +377,9 @@ func TestGoexitInApplyStopsTheNode(t *testing.T) {
 
 // The status says that a node is starting while it waits for its storage.
 func TestStatusOfANodeThatStarts(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
 		m := c.build("a")
 		c.disk("a").stall()
@@ -391,8 +393,9 @@ func TestStatusOfANodeThatStarts(t *testing.T) {
 
 // Scenario A5.
 func TestStopBeforeRun(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, clusterOptions{})
 		node := c.build("a").node
 		waiting := make(chan error, 2)
@@ -423,7 +426,7 @@ func TestStopBeforeRun(t *testing.T) {
 // Scenario A5.
 func TestRunTwice(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		require.ErrorIs(t, c.node("a").Run(t.Context()), raft.ErrAlreadyRun)
 		c.propose("a", "it goes on")
@@ -433,7 +436,7 @@ func TestRunTwice(t *testing.T) {
 // Scenario A5.
 func TestEndOfContextStopsCleanly(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		node := c.node(leader)
@@ -446,7 +449,8 @@ func TestEndOfContextStopsCleanly(t *testing.T) {
 
 // Scenario A6.
 func TestStartsAndStopsLeaveNothingBehind(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
+	synctest.Test(t, func(t *testing.T) {
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		for i := range testenv.Size(40, 200) {
@@ -490,7 +494,7 @@ func TestStartsAndStopsLeaveNothingBehind(t *testing.T) {
 // Scenario A7.
 func TestSlowListenerSeesTheLatestLeadership(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		slow := c.node("a").WatchLeader(t.Context())
 		never := c.node("a").WatchLeader(t.Context()) // never read until the end
@@ -523,7 +527,7 @@ func TestSlowListenerSeesTheLatestLeadership(t *testing.T) {
 // Scenario A7.
 func TestWatchingEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		ctx, cancel := context.WithCancel(t.Context())
 		leaders := c.node("a").WatchLeader(ctx)

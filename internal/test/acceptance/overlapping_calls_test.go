@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,7 @@ func updateTo(id raft.NodeID, role raft.MemberRole) raft.MemberChange {
 
 func TestAddVoterOfALeaderThatWasJustDemoted(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.makeLeader("a")
 		c.delayAll(time.Millisecond)
@@ -36,7 +37,7 @@ func TestDeposedLeaderConfirmsNoVoter(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "e"} {
 		t.Run(string(id), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 5, clusterOptions{})
 				c.makeLeader("a")
 				time.Sleep(time.Second)
@@ -57,8 +58,9 @@ func TestDeposedLeaderConfirmsNoVoter(t *testing.T) {
 
 // The leader admits a late founder with two entries, for its metadata and for its disk.
 func TestDemotionOfALateFounderHolds(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			if id == "c" {
 				config.Join, config.Metadata = true, []byte("rack 7")
@@ -83,7 +85,7 @@ func TestEndedAddVoterUndoesNoOtherAddition(t *testing.T) {
 		"AddLearner": (*raft.Node).AddLearner, "EnsureMember": (*raft.Node).EnsureMember,
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{})
 				c.makeLeader("a")
 				c.join("d")
@@ -113,7 +115,7 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 		{"d", raft.Voter, raft.Learner, threeVoters + " d:learner"},
 	} {
 		t.Run(fmt.Sprint(v.first), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{})
 				c.makeLeader("a")
 				c.join("d")
@@ -140,7 +142,7 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 // The first attempt has reached the leader in time, and still waits there for the disk of d when the second has succeeded.
 func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.makeLeader("a")
 		c.join("d")
@@ -162,7 +164,7 @@ func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 
 func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		c.makeLeader("a")
 		c.join("d")
@@ -181,7 +183,7 @@ func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
 // c has restarted and follows its leader, but lacks the last configuration. It asks to join only after the removal.
 func TestRemovalOfARestartedMemberThatIsBehindHolds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSameConfig(t, 3, admitAll)
 		c.options.ended = mayBeRemoved
 		c.kill("c")
@@ -198,7 +200,7 @@ func TestRemovalOfARestartedMemberThatIsBehindHolds(t *testing.T) {
 // The leader ignores refusals from a member that it has just added, because they may be stale.
 func TestEnsureMemberReplacesADiskThatWasJustAdded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemovedOrWiped})
 		c.makeLeader("a")
 		for range 2 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -51,7 +52,7 @@ func TestCallThatEndsTheLeadershipSucceeds(t *testing.T) {
 			"in a job":      func(c *cluster) error { return c.inJob(call) },
 		} {
 			t.Run(name+", "+where, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := startForwarders(t)
 					time.Sleep(10 * electionTimeout) // a new leader ignores preferences
 					for _, far := range []raft.NodeID{"b", "c"} {
@@ -67,7 +68,7 @@ func TestCallThatEndsTheLeadershipSucceeds(t *testing.T) {
 
 func TestStopInAJobHandsOver(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		c.delayAll(heartbeat / 10)
 		require.NoError(t, c.inJob(func(ctx context.Context, n *raft.Node) error { return n.Stop(ctx) }))
@@ -77,7 +78,7 @@ func TestStopInAJobHandsOver(t *testing.T) {
 
 func TestRestoreInAJobSucceeds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{})
 		c.delayAll(heartbeat / 10)
 		backup := c.backupOf(0, "restored")
@@ -91,7 +92,7 @@ func TestRestoreInAJobSucceeds(t *testing.T) {
 
 func TestJobStillCancelsItsTransfer(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		c.delayAll(heartbeat)
 		require.ErrorIs(t, c.inJob(func(ctx context.Context, n *raft.Node) error {
@@ -105,7 +106,7 @@ func TestJobStillCancelsItsTransfer(t *testing.T) {
 func TestChangeThatRemovesEitherEndNeedsNoAnswer(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "b"} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startForwarders(t)
 			c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 				_, answers := forwardedAnswerIn(message)
@@ -121,7 +122,7 @@ func TestChangeThatRemovesEitherEndNeedsNoAnswer(t *testing.T) {
 
 func TestTransferToAnyVoterAcceptsAThirdLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		next := c.status("a").Term + 1
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict { // a never hears that its successor leads

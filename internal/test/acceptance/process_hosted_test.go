@@ -27,8 +27,8 @@ const (
 const hostDir = "host"
 
 // replicaDirIn returns where a node with a data directory keeps all its files other than the log.
-func replicaDirIn(t testing.TB, dataDir string) string {
-	if isHosted(t) {
+func replicaDirIn(dataDir string) string {
+	if isHosted() {
 		return fmt.Sprintf("%s/groups/%d.1", dataDir, testedGroup)
 	}
 	return dataDir
@@ -48,7 +48,6 @@ type hostedProcess struct {
 
 // startHosted starts a host, and returns once that has made the node or has failed.
 func startHosted(t testing.TB, config raft.Config, machine raft.StateMachine, transport raft.Transport) *process {
-	noteHost(t)
 	if config.Storage == nil {
 		adoptInPlace(t, config.DataDir)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// process is one run of a node: a plain one, or under TestHosted one with its own host.
+// process is one run of a node: a plain one, or with -hosted one with its own host.
 type process struct {
 	node  *raft.Node    // nil if its host has not started
 	kill  func()        // makes it end without a handover, and does not wait
@@ -19,7 +19,7 @@ type process struct {
 
 // startProcess runs a node in the background.
 func startProcess(t testing.TB, config raft.Config, machine raft.StateMachine, transport raft.Transport) *process {
-	if isHosted(t) {
+	if isHosted() {
 		p := startHosted(t, config, machine, transport)
 		if p.node == nil {
 			<-p.ended
@@ -34,7 +34,7 @@ func startProcess(t testing.TB, config raft.Config, machine raft.StateMachine, t
 
 // newProcess makes a plain node that does not run yet.
 func newProcess(t testing.TB, config raft.Config, machine raft.StateMachine, transport raft.Transport) *process {
-	require.False(t, isHosted(t), "a host has no node that does not run yet: list the test in plainOnly")
+	require.False(t, isHosted(), "a host has no node that does not run yet: the test must call plainOnly")
 	node, err := raft.NewNode(config, machine, transport)
 	require.NoError(t, err)
 	return &process{node: node}

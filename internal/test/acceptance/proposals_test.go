@@ -20,7 +20,7 @@ import (
 // Scenario A1.
 func TestOnlyWhatWasAcceptedMayAppear(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		bc := c.others(a)
@@ -51,7 +51,7 @@ func TestOnlyWhatWasAcceptedMayAppear(t *testing.T) {
 // Scenario A1.
 func TestOutcomeIsResolvedLater(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		bc := c.others(a)
@@ -137,7 +137,7 @@ func TestEveryWaitEnds(t *testing.T) {
 	}
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{ended: func(t *testing.T, _ raft.NodeID, err error) {
 					if err != nil {
 						require.ErrorIs(t, err, end.ending)
@@ -168,7 +168,7 @@ func TestEveryWaitEnds(t *testing.T) {
 // Scenario A2.
 func TestQueuedProposalsEndWithLeadership(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
 		leader := c.leader()
 		c.network.Isolate(leader)
@@ -189,7 +189,7 @@ func TestQueuedProposalsEndWithLeadership(t *testing.T) {
 // Scenario A3.
 func TestErrorOfApplyIsAResult(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		refusal := fmt.Errorf("no such account: %w", raft.ErrNotAccepted)
 		c := startCluster(t, 3, clusterOptions{machine: recorders(func(command string) error {
 			if command == "withdraw" {
@@ -212,7 +212,7 @@ func TestErrorOfApplyIsAResult(t *testing.T) {
 // Scenario A8.
 func TestWaiterOfAnOverwrittenEntry(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		c.network.Isolate(a)
@@ -240,7 +240,7 @@ func TestWaiterOfAnOverwrittenEntry(t *testing.T) {
 // Scenario A8.
 func TestWaiterOfAnEntryUnderASnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
 		a := c.leader()
 		others := c.others(a)
@@ -272,7 +272,7 @@ func TestWaiterOfAnEntryUnderASnapshot(t *testing.T) {
 // Scenario A11.
 func TestProposalsThatAreRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		follower := c.others(leader)[0]
@@ -308,7 +308,7 @@ func TestProposalsThatAreRefused(t *testing.T) {
 // Scenario A11.
 func TestLearnersAndRemovedMembersTakeNothing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{ended: mayBeRemoved})
 		leader := c.leader()
 		c.join("d")
@@ -337,7 +337,7 @@ func TestLearnersAndRemovedMembersTakeNothing(t *testing.T) {
 // Scenario A11.
 func TestQueueIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const size = 1000
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 			config.MaxCommandBytes, config.MaxPendingBytes, config.MaxUnappliedBytes = size, 100*(size+70), 1
@@ -388,7 +388,7 @@ func TestQueueIsBoundedInBytes(t *testing.T) {
 
 func TestContextEndsInTheQueue(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
 		leader := c.leader()
 		for _, id := range c.others(leader) {
@@ -423,7 +423,7 @@ func TestContextEndsInTheQueue(t *testing.T) {
 
 func TestContextEndsAfterAcceptance(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		for _, id := range c.others(leader) {
@@ -454,7 +454,7 @@ func TestCausesOfContextsDoNotChangeTheClass(t *testing.T) {
 	}
 	for name, cause := range causes {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
 				leader := c.leader()
 				for _, id := range c.others(leader) {
@@ -481,7 +481,7 @@ func TestCausesOfContextsDoNotChangeTheClass(t *testing.T) {
 
 func TestCommandMayBeReusedAfterTheCall(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		var want []string

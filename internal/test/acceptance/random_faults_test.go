@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -130,7 +131,7 @@ func runWithRandomFaults(t *testing.T, nodes int) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	began := time.Now()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := &faultRun{
 			random:  rand.New(rand.NewPCG(seed, uint64(nodes))),
 			history: &appliedHistory{commands: map[raft.Index]string{}},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -32,7 +33,7 @@ func (c *cluster) awaitReady(id raft.NodeID) {
 
 func TestRollingReplacementMayTrustReadiness(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithLog(t, new(admitRecorder))
 		c.wipe("c")
 		c.eventually(time.Minute, "c is ready", func() bool { return c.failedChecks("c", raft.ReadyOptions{MaxLag: 1000}) == "" })
@@ -45,7 +46,7 @@ func TestRollingReplacementMayTrustReadiness(t *testing.T) {
 
 func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.stop("c")
 		c.corrupt("c", "*.wal", "command 7")
@@ -63,7 +64,7 @@ func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 	t.Parallel()
 	for name, options := range releases {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)
 				c.stop("c")
 				c.start("c")
@@ -93,7 +94,7 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 	t.Parallel()
 	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, options)
 				c.propose("a", "last")
 				c.kill(c.ids...)
@@ -122,7 +123,7 @@ func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 
 func TestUnknownLagIsNotReady(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{transport: asEarlierRelease})
 		c.stop("c")
 		c.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
@@ -139,7 +140,7 @@ func TestUnknownLagIsNotReady(t *testing.T) {
 
 func TestStuckApplyIsNotReady(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{machine: slowOn("a", time.Minute)})
 		time.Sleep(time.Minute)
 		c.node("a").ProposeAsync([]byte("command"), nil)
@@ -154,7 +155,7 @@ func TestStuckApplyIsNotReady(t *testing.T) {
 
 func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		c.join("b")
 		require.NoError(t, c.node("a").AddLearner(t.Context(), newMember("b")))
@@ -172,7 +173,7 @@ func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
 
 func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOpenCluster(t, &admitRecorder{refuse: errors.New("no")})
 		ensure := func(m raft.Member) {
 			require.NoError(t, c.node("a").EnsureMember(t.Context(), m))
@@ -210,7 +211,7 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 
 func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOpenCluster(t, new(admitRecorder))
 		events := c.node("a").Events(t.Context())
 		c.wipe("c")

@@ -28,7 +28,7 @@ func (c *cluster) readLater(ctx context.Context, id raft.NodeID, options raft.Re
 // ReadIndex on any member, including a learner, sees every earlier write and causes no disk write.
 func TestReadsOnEveryMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(func(string) error {
 			time.Sleep(10 * time.Millisecond)
 			return nil
@@ -64,7 +64,7 @@ func TestEveryReadEnds(t *testing.T) {
 		"killed":      (*cluster).kill,
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 5, clusterOptions{})
 				leader := c.leader()
 				follower := c.others(leader)[0]
@@ -99,7 +99,7 @@ func TestEveryReadEnds(t *testing.T) {
 // Scenario R7.
 func TestReadersLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		for _, id := range c.ids {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -117,7 +117,7 @@ func TestReadersLeaveWithTheirContext(t *testing.T) {
 // Scenario R7.
 func TestReadThatEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		leader := c.leader()
 		for range testenv.Size(60, 300) {
@@ -146,7 +146,7 @@ func TestReadThatEndsWithItsContext(t *testing.T) {
 func TestReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
 	for _, first := range []raft.ReadOptions{{}, {MinIndex: 1}, {MaxStaleness: 1}} { // the last two watch ctx from the start
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{})
 			for _, id := range []raft.NodeID{c.leader(), c.others(c.leader())[0]} {
 				require.NoError(t, receive(t, c.readLater(t.Context(), id, raft.ReadOptions{}), "the index").err)
@@ -180,7 +180,7 @@ func TestReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
 // Scenario R7.
 func TestReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		id := c.leader()
 		require.NoError(t, receive(t, c.readLater(t.Context(), id, raft.ReadOptions{}), "the index").err)
@@ -213,7 +213,7 @@ func losesRounds(_, _ raft.NodeID, message any) raft.Verdict {
 // Scenario LS2.
 func TestLeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
 		leader := c.leader()
 		c.wake(leader)
@@ -238,7 +238,7 @@ func TestLeaseReadsOfAnIsolatedLeader(t *testing.T) {
 // Scenario T3.
 func TestReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.LeaseReads = true }})
 		leader := c.leader()
 		c.wake(leader)
@@ -264,7 +264,7 @@ func TestReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 // Scenario R3.
 func TestNextRoundBeginsWhenOneEnds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		const there = 600 * time.Microsecond
@@ -304,7 +304,7 @@ func (d ignoresDeadlines) CallHeartbeat(context.Context, raft.NodeID, *raft.Hear
 // A transport that ignores deadlines causes no unbounded growth of goroutines.
 func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var calls, most atomic.Int64
 		end := make(chan struct{})
 		defer close(end) // the nodes stop after that, whatever has failed
@@ -313,7 +313,7 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 			transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
 		})
 		c.start(c.ids...)
-		if isHosted(t) {
+		if isHosted() {
 			time.Sleep(3 * c.config("a").ElectionTimeout) // founders with Join wait that long
 		}
 		c.eventually(3*time.Minute, "a leader", func() bool { return c.isLeader("a") || c.isLeader("b") })

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,7 +24,7 @@ func TestSurvivorWithAnUncommittedDepartureIsRecovered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, options)
 				survivor := c.leader()
 				last := c.propose(survivor, "acknowledged")
@@ -51,7 +52,7 @@ func TestNodeThatKnowsOfItsRemovalIsNotRecovered(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.ended = mayBeRemoved
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		removed := c.others(c.leader())[0]
 		require.NoError(t, c.node(c.leader()).RemoveMember(t.Context(), removed))

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -48,7 +49,7 @@ func TestMajorityIsLostForGood(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			options.configure = configure
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, a, b, commands := lostMajority(t, options)
 				require.Greater(t, c.inspect(a).LastIndex, c.inspect(b).LastIndex)
 				require.Equal(t, c.inspect(a).Fingerprint, c.inspect(b).Fingerprint)
@@ -82,7 +83,7 @@ func TestMajorityIsLostForGood(t *testing.T) {
 func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b, commands := lostMajority(t, options)
 		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
@@ -118,7 +119,7 @@ func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b, _ := lostMajority(t, options)
 		for _, id := range []raft.NodeID{a, b} {
 			_, err := raft.RecoverCluster(c.offlineDir(id), raft.Member{ID: id})
@@ -139,7 +140,7 @@ func TestOldNameAfterARecovery(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.configure = frequentSnapshots
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b, commands := lostMajority(t, options)
 		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
@@ -167,8 +168,9 @@ func TestOldNameAfterARecovery(t *testing.T) {
 // a majority of that configuration, but lack the votes and entries of the lost founders, so they must not elect a
 // leader.
 func TestNewMembersAreNoFounders(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.stop(c.ids...)
 		for _, id := range []raft.NodeID{"b", "c"} {
@@ -214,7 +216,7 @@ func (c *cluster) recoverFrom(survivor raft.NodeID, more func(leader raft.NodeID
 func TestSessionThatARecoveryHasLost(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		leader := c.leader()
 		survivor := c.others(leader)[0]
@@ -253,7 +255,7 @@ func TestSessionThatARecoveryHasLost(t *testing.T) {
 func TestOutcomeThatARecoveryHasLost(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		survivor := c.others(c.leader())[0]
 		var lost raft.Result
@@ -281,7 +283,7 @@ func TestRecoveriesInARow(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.configure = frequentSnapshots
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, _, _ := lostMajority(t, options)
 		sessions := map[*raft.Session]uint64{} // how many commands each has had
 		var history raft.Index
@@ -339,7 +341,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 			options := directories(t)
 			options.configure = frequentSnapshots
 			options.machine = durableMachines(nil).machine
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, options)
 				a := c.leader()
 				c.proposeMany(a, 0, 60)
@@ -384,7 +386,7 @@ func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
 	options.transport = func(transport raft.Transport) raft.Transport { return oldNewcomers{transport} }
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, _, _ := lostMajority(t, options)
 		_, err := raft.RecoverCluster(c.offlineDir(a), raft.Member{ID: a})
 		require.NoError(t, err)
@@ -401,7 +403,7 @@ func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
 func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		s := c.session("a")
 		c.propose("a", "in the snapshot")
@@ -429,7 +431,7 @@ func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
 func TestRunningNodeIsNotRecovered(t *testing.T) {
 	t.Parallel()
 	options := directories(t)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, options)
 		dir := c.config("a").DataDir
 		_, err := raft.RecoverCluster(dir, raft.Member{ID: "a"})
@@ -451,7 +453,7 @@ func TestRunningNodeIsNotRecovered(t *testing.T) {
 // The survivor was in the middle of a repair: its state machine is ahead of its new log.
 func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t, func(config *raft.Config) { config.MaxBatchBytes, config.MaxCommandBytes = 8<<10, 4<<10 })
 		options.machine = durableMachines(nil).machine
 		c := startCluster(t, 3, options)
@@ -475,7 +477,7 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 // The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
 func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)
@@ -489,7 +491,7 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 
 func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := directories(t)
 		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)

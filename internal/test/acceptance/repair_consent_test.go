@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -89,7 +90,7 @@ func TestChangeDoesNotCountOnAMemberWithConsent(t *testing.T) {
 
 func TestMemberWithConsentIsNotPromotedByHand(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.holdConsent("c")
 		voter := raft.Member{ID: "c", Address: addressOf("c"), Role: raft.Voter}
@@ -108,7 +109,7 @@ func TestMemberWithConsentIsNotPromotedByHand(t *testing.T) {
 // The consent never arrives, and the damage is gone when the node starts again.
 func TestUnusedConsentEnds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		name := c.newestFile("c", logFiles)
 		sound, err := os.ReadFile(name)
@@ -125,7 +126,7 @@ func TestUnusedConsentEnds(t *testing.T) {
 // The new disk is empty, so only the ticket shows that the node has been a member.
 func TestRemovalDuringARepairOutlastsARestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = mayBeRemoved
 		c := startFilled(t, 3, options)
@@ -139,6 +140,7 @@ func TestRemovalDuringARepairOutlastsARestart(t *testing.T) {
 }
 
 func TestOperatorOverrulesARepair(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	for when, reach := range sample(map[string]func(c *cluster){
 		"with consent": func(c *cluster) { c.holdConsent("c") },
@@ -154,7 +156,7 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 	}, "with a ticket") {
 		for name, overrule := range sample(overrides, "removal") {
 			t.Run(name+" "+when, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					options := repairing(t)
 					options.ended = anyExit
 					c := startFilled(t, 3, options)
@@ -190,7 +192,7 @@ func TestOperatorOverrulesARepair(t *testing.T) {
 // The node is down with its ticket, while another one takes its name. That one is down when it returns.
 func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = mayBeRemovedOrWiped
 		c := startFilled(t, 3, options)
@@ -216,7 +218,7 @@ func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 // The log of c has lost a write that its state machine has applied.
 func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.machine = durableMachines(nil).machine
 		c := startFilled(t, 3, options)
@@ -229,6 +231,7 @@ func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
 
 // The other two have lost everything, and found a cluster with the same Peers, whose log is longer.
 func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
+	plainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
 	for name, damage := range sample(map[string]func(c *cluster){
 		"an entry":   func(c *cluster) { c.corrupt("c", logFiles, "command 7") },
@@ -236,7 +239,7 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 		"a ticket":   nil,
 	}, "an entry") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := repairing(t)
 				options.machine, options.ended = durableMachines(nil).machine, anyExit
 				c := startFilled(t, 3, options)
@@ -276,7 +279,7 @@ func (c *cluster) leaveForRepair(id raft.NodeID) {
 // A member that gives up its disk has responded a moment ago, but never will again.
 func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.ended = mayBeRemoved
 		c := startFilled(t, 3, options)
@@ -291,7 +294,7 @@ func TestChangeDoesNotCountOnARepairingMember(t *testing.T) {
 // The leader could work as the only voter, but its disk would then have the only copy.
 func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.leaveForRepair("c")
 		c.kill("c")

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -46,7 +47,7 @@ func (s *slowCheck) CallForward(ctx context.Context, peer raft.NodeID, r *raft.F
 
 func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		options.transport = func(inner raft.Transport) raft.Transport { return &slowCheck{Transport: inner} }
 		c := startFilled(t, 3, options)
@@ -59,7 +60,7 @@ func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
 func TestPreferredLeaderIsRepaired(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
 			config.Admit = func(ctx context.Context, _ raft.JoinRequest) error { return sleep(ctx, 6*electionTimeout) }
 		}))
@@ -75,7 +76,7 @@ func TestPreferredLeaderIsRepaired(t *testing.T) {
 func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 	t.Parallel()
 	for files, configure := range sample(map[string]func(*raft.Config){logFiles: forwarding, snapshotFiles: frequentSnapshots}, logFiles) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t, configure, func(config *raft.Config) { config.ScrubInterval = -1 }))
 			c.stop("b")
 			c.corrupt("b", logFiles, "command 25")
@@ -91,7 +92,7 @@ func TestLeaderIsDamagedDuringTheRepairOfAnother(t *testing.T) {
 // No voter can take over, and the majority needs the follower for which the leader has read the damage.
 func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
 		takeSnapshot := func() {
 			time.Sleep(2 * electionTimeout)
@@ -113,9 +114,10 @@ func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
 }
 
 func TestNewDiskIsDamagedToo(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
 	for _, files := range firstOf(1, []string{logFiles, "repair"}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startFilled(t, 3, repairing(t))
 			c.corrupt("b", logFiles, "command 7")
 			c.eventually(time.Minute, "a new disk", func() bool { return c.status("b").LastIndex == 0 })
@@ -131,7 +133,7 @@ func TestNewDiskIsDamagedToo(t *testing.T) {
 // A node that has lost an acknowledged write renounces its disk before it asks. The files look whole.
 func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		name := c.newestFile("c", logFiles)
 		older, err := os.ReadFile(name)
@@ -157,7 +159,7 @@ func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 	for i := range testenv.Repeats(2, 12) {
 		after := time.Duration(i) * 4 * heartbeat
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var isSlow atomic.Bool
 				options := repairing(t)
 				options.machine = recorders(func(string) error {
@@ -201,7 +203,7 @@ func (b beforeServing) Serve(local raft.Local, handler raft.Handler) error {
 // shows when that is opened.
 func TestRepairBeforeTheSessionsAreRestored(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t, func(config *raft.Config) { config.TrailingEntries = 1 })
 		options.machine = durableMachines(nil).machine
 		c := startCluster(t, 3, options)
@@ -231,7 +233,7 @@ func TestRepairBeforeTheSessionsAreRestored(t *testing.T) {
 // A recovery leaves the older snapshot with the fingerprint from before.
 func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, frequentSnapshots))
 		_, err := c.node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
@@ -245,8 +247,9 @@ func TestScrubbingFindsNothingAfterARecovery(t *testing.T) {
 }
 
 func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
+	plainOnly(t, "a host serves and closes the transport, and gives it its own logger")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, frequentSnapshots))
 		c.stop("c")
 		c.options.transport = func(inner raft.Transport) raft.Transport {
@@ -265,7 +268,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(testenv.Repeats(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := repairing(t, frequentSnapshots, forwardingAll, forwarding,
 					func(config *raft.Config) { config.ScrubInterval = time.Second })
 				options.ended = anyExit
@@ -307,7 +310,7 @@ func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
 						c.restart(id)
 					case n < 5 && (id == "a" || id == "b"):
 						pattern := c.config(id).DataDir + "/*.wal"
-						if isHosted(t) { // damage to the header of its log would stop the host
+						if isHosted() { // damage to the header of its log would stop the host
 							pattern = c.replicaDir(id) + "/" + snapshotFiles
 						}
 						if names, _ := filepath.Glob(pattern); len(names) > 0 && c.status(id).LastIndex > 0 &&

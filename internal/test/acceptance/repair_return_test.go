@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,7 +22,7 @@ import (
 func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
 		c.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			_, entries := message.(*raft.AppendEntries)
@@ -40,7 +41,7 @@ func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
 // From the consent on, two voters are left, so the cluster needs both.
 func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		had := c.applied("a")
 		c.holdConsent("c")
@@ -56,7 +57,7 @@ func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
 // A change waits for the entry of the consent, is entered before the ticket is written, and is lost with its leader.
 func TestTicketRestsOnNoLostEntry(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
 		c.delayAll(10 * time.Millisecond)
 		had, consent := c.applied("a"), c.status("a").LastIndex+2 // the second one, asked for between the disks
@@ -90,7 +91,7 @@ func TestAdditionOfAVacancy(t *testing.T) {
 		time.Sleep(2*electionTimeout + heartbeat/2)
 		return c
 	}
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := vacate(t)
 		c.dropEntriesTo("c")
 		c.start("c")
@@ -100,7 +101,7 @@ func TestAdditionOfAVacancy(t *testing.T) {
 		c.network.Intercept(nil)
 		c.awaitVoters("abc")
 	})
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := vacate(t)
 		require.NoError(t, c.node("a").AddLearner(timeoutContext(t), newMember("c")))
 		c.start("c")
@@ -112,7 +113,7 @@ func TestAdditionOfAVacancy(t *testing.T) {
 // Without an expected configuration, the caller may or may not know that the member is a learner for now.
 func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "c", Metadata: []byte("rack 7")}))
 		c.holdConsent("c")
@@ -127,7 +128,7 @@ func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
 func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = 30*time.Second, 5 }))
 		c.makeLeader("a")
 		c.prefer("a", 5)
@@ -152,7 +153,7 @@ func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
 // Neither the fields that the leader saw when the node asked, nor those in its Config, come back.
 func TestUpdateDuringARepairHolds(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.Metadata = []byte("old") }))
 		time.Sleep(convergeTime)
 		c.startRepair("c")
@@ -171,7 +172,7 @@ func TestUpdateDuringARepairHolds(t *testing.T) {
 // Two of five have given up their votes, and a third fails before they ask for their tickets again.
 func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 5, repairing(t))
 		hasConsent := map[raft.NodeID]*atomic.Bool{"c": {}, "d": {}}
 		c.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
@@ -194,7 +195,7 @@ func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 
 func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		var isLate atomic.Bool
 		c.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -212,7 +213,7 @@ func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
 
 func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		require.NoError(t, c.node("a").EnsureMember(timeoutContext(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
 		had := c.awaitEqual()
@@ -233,7 +234,7 @@ func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
 // A voter is removed during its repair, and is added again as a learner.
 func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.corrupt("c", logFiles, "command 7")
 		c.eventually(time.Minute, "a new disk", func() bool { return c.status("c").Repairs == 1 })

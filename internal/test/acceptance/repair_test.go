@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -74,7 +75,7 @@ func (c *cluster) corruptLastWrite(id raft.NodeID) {
 func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 	c.t.Helper()
 	lastMoved := "begun"
-	if isHosted(c.t) {
+	if isHosted() {
 		lastMoved = "REASON" // the log stays in the host's files
 	}
 	for _, id := range ids {
@@ -95,7 +96,7 @@ func (c *cluster) awaitRepair(had []string, ids ...raft.NodeID) {
 func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 	c.t.Helper()
 	dir := c.replicaDir(id) // a host goes on to write to its log
-	if isHosted(c.t) {
+	if isHosted() {
 		require.NoError(c.t, os.MkdirAll(dir, 0o700))
 	}
 	before := readFiles(c.t, dir)
@@ -103,7 +104,7 @@ func (c *cluster) requireStartFails(id raft.NodeID, because string) {
 	require.ErrorAs(c.t, err, new(*raft.CorruptError))
 	require.ErrorContains(c.t, err, because)
 	after := readFiles(c.t, dir)
-	if isHosted(c.t) { // only a repair locks the directory of a replica
+	if isHosted() { // only a repair locks the directory of a replica
 		delete(before, filepath.Join(dir, "LOCK"))
 		delete(after, filepath.Join(dir, "LOCK"))
 	}
@@ -116,7 +117,7 @@ const logFiles, snapshotFiles = "*.wal", "snapshots/*.snap"
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	places := sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
-	for name, damage := range exceptOnHosts(t, sample(map[string]func(c *cluster, id raft.NodeID){
+	for name, damage := range exceptOnHosts(sample(map[string]func(c *cluster, id raft.NodeID){
 		"an entry":                  func(c *cluster, id raft.NodeID) { c.corrupt(id, logFiles, "command 25") },
 		"the header of the log":     func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 30) },
 		"the version of the log":    func(c *cluster, id raft.NodeID) { flipAt(c.t, c.newestFile(id, logFiles), 10) },
@@ -127,7 +128,7 @@ func TestDamageIsRepaired(t *testing.T) {
 	}, "an entry", "a snapshot"), "the header of the log", "the version of the log", "a lost log") { // these stop a host
 		for when, id := range places {
 			t.Run(name+" "+when, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					hasRun := false
 					c := startFilled(t, 3, repairing(t, frequentSnapshots, func(config *raft.Config) { config.RequireExisting = hasRun }))
 					had, own := c.applied(id), filepath.Join(c.config(id).DataDir, "application.db")
@@ -155,7 +156,7 @@ func TestDamageIsRepaired(t *testing.T) {
 // Calls during the repair fail with ErrNotLeader, not ErrStopped.
 func TestRepairedNodeKeepsItsState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		s := c.session("a")
 		first, err := s.Propose(t.Context(), []byte("once"))
@@ -188,7 +189,7 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 		"by the log": forwarding, "by an older snapshot": frequentSnapshots,
 	}, "by an older snapshot") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := repairing(t, configure)
 				options.machine = durableMachines(nil).machine
 				c := startCluster(t, 3, options)
@@ -215,8 +216,9 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 
 // The node has no Peers, and none of its log can be read.
 func TestRepairedLearnerIsWhatItWas(t *testing.T) {
+	plainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t))
 		c.join("d")
 		d := raft.Member{ID: "d", Address: addressOf("d"), Role: raft.Learner, Priority: 3, Metadata: []byte("rack 7")}
@@ -235,7 +237,7 @@ func TestTwoDamagedNodesTakeTurns(t *testing.T) {
 	t.Parallel()
 	for _, ids := range firstOf(1, [][]raft.NodeID{{"a", "b"}, {"b", "c"}}) {
 		t.Run(fmt.Sprint(ids), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, repairing(t))
 				for _, id := range ids {
 					c.corrupt(id, logFiles, "command 7")
@@ -251,7 +253,7 @@ func TestTwoDamagedNodesTakeTurns(t *testing.T) {
 // the leader's match index.
 func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, func(config *raft.Config) { config.ScrubInterval = -1 }))
 		c.corruptLastWrite("c")
 		c.start("c")
@@ -268,7 +270,7 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
-	for because, prepare := range exceptOnHosts(t, sample(map[string]func(c *cluster, allowed *bool){
+	for because, prepare := range exceptOnHosts(sample(map[string]func(c *cluster, allowed *bool){
 		"no leader has called":  func(c *cluster, _ *bool) { c.stop("b"); time.Sleep(convergeTime) },
 		"c may not join":        func(_ *cluster, allowed *bool) { *allowed = false },
 		"the leader's own copy": func(c *cluster, _ *bool) { c.corrupt("a", logFiles, "command 9") },
@@ -284,7 +286,7 @@ func TestRepairIsRefused(t *testing.T) {
 		},
 	}, "no leader has called", "c may not join"), "this is the storage of node b") { // that host does not start
 		t.Run(because, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				allowed := true
 				c := startFilled(t, 3, repairing(t, func(config *raft.Config) {
 					config.Repair = config.ID == "c"
@@ -308,7 +310,7 @@ func TestRepairIsRefused(t *testing.T) {
 // that answers and lacks entries.
 func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		options := repairing(t)
 		inDirectory := options.each
 		options.each = func(id raft.NodeID, config *raft.Config) {
@@ -336,7 +338,7 @@ func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 
 func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 1, repairing(t))
 		c.stop("a")
 		c.corrupt("a", logFiles, "command 7")
@@ -352,7 +354,7 @@ func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 // Without Repair a pass only reports. With it, so does a pass that finds an older snapshot damaged.
 func TestScrubbingReports(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, repairing(t, frequentSnapshots,
 			func(config *raft.Config) { config.Repair, config.ScrubInterval = config.ID == "c", 0 }))
 		older := c.newestFile("c", snapshotFiles)

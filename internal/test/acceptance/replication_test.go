@@ -20,7 +20,7 @@ import (
 
 func TestAClusterOfOneWorksAlone(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		for i := range 10 {
 			require.Equal(t, fmt.Sprint(i+1), string(c.propose("a", fmt.Sprint(i)).Response))
@@ -36,7 +36,7 @@ func TestAClusterOfOneWorksAlone(t *testing.T) {
 
 func TestFiveNodesGoOnWithoutTwo(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 5, clusterOptions{})
 		first := c.leader()
 		c.propose(first, "five")
@@ -69,7 +69,7 @@ type withoutStreams struct{ raft.Transport }
 
 func TestTransportWithoutAppendStreams(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{
 			transport: func(transport raft.Transport) raft.Transport { return withoutStreams{transport} },
 		})
@@ -117,7 +117,7 @@ func (s *countedStream) Close() {
 // followers.
 func TestNoStreamOutlivesItsLeadership(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		open := map[raft.Transport]*atomic.Int64{}
 		c := startCluster(t, 3, clusterOptions{
 			transport: func(transport raft.Transport) raft.Transport {
@@ -147,7 +147,7 @@ func TestNoStreamOutlivesItsLeadership(t *testing.T) {
 
 func TestBatchStateMachineGetsManyCommandsAtOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{
 			machine: func(raft.NodeID) raft.StateMachine {
 				return &batcher{recorder: &recorder{before: func(command string) error {
@@ -208,7 +208,7 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 	t.Parallel()
 	for _, rate := range firstOf(2, []int{500_000, 200_000, 20_000}) {
 		t.Run(fmt.Sprint(rate), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{machine: counters})
 				leader := c.leader()
 				slow := c.others(leader)[0]
@@ -232,7 +232,7 @@ func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
 func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 	testenv.FullOnly(t, "sends 60 MiB")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{
 			machine: counters,
 			configure: func(config *raft.Config) {
@@ -255,7 +255,7 @@ func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
 // One lost message after a failover causes no long delay.
 func TestLossAfterAFailoverCausesNoLongDelay(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: counters})
 		old := c.leader()
 		commands := testenv.Size(8, 20)
@@ -284,7 +284,7 @@ func TestBulkDelaysNoHeartbeat(t *testing.T) {
 	t.Parallel()
 	for name, slow := range map[string]int{"one slow link": 1, "both links slow": 2} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				const size, rate = 1 << 20, 1_000_000
 				entries := testenv.Size(4, 64)
 				c := startCluster(t, 3, clusterOptions{
@@ -339,7 +339,7 @@ func TestSlowOrDeadPeerCostsNoMemory(t *testing.T) {
 	}
 	for name, fault := range sample(faults, "slow", "dead") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				const inflight, messages, batch, size = 100_000, 16, 20_000, 10_000
 				commands := testenv.Size(100, 500)
 				c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
@@ -383,7 +383,7 @@ func TestSlowOrDeadPeerCostsNoMemory(t *testing.T) {
 
 // Scenario N6.
 func TestPeerThatNeverAnswers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		leader := c.leader()
 		mute := c.others(leader)[0]

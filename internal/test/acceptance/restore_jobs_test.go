@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -31,7 +32,7 @@ func (c *restorable) showsBackup() bool { return slices.Contains(c.applied("a"),
 
 func TestNoJobRunsWhileABackupIsTried(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRefusing(t)
 		var runs atomic.Int32
 		c.lead(t.Context(), "a", func(ctx context.Context) {
@@ -51,7 +52,7 @@ func TestNoJobRunsWhileABackupIsTried(t *testing.T) {
 
 func TestJobThatBeginsDuringATrialWaitsForIt(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRefusing(t)
 		ended := c.restoreLater(t.Context(), "a", bytes.NewReader(c.backupOf(0, backupCommand)))
 		c.eventually(time.Minute, "the trial", c.showsBackup)
@@ -64,7 +65,7 @@ func TestJobThatBeginsDuringATrialWaitsForIt(t *testing.T) {
 
 func TestCommandsOfAnInterruptedJobAreRefused(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRefusing(t)
 		session, begun := c.session("a"), make(chan context.Context, 2)
 		c.lead(t.Context(), "a", func(ctx context.Context) { begun <- context.WithoutCancel(ctx) })
@@ -84,7 +85,7 @@ func TestCommandsOfAnInterruptedJobAreRefused(t *testing.T) {
 func TestJobOutlastsItsOwnRefusedRestore(t *testing.T) {
 	t.Parallel()
 	for _, usesItsContext := range []bool{true, false} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startRefusing(t)
 			node, backup := c.node("a"), c.backupOf(0, backupCommand)
 			begun, ended := make(chan context.Context, 2), make(chan error, 2)
@@ -111,7 +112,7 @@ func TestJobOutlastsItsOwnRefusedRestore(t *testing.T) {
 
 func TestJobEndsIfAnotherGoroutineRestoresWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRefusing(t)
 		begun := make(chan context.Context, 2)
 		c.lead(t.Context(), "a", func(ctx context.Context) {
@@ -129,7 +130,7 @@ func TestJobEndsIfAnotherGoroutineRestoresWithItsContext(t *testing.T) {
 
 func TestJobEndsIfItGivesUpItsRestoreAmidTheTrial(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRefusing(t)
 		backup := c.backupOf(0, backupCommand)
 		require.ErrorIs(t, c.inJob(func(job context.Context, node *raft.Node) error {
@@ -144,7 +145,7 @@ func TestJobEndsIfItGivesUpItsRestoreAmidTheTrial(t *testing.T) {
 
 func TestRestoreOutwaitsAJobThatDoesNotReturn(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startRestorable(t, 3, plainKind, clusterOptions{})
 		c.lead(t.Context(), "a", func(context.Context) { <-t.Context().Done() })
 		time.Sleep(electionTimeout)

@@ -8,6 +8,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -59,7 +60,7 @@ func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
 	t.Parallel()
 	for percent, fits := range map[int]bool{5: true, 12: true, 30: false, 60: false, 120: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				c.putMany("a", 5, 20)
 				require.Equal(t, fits, c.restoreRows(percent))
@@ -72,7 +73,7 @@ func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
 func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
 	t.Parallel()
 	for _, voters := range []int{2, 3} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startOnVolumes(t, voters, clusterOptions{})
 			c.volumes["a"].SetCapacity(64 * volumeBytes)
 			c.putMany("a", 5, 20)
@@ -91,7 +92,7 @@ func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing
 	t.Parallel()
 	for _, percent := range []int{40, 100, 400} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, clusterOptions{})
 				c.putMany("a", 5, 20)
 				c.shrinkFollowersUnnoticed()
@@ -104,7 +105,7 @@ func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing
 
 func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, clusterOptions{})
 		c.putMany("a", 5, 20)
 		c.fill("c")
@@ -119,11 +120,12 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 // A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
 // snapshot, no node could lead.
 func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	plainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
 	testenv.Slow(t)
 	t.Parallel()
 	for percent, fits := range map[int]bool{20: true, 48: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startOnVolumes(t, 3, durableMachines(nil))
 				c.restoreOnLargerLeader(percent)
 				c.eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.leader(), 0) == nil })
@@ -149,7 +151,7 @@ func durableBackup(t *testing.T, size int) []byte {
 func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, durableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
 		c.volumes["a"].SetCapacity(16 * volumeBytes)
 		c.durableMachine("a").with(func(m *durableMachine) { m.syncResult = func(raft.Index) raft.Index { return math.MaxUint64 } })

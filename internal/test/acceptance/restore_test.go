@@ -77,8 +77,9 @@ func TestRestoreLeavesADanglingLink(t *testing.T) {
 
 // A copy of the directory during a restore is what a killed process leaves.
 func TestNoNodeStartsOnAnUnfinishedRestore(t *testing.T) {
+	plainOnly(t, "the test knows the files of a node's directory")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, repairing(t))
 		whole, busy, dir := goldenBackup(t), t.TempDir(), c.config("a").DataDir
 		restore := func(dir string) error { return raft.RestoreBackup(bytes.NewReader(whole), dir, newMember("a")) }
@@ -112,7 +113,7 @@ func TestNoNodeStartsOnAnUnfinishedRestore(t *testing.T) {
 
 func TestBackupIsWholeOnlyIfAllOfItsFileIs(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, directories(t))
 		command := strings.Repeat("x", 600) // more than is read to tell the format
 		c.propose("a", command)

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,7 @@ func (c *restorable) requireOtherVersion(leader raft.NodeID) {
 func TestRestoreWaitsUntilAllRunOneApplicationVersion(t *testing.T) {
 	t.Parallel()
 	for _, pair := range [][2]string{{"2", "1"}, {"1", ""}, {"", "1"}} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			versions := map[raft.NodeID]string{"a": pair[0], "b": pair[0], "c": pair[1]}
 			c := startVersioned(t, versions)
 			c.requireOtherVersion("a")
@@ -47,7 +48,7 @@ func TestRestoreWaitsUntilAllRunOneApplicationVersion(t *testing.T) {
 
 func TestNextLeaderKnowsTheVersionOfAMemberThatIsDown(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startVersioned(t, map[raft.NodeID]string{"a": "1", "b": "1", "c": "1"})
 		c.kill("c")
 		c.makeLeader("b")
@@ -57,7 +58,7 @@ func TestNextLeaderKnowsTheVersionOfAMemberThatIsDown(t *testing.T) {
 
 func TestUpdateDuringTheTrialEndsARestore(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{"a": "1", "b": "1", "c": "1"}
 		c := startVersioned(t, versions)
 		c.hook.set(func(int) error { time.Sleep(4 * electionTimeout); return nil })

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -65,7 +66,7 @@ var verdicts = []string{"fine", "plain", "wrapped", "joined", "foreign", "unlist
 
 func TestResultHasOneShapeOnEveryPath(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, judges(func(*raft.Config) {}))
 		for _, id := range c.ids {
 			node, session := c.node(id), c.session(id)
@@ -91,7 +92,7 @@ func TestResultHasOneShapeOnEveryPath(t *testing.T) {
 
 func TestRepeatedRefusalOutlastsSnapshotsAndBackups(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir, isRestored := filepath.Join(testenv.TempDir(t), "restored"), false
 		c := startCluster(t, 1, judges(func(config *raft.Config) {
 			if isRestored {
@@ -124,7 +125,7 @@ func TestRepeatedRefusalOutlastsSnapshotsAndBackups(t *testing.T) {
 
 func TestValueOutlastsARetryOfItsSession(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, judges(func(*raft.Config) {}))
 		c.makeLeader("a")
 		session, isLost := c.session("b"), false

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,7 +16,7 @@ import (
 
 func TestDamagedSurvivorYieldsItsNewestGoodSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, directories(t))
 		dir, commands := c.config("a").DataDir, []string{"first" + strings.Repeat("x", 600<<10), "second"}
 		var files []string

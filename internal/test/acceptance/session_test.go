@@ -43,7 +43,7 @@ func (c *cluster) proposeNth(id raft.NodeID, s *raft.Session, n uint64, command 
 // Scenario CS1.
 func TestRetryIsExecutedOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(refuseNo)})
 		a := c.leader()
 		bc := c.others(a)
@@ -94,7 +94,7 @@ func TestManyCommandsWhileLeadersChange(t *testing.T) {
 	for _, forwards := range []bool{false, true} {
 		t.Run(fmt.Sprintf("forwarding %t", forwards), func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) {
 					frequentSnapshots(config)
 					config.ForwardProposals = forwards
@@ -147,7 +147,7 @@ func TestManyCommandsWhileLeadersChange(t *testing.T) {
 // Scenario CS1.
 func TestClientsThatKeepTheirNumbers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: recorders(refuseNo)})
 		id := c.session(c.leader()).ID()
 		propose := func(sequence, awaited uint64, command string) (raft.Result, error) {
@@ -215,7 +215,7 @@ func TestSessionsAreInSnapshots(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := clusterOptions{machine: recorders(refuseNo), configure: func(config *raft.Config) {
 					frequentSnapshots(config)
 					config.ForwardProposals = how.forwards
@@ -274,7 +274,7 @@ func TestSessionsAreInSnapshots(t *testing.T) {
 // Scenario CS3.
 func TestMembersWithOtherSettings(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{each: func(id raft.NodeID, config *raft.Config) {
 			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 2, "c": 100}[id]
 		}})
@@ -301,7 +301,7 @@ func TestMembersWithOtherSettings(t *testing.T) {
 // Scenario CS4.
 func TestExpiredSession(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.MaxSessions = 2 }})
 		a := c.leader()
 		bc := c.others(a)
@@ -345,7 +345,7 @@ func TestExpiredSession(t *testing.T) {
 // Scenario A2.
 func TestWaitsInSessionsEnd(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		a := c.leader()
 		s, single := c.session(a), c.session(a)
@@ -404,7 +404,7 @@ func (c *cluster) crashAll(synced bool) {
 // Scenario CS1.
 func TestDurableStateMachineExecutesOnce(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(nil))
 		leader := c.leader()
 		s := c.session(leader)
@@ -436,7 +436,7 @@ func TestDurableStateMachineExecutesOnce(t *testing.T) {
 // Scenario CS2.
 func TestSessionsOfADurableStateMachineAreInSnapshots(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, durableMachines(frequentSnapshots))
 		leader := c.leader()
 		c.proposeMany(leader, 0, 50)

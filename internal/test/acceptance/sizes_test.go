@@ -30,10 +30,10 @@ func firstOf[T any](n int, cases []T) []T { return testenv.Size(cases[:n], cases
 // expensive, so the default run stops after 20 election timeouts.
 func idle(d time.Duration) { time.Sleep(testenv.Size(min(d, 20*electionTimeout), d)) }
 
-// measureInFullRun leaves a measurement of a large state to the full run, unless its flag is set. TestHosted
-// chooses its own tests.
+// measureInFullRun leaves a measurement of a large state to the full run, unless its flag is set. The hosted
+// run chooses its own tests.
 func measureInFullRun(t *testing.T, flag string) {
-	if !isHosted(t) {
+	if !isHosted() {
 		testenv.FullOnly(t, "measures the whole process in real time", flag)
 	}
 }

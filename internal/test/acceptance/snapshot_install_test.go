@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,7 +25,7 @@ import (
 // A follower whose missing entries were compacted catches up by a snapshot, then by the log (§5.1).
 func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: frequentSnapshots})
 		leader := c.leader()
 		away := c.others(leader)[0]
@@ -48,7 +49,7 @@ func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
 // A follower that was away for several snapshots gets the newest one, and no other.
 func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 5 }})
 		leader := c.leader()
 		away := c.others(leader)[0]
@@ -75,7 +76,7 @@ func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
 func TestSnapshotOverASlowLink(t *testing.T) {
 	t.Parallel()
 	mib := testenv.Size(5, 100)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{
 			configure: func(config *raft.Config) { config.TrailingEntries = 5 },
 			machine:   func(raft.NodeID) raft.StateMachine { return &zeroMachine{size: mib << 20} },
@@ -237,7 +238,7 @@ func (c *cluster) awaitCaughtUp(within time.Duration, id, with raft.NodeID) {
 func TestReceiverRestartsInATransfer(t *testing.T) {
 	t.Parallel()
 	const size, rate = 24 << 20, 4 << 20
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 		term := c.status(leader).Term
 		sent := c.chunksTo(behind)
@@ -277,7 +278,7 @@ func TestLeaderChangesInATransfer(t *testing.T) {
 		"stopped": (*cluster).stop,
 	}, "killed") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 				c.start(behind)
 				c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/2) })
@@ -303,7 +304,7 @@ func TestLeaderChangesInATransfer(t *testing.T) {
 func TestTransfersOfTwoLeadersOverlap(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 		c.start(behind)
 		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/4) })
@@ -330,7 +331,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 	for _, rate := range firstOf(1, []int{1 << 20, 64 << 20}) {
 		t.Run(fmt.Sprint(rate>>20), func(t *testing.T) {
 			size := testenv.Size(4, 16) << 20
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 				c.network.Delay("", "", time.Millisecond, time.Millisecond)
 				sent := c.chunksTo(behind)
@@ -351,7 +352,7 @@ func TestSnapshotRateIsKept(t *testing.T) {
 func TestSnapshotOverAVerySlowLink(t *testing.T) {
 	t.Parallel()
 	const size, bandwidth = 2 << 20, 50_000
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(*raft.Config) {})
 		term := c.status(leader).Term
 		c.network.Bandwidth(leader, behind, bandwidth)
@@ -369,7 +370,7 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 	t.Parallel()
 	const rate = 1 << 20
 	size := testenv.Size(2<<20, 4<<20)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) {
 			frequentSnapshots(config)
 			config.SnapshotRate = rate
@@ -397,7 +398,7 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
 	t.Parallel()
 	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
 		c.start(behind)
 		c.eventually(10*time.Second, "some of it received", func() bool { return c.received(behind) > uint64(size/2) })
@@ -421,7 +422,7 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 	takes := testenv.Size(12*time.Second, 30*time.Second) + heartbeat/2
 	slow := func(ctx context.Context) error { return sleep(ctx, takes) }
 	t.Run("follower", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, leader, _, behind := startBehind(t, 1<<20, func(*raft.Config) {})
 			c.options.machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
 			term := c.status(leader).Term
@@ -443,7 +444,7 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 		})
 	})
 	t.Run("leader", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 3, clusterOptions{machine: sizedMachines(1 << 20)})
 			c.proposeMany(c.leader(), 0, 10)
 			for _, id := range c.ids {
@@ -474,7 +475,7 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 // Scenario W1.
 func TestEmptyDiskIsSentNoSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, leader, other, behind := startBehind(t, 1<<20, func(*raft.Config) {})
 		c.options.ended = mayLoseDisk
 		c.start(behind)
@@ -505,7 +506,7 @@ func TestDamagedSnapshotIsNotSpread(t *testing.T) {
 	options := directories(t)
 	options.ended = anyExit
 	options.configure = func(config *raft.Config) { config.TrailingEntries = 5 }
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, options)
 		leader := c.leader()
 		behind, other := c.others(leader)[0], c.others(leader)[1]

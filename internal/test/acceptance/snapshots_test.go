@@ -23,7 +23,7 @@ import (
 // A restarted cluster restores its state from snapshots and the entries after them.
 func TestRestartFromSnapshotAndTail(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: frequentSnapshots})
 		c.proposeMany(c.leader(), 0, 110)
 		c.awaitEqual()
@@ -39,7 +39,7 @@ func TestRestartFromSnapshotAndTail(t *testing.T) {
 // TakeSnapshot covers all that was applied when it was called, and compacts.
 func TestTakeSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{configure: func(config *raft.Config) { config.TrailingEntries = 3 }})
 		leader := c.leader()
 		c.proposeMany(leader, 0, 20)
@@ -72,7 +72,7 @@ func TestTakeSnapshot(t *testing.T) {
 // A view is closed also if its node stops before it is written.
 func TestViewIsClosedIfTheNodeStops(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &slowToCapture{asked: make(chan struct{}), release: make(chan struct{})}
 		c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return s }})
 		go c.node("a").TakeSnapshot(t.Context())
@@ -110,8 +110,9 @@ func (s *slowToCapture) Close() error {
 //
 // Scenario A5.
 func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
+	plainOnly(t, "a host calls Run, so nobody has a node before that")
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		a := c.build("a")
 		taken := make(chan raft.Index, 1)
@@ -177,7 +178,7 @@ func TestTakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 		}},
 	}, "streamed") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }})
 				c.network.Delay("", "", time.Millisecond, 2*time.Millisecond)
 				for _, id := range c.ids {
@@ -282,7 +283,7 @@ func TestDamagedSnapshotInADirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			options := directories(t)
 			options.ended = anyExit
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options.configure = func(config *raft.Config) {
 					config.TrailingEntries = 10
 					if covered {
@@ -355,7 +356,7 @@ func TestSnapshotThatFailsStopsNothing(t *testing.T) {
 		"close panics": {func(v *streamer) { v.closing = func() error { panic("the door is stuck") } }, "panicked: the door is stuck"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 1, clusterOptions{machine: streamers})
 				v := c.streamer("a")
 				c.proposeMany("a", 0, 3)
@@ -428,7 +429,7 @@ func TestPanicForASnapshotStopsTheNode(t *testing.T) {
 			"the state machine ended the goroutine that it was called from"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return test.machine() }, ended: anyExit})
 				c.proposeMany("a", 0, 3)
 				node := c.node("a")
@@ -460,7 +461,7 @@ func TestPanicForASnapshotStopsTheNode(t *testing.T) {
 		}, "state machine panicked while it restored the snapshot of entry 5: oops"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				next := func() raft.StateMachine { return newRecorder() }
 				c := startCluster(t, 1, clusterOptions{machine: func(raft.NodeID) raft.StateMachine { return next() }, ended: anyExit})
 				c.proposeMany("a", 0, 3)
@@ -486,7 +487,7 @@ func TestPanicForASnapshotStopsTheNode(t *testing.T) {
 // and whatever is applied meanwhile.
 func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
 		c.streamer("a").writing = func(ctx context.Context, w io.Writer, state []byte) error {
 			for i := range state {
@@ -530,7 +531,7 @@ func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
 func TestRestoreCancelsAnOpenView(t *testing.T) {
 	t.Parallel()
 	for _, isBackup := range []bool{false, true} {
-		bubble(t, func(t *testing.T) { restoreDuringView(t, isBackup) })
+		synctest.Test(t, func(t *testing.T) { restoreDuringView(t, isBackup) })
 	}
 }
 
@@ -581,7 +582,7 @@ func restoreDuringView(t *testing.T, isBackup bool) {
 // log grows until then.
 func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{machine: streamers, configure: frequentSnapshots})
 		v := c.streamer("a")
 		var attempts atomic.Int64
@@ -603,7 +604,7 @@ func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
 // The applier answers a command before it notifies the event loop.
 func TestSnapshotCoversACommandThatWasJustAnswered(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		node := startFilled(t, 1, clusterOptions{}).node("a")
 		_, err := node.TakeSnapshot(t.Context())
 		require.NoError(t, err)

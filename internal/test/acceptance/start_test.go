@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,7 @@ func newSingleNode(t *testing.T, configure func(*raft.Config)) (*raft.Node, *rec
 // Start returns once the node is usable, and the node keeps running after ctx ends.
 func TestStartAndWaitForLeader(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(*raft.Config) {})
 		ctx, cancel := context.WithCancel(t.Context())
 		require.NoError(t, n.Start(ctx))
@@ -49,7 +50,7 @@ func TestStartAndWaitForLeader(t *testing.T) {
 // What was committed before a restart is applied when Start returns, without a leader.
 func TestStartRestoresTheState(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		storage := raft.NewMemoryStorage()
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = storage })
 		require.NoError(t, n.Start(t.Context()))
@@ -92,7 +93,7 @@ func TestStartReturnsWhyItFailed(t *testing.T) {
 
 func TestStartThatTakesTooLong(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Storage = slowStorage{c.Storage, time.Minute} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -104,7 +105,7 @@ func TestStartThatTakesTooLong(t *testing.T) {
 
 func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, _ := newSingleNode(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
 		require.NoError(t, n.Start(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

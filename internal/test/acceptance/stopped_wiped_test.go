@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,7 +12,7 @@ import (
 
 func TestEnsureMemberOfAStoppedWipedMemberCannotFollow(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{ended: mayLoseDisk})
 		c.wipe("c")
 		time.Sleep(2 * electionTimeout) // the leader learns of the new disk

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -68,7 +69,7 @@ func TestSuccessorCanServeAndHasTheHighestPriority(t *testing.T) {
 		"removal":  func(c *cluster) { require.NoError(c.t, c.node("a").RemoveMember(c.t.Context(), "a")) },
 	}, "stop") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startWithBacklog(t, 5)
 				leave(c)
 				time.Sleep(heartbeat)
@@ -90,7 +91,7 @@ func (t unreachableSuccessors) CallTimeoutNow(ctx context.Context, peer raft.Nod
 
 func TestLeaderThatStopsTriesTheNextSuccessor(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 5, clusterOptions{transport: func(t raft.Transport) raft.Transport { return unreachableSuccessors{t} }})
 		for i, id := range []raft.NodeID{"a", "b", "c", "e"} {
 			c.prefer(id, uint8(4-i))
@@ -104,7 +105,7 @@ func TestLeaderThatStopsTriesTheNextSuccessor(t *testing.T) {
 func TestSlowMemberLetsOthersCampaignFirst(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(3, 20) { // the waits are random
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startWithBacklog(t, 3)
 			term := c.status("a").Term
 			c.kill("a")
@@ -116,7 +117,7 @@ func TestSlowMemberLetsOthersCampaignFirst(t *testing.T) {
 
 func TestOnlyElectableMemberLeadsUntilAnotherCanServe(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithBacklog(t, 3)
 		c.dropEntriesTo("c")
 		c.propose("a", "only b has it")
@@ -130,7 +131,7 @@ func TestOnlyElectableMemberLeadsUntilAnotherCanServe(t *testing.T) {
 
 func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithBacklog(t, 3)
 		require.NoError(t, c.node("a").TransferLeadership(t.Context(), "b"))
 		c.kill("a")
@@ -144,7 +145,7 @@ func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 	t.Parallel()
 	for name, options := range sample(releases, "this release") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options.machine = func(raft.NodeID) raft.StateMachine {
 					return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
 				}
@@ -168,7 +169,7 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 	t.Parallel()
 	for _, to := range firstOf(1, []raft.NodeID{"b", ""}) {
 		for restore, want := range map[time.Duration]error{6 * electionTimeout: nil, time.Minute: raft.ErrTransferFailed} {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
 					return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, restore) }}
 				}})
@@ -192,7 +193,7 @@ func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {
 // The leader's last news of b is from before its restart.
 func TestTransferRightAfterARestartWaitsForTheRestore(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{machine: func(raft.NodeID) raft.StateMachine {
 			return &streamer{restoring: func(ctx context.Context) error { return sleep(ctx, time.Minute) }}
 		}})
@@ -210,7 +211,7 @@ func TestTransferRightAfterARestartWaitsForTheRestore(t *testing.T) {
 
 func TestStopReplacesAHandoverThatWaits(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startFilled(t, 3, clusterOptions{})
 		c.dropEntriesTo("c")
 		c.propose("a", "c lacks this")
@@ -225,7 +226,7 @@ func TestStopReplacesAHandoverThatWaits(t *testing.T) {
 
 func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: slowOn("a", time.Minute)})
 		c.makeLeader("a")
 		c.prefer("a", 1)
@@ -238,7 +239,7 @@ func TestLeaderWithAStuckApplyHandsOver(t *testing.T) {
 
 func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{machine: newSumming, configure: comparingRarely})
 		c.diverge("b")
 		time.Sleep(rareComparison + 2*convergeTime)
@@ -251,7 +252,7 @@ func TestDivergedMemberIsNoSuccessor(t *testing.T) {
 
 func TestFastFailoverPassesOverASlowMember(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{machine: slowOn("b", time.Second)})
 		require.NoError(t, c.node(c.leaderExcept("")).TransferLeadership(t.Context(), "a"))
 		for range 10 {

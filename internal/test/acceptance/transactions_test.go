@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -43,7 +44,7 @@ func (t *transactionalTable) RestoreFrom(context.Context, io.Reader) error {
 // next start.
 func TestStateMachineWhoseDiskFails(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		storage, machine := raft.NewMemoryStorage(), new(transactionalTable)
 		start := func() *raft.Node {
 			config := raft.NewConfig("a", "a:1", map[raft.NodeID]string{"a": "a:1"})

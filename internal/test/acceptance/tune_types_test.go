@@ -3,6 +3,7 @@ package raft_test
 import (
 	"math"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -34,10 +35,10 @@ func (oddError) Error() string { return "odd" }
 
 func TestTuneWorksWithAnyDynamicType(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		odd := newOddFields()
 		c := startCluster(t, 1, clusterOptions{configure: func(config *raft.Config) {
-			if config.ApplyErrors = []error{errHeld, oddError{odd}}; !isHosted(t) {
+			if config.ApplyErrors = []error{errHeld, oddError{odd}}; !isHosted() {
 				config.Storage = oddStorage{config.Storage, odd}
 			}
 		}})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,12 +16,13 @@ import (
 )
 
 func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
+	plainOnly(t, "a replica that starts with its host has no Peers, among which it could find another cluster")
 	t.Parallel()
 	for _, others := range firstOf(1, []map[raft.NodeID][]raft.NodeID{
 		{"a": {"b", "c"}, "b": {"a"}, "c": {"a"}},
 		{"a": {"b", "c"}, "b": {"a", "c"}, "c": {"a", "b"}},
 	}) {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			sink, lines := observer.New(zap.WarnLevel)
 			options := directories(t)
 			options.configure = func(config *raft.Config) { config.Logger = zap.New(sink) }
@@ -62,7 +64,7 @@ func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 		"without Peers": nil, "of an earlier release": asEarlierRelease,
 	}, "without Peers") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				options := directories(t)
 				options.transport = transport
 				c := startFilled(t, 3, options)
@@ -85,7 +87,7 @@ func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
 
 func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, clusterOptions{})
 		c.delayAll(10 * time.Millisecond)
 		asked := c.countForwarded(raft.ForwardStatus)
@@ -99,7 +101,7 @@ func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 
 func TestRemovedFounderCausesNoWarnings(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWired(t, 3, clusterOptions{})
 		leader := c.leaderExcept("")
 		c.kill(c.lastCandidate(leader))

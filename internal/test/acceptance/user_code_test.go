@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -40,7 +41,7 @@ func (picky) Is(target error) bool {
 // forBrokenErrors runs a test for each of several errors with a method that panics, and a part of the text that it gets.
 func forBrokenErrors(t *testing.T, test func(t *testing.T, broken error, text string)) {
 	for text, broken := range map[string]error{"*raft_test.reasoned": (*reasoned)(nil), "suspicious": suspicious{}, "picky": picky{}} {
-		t.Run(text[1:], func(t *testing.T) { bubble(t, func(t *testing.T) { test(t, broken, text) }) })
+		t.Run(text[1:], func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, broken, text) }) })
 	}
 }
 
@@ -142,7 +143,7 @@ func (c *cluster) requirePanicked(id raft.NodeID, callee string) {
 func TestPanicInACallbackStopsTheNode(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "b"} { // one applies the command, and the other refuses it
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := startFilled(t, 3, clusterOptions{ended: anyExit})
 			c.node(id).ProposeAsync([]byte("command"), func(raft.Result, error) { panic("a bug") })
 			c.requirePanicked(id, "a callback of ProposeAsync")
@@ -152,7 +153,7 @@ func TestPanicInACallbackStopsTheNode(t *testing.T) {
 
 func TestPanicInAdmitStopsTheNode(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var isArmed atomic.Bool
 		c := startFilled(t, 3, clusterOptions{ended: anyExit, each: func(id raft.NodeID, config *raft.Config) {
 			config.Admit = func(context.Context, raft.JoinRequest) error {
@@ -219,6 +220,7 @@ func (s trippedStorage) Snapshots() *raft.SnapshotStore {
 }
 
 func TestBrokenStorageStopsTheNode(t *testing.T) {
+	plainOnly(t, "a host takes no Storage")
 	t.Parallel()
 	requireStop := func(t *testing.T, method string, broken error, text string) {
 		wire := &tripwire{err: broken}
@@ -233,7 +235,7 @@ func TestBrokenStorageStopsTheNode(t *testing.T) {
 	}
 	for _, method := range []string{"Load", "Save", "Entries", "Snapshots"} {
 		t.Run(method, func(t *testing.T) {
-			bubble(t, func(t *testing.T) { requireStop(t, method, nil, "Storage."+method+" panicked: a bug") })
+			synctest.Test(t, func(t *testing.T) { requireStop(t, method, nil, "Storage."+method+" panicked: a bug") })
 			if method != "Snapshots" {
 				forBrokenErrors(t, func(t *testing.T, broken error, text string) { requireStop(t, method, broken, text) })
 			}
@@ -287,7 +289,7 @@ func TestPanicInTheTransportStopsTheNode(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"UpdatePeers", "CallHeartbeat", "OpenAppendStream", "Send"} {
 		t.Run(method, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				wire := new(tripwire)
 				c := startTripped(t, wire)
 				wire.method.Store(method)
@@ -333,7 +335,7 @@ func (c trippedCore) Write(zapcore.Entry, []zapcore.Field) error { return c.ente
 func TestPanicInTheLoggerLosesOnlyLines(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"Enabled", "With", "Write"} {
-		bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			wire := new(tripwire)
 			wire.method.Store(method)
 			c := startFilled(t, 1, clusterOptions{configure: func(config *raft.Config) { config.Logger = zap.New(trippedCore{wire}) }})

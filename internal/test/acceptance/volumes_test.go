@@ -60,7 +60,7 @@ func startOnVolumes(t *testing.T, n int, options clusterOptions) *volumeCluster 
 			c.volumes[id] = vfs.NewMemory()
 			c.volumes[id].SetCapacity(volumeBytes)
 		}
-		if config.ForwardProposals = true; isHosted(t) {
+		if config.ForwardProposals = true; isHosted() {
 			config.Storage = hostVolume{files: c.volumes[id]}
 			config.SegmentBytes = volumeBytes / 8 // what the log keeps free does not grow when a test enlarges the volume
 			return
@@ -79,7 +79,7 @@ func (c *volumeCluster) cutPower(ids ...raft.NodeID) {
 	for _, id := range ids {
 		left := c.volumes[id].CrashClone(vfs.CrashLose, 0)
 		c.kill(id)
-		if !isHosted(c.t) {
+		if !isHosted() {
 			require.NoError(c.t, c.storages[id].Abandon())
 		}
 		c.volumes[id] = left
@@ -131,8 +131,8 @@ func (c *volumeCluster) awaitRoom() {
 }
 
 func (c *volumeCluster) snapshotFiles(id raft.NodeID) int {
-	if isHosted(c.t) {
-		names, _ := c.volumes[id].List(replicaDirIn(c.t, hostDir) + "/snapshots") // the first snapshot makes the directory
+	if isHosted() {
+		names, _ := c.volumes[id].List(replicaDirIn(hostDir) + "/snapshots") // the first snapshot makes the directory
 		return len(slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".snap") }))
 	}
 	return len(store.SnapshotsOf(c.storages[id]).Files.List())

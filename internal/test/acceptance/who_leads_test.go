@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,7 +12,7 @@ import (
 
 func TestLeaderFollowsTheCluster(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		for _, leader := range []raft.NodeID{"a", "b"} {
 			c.makeLeader(leader)
@@ -40,7 +41,7 @@ func TestLeaderOfANodeThatHasNotStarted(t *testing.T) {
 // A program that retries a failed command at the leader must not be sent back to the same node.
 func TestLeaderIsAsNewAsAnError(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, clusterOptions{})
 		c.makeLeader("a")
 		c.network.Partition([]raft.NodeID{"a"}, c.others("a"))
@@ -51,7 +52,7 @@ func TestLeaderIsAsNewAsAnError(t *testing.T) {
 }
 
 func TestLeaderAllocatesNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 1, clusterOptions{})
 		node := c.node("a")
 		require.Zero(t, testing.AllocsPerRun(100, func() { require.True(t, node.Leader().IsSelf) }))

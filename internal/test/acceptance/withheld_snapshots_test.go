@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -106,7 +107,7 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	}, "it is unverified", "its snapshot is damaged") {
 		for _, letters := range firstOf(1, []string{"abde", "ade", "def"}) {
 			t.Run(name+"/"+letters, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := start(t)
 					changes := c.votersBecome(letters)
 					changes[0].Force = true
@@ -129,7 +130,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			"demoted": updateTo("b", raft.Learner),
 		}, "removed") {
 			t.Run(fault+"/"+how, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					version, away := "1", testenv.Size(2*convergeTime, time.Minute)
 					options := repairing(t, func(config *raft.Config) {
 						comparing(config)
@@ -177,7 +178,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 
 func TestUnverifiedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithUnverifiedMember(t, 3)
 		c.makeLeader("a")
 		changes := c.votersBecome("ade")
@@ -194,7 +195,7 @@ func TestUnverifiedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 
 func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
 	t.Parallel()
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := startWithSlowSnapshots(t)
 		c.takeSnapshot("a")
 		go c.node("a").ChangeMembers(t.Context(), 0, c.votersBecome("abde")...)
@@ -214,7 +215,7 @@ func TestLeaderThatWithholdsItsStateResignsWithoutACommit(t *testing.T) {
 		"it is unverified": func(t *testing.T) *cluster { return startWithUnverifiedMember(t, 5) },
 	}, "it differs") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := start(t)
 				c.makeLeader("e")
 				c.stop("c")

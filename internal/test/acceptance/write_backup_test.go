@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -51,13 +52,13 @@ func TestWrittenBackupBecomesACluster(t *testing.T) {
 	t.Parallel()
 	for _, last := range []raft.EntryID{{Index: 1, Term: 1}, {Index: 5000, Term: 7}, {Index: 1 << 47, Term: 1<<48 - 1<<32 - 1}} {
 		t.Run(fmt.Sprint("plain at ", last.Index), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				startFromState(t, last, []string{"old"}, nil).awaitApplied("old", "new")
 			})
 		})
 		for _, applied := range []raft.Index{last.Index / 2, last.Index} {
 			t.Run(fmt.Sprint("durable at ", applied, " of ", last.Index), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					state := durableState{Commands: []string{"old"}, Applied: applied}
 					startFromState(t, last, state, durableMachines(nil).machine).awaitApplied("old", "new")
 				})

@@ -45,14 +45,11 @@ const FullVariable = "RAFT_TEST_FULL"
 // the cache of go test records only variables that are read while tests run.
 func Full() bool { return os.Getenv(FullVariable) == "1" }
 
-// beganFull stays true while a test of the full run selects the small sizes for its subtests.
-var beganFull = Full()
-
 // Slow leaves a test out of the default run. It is for costly cases of a feature that has other tests.
 // The test runs with -run, in the full run, and under the race detector, so each change must still pass it.
 func Slow(t testing.TB) {
 	t.Helper()
-	if !Full() && !beganFull && !Race && !isAnySet("test.run") {
+	if !Full() && !Race && !isAnySet("test.run") {
 		t.Skipf("it is slow; use -run, -race or %s=1 to run it", FullVariable)
 	}
 }
