@@ -39,7 +39,7 @@ LINCHECK    = $(GO) run -C internal/test/lincheck .
 FULL = RAFT_TEST_FULL=1
 unexport RAFT_TEST_FULL
 
-ACCEPTANCE = ./internal/test/acceptance
+ACCEPTANCE = ./internal/test/acceptance/...
 HOSTS      = ./internal/test/hosts
 SIMULATION = ./internal/test/simulation
 
@@ -143,10 +143,10 @@ full-rest:
 
 # These do not replace the two above, because some sweeps stay small under the race detector.
 race-nodes-1: need-cc
-	$(FULL) $(RACE) -skip '^Test[^A-G]' $(ACCEPTANCE)
+	$(FULL) $(RACE) $(addprefix ./internal/test/acceptance/,calls snapshots)
 
 race-nodes-2: need-cc
-	$(FULL) $(RACE) -skip '^Test[A-G]' $(ACCEPTANCE)
+	$(FULL) $(RACE) $(filter-out %/calls %/snapshots,$(shell $(GO) list $(ACCEPTANCE)))
 
 race-hosts: need-cc
 	$(FULL) $(RACE) $(HOSTS)

@@ -53,6 +53,7 @@ var mayImport = map[string]string{
 	"health":    "raft proto quorum",
 	"rafttest":  "raft stepped proto sim vfs testenv",
 	"mutants":   "testenv",
+	"fixture":   "raft core proto vfs testenv",
 	"testhosts": "raft vfs",
 }
 

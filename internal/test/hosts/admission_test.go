@@ -16,6 +16,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 // ledger is a DurableStateMachine. It outlives its host, as a database on another volume does.
@@ -57,7 +58,7 @@ func (l *ledger) AppliedIndex() (raft.Index, error) {
 
 func (l *ledger) Sync() (raft.Index, error) { return l.AppliedIndex() }
 
-func (l *ledger) seen() []string {
+func (l *ledger) Seen() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.state.Commands)
@@ -144,7 +145,7 @@ func (l *ledgers) await(group raft.GroupID, commands []string, ids ...raft.NodeI
 	l.t.Helper()
 	for _, id := range ids {
 		l.eventually(fmt.Sprint(id, " has ", commands), func() bool {
-			return l.has(id, group) && l.node(id, group).Status().Readiness(raft.ReadyOptions{}).Err() == nil && slices.Equal(l.of(id, group).seen(), commands)
+			return l.has(id, group) && l.node(id, group).Status().Readiness(raft.ReadyOptions{}).Err() == nil && slices.Equal(l.of(id, group).Seen(), commands)
 		})
 	}
 }
@@ -183,7 +184,7 @@ func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 		"Create as sole founder": {meanwhile: func(l *ledgers) { time.Sleep(convergeTime); l.create("c", 1, "c") }},
 		"AddVoter fails": {isCutOff: true, meanwhile: func(l *ledgers) {
 			l.network.Heal()
-			require.ErrorIs(l.t, l.leading(1).AddVoter(l.context(), member("c")), raft.ErrOtherDisk)
+			require.ErrorIs(l.t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), raft.ErrOtherDisk)
 		}},
 		"Create at once": {meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
 		"restart": {meanwhile: func(l *ledgers) {
@@ -213,7 +214,7 @@ func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 				test.meanwhile(l)
 				time.Sleep(convergeTime)
 				require.True(t, l.has("c", 1))
-				require.Equal(t, written, l.of("c", 1).seen())
+				require.Equal(t, written, l.of("c", 1).Seen())
 
 				l.swapDisk("c", unmounted)
 				l.network.Heal()
@@ -266,12 +267,12 @@ func TestFounderDiscardsTheOldStateBeforeItServesARead(t *testing.T) {
 		l.put("a", 1, foreignLedger())
 		l.network.Isolate("b")
 		n := l.create("a", 1, "a", "b")
-		require.NotEmpty(t, l.of("a", 1).seen())
+		require.NotEmpty(t, l.of("a", 1).Seen())
 		l.network.Heal()
 		l.create("b", 1, "a", "b")
 		_, err := n.Read(l.context(), raft.ReadOptions{Retry: true})
 		require.NoError(t, err)
-		require.Empty(t, l.of("a", 1).seen())
+		require.Empty(t, l.of("a", 1).Seen())
 	})
 }
 
@@ -360,13 +361,13 @@ func TestStateOutlivesCreateAfterTheOtherFoundersHaveLeft(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 4, nil, func(t *testing.T, l *ledgers) {
 		l.begin(1, "a", "c")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), member("d")))
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("d")))
 		require.NoError(t, l.makeLeader(1, "d").RemoveMember(l.context(), "a"))
 		l.remove("a", 1)
 		l.stop("d")
 		l.wipe("c")
 		l.create("c", 1, "a", "c")
-		require.Equal(t, written, l.of("c", 1).seen())
+		require.Equal(t, written, l.of("c", 1).Seen())
 	})
 }
 
@@ -392,7 +393,7 @@ func TestCreateReturnsWithTheLastStateMachineIfNothingIsAtStake(t *testing.T) {
 		l.create("a", 1, "a")
 		held := l.of("a", 1)
 		l.propose(1, "1")
-		require.Equal(t, []string{"1"}, held.seen())
+		require.Equal(t, []string{"1"}, held.Seen())
 	})
 }
 
@@ -401,12 +402,12 @@ func TestStateOfASoleFounderOutlivesCreateAtTheStart(t *testing.T) {
 	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
 		l.begin(1, "c")
 		for _, id := range []raft.NodeID{"a", "b"} {
-			require.NoError(t, l.leading(1).AddVoter(l.context(), member(id)))
+			require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(id)))
 		}
 		l.makeLeader(1, "a")
 		l.swapDisk("c", vfs.NewMemory())
 		l.create("c", 1, "c")
 		time.Sleep(convergeTime)
-		require.Equal(t, written, l.of("c", 1).seen())
+		require.Equal(t, written, l.of("c", 1).Seen())
 	})
 }

@@ -36,7 +36,7 @@ func TestAdoptedCopiesLeaveTheOriginalAlone(t *testing.T) {
 				s.propose(group, "rehearsed")
 				time.Sleep(10 * electionTimeout) // on the bubble's clock; the leader of the copies keeps calling c
 				require.Equal(t, append(want, "rehearsed"), s.awaitEqual(group, "a", "b"))
-				require.NotContains(t, s.recorder("c", group).seen(), "rehearsed")
+				require.NotContains(t, s.recorder("c", group).Seen(), "rehearsed")
 				require.Equal(t, s.plain["c"].Status().Term, s.node("c", group).Status().Term)
 			})
 		})

@@ -20,6 +20,7 @@ import (
 	"github.com/raft/raft/internal/store/quarantine"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -31,7 +32,7 @@ func writeNode(t *testing.T, disk *vfs.Memory, dir string, commands, commandByte
 		storage, err := store.OpenDiskStorage(disk, dir, wal.Options{SegmentBytes: 4 << 10, Inline: true})
 		require.NoError(t, err)
 		r := new(recorder)
-		config := raft.Config{ID: "a", Address: addressOf("a"), Peers: peers("a"), Cluster: "fleet", Storage: storage, TrailingEntries: 1}
+		config := raft.Config{ID: "a", Address: fixture.AddressOf("a"), Peers: peers("a"), Cluster: "fleet", Storage: storage, TrailingEntries: 1}
 		n, err := raft.NewNode(config, r, raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		require.NoError(t, n.Start(t.Context()))
@@ -46,7 +47,7 @@ func writeNode(t *testing.T, disk *vfs.Memory, dir string, commands, commandByte
 			}
 		}
 		require.NoError(t, errors.Join(n.Stop(t.Context()), storage.Close()))
-		applied = r.seen()
+		applied = r.Seen()
 	})
 	return applied
 }
@@ -212,7 +213,7 @@ func TestInactiveCopyNeverStarts(t *testing.T) {
 			require.ErrorIs(t, err, raft.ErrChangeInProgress)
 			f.start("b")
 			f.create("b", 1, "b")
-			require.Error(t, f.leading(1).AddVoter(f.context(), member("a")))
+			require.Error(t, f.leading(1).AddVoter(f.context(), fixture.Member("a")))
 			time.Sleep(convergeTime)
 			require.Empty(t, f.opened("a"))
 			require.Contains(t, f.host("a").Status().Troubled[0].Reason, "repeat AdoptDataDir")

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -60,7 +61,7 @@ func (s *site) groupPath(id raft.NodeID, group raft.GroupID) string {
 
 func (s *site) plainConfig(id raft.NodeID, founders ...raft.NodeID) raft.Config {
 	return raft.Config{
-		ID: id, Address: addressOf(id), Peers: peers(founders...), Cluster: "fleet", DataDir: s.nodeDir(id),
+		ID: id, Address: fixture.AddressOf(id), Peers: peers(founders...), Cluster: "fleet", DataDir: s.nodeDir(id),
 		SegmentBytes: 64 << 10, TrailingEntries: 1, HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
 	}
 }
@@ -120,7 +121,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 
 func TestStoppedClusterBecomesAGroup(t *testing.T) {
 	t.Parallel()
-	moved := map[raft.NodeID]string{"a": "new a", "b": addressOf("b"), "c": "new c"}
+	moved := map[raft.NodeID]string{"a": "new a", "b": fixture.AddressOf("b"), "c": "new c"}
 	for name, configure := range map[string]func(*raft.HostConfig){
 		"as it was":                   nil,
 		"with new name and addresses": func(c *raft.HostConfig) { c.Cluster, c.Address, c.Peers = "other", moved[c.ID], moved },
@@ -162,7 +163,7 @@ func TestAdoptedDirectorySaysWhereItsDataWent(t *testing.T) {
 		config := s.plainConfig("a", abc...)
 		config.Repair = true
 		_, inspection := raft.InspectSurvivor(s.nodeDir("a"))
-		_, recovery := raft.RecoverCluster(s.nodeDir("a"), member("a"))
+		_, recovery := raft.RecoverCluster(s.nodeDir("a"), fixture.Member("a"))
 		for _, err := range []error{
 			s.startPlain(config, s.network.Transport("a")), inspection, recovery,
 			s.adopt("a", 8), raft.AdoptDataDir(s.hostDir("b"), s.nodeDir("a"), 7),
@@ -276,7 +277,7 @@ func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
 		config.Join = true
 		require.NoError(t, s.startPlain(config, s.network.Transport("a")))
 		require.NoError(t, s.plain["a"].Stop(t.Context()))
-		_, err := raft.RecoverCluster(s.nodeDir("a"), member("a"))
+		_, err := raft.RecoverCluster(s.nodeDir("a"), fixture.Member("a"))
 		require.ErrorIs(t, err, raft.ErrInvalidChange, "it waits to be added")
 		require.NoError(t, s.adopt("a", 1))
 		s.start(abc...)

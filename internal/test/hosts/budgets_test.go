@@ -17,26 +17,12 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// counter is a state machine whose state stays small.
-type counter struct {
-	before func() // may block; nil: nothing
-}
-
-func (c *counter) Apply([]byte) ([]byte, error) {
-	if c.before != nil {
-		c.before()
-	}
-	return nil, nil
-}
-
-func (*counter) Snapshot() ([]byte, error) { return nil, nil }
-func (*counter) Restore([]byte) error      { return nil }
-
 func counters(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
-	return new(counter), nil
+	return new(fixture.Counter), nil
 }
 
 // slowDisks gives each sync a duration, so that virtual time passes under load.
@@ -180,9 +166,9 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 		configure: func(c *raft.HostConfig) { c.LogBytes = logBytes },
 		open: func(id raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
 			if id == "c" && group == 1 {
-				return &counter{before: gate.Pass}, nil
+				return &fixture.Counter{Before: gate.Pass}, nil
 			}
-			return new(counter), nil
+			return new(fixture.Counter), nil
 		},
 	}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
@@ -281,15 +267,19 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		all := f.found(groups)
 		before := testenv.HeapBytes()
-		var heap int
+		var heap, heapUnderLoad int
 		var most peaks
 		for range 10 {
 			var load sync.WaitGroup
 			var mu sync.Mutex
 			for i := range groups * callers {
 				load.Go(func() {
-					for range logBytes / commandBytes / groups / callers {
+					commands := logBytes / commandBytes / groups / callers
+					for k := range commands {
 						f.write(all[i%groups], 1, make([]byte, commandBytes))
+						if i == 0 && k == commands/2 {
+							heapUnderLoad = max(heapUnderLoad, (testenv.HeapBytes()-before)/len(abc))
+						}
 						s := f.host(abc[i%3]).Status()
 						mu.Lock()
 						most = peaks{max(most.memory, s.MemoryBytes), max(most.log, s.LogBytes), max(most.files, s.LogFileBytes)}
@@ -302,7 +292,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 			f.stayAwake(all, 2*electionTimeout) // a bubble keeps the stopped timer of each write to a pipe until it is due
 			heap = max(heap, (testenv.HeapBytes()-before)/len(abc))
 		}
-		t.Logf("for each host: %d bytes of heap, %+v; MemoryBytes %d, LogBytes %d", heap, most, memoryBytes, logBytes)
+		t.Logf("for each host: %d bytes of heap, %d under load, %+v; MemoryBytes %d, LogBytes %d", heap, heapUnderLoad, most, memoryBytes, logBytes)
 		var committed uint64
 		for _, id := range abc {
 			committed += f.host(id).Metrics().ProposalsCommitted
@@ -327,7 +317,7 @@ func TestLogsStayWithinTheBudgetWhileSnapshotsLag(t *testing.T) {
 				if slices.Contains(slow, id) {
 					return new(lateSnapshots), nil
 				}
-				return new(counter), nil
+				return new(fixture.Counter), nil
 			},
 		}
 		synctest.Test(t, func(t *testing.T) {
@@ -350,7 +340,7 @@ func TestLogsStayWithinTheBudgetWhileSnapshotsLag(t *testing.T) {
 }
 
 // lateSnapshots is a state machine whose snapshots take time.
-type lateSnapshots struct{ counter }
+type lateSnapshots struct{ fixture.Counter }
 
 func (*lateSnapshots) Snapshot() ([]byte, error) {
 	time.Sleep(heartbeat)
@@ -359,7 +349,7 @@ func (*lateSnapshots) Snapshot() ([]byte, error) {
 
 // slowState is a state machine with a large snapshot that takes time to write.
 type slowState struct {
-	counter
+	fixture.Counter
 	writing *gauge
 }
 
@@ -489,7 +479,7 @@ func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
 				if group <= hanging {
 					return state, nil
 				}
-				return new(counter), nil
+				return new(fixture.Counter), nil
 			},
 		}
 		t.Run(name, func(t *testing.T) {
@@ -560,7 +550,7 @@ func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
 			if group == 1 {
 				return &hangingState{capture: func() {}, write: gate.Pass}, nil
 			}
-			return new(counter), nil
+			return new(fixture.Counter), nil
 		},
 	}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
@@ -644,7 +634,7 @@ func TestGroupWithASlowApplyGetsItsSnapshot(t *testing.T) {
 	t.Parallel()
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
 		c.SnapshotEntries = 8
-		return &counter{before: func() { time.Sleep(2 * electionTimeout) }}, nil
+		return &fixture.Counter{Before: func() { time.Sleep(2 * electionTimeout) }}, nil
 	}}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
 		n := f.leading(f.foundAlone(1)[0])

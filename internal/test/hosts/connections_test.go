@@ -17,6 +17,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -119,14 +120,14 @@ func TestWrongAddressInOneGroupDisturbsNoOther(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 		f.found(2)
-		require.NoError(t, f.makeLeader(1, "a").AddVoter(f.context(), member("d")))
+		require.NoError(t, f.makeLeader(1, "a").AddVoter(f.context(), fixture.Member("d")))
 		terms := f.terms([]raft.GroupID{1})
 		require.NoError(t, f.makeLeader(2, "a").AddVoter(f.context(), raft.Member{ID: "d", Address: "a mistake"}))
 		time.Sleep(convergeTime)
 		f.propose(1, "still")
 		f.awaitEqual(1, f.ids...)
 		require.Equal(t, terms, f.terms([]raft.GroupID{1}))
-		require.Equal(t, addressOf("d"), f.leading(2).Status().Members[3].Address, "the leader corrects it")
+		require.Equal(t, fixture.AddressOf("d"), f.leading(2).Status().Members[3].Address, "the leader corrects it")
 	})
 }
 
@@ -140,7 +141,7 @@ func TestHostRunsOnATransportWithoutStreams(t *testing.T) {
 		f.options.connect = func(c raft.Config) raft.Transport { return ownTransport{f.network.Transport(c.ID)} }
 		f.start(f.ids...)
 		f.found(3)
-		require.NoError(t, f.leading(2).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(2).AddVoter(f.context(), fixture.Member("d")))
 		require.Equal(t, []string{"first"}, f.awaitEqual(2, f.ids...))
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -94,7 +95,7 @@ func TestDamagedReplicaWithoutRepairStopsAloneAndCanBeReplaced(t *testing.T) {
 		require.ErrorIs(t, f.node("c", 2).Err(), raft.ErrCorrupt)
 		f.awaitEqual(1, abc...)
 		require.NoError(t, f.host("c").Delete(t.Context(), 2))
-		require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+		require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
 		require.Equal(t, want, f.awaitEqual(2, abc...))
 	})
 }
@@ -327,7 +328,7 @@ func TestGroupsCompactForWritesOfOthersThatFindNoRoom(t *testing.T) {
 }
 
 // pageState is a state of one page.
-type pageState struct{ counter }
+type pageState struct{ fixture.Counter }
 
 func (*pageState) Snapshot() ([]byte, error) { return make([]byte, 4<<10), nil }
 

@@ -9,11 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 // durableState is a DurableStateMachine that keeps only its index.
 type durableState struct {
-	counter
+	fixture.Counter
 	index       atomic.Uint64
 	snapshots   atomic.Int64 // attempts
 	snapshotErr error
@@ -45,7 +46,7 @@ func TestFailedSnapshotIsTriedAgainWhileAFollowerNeedsIt(t *testing.T) {
 		f.foundAlone(1)
 		f.write(1, 30, nil)
 		leader, attempts := f.node("a", 1), &states["a"].snapshots
-		require.NoError(t, leader.AddLearner(f.context(), member("b")))
+		require.NoError(t, leader.AddLearner(f.context(), fixture.Member("b")))
 		time.Sleep(10 * electionTimeout)
 		require.EqualValues(t, 3, attempts.Load(), "one in four election timeouts")
 

@@ -7,9 +7,7 @@ package hosts_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -19,21 +17,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-func TestMain(m *testing.M) {
-	core.CheckInvariants = !testenv.Brief()
-	testenv.Begin()
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { fixture.Main(m) }
 
 const (
-	heartbeat       = 100 * time.Millisecond
-	electionTimeout = 500 * time.Millisecond
-	convergeTime    = 20 * electionTimeout
+	heartbeat       = fixture.Heartbeat
+	electionTimeout = fixture.ElectionTimeout
+	convergeTime    = 2 * fixture.ConvergeTime // many groups share a host
 )
 
 // fleet is a set of hosts, by default on a memory network. Its cleanup stops them.
@@ -92,7 +86,7 @@ func newFleet(t *testing.T, hosts int, o options) *fleet {
 	f := &fleet{t: t, network: raft.NewMemoryNetwork(), machines: map[raft.NodeID]*machine{}, options: o}
 	for i := range hosts {
 		id := raft.NodeID('a' + rune(i))
-		f.ids, f.machines[id] = append(f.ids, id), &machine{address: addressOf(id), disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
+		f.ids, f.machines[id] = append(f.ids, id), &machine{address: fixture.AddressOf(id), disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
 	}
 	t.Cleanup(func() {
 		for _, m := range f.machines {
@@ -104,14 +98,10 @@ func newFleet(t *testing.T, hosts int, o options) *fleet {
 	return f
 }
 
-func addressOf(id raft.NodeID) string { return "address of " + string(id) }
-
-func member(id raft.NodeID) raft.Member { return raft.Member{ID: id, Address: addressOf(id)} }
-
 func peers(ids ...raft.NodeID) map[raft.NodeID]string {
 	all := map[raft.NodeID]string{}
 	for _, id := range ids {
-		all[id] = addressOf(id)
+		all[id] = fixture.AddressOf(id)
 	}
 	return all
 }
@@ -119,9 +109,7 @@ func peers(ids ...raft.NodeID) map[raft.NodeID]string {
 // abc are the founders of most groups.
 var abc = []raft.NodeID{"a", "b", "c"}
 
-func admitAll(c *raft.HostConfig) {
-	c.Admit = func(context.Context, raft.JoinRequest) error { return nil }
-}
+func admitAll(c *raft.HostConfig) { c.Admit = fixture.AdmitAll }
 
 // build makes a host on the disk of a machine.
 func (f *fleet) build(id raft.NodeID) *raft.Host {
@@ -311,9 +299,9 @@ func (f *fleet) awaitEqual(group raft.GroupID, ids ...raft.NodeID) []string {
 		f.eventually(fmt.Sprint(id, " has applied group ", group), func() bool {
 			return f.has(id, group) && min(f.node(id, group).Status().AppliedIndex, f.node(id, group).Status().DurableIndex) >= index
 		})
-		require.Equal(f.t, f.recorder(ids[0], group).seen(), f.recorder(id, group).seen(), "%s in group %d", id, group)
+		require.Equal(f.t, f.recorder(ids[0], group).Seen(), f.recorder(id, group).Seen(), "%s in group %d", id, group)
 	}
-	return f.recorder(ids[0], group).seen()
+	return f.recorder(ids[0], group).Seen()
 }
 
 // roles lists the members of a group as its leader knows them.
@@ -331,35 +319,16 @@ func (f *fleet) remove(id raft.NodeID, group raft.GroupID) {
 	require.NoError(f.t, f.host(id).Delete(f.context(), group))
 }
 
-// recorder is a state machine that records its commands.
+// recorder records the beginning of each command, so that large ones take no memory.
 type recorder struct {
+	fixture.Recorder
 	before func(command []byte) // may block or panic; nil: nothing
-
-	mu       sync.Mutex
-	commands []string
 }
 
 func (r *recorder) Apply(command []byte) ([]byte, error) {
 	if r.before != nil {
 		r.before(command)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.commands = append(r.commands, string(command[:min(len(command), 32)]))
-	return nil, nil
-}
-
-func (r *recorder) Snapshot() ([]byte, error) { return json.Marshal(r.seen()) }
-
-func (r *recorder) Restore(snapshot []byte) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.commands = nil
-	return json.Unmarshal(snapshot, &r.commands)
-}
-
-func (r *recorder) seen() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.commands)
+	_, err := r.Recorder.Apply(command[:min(len(command), 32)])
+	return nil, err
 }

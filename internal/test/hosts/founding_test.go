@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -103,7 +104,7 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.createOnAll(1, "a", "b")
 		f.propose(1, "kept")
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("c")))
 		f.crash("c")
 		f.network.Intercept(func(raft.NodeID, raft.NodeID, any) raft.Verdict { return raft.Verdict{Drop: true} })
 		f.wipe("a")
@@ -124,7 +125,7 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 		f.createOnAll(1, "a", "b")
 		f.propose(1, "kept")
 		for _, id := range f.ids[2:] {
-			require.NoError(t, f.leading(1).AddVoter(f.context(), member(id)))
+			require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member(id)))
 		}
 		f.makeLeader(1, "c")
 		f.network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: (from < "c") != (to < "c")} })

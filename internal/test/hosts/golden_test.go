@@ -3,7 +3,6 @@ package hosts_test
 import (
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -15,12 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 // Directories of three hosts, as each format has them. A new format adds its own once, with -rewrite, and never
 // changes those of others.
-
-var rewrite = flag.Bool("rewrite", false, "write the golden directories of this format, unless they exist")
 
 // thisFormat is the set of directories that -rewrite writes.
 const thisFormat = "testdata/golden/hosts-1"
@@ -42,7 +40,7 @@ type goldenGroup struct {
 
 func TestGoldenHosts(t *testing.T) {
 	t.Parallel()
-	if _, err := os.Stat(thisFormat); *rewrite && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(thisFormat); *fixture.Rewrite && errors.Is(err, fs.ErrNotExist) {
 		inTempSite(t, options{}, writeGoldenHosts)
 	}
 	sets, err := filepath.Glob("testdata/golden/hosts-*")
@@ -112,7 +110,7 @@ func writeGoldenHosts(t *testing.T, s *site) {
 	leader := s.makeLeader(goldenRecreated, "a")
 	require.NoError(t, leader.RemoveMember(s.context(), "c"))
 	s.remove("c", goldenRecreated)
-	require.NoError(t, leader.AddVoter(s.context(), member("c")))
+	require.NoError(t, leader.AddVoter(s.context(), fixture.Member("c")))
 	for _, id := range abc {
 		s.remove(id, goldenDeleted)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 func TestGroupsKeepTheirOwnLogsAcrossACrash(t *testing.T) {
@@ -55,7 +56,7 @@ func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
 		f.stop(abc...)
 		f.start("a")
 		for _, group := range groups {
-			require.Contains(t, f.recorder("a", group).seen(), "first")
+			require.Contains(t, f.recorder("a", group).Seen(), "first")
 		}
 		require.ElementsMatch(t, []opening{{1, true}, {2, true}, {3, true}, {1, false}, {2, false}, {3, false}}, f.opened("a"))
 	})
@@ -129,7 +130,7 @@ func TestReplicaMovesByTheUsualCalls(t *testing.T) {
 		leader := f.makeLeader(1, "b")
 		_, err := f.node("a", 1).TakeSnapshot(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, leader.AddVoter(f.context(), member("d")))
+		require.NoError(t, leader.AddVoter(f.context(), fixture.Member("d")))
 		require.ErrorIs(t, f.host("a").Delete(t.Context(), 1), raft.ErrDataDirInUse)
 		require.NoError(t, leader.RemoveMember(f.context(), "a"))
 		<-f.node("a", 1).Done()
@@ -148,7 +149,7 @@ func TestReplicaMovesByTheUsualCalls(t *testing.T) {
 		require.Equal(t, "b:voter c:voter d:voter ", f.roles(1))
 		require.Equal(t, []opening{{1, true}}, f.opened("d"))
 
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("a")), "it may move back")
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("a")), "it may move back")
 		require.Equal(t, opening{1, true}, f.opened("a")[len(f.opened("a"))-1])
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, f.ids...))
 		require.Equal(t, []string{"first"}, f.awaitEqual(2, abc...))
@@ -163,7 +164,7 @@ func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
 		require.NoError(t, leader.RemoveMember(f.context(), "c"))
 		<-f.node("c", 1).Done()
 		f.propose(1, "without c")
-		require.NoError(t, leader.AddVoter(f.context(), member("c")))
+		require.NoError(t, leader.AddVoter(f.context(), fixture.Member("c")))
 		require.Equal(t, []string{"first", "without c"}, f.awaitEqual(1, abc...))
 		require.Equal(t, []opening{{1, true}, {1, false}}, f.opened("c"))
 	})
@@ -179,14 +180,14 @@ func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
 		_, err := f.host("d").Create(t.Context(), 10, peers("d"))
 		require.ErrorIs(t, err, raft.ErrOverloaded)
 		require.ErrorContains(t, err, "MaxGroups is 2")
-		err = f.leading(1).AddVoter(f.context(), member("d"))
+		err = f.leading(1).AddVoter(f.context(), fixture.Member("d"))
 		require.ErrorIs(t, err, raft.ErrCannotFollow)
 		require.ErrorContains(t, err, "MaxGroups is 2")
 		require.Less(t, time.Since(began), heartbeat)
 		require.Len(t, f.opened("d"), 2)
 
 		f.remove("d", 9)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")), "a tombstone takes no place")
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")), "a tombstone takes no place")
 	})
 }
 
@@ -217,7 +218,7 @@ func TestOpenMayRefuseOrChangeSettings(t *testing.T) {
 		_, err = f.host("d").Create(t.Context(), 1, nil)
 		require.ErrorIs(t, err, errNotHere)
 		began := time.Now()
-		err = f.leading(1).AddVoter(f.context(), member("d"))
+		err = f.leading(1).AddVoter(f.context(), fixture.Member("d"))
 		require.ErrorIs(t, err, raft.ErrCannotFollow)
 		require.ErrorContains(t, err, errNotHere.Error())
 		require.Less(t, time.Since(began), heartbeat)
@@ -265,7 +266,7 @@ func TestFoundWorksOnReplicasWithoutPeers(t *testing.T) {
 		for _, id := range abc {
 			f.create(id, 7)
 		}
-		require.NoError(t, f.node("b", 7).Found(f.context(), member("a"), member("b"), member("c")))
+		require.NoError(t, f.node("b", 7).Found(f.context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")))
 		f.propose(7, "founded")
 		f.awaitEqual(7, abc...)
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -134,7 +135,7 @@ func TestRecreatedFounderDoesNotVoteAgain(t *testing.T) {
 
 		f.network.Heal()
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, "a", "c"))
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("b")))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("b")))
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }
@@ -160,8 +161,8 @@ func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
 			require.NoError(t, f.node(id, 1).Stop(f.context()))
 			f.create(id, 1)
 		}
-		require.ErrorIs(t, f.node("a", 1).Found(f.context(), member("a"), member("b"), member("c")), raft.ErrOtherDisk)
-		require.ErrorIs(t, f.node("a", 1).Found(f.context(), member("a")), raft.ErrOtherDisk)
+		require.ErrorIs(t, f.node("a", 1).Found(f.context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")), raft.ErrOtherDisk)
+		require.ErrorIs(t, f.node("a", 1).Found(f.context(), fixture.Member("a")), raft.ErrOtherDisk)
 		f.requireNoGroup(1, abc...)
 	})
 }
@@ -217,7 +218,7 @@ func TestTombstoneIgnoresHeartbeatsUntilTheLeaderAsks(t *testing.T) {
 		f.start("c")
 		requireAbsent()
 
-		require.NoError(t, leader.EnsureMember(f.context(), member("c")))
+		require.NoError(t, leader.EnsureMember(f.context(), fixture.Member("c")))
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
 		require.Equal(t, opening{1, true}, f.opened("c")[len(f.opened("c"))-1])
@@ -243,8 +244,8 @@ func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
 	}
 	inBubble(t, 4, options{configure: admit}, func(t *testing.T, f *fleet) {
 		f.found(3)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
-		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+		require.NoError(t, f.leading(2).AddLearner(f.context(), fixture.Member("d")))
 		f.awaitEqual(2, f.ids...)
 		f.wipe("d")
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, f.ids...))
@@ -273,7 +274,7 @@ func TestWipedHostDoesNotCountWithoutAdmit(t *testing.T) {
 		f.stop("b")
 		f.requireNoMajority(1, "a", "c")
 		f.start("b")
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("c")))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("c")))
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }
@@ -333,7 +334,7 @@ func TestAnotherClusterNameOpensNothing(t *testing.T) {
 			}
 			inBubble(t, 4, options{configure: name}, func(t *testing.T, f *fleet) {
 				f.found(1)
-				require.ErrorIs(t, f.makeLeader(1, "a").AddVoter(f.context(), member("d")), raft.ErrWrongCluster)
+				require.ErrorIs(t, f.makeLeader(1, "a").AddVoter(f.context(), fixture.Member("d")), raft.ErrWrongCluster)
 				require.Empty(t, f.opened("d"))
 
 				isRenamed = true
@@ -385,12 +386,12 @@ func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
 		h := raft.Header{Fingerprint: [16]byte{1}, Group: 1, From: "b", To: "a", Incarnation: 3, Disk: 5, Founding: 7}
 		members := []raft.Contact{{ID: "a", Incarnation: 5}, {ID: "b", Incarnation: 3}}
 		beat := func(change func(*raft.Heartbeat)) *raft.Heartbeat {
-			r := &raft.Heartbeat{Header: h, Term: 2, LeaderAddress: addressOf("b"), Cluster: "fleet", Members: members}
+			r := &raft.Heartbeat{Header: h, Term: 2, LeaderAddress: fixture.AddressOf("b"), Cluster: "fleet", Members: members}
 			change(r)
 			return r
 		}
 		vote := func(change func(*raft.VoteRequest)) *raft.VoteRequest {
-			r := &raft.VoteRequest{Header: h, Term: 2, Address: addressOf("b"), Cluster: "fleet", Members: &members}
+			r := &raft.VoteRequest{Header: h, Term: 2, Address: fixture.AddressOf("b"), Cluster: "fleet", Members: &members}
 			change(r)
 			return r
 		}
@@ -428,12 +429,12 @@ func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
 	network, ctx := raft.NewMemoryNetwork(), t.Context()
 	runHost := func(id raft.NodeID, dir string) error {
 		open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return new(recorder), nil }
-		h, err := raft.NewHost(raft.HostConfig{Config: raft.Config{ID: id, Address: addressOf(id), DataDir: dir, SegmentBytes: 64 << 10}, Open: open}, network.Transport(id))
+		h, err := raft.NewHost(raft.HostConfig{Config: raft.Config{ID: id, Address: fixture.AddressOf(id), DataDir: dir, SegmentBytes: 64 << 10}, Open: open}, network.Transport(id))
 		require.NoError(t, err)
 		return errors.Join(h.Start(ctx), h.Stop(ctx))
 	}
 	runNode := func(id raft.NodeID, dir string) error {
-		config := raft.Config{ID: id, Address: addressOf(id), Peers: peers(id), DataDir: dir, SegmentBytes: 64 << 10}
+		config := raft.Config{ID: id, Address: fixture.AddressOf(id), Peers: peers(id), DataDir: dir, SegmentBytes: 64 << 10}
 		n, err := raft.NewNode(config, new(recorder), network.Transport(id))
 		require.NoError(t, err)
 		return errors.Join(n.Start(ctx), n.Stop(ctx))
@@ -458,7 +459,7 @@ func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
 		founders, plain := []raft.NodeID{"a", "p", "q"}, map[raft.NodeID]*raft.Node{}
 		for _, id := range founders[1:] {
 			config := raft.HostConfig{Config: raft.Config{
-				ID: id, Address: addressOf(id), Cluster: "fleet", Peers: peers(founders...), Join: true, Storage: raft.NewMemoryStorage(),
+				ID: id, Address: fixture.AddressOf(id), Cluster: "fleet", Peers: peers(founders...), Join: true, Storage: raft.NewMemoryStorage(),
 			}}
 			admitAll(&config)
 			n, err := raft.NewNode(config.Config, new(recorder), f.network.Transport(id))
@@ -482,11 +483,11 @@ func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
 		handOver("p")
 		_, err := plain["p"].Propose(f.context(), []byte("first"))
 		require.NoError(t, err)
-		require.NoError(t, plain["p"].AddVoter(f.context(), member("b")), "a plain leader's question opens a replica")
+		require.NoError(t, plain["p"].AddVoter(f.context(), fixture.Member("b")), "a plain leader's question opens a replica")
 
 		f.wipe("a")
 		f.eventually("a plain leader's heartbeat has healed a", func() bool {
-			return f.has("a", 0) && slices.Equal(f.recorder("a", 0).seen(), []string{"first"})
+			return f.has("a", 0) && slices.Equal(f.recorder("a", 0).Seen(), []string{"first"})
 		})
 		handOver("a")
 		f.propose(0, "second")
@@ -494,6 +495,6 @@ func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
 		require.Equal(t, "a:voter b:voter p:voter q:voter ", f.roles(0))
 
 		f.create("a", 1, "a")
-		require.ErrorIs(t, f.leading(1).AddVoter(f.context(), member("p")), raft.ErrWrongCluster, "other groups need a host")
+		require.ErrorIs(t, f.leading(1).AddVoter(f.context(), fixture.Member("p")), raft.ErrWrongCluster, "other groups need a host")
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -121,9 +122,9 @@ func TestDrainedHostRefusesNewReplicas(t *testing.T) {
 		require.NoError(t, f.host("d").Drain(f.context(), true))
 		_, err := f.host("d").Create(f.context(), 2, peers("d"))
 		require.ErrorIs(t, err, raft.ErrNotAccepted)
-		require.ErrorContains(t, f.leading(1).AddVoter(f.context(), member("d")), "host d is draining")
+		require.ErrorContains(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")), "host d is draining")
 		require.NoError(t, f.host("d").Drain(f.context(), false))
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 	})
 }
 

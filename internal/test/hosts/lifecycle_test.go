@@ -14,6 +14,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 func TestNewHostNamesEveryProblem(t *testing.T) {
@@ -174,7 +175,7 @@ func TestTuneOnAHostLeavesTheRatesToIt(t *testing.T) {
 }
 
 // brokenDatabase is a durable state machine that panics when it is first read.
-type brokenDatabase struct{ counter }
+type brokenDatabase struct{ fixture.Counter }
 
 func (*brokenDatabase) AppliedIndex() (raft.Index, error)             { panic("a damaged page") }
 func (*brokenDatabase) Sync() (raft.Index, error)                     { return 0, nil }

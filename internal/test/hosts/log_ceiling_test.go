@@ -13,6 +13,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -31,19 +32,19 @@ func smallLog(machine func(raft.NodeID, raft.GroupID) raft.StateMachine) options
 }
 
 type sizedState struct {
-	counter
+	fixture.Counter
 	bytes int
 }
 
 func (s *sizedState) Snapshot() ([]byte, error) { return make([]byte, s.bytes), nil }
 
-type noSnapshots struct{ counter }
+type noSnapshots struct{ fixture.Counter }
 
 func (*noSnapshots) Snapshot() ([]byte, error) { return nil, errors.New("broken") }
 
 func onlyGroupOneCompacts(_ raft.NodeID, group raft.GroupID) raft.StateMachine {
 	if group == 1 {
-		return new(counter)
+		return new(fixture.Counter)
 	}
 	return new(noSnapshots)
 }
@@ -135,7 +136,7 @@ func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
 		f.fillLogs(stuck...)
 		f.foundAlone(1)
 		f.write(1, 200, make([]byte, 4<<10))
-		require.NoError(t, f.node("a", 1).AddVoter(f.context(), member("b")))
+		require.NoError(t, f.node("a", 1).AddVoter(f.context(), fixture.Member("b")))
 	})
 }
 
@@ -148,7 +149,7 @@ func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
 		if group == 1 {
 			return states[id]
 		}
-		return new(counter)
+		return new(fixture.Counter)
 	})
 	o.configure = func(c *raft.HostConfig) { repairs(c); c.LogBytes = smallLogBytes }
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -39,12 +40,12 @@ func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
 					f.makeLeader(group, "a")
 				}
 				prepare(f)
-				leader, moved := f.node("a", 1), raft.Member{ID: "c", Address: addressOf("d")}
+				leader, moved := f.node("a", 1), raft.Member{ID: "c", Address: fixture.AddressOf("d")}
 				before := leader.Status().Members
 				for range 2 {
 					err := leader.EnsureMember(f.context(), moved)
 					require.ErrorIs(t, err, raft.ErrOtherDisk)
-					require.ErrorContains(t, err, "still answers at "+addressOf("c"))
+					require.ErrorContains(t, err, "still answers at "+fixture.AddressOf("c"))
 					require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)
 					require.Equal(t, before, leader.Status().Members)
 				}

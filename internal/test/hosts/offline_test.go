@@ -16,6 +16,7 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -38,7 +39,7 @@ func offlineErrors(path string) []error {
 	_, inspection := raft.InspectSurvivor(path)
 	_, verification := raft.VerifyDataDir(path)
 	_, salvage := raft.SalvageBackup(path, io.Discard)
-	_, recovery := raft.RecoverCluster(path, member("a"))
+	_, recovery := raft.RecoverCluster(path, fixture.Member("a"))
 	return []error{inspection, verification, salvage, recovery, raft.InspectLog(path, 0, func(raft.LogEntry) bool { return true })}
 }
 
@@ -90,7 +91,7 @@ func TestOfflineToolsNameAGroupByItsPath(t *testing.T) {
 				require.ErrorContains(t, err, text)
 			}
 		}
-		require.ErrorIs(t, raft.RestoreBackup(strings.NewReader(""), s.groupPath("a", 4), member("a")), fs.ErrExist)
+		require.ErrorIs(t, raft.RestoreBackup(strings.NewReader(""), s.groupPath("a", 4), fixture.Member("a")), fs.ErrExist)
 		commands, err := commandsIn(s.groupPath("a", 2))
 		require.NoError(t, err)
 		require.Equal(t, []string{"first", "second of 2", "third of 2"}, commands)
@@ -129,9 +130,9 @@ func TestRecoveryOfOneGroupLeavesTheOthers(t *testing.T) {
 		s.runTwoGroups()
 		other, err := raft.VerifyDataDir(s.groupPath("a", 2))
 		require.NoError(t, err)
-		_, err = raft.RecoverCluster(s.groupPath("a", 1), member("b"))
+		_, err = raft.RecoverCluster(s.groupPath("a", 1), fixture.Member("b"))
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
-		before, err := raft.RecoverCluster(s.groupPath("a", 1), member("a"))
+		before, err := raft.RecoverCluster(s.groupPath("a", 1), fixture.Member("a"))
 		require.NoError(t, err)
 		require.Len(t, before.Members, 3)
 		after, err := raft.VerifyDataDir(s.groupPath("a", 2))
@@ -143,7 +144,7 @@ func TestRecoveryOfOneGroupLeavesTheOthers(t *testing.T) {
 			s.remove(id, 1)
 		}
 		for _, id := range abc[1:] {
-			require.NoError(t, s.leading(1).AddVoter(s.context(), member(id)))
+			require.NoError(t, s.leading(1).AddVoter(s.context(), fixture.Member(id)))
 		}
 		for _, group := range []raft.GroupID{1, 2} {
 			require.Equal(t, []string{"first", fmt.Sprint("second of ", group), fmt.Sprint("third of ", group)}, s.awaitEqual(group, abc...))
@@ -165,7 +166,7 @@ func TestRecoveryOfAGroupSurvivesACrashAtEveryOperation(t *testing.T) {
 	other, err := readContents(old, "host/groups/2")
 	require.NoError(t, err)
 	recoverOn := func(disk *vfs.Memory) error {
-		_, err := recovery.RecoverDir(disk, "host/groups/1", member("a"), func() uint64 { return rand.Uint64() | 1 })
+		_, err := recovery.RecoverDir(disk, "host/groups/1", fixture.Member("a"), func() uint64 { return rand.Uint64() | 1 })
 		return err
 	}
 	whole := old.CrashClone(vfs.CrashKill, 0)
@@ -196,13 +197,13 @@ func TestOfflineToolsReportDamageOfTheirGroupOnly(t *testing.T) {
 		s.runTwoGroups()
 		flipIn(t, s.hostDir("a"), ".wal", "third of 1")
 		files := filesIn(t, s.hostDir("a"))
-		_, err := raft.RecoverCluster(s.groupPath("a", 1), member("a"))
+		_, err := raft.RecoverCluster(s.groupPath("a", 1), fixture.Member("a"))
 		require.ErrorIs(t, err, raft.ErrCorrupt)
 		commands, err := commandsIn(s.groupPath("a", 1))
 		require.ErrorIs(t, err, raft.ErrCorrupt)
 		require.Equal(t, []string{"first", "second of 1"}, commands)
 		require.Equal(t, files, filesIn(t, s.hostDir("a")))
-		_, err = raft.RecoverCluster(s.groupPath("a", 2), member("a"))
+		_, err = raft.RecoverCluster(s.groupPath("a", 2), fixture.Member("a"))
 		require.NoError(t, err)
 
 		flipIn(t, s.groupPath("a", 1)+".1", ".snap", "first")
@@ -228,10 +229,10 @@ func TestSalvagedBackupBecomesAGroup(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, intact, last)
 
-		require.NoError(t, raft.RestoreBackup(&backup, s.nodeDir("b"), member("b")))
+		require.NoError(t, raft.RestoreBackup(&backup, s.nodeDir("b"), fixture.Member("b")))
 		require.NoError(t, s.adopt("b", 5))
 		s.start("b", "c")
-		require.NoError(t, s.leading(5).AddVoter(s.context(), member("c")))
+		require.NoError(t, s.leading(5).AddVoter(s.context(), fixture.Member("c")))
 		s.propose(5, "restored")
 		require.Equal(t, []string{"first", "restored"}, s.awaitEqual(5, "b", "c"))
 		require.Len(t, s.awaitEqual(2, "b", "c"), 3)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 // rollBack has c acknowledge a command in each of the groups 1 and 2, and stops it on a disk that lacks both. Only a has
@@ -19,7 +20,7 @@ func (f *fleet) rollBack() {
 	f.t.Helper()
 	f.found(2)
 	for _, id := range []raft.NodeID{"d", "e"} {
-		require.NoError(f.t, f.leading(1).AddVoter(f.context(), member(id)))
+		require.NoError(f.t, f.leading(1).AddVoter(f.context(), fixture.Member(id)))
 	}
 	f.makeLeader(1, "d")
 	require.NoError(f.t, f.leading(1).RemoveMember(f.context(), "a"))
@@ -76,7 +77,7 @@ func TestOlderCopyTakesPartInNoGroup(t *testing.T) {
 				f.requireNothingLost()
 
 				require.NoError(t, f.host("c").Delete(f.context(), 2))
-				require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+				require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
 				f.awaitEqual(2, abc...)
 				f.crash("c")
 				f.start("c")
@@ -175,7 +176,7 @@ func TestRecoveryMakesAReplicaOfAnOlderCopyRunAgain(t *testing.T) {
 		s.propose(2, "only here")
 		s.stopOnOlderCopy()
 
-		_, err := raft.RecoverCluster(s.groupPath("c", 2), member("c"))
+		_, err := raft.RecoverCluster(s.groupPath("c", 2), fixture.Member("c"))
 		require.NoError(t, err)
 		s.start("c")
 		require.Equal(t, []string{"only here"}, s.awaitEqual(2, "c"))
@@ -254,7 +255,7 @@ func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
 		found, err := raft.VerifyDataDir(s.groupPath("c", 2))
 		require.NoError(t, err)
 		require.Contains(t, found.String(), "older copy")
-		found, err = raft.RecoverCluster(s.groupPath("c", 2), member("c"))
+		found, err = raft.RecoverCluster(s.groupPath("c", 2), fixture.Member("c"))
 		require.NoError(t, err)
 		require.True(t, found.OlderCopy)
 		found, err = raft.InspectSurvivor(s.groupPath("c", 2))
@@ -286,7 +287,7 @@ func TestStateAheadOfItsLogGivesUpAReplicaThatSeemsAlone(t *testing.T) {
 		time.Sleep(electionTimeout)
 		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
 		for _, id := range []raft.NodeID{"a", "b"} {
-			require.NoError(t, f.leading(3).AddVoter(f.context(), member(id)))
+			require.NoError(t, f.leading(3).AddVoter(f.context(), fixture.Member(id)))
 		}
 		f.propose(1, "second")
 		time.Sleep(electionTimeout)
@@ -312,7 +313,7 @@ func TestStateAheadOfAnEmptyLogShowsAnOlderCopy(t *testing.T) {
 		time.Sleep(electionTimeout)
 		f.crash("b")
 		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("c")))
 		f.propose(1, "second")
 		f.propose(2, "second")
 		time.Sleep(electionTimeout)

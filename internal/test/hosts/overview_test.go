@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -80,7 +81,7 @@ func TestOverviewListsTroubledGroupsFirst(t *testing.T) {
 		f.sleepOn("b", groups)
 		f.create("a", 7, "a", "nobody")
 		require.NoError(t, f.leading(2).RemoveMember(f.context(), "a"))
-		require.NoError(t, f.leading(3).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(3).AddLearner(f.context(), fixture.Member("d")))
 		time.Sleep(4 * electionTimeout)
 		require.Equal(t, "7:joining 2:removed 1:healthy 3:healthy 4:healthy 5:healthy 6:healthy ", f.states("a"))
 		f.stop("d")

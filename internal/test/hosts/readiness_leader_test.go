@@ -12,6 +12,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -99,7 +100,7 @@ func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T)
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
-		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
 		f.awaitReady(f.ids...)
 		require.NoError(t, f.node("d", 1).Stop(f.context()))
 		time.Sleep(convergeTime)
@@ -226,7 +227,7 @@ func TestLaterLeaderIsNotReadyWhileAVacancyIsOpen(t *testing.T) {
 		f.remove("c", 2)
 		f.network.Heal()
 		time.Sleep(electionTimeout)
-		require.NoError(t, f.leading(2).AddLearner(f.context(), member("d"))) // a new leader calls a former member only if the last change has removed it
+		require.NoError(t, f.leading(2).AddLearner(f.context(), fixture.Member("d"))) // a new leader calls a former member only if the last change has removed it
 		f.makeLeader(2, "b")
 		time.Sleep(convergeTime)
 		require.ErrorContains(t, f.unready("b"), "group 2: voter c")

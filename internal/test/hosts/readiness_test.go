@@ -12,6 +12,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -188,7 +189,7 @@ func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
 			require.ErrorContains(t, f.unready("c"), "the first of group 2")
 			time.Sleep(heartbeat)
 		}
-		require.NoError(t, f.leading(2).EnsureMember(f.context(), member("c")))
+		require.NoError(t, f.leading(2).EnsureMember(f.context(), fixture.Member("c")))
 		f.awaitReady("c")
 	})
 }
@@ -228,7 +229,7 @@ func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
 		f.awaitReady(abc...)
 		f.slowDisks(10 * time.Millisecond)
 		ctx, added, leader := f.context(), make(chan error, 1), f.leading(9)
-		go func() { added <- leader.AddVoter(ctx, member("c")) }()
+		go func() { added <- leader.AddVoter(ctx, fixture.Member("c")) }()
 		for _, id := range abc {
 			f.create(id, 2, abc...)
 		}
@@ -261,7 +262,7 @@ func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		require.NoError(t, f.leading(1).RemoveMember(f.context(), "b"))
 		f.remove("b", 1)
 		f.stop("c")
@@ -299,7 +300,7 @@ func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
 		release = make(chan struct{})
 		defer close(release)
 		f.found(1)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		time.Sleep(42 * electionTimeout) // a state machine counts as stalled after 40
 		require.Equal(t, "1:unready ", f.states("d"))
 	})
@@ -341,7 +342,7 @@ func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
 		f.awaitReady("d")
 		f.slowDisks(10 * time.Millisecond)
 		ctx, added, leader := f.context(), make(chan error, 1), f.leading(1)
-		go func() { added <- leader.AddVoter(ctx, member("d")) }()
+		go func() { added <- leader.AddVoter(ctx, fixture.Member("d")) }()
 		f.awaitRoles(1, cVotes+"d:voter ")
 		f.network.Isolate("d")
 		require.NoError(t, <-added)
@@ -366,7 +367,7 @@ func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
 			require.NoError(t, err)
 		}
 		f.network.Intercept(func(_, to raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: to == "d" && f.has("d", 1)} })
-		d := member("d")
+		d := fixture.Member("d")
 		d.Role = raft.Voter
 		_, err := f.leading(1).ChangeMembers(f.context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: d})
 		require.NoError(t, err)
@@ -390,7 +391,7 @@ func TestNewLeaderIsReadyWithoutAVoterThatHadCaughtUp(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
 		groups := f.found(1)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		f.sleepOn("d", groups)
 		f.crash("d")
 		time.Sleep(convergeTime)
@@ -409,7 +410,7 @@ func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
 			_, isAppend := message.(*raft.AppendEntries)
 			return raft.Verdict{Drop: isAppend && to == "d"}
 		})
-		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
 		time.Sleep(2 * electionTimeout)
 		require.NoError(t, f.unready("d"))
 		f.network.Isolate("d")
@@ -431,7 +432,7 @@ func TestHostWithDamageIsNotReady(t *testing.T) {
 		time.Sleep(convergeTime)
 		require.EqualError(t, f.unready("a"), "replicas: group 1: its replica here is damaged")
 		f.remove("a", 1)
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("a")))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("a")))
 		f.awaitReady(abc...)
 	})
 }

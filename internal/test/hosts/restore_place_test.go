@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -17,7 +18,7 @@ import (
 func restoreTo(t *testing.T, dir string) error {
 	var backup bytes.Buffer
 	require.NoError(t, raft.WriteBackup(&backup, raft.EntryID{Index: 1, Term: 1}, strings.NewReader(`["saved"]`)))
-	return raft.RestoreBackup(&backup, dir, member("a"))
+	return raft.RestoreBackup(&backup, dir, fixture.Member("a"))
 }
 
 // requireNoTarget checks that neither tool which writes a directory takes these paths.

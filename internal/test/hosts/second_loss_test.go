@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -116,7 +117,7 @@ func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 		time.Sleep(convergeTime)
 		require.NoError(t, n.Err())
 		require.Equal(t, cIsVacant, f.roles(1))
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("c")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("c")))
 		f.awaitReady("c")
 	})
 }
@@ -154,7 +155,7 @@ func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
 		f.start("c")
 		time.Sleep(convergeTime)
 		require.Error(t, f.unready("c"))
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), member("c")))
+		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("c")))
 		f.awaitReady("c")
 		require.Equal(t, cVotes, f.roles(1))
 	})

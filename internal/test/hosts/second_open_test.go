@@ -20,7 +20,7 @@ func TestHealedReplicaAsksTheAdmitOfItsStateMachine(t *testing.T) {
 	t.Parallel()
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		c.Admit = func(context.Context, raft.JoinRequest) error {
-			if len(r.seen()) == 0 {
+			if len(r.Seen()) == 0 {
 				return errors.New("the list of allowed hosts is empty")
 			}
 			return nil
@@ -53,7 +53,7 @@ func TestCreateKeepsAStateThatTheSystemCannotOpen(t *testing.T) {
 			})
 			_, err := l.host("c").Create(l.context(), 1, peers(founders...))
 			require.ErrorIs(t, err, fs.ErrPermission)
-			require.Equal(t, written, l.of("c", 1).seen())
+			require.Equal(t, written, l.of("c", 1).Seen())
 		})
 	}
 }
@@ -74,7 +74,7 @@ func TestStateOutlivesAPassingErrorOfOpen(t *testing.T) {
 			l.swapDisk("c", vfs.NewMemory())
 			time.Sleep(convergeTime)
 			require.True(t, l.has("c", 1))
-			require.Equal(t, written, l.of("c", 1).seen(), cause)
+			require.Equal(t, written, l.of("c", 1).Seen(), cause)
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 // forgetful has a checksum, and restores no snapshot.
 type forgetful struct{ *recorder }
 
-func (s forgetful) Checksum() (uint64, error) { return uint64(len(s.seen())), nil }
+func (s forgetful) Checksum() (uint64, error) { return uint64(len(s.Seen())), nil }
 func (forgetful) Restore([]byte) error        { return nil }
 
 const compareInterval = 10 * time.Second

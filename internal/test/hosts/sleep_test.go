@@ -15,6 +15,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -200,7 +201,7 @@ func TestLeadersSleepOnWithoutAHostAndCallItWhenItReturns(t *testing.T) {
 		for _, group := range groups {
 			require.Equal(t, raft.NodeID("a"), f.node("c", group).Leader().Leader)
 		}
-		require.Equal(t, []string{"first", "missed"}, f.recorder("c", 1).seen())
+		require.Equal(t, []string{"first", "missed"}, f.recorder("c", 1).Seen())
 		f.awaitAsleep(groups, abc...)
 		require.Equal(t, terms, f.terms(groups))
 	})
@@ -237,7 +238,7 @@ func TestSleeperRemovesOnlyADeadLearner(t *testing.T) {
 	o := options{configure: func(c *raft.HostConfig) { c.RemoveDeadAfter = 20 * electionTimeout }}
 	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
 		f.found(1)
-		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
 		time.Sleep(60 * electionTimeout)
 		f.stop("d")
 		time.Sleep(18 * electionTimeout)
@@ -255,7 +256,7 @@ type summed struct {
 
 func (s summed) Checksum() (uint64, error) {
 	s.sums.Add(1)
-	return uint64(len(s.seen())), nil
+	return uint64(len(s.Seen())), nil
 }
 
 func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
@@ -379,8 +380,8 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 		f.create("a", last, "a")
 		groups := append(f.foundIdle(manyGroups), last)
 		f.propose(last, "kept")
-		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("b")))
-		require.NoError(t, f.node("a", last).AddVoter(f.context(), member("c")))
+		require.NoError(t, f.node("a", last).AddVoter(f.context(), fixture.Member("b")))
+		require.NoError(t, f.node("a", last).AddVoter(f.context(), fixture.Member("c")))
 		f.sleepOn("b", groups)
 
 		f.wipe("a")
@@ -394,7 +395,7 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 		for _, group := range groups {
 			require.Equal(t, "a:voter b:voter c:voter ", f.roles(group))
 		}
-		require.Equal(t, []string{"kept"}, f.recorder("a", last).seen())
+		require.Equal(t, []string{"kept"}, f.recorder("a", last).Seen())
 	})
 }
 
@@ -413,12 +414,12 @@ func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
 		f.awaitAsleep(groups, abc...)
 		f.stop("c")
 		time.Sleep(convergeTime)
-		require.NoError(t, f.leading(1).AddLearner(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
 		time.Sleep(convergeTime)
 		f.awaitAsleep(groups[:1], "a", "b", "d")
 		require.NoError(t, f.leading(1).RemoveMember(f.context(), "c"))
 		time.Sleep(convergeTime)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		time.Sleep(convergeTime)
 		require.NoError(t, f.leading(1).RemoveMember(f.context(), "a"))
 		f.awaitAsleep(groups[:1], "b", "d")
@@ -435,7 +436,7 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 			return raft.Verdict{Drop: ok && m.Kind == raft.ForwardJoin}
 		})
 		f.create("d", 1, abc...)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), member("d")))
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		time.Sleep(convergeTime) // without a call, which would cause a turn
 		require.Equal(t, "d", string(f.node("a", 1).Status().Members[3].Metadata))
 	})

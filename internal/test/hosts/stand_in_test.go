@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 )
 
 // growFromA founds a group on a alone, and adds b and c.
@@ -16,8 +17,8 @@ func (f *fleet) growFromA(group raft.GroupID) {
 	f.t.Helper()
 	f.create("a", group, "a")
 	f.propose(group, "first")
-	require.NoError(f.t, f.leading(group).AddVoter(f.context(), member("b")))
-	require.NoError(f.t, f.leading(group).AddVoter(f.context(), member("c")))
+	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("b")))
+	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("c")))
 	f.awaitEqual(group, abc...)
 }
 
@@ -88,7 +89,7 @@ func TestStoppedReplicaKeepsNoOtherGroupFromBeingFounded(t *testing.T) {
 		f.wipe("a")
 		f.create("a", 2, "a")
 		f.propose(2, "founded")
-		require.ErrorIs(t, f.create("a", 1).Found(f.context(), member("a")), raft.ErrOtherDisk)
+		require.ErrorIs(t, f.create("a", 1).Found(f.context(), fixture.Member("a")), raft.ErrOtherDisk)
 	})
 }
 

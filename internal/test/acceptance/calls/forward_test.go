@@ -1,0 +1,474 @@
+package calls_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// Followers forward commands, with and without sessions.
+
+// A proposal on a follower gives the same results as on the leader.
+func TestForwardedProposals(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		refusal := errors.New("no such account")
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(id raft.NodeID) raft.StateMachine {
+			return &fixture.Recorder{Before: func(command string) error {
+				if command == "refused" {
+					return refusal
+				}
+				if id != "a" { // the leader, whose answer is there long before
+					time.Sleep(time.Second)
+				}
+				return nil
+			}}
+		}})
+		c.MakeLeader("a")
+		for _, id := range c.Others("a") {
+			result := c.Propose(id, "from "+string(id))
+			require.Contains(t, c.Applied(id), "from "+string(id), "it is applied here")
+			require.NotZero(t, result.Term)
+			require.NotEmpty(t, result.Response)
+
+			refused, err := c.Node(id).Propose(t.Context(), []byte("refused"))
+			var apply *raft.ApplyError
+			require.ErrorAs(t, err, &apply)
+			require.Equal(t, result.Index+1, apply.Index)
+			require.Equal(t, result.Index+1, refused.Index)
+			require.EqualError(t, apply.Err, refusal.Error())
+			require.NotErrorIs(t, err, raft.ErrNotAccepted)
+			require.NotErrorIs(t, err, raft.ErrOutcomeUnknown)
+		}
+	})
+}
+
+// A1 with forwarding: an outcome has the same class as on the leader. If the call itself is lost, the error says
+// whether it may have arrived.
+//
+// Scenario A1.
+func TestForwardedOutcomes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		a := c.Leader()
+		follower := c.Others(a)[0]
+
+		// The command arrives, and the answer does not.
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, answer := fixture.ForwardedAnswerIn(message)
+			return raft.Verdict{Drop: answer}
+		})
+		timeout := errors.New("the caller gave up")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, timeout)
+		defer cancel()
+		_, err := c.Node(follower).Propose(ctx, []byte("arrived"))
+		fixture.RequireUnknown(t, err)
+		require.ErrorIs(t, err, context.DeadlineExceeded, "as on the leader")
+		require.ErrorIs(t, err, timeout)
+		c.Network.Intercept(nil)
+		c.AwaitApplied("arrived")
+
+		// The leader is not there, and the follower does not know it yet.
+		c.Kill(a)
+		_, err = c.Node(follower).Propose(t.Context(), []byte("not handed over"))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, raft.ErrUnreachable)
+		c.Start(a)
+		c.Propose(c.Leader(), "after")
+		c.AwaitApplied("arrived", "after")
+	})
+}
+
+// A2, A8 with forwarding: if the leader loses leadership, a forwarded proposal ends with an unknown outcome, and
+// not with the result of the entry that overwrites it.
+//
+// Scenario A8.
+func TestForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 5, fixture.Options{Configure: fixture.Forwarding})
+		a := c.Leader()
+		follower, rest := c.Others(a)[0], c.Others(a)[1:]
+		c.Network.Partition([]raft.NodeID{a, follower}, rest)
+		pending := c.ProposeLater(context.Background(), follower, "a's")
+		synctest.Wait()
+		require.Empty(t, pending)
+		b := c.LeaderOf(rest...)
+		first := c.Propose(b, "b's")
+		time.Sleep(electionTimeout)
+		unknown := fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		require.LessOrEqual(t, unknown.Index, first.Index)
+		require.Less(t, unknown.Term, first.Term)
+		c.Network.Heal()
+		c.AwaitApplied("b's")
+	})
+}
+
+// A follower refuses a command that is too large, and all calls while it knows no leader.
+//
+// Scenario A11.
+func TestNothingToForwardTo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		a := c.Leader()
+		lonely := c.Others(a)[0]
+		_, err := c.Node(lonely).Propose(t.Context(), slices.Repeat([]byte("x"), 2<<20))
+		require.ErrorIs(t, err, raft.ErrTooLarge)
+		c.Network.Isolate(lonely)
+		c.Eventually(convergeTime, "no leader is known", func() bool { return c.Status(lonely).Leader == "" })
+		_, err = c.Node(lonely).Propose(t.Context(), []byte("x"))
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+		_, err = c.Node(lonely).ReadIndex(t.Context())
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+	})
+}
+
+// loseAnswers drops the responses to forwarded calls until stop is called.
+func loseAnswers(c *fixture.Cluster) (stop func()) {
+	c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		_, answer := fixture.ForwardedAnswerIn(message)
+		return raft.Verdict{Drop: answer}
+	})
+	return func() { c.Network.Intercept(nil) }
+}
+
+// The leader executes a follower's command. Its response is lost, and so is that of the next leader. The session
+// retries, and the client gets the reply of the single execution.
+//
+// Scenario CS1.
+func TestFollowersSession(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: fixture.Recorders(fixture.RefuseNo)})
+		leader := c.Leader()
+		follower, next := c.Others(leader)[0], c.Others(leader)[1]
+		s := c.Session(follower)
+		stop := loseAnswers(c)
+		increment, no := fixture.InSession(t.Context(), s, "increment"), fixture.InSession(t.Context(), s, "no")
+		synctest.Wait()
+		require.Equal(t, []string{"increment"}, c.Applied(leader))
+		c.MakeLeader(next)
+		time.Sleep(10 * electionTimeout) // until it is known that no answer comes
+		require.Empty(t, increment)
+		require.Empty(t, no)
+		stop()
+		time.Sleep(20 * electionTimeout)
+		replied := fixture.Receive(t, increment, "the reply")
+		require.NoError(t, replied.Err)
+		require.Equal(t, "1", string(replied.Result.Response))
+		var refused *raft.ApplyError
+		require.ErrorAs(t, fixture.Receive(t, no, "the refusal").Err, &refused)
+		require.EqualError(t, refused.Err, fixture.ErrMachine.Error())
+
+		require.NoError(t, s.Close(t.Context()))
+		_, err := s.Propose(t.Context(), []byte("after"))
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+		fixture.RequireRefused(t, err)
+		require.NoError(t, s.Close(t.Context()), "it is closed")
+		c.AwaitApplied("increment")
+	})
+}
+
+// A session has the limits of the leader that opened it, whichever member it is used on. A dropped reply gives the
+// same error on a follower as on the leader.
+//
+// Scenario CS3.
+func TestFollowersSessionHasTheLeadersLimits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Each: func(id raft.NodeID, config *raft.Config) {
+			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 1, "c": 3}[id]
+			config.SessionReplyBytes = map[raft.NodeID]int{"a": 1 << 20, "b": 1 << 20, "c": 1}[id]
+		}})
+		c.MakeLeader("c")
+		for _, id := range []raft.NodeID{"a", "b"} {
+			one, two := c.Session(id), c.Session(id)
+			first, err := one.Propose(t.Context(), []byte("one of "+string(id)))
+			require.NoError(t, err)
+			require.Contains(t, c.Applied(id), "one of "+string(id))
+			_, err = two.Propose(t.Context(), []byte("two of "+string(id)))
+			require.NoError(t, err)
+			place := raft.SessionPlace{Session: one.ID(), Sequence: 1, FirstAwaited: 1}
+			again, err := c.Node(id).ProposeInSession(t.Context(), place, []byte("again"))
+			require.ErrorIs(t, err, raft.ErrReplyDropped)
+			require.NotErrorIs(t, err, raft.ErrNotAccepted)
+			require.Equal(t, raft.Result{Index: first.Index, Term: first.Term}, again)
+			require.NoError(t, c.Node(id).CloseSession(t.Context(), one.ID()))
+		}
+		c.AwaitApplied("one of a", "two of a", "one of b", "two of b")
+	})
+}
+
+// A follower's command is executed, the response is lost, and the session expires. That command has an unknown
+// outcome, and the next one is refused.
+//
+// Scenario CS4.
+func TestFollowersSessionExpires(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
+			fixture.Forwarding(config)
+			config.MaxSessions = 1
+		}})
+		leader := c.Leader()
+		s := c.Session(c.Others(leader)[0])
+		stop := loseAnswers(c)
+		pending := fixture.InSession(t.Context(), s, "first")
+		synctest.Wait()
+		c.Session(leader)
+		stop()
+		time.Sleep(20 * electionTimeout)
+		unknown := fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		require.ErrorIs(t, unknown, raft.ErrSessionExpired)
+		require.Zero(t, unknown.Index)
+		_, err := s.Propose(t.Context(), []byte("second"))
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+		fixture.RequireRefused(t, err)
+		c.AwaitApplied("first")
+	})
+}
+
+// A session on a learner waits until a leader is known, and retries a dead leader at most once per heartbeat.
+//
+// Scenario A2.
+func TestFollowersSessionWaitsForALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		leader := c.Leader()
+		c.Join("d")
+		require.NoError(t, c.Node(leader).AddLearner(t.Context(), fixture.Member("d")))
+		c.Eventually(convergeTime, "the learner follows", func() bool { return c.Status("d").Leader == leader })
+		s := c.Session("d")
+		asked := c.CountForwarded(raft.ForwardSessionCommand)
+		away := c.Others(leader)[0]
+		c.Kill(leader)
+		c.Network.Isolate(away)
+		pending := fixture.InSession(t.Context(), s, "command")
+		time.Sleep(10 * electionTimeout)
+		require.Empty(t, pending)
+		require.NotZero(t, asked.Load(), "the learner does not know that the leader is gone")
+		require.LessOrEqual(t, asked.Load(), int64(1+10*electionTimeout/heartbeat), "once for each heartbeat at most")
+		c.Network.Heal()
+		require.NoError(t, c.AwaitOutcome(pending).Err)
+		c.Start(leader)
+		c.AwaitApplied("command")
+	})
+}
+
+// A2 with forwarding: a call in a follower's session ends with its ctx or with the node, at any stage.
+//
+// Scenario A2.
+func TestWaitsInFollowersSessionsEnd(t *testing.T) {
+	t.Parallel()
+	for name, injectFault := range map[string]func(c *fixture.Cluster, leader, follower raft.NodeID){
+		"no answer": func(c *fixture.Cluster, _, _ raft.NodeID) { loseAnswers(c) },
+		"no leader": func(c *fixture.Cluster, _, follower raft.NodeID) {
+			c.Network.Isolate(follower)
+			c.Eventually(convergeTime, "no leader is known", func() bool { return c.Status(follower).Leader == "" })
+		},
+		"a leader that is gone": func(c *fixture.Cluster, leader, _ raft.NodeID) { c.Kill(leader) },
+		"not applied here": func(c *fixture.Cluster, leader, follower raft.NodeID) {
+			c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+				_, append := message.(*raft.AppendEntries)
+				return raft.Verdict{Drop: append && to == follower}
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+				leader := c.Leader()
+				follower := c.Others(leader)[0]
+				s, other := c.Session(follower), c.Session(follower)
+				injectFault(c, leader, follower)
+				ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/4)
+				defer cancel()
+				brief, long := fixture.InSession(ctx, s, "brief"), fixture.InSession(context.Background(), s, "long")
+				closed := make(chan error, 1)
+				go func() { closed <- other.Close(ctx) }()
+				time.Sleep(electionTimeout / 4)
+				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, brief, "the end with ctx").Err)
+				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, closed, "the end with ctx"))
+				require.Empty(t, long)
+				c.Stop(follower)
+				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, long, "the end with the node").Err)
+			})
+		})
+	}
+}
+
+// A8 with forwarding: the entry of a follower's session is overwritten. The client gets the result of its own
+// command, which is executed once.
+//
+// Scenario A8.
+func TestFollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 5, fixture.Options{Configure: fixture.Forwarding})
+		a := c.Leader()
+		follower, rest := c.Others(a)[0], c.Others(a)[1:]
+		s := c.Session(follower)
+		c.Network.Partition([]raft.NodeID{a, follower}, rest)
+		pending := fixture.InSession(t.Context(), s, "a's")
+		synctest.Wait()
+		require.Empty(t, pending)
+		c.Propose(c.LeaderOf(rest...), "b's")
+		time.Sleep(electionTimeout)
+		require.Empty(t, pending)
+		c.Network.Heal()
+		replied := c.AwaitOutcome(pending)
+		require.NoError(t, replied.Err)
+		require.Equal(t, "2", string(replied.Result.Response))
+		c.AwaitApplied("b's", "a's")
+	})
+}
+
+// A proposal outside a session is forwarded once, whatever its outcome, even if the network duplicates requests.
+//
+// Scenario A1.
+func TestProposalsAreForwardedOnce(t *testing.T) {
+	t.Parallel()
+	for name, injectFault := range map[string]func(c *fixture.Cluster, leader raft.NodeID) (want error){
+		"well": func(c *fixture.Cluster, _ raft.NodeID) error {
+			c.Network.Duplicate("", "", 1)
+			return nil
+		},
+		"deaf": func(c *fixture.Cluster, leader raft.NodeID) error {
+			c.Network.Cut("", leader)
+			return raft.ErrOutcomeUnknown
+		},
+		"gone": func(c *fixture.Cluster, leader raft.NodeID) error {
+			c.Kill(leader)
+			return raft.ErrUnreachable
+		},
+		"no leader any more": func(c *fixture.Cluster, leader raft.NodeID) error {
+			c.Network.Cut("", leader)
+			time.Sleep(electionTimeout * 9 / 10) // until just before it steps down
+			return raft.ErrOutcomeUnknown
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+				leader := c.Leader()
+				follower := c.Others(leader)[0]
+				asked := c.CountForwarded(raft.ForwardPropose)
+				want := injectFault(c, leader)
+				ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
+				defer cancel()
+				_, err := c.Node(follower).Propose(ctx, []byte("once"))
+				require.ErrorIs(t, err, want)
+				require.EqualValues(t, 1, asked.Load())
+				c.Network.Heal()
+				c.Network.Duplicate("", "", 0)
+				if !c.IsRunning(leader) {
+					c.Start(leader)
+				}
+				c.Propose(c.Leader(), "after")
+				once := 0
+				for _, command := range c.AwaitEqual() {
+					if command == "once" {
+						once++
+					}
+				}
+				require.LessOrEqual(t, once, 1)
+			})
+		})
+	}
+}
+
+// A leader applies its own limits to forwarded commands, and refuses malformed requests.
+//
+// Scenario A11.
+func TestWhatALeaderDoesNotProposeForOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Each: func(id raft.NodeID, config *raft.Config) {
+			if id == "a" {
+				config.MaxCommandBytes = 10
+			}
+		}})
+		c.MakeLeader("a")
+		before := c.Status("a").LastIndex
+		s := c.Session("b")
+		_, err := c.Node("b").Propose(t.Context(), []byte("more than ten bytes"))
+		require.ErrorIs(t, err, raft.ErrTooLarge)
+		fixture.RequireRefused(t, err)
+		_, err = s.Propose(t.Context(), []byte("more than ten bytes"))
+		require.ErrorIs(t, err, raft.ErrTooLarge)
+		fixture.RequireRefused(t, err)
+
+		var header raft.Header
+		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			if request, ok := fixture.ForwardedCallIn(message); ok {
+				header = request.Header
+			}
+			return raft.Verdict{}
+		})
+		_, err = s.Propose(t.Context(), []byte("ten bytes."))
+		require.NoError(t, err)
+		for kind := range raft.ForwardKind(20) {
+			if kind == raft.ForwardPropose || kind == raft.ForwardReadIndex || kind == raft.ForwardOpenSession {
+				continue
+			}
+			response, err := c.Node("a").HandleForward(t.Context(), &raft.ForwardRequest{Header: header, Kind: kind, Payload: []byte{0xc1}})
+			if err == nil {
+				require.Equal(t, raft.CodeInvalidMessage, response.Code, "kind %d", kind)
+			} else {
+				require.ErrorIs(t, err, raft.ErrUnsupported, "kind %d", kind)
+			}
+		}
+		require.Equal(t, before+2, c.Status("a").LastIndex, "the session, and one command")
+		c.AwaitApplied("ten bytes.")
+	})
+}
+
+// A program opens a session as soon as its node runs. There is no leader yet, and with forwarding
+// the call waits for one.
+func TestSessionIsOpenedBeforeThereIsALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.ForwardProposals = true }})
+		c.Start(c.IDs...)
+		for _, id := range c.IDs {
+			_, err := c.Session(id).Propose(t.Context(), []byte(id))
+			require.NoError(t, err)
+		}
+		c.AwaitApplied("a", "b", "c")
+		c.Stop(c.IDs[1:]...)
+		brief, cancel := context.WithTimeout(t.Context(), 10*electionTimeout)
+		defer cancel()
+		_, err := c.Node("a").OpenSession(brief)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
+
+// The caller has no deadline, so it is the call to the leader that times out.
+func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		c.MakeLeader("a")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := fixture.ForwardedAnswerIn(message)
+			return raft.Verdict{Drop: isAnswer}
+		})
+		_, err := c.Node("b").Propose(t.Context(), []byte("arrived"))
+		fixture.RequireUnknown(t, err)
+		c.Network.Intercept(nil)
+		c.AwaitApplied("arrived")
+	})
+}

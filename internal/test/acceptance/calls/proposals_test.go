@@ -1,0 +1,532 @@
+package calls_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// The outcomes of proposals.
+
+// Scenario A1.
+func TestOnlyWhatWasAcceptedMayAppear(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		a := c.Leader()
+		bc := c.Others(a)
+
+		_, err := c.Node(bc[0]).Propose(t.Context(), []byte("refused"))
+		fixture.RequireRefused(t, err)
+
+		// a's entry reaches its followers, but their answers do not reach a.
+		c.Network.Cut(bc[0], a)
+		c.Network.Cut(bc[1], a)
+		pending := c.ProposeLater(t.Context(), a, "unknown")
+		synctest.Wait()
+		c.Network.Isolate(a)
+		b := c.LeaderOf(bc...)
+		require.Equal(t, []string{"unknown"}, c.Applied(b), "b commits what a had accepted")
+		unknown := fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		require.NotZero(t, unknown.Index)
+		require.NotZero(t, unknown.Term)
+
+		c.Network.Heal()
+		c.Propose(b, "after")
+		c.AwaitApplied("unknown", "after")
+	})
+}
+
+// A1: Resolve determines an outcome that Propose reported as unknown.
+//
+// Scenario A1.
+func TestOutcomeIsResolvedLater(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		a := c.Leader()
+		bc := c.Others(a)
+		resolve := func(id raft.NodeID, u *raft.OutcomeUnknownError) bool {
+			committed, err := c.Node(id).Resolve(t.Context(), u.Index, u.Term)
+			require.NoError(t, err)
+			return committed
+		}
+		c.Network.Cut(bc[0], a)
+		c.Network.Cut(bc[1], a)
+		kept := c.ProposeLater(t.Context(), a, "kept")
+		synctest.Wait()
+		c.Network.Isolate(a)
+		lost := c.ProposeLater(t.Context(), a, "lost")
+		b := c.LeaderOf(bc...)
+		one := fixture.RequireUnknown(t, fixture.Receive(t, kept, "the outcome").Err)
+		two := fixture.RequireUnknown(t, fixture.Receive(t, lost, "the outcome").Err)
+		require.True(t, resolve(b, one))
+		require.False(t, resolve(b, two), "the new leader's own entry is in its place")
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := c.Node(a).Resolve(ctx, two.Index, two.Term)
+		require.ErrorIs(t, err, context.DeadlineExceeded, "an isolated node cannot know")
+		waits := make(chan bool, 2)
+		for _, u := range []*raft.OutcomeUnknownError{one, two} {
+			go func() { waits <- resolve(a, u) }()
+		}
+		synctest.Wait()
+		require.Empty(t, waits)
+		c.Network.Heal()
+		c.AwaitApplied("kept")
+		require.NotEqual(t, <-waits, <-waits)
+		for _, id := range c.IDs {
+			require.True(t, resolve(id, one))
+			require.False(t, resolve(id, two))
+		}
+
+		_, err = c.Node(a).Resolve(t.Context(), 0, 0)
+		require.ErrorContains(t, err, "is not known")
+		stopped := make(chan error, 1)
+		node := c.Node(a)
+		go func() {
+			_, err := node.Resolve(t.Context(), 1000, c.Status(b).Term)
+			stopped <- err
+		}()
+		synctest.Wait()
+		c.Stop(a)
+		require.ErrorIs(t, <-stopped, raft.ErrStopped)
+		_, err = node.Resolve(t.Context(), one.Index, one.Term)
+		require.ErrorIs(t, err, raft.ErrStopped)
+	})
+}
+
+// inFlight fills a leader that cannot commit with proposals of both kinds.
+func inFlight(c *fixture.Cluster, leader raft.NodeID) chan fixture.Outcome {
+	each := testenv.Size(50, 500)
+	outcomes := make(chan fixture.Outcome, 2*each)
+	node := c.Node(leader)
+	for i := range each {
+		go func() {
+			result, err := node.Propose(context.Background(), fmt.Append(nil, "p", i))
+			outcomes <- fixture.Outcome{Result: result, Err: err}
+		}()
+		node.ProposeAsync(fmt.Append(nil, "a", i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
+	}
+	synctest.Wait()
+	require.Empty(c.T, outcomes)
+	return outcomes
+}
+
+// Scenario A2.
+func TestEveryWaitEnds(t *testing.T) {
+	t.Parallel()
+	ends := map[string]struct {
+		end    func(c *fixture.Cluster, leader raft.NodeID)
+		ending error
+	}{
+		"quorum lost":   {func(c *fixture.Cluster, leader raft.NodeID) {}, nil},
+		"stopped":       {func(c *fixture.Cluster, leader raft.NodeID) { c.Stop(leader) }, nil},
+		"killed":        {func(c *fixture.Cluster, leader raft.NodeID) { c.Kill(leader) }, nil},
+		"storage fails": {func(c *fixture.Cluster, leader raft.NodeID) { c.Disk(leader).Lose() }, fixture.ErrDisk},
+	}
+	for name, end := range ends {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Ended: func(t *testing.T, _ raft.NodeID, err error) {
+					if err != nil {
+						require.ErrorIs(t, err, end.ending)
+					}
+				}})
+				leader := c.Leader()
+				for _, id := range c.Others(leader) {
+					c.Kill(id)
+				}
+				if end.ending != nil {
+					c.Disk(leader).Stall()
+				}
+				outcomes := inFlight(c, leader)
+				end.end(c, leader)
+				time.Sleep(electionTimeout + time.Second)
+				require.Len(t, outcomes, cap(outcomes))
+				for range cap(outcomes) {
+					fixture.RequireUnknown(t, (<-outcomes).Err)
+				}
+			})
+		})
+	}
+}
+
+// A call that waits in the queue, because the unapplied entries are too many,
+// ends too when leadership is lost.
+//
+// Scenario A2.
+func TestQueuedProposalsEndWithLeadership(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
+		leader := c.Leader()
+		c.Network.Isolate(leader)
+		accepted := c.ProposeLater(t.Context(), leader, "in the log")
+		synctest.Wait()
+		queued := c.ProposeLater(t.Context(), leader, "in the queue")
+		synctest.Wait()
+		c.Eventually(2*electionTimeout, "the leader's step down", func() bool { return !c.IsLeader(leader) })
+		fixture.RequireUnknown(t, fixture.Receive(t, accepted, "the accepted one's outcome").Err)
+		err := fixture.Receive(t, queued, "the queued one's outcome").Err
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+		c.Network.Heal()
+		require.NotContains(t, c.AwaitEqual(), "in the queue")
+	})
+}
+
+// Scenario A3.
+func TestErrorOfApplyIsAResult(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		refusal := fmt.Errorf("no such account: %w", raft.ErrNotAccepted)
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(func(command string) error {
+			if command == "withdraw" {
+				return refusal
+			}
+			return nil
+		})})
+		leader := c.Leader()
+		_, err := c.Node(leader).Propose(t.Context(), []byte("withdraw"))
+		var refused *raft.ApplyError
+		require.ErrorAs(t, err, &refused)
+		require.Equal(t, c.Status(leader).AppliedIndex, refused.Index)
+		require.Equal(t, refusal, refused.Err)
+		require.NotErrorIs(t, err, raft.ErrNotAccepted, "it is in the log")
+		c.Propose(leader, "deposit")
+		c.AwaitApplied("deposit")
+	})
+}
+
+// Scenario A8.
+func TestWaiterOfAnOverwrittenEntry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		a := c.Leader()
+		c.Network.Isolate(a)
+		tenth := c.ProposeLater(t.Context(), a, "a's tenth")
+		synctest.Wait()
+		eleventh := c.ProposeLater(t.Context(), a, "a's eleventh")
+		b := c.LeaderOf(c.Others(a)...)
+		first := c.Propose(b, "b's first")
+		c.Propose(b, "b's second")
+		c.Network.Heal()
+		require.Equal(t, b, c.Leader())
+		c.AwaitApplied("b's first", "b's second")
+
+		unknown := fixture.RequireUnknown(t, fixture.Receive(t, tenth, "the tenth's outcome").Err)
+		fixture.RequireUnknown(t, fixture.Receive(t, eleventh, "the eleventh's outcome").Err)
+		require.LessOrEqual(t, unknown.Index, first.Index, "the index holds another entry now")
+		require.Less(t, unknown.Term, first.Term)
+		c.Propose(b, "later")
+		c.AwaitApplied("b's first", "b's second", "later")
+	})
+}
+
+// A8: a snapshot covers the index of the entry that a caller waits for.
+//
+// Scenario A8.
+func TestWaiterOfAnEntryUnderASnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
+		a := c.Leader()
+		others := c.Others(a)
+		c.Network.Isolate(a)
+		tenth := c.ProposeLater(t.Context(), a, "a's tenth")
+		synctest.Wait()
+		eleventh := c.ProposeLater(t.Context(), a, "a's eleventh")
+		synctest.Wait()
+		own := c.Status(a)
+		b := c.LeaderOf(others...)
+		c.ProposeMany(b, 0, 20)
+		time.Sleep(2 * electionTimeout) // nothing is kept for the other any more
+		covered, err := c.Node(b).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		require.Greater(t, c.Status(b).FirstIndex, own.LastIndex, "no entry is left to overwrite its own with")
+		c.Network.Heal()
+		require.Len(t, c.AwaitEqual(), 20)
+		require.Equal(t, covered, c.Status(a).SnapshotIndex)
+		require.Equal(t, 1, c.RestoreCount(a))
+
+		unknown := fixture.RequireUnknown(t, fixture.Receive(t, tenth, "the tenth's outcome").Err)
+		require.Equal(t, own.LastIndex-1, unknown.Index)
+		fixture.RequireUnknown(t, fixture.Receive(t, eleventh, "the eleventh's outcome").Err)
+		c.Propose(b, "later")
+		require.Len(t, c.AwaitEqual(), 21)
+	})
+}
+
+// Scenario A11.
+func TestProposalsThatAreRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		follower := c.Others(leader)[0]
+
+		_, err := c.Node(follower).Propose(t.Context(), []byte("to a follower"))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+		var elsewhere *raft.NotLeaderError
+		require.ErrorAs(t, err, &elsewhere)
+		require.Equal(t, raft.NotLeaderError{Leader: leader, Address: c.Addresses()[leader]}, *elsewhere)
+		require.ErrorIs(t, fixture.ProposeAsync(t.Context(), c.Node(follower)), raft.ErrNotLeader)
+
+		_, err = c.Node(leader).Propose(t.Context(), make([]byte, 1<<20+1))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, raft.ErrTooLarge)
+
+		largest := c.Propose(leader, strings.Repeat("x", 1<<20))
+		empty := c.Propose(leader, "")
+		require.Equal(t, largest.Index+1, empty.Index, "an empty command is a command")
+		c.AwaitApplied(strings.Repeat("x", 1<<20), "")
+
+		c.Network.Isolate(c.IDs...)
+		c.Eventually(convergeTime, "an election", func() bool { return c.Status(follower).Role == raft.PreCandidate })
+		_, err = c.Node(follower).Propose(t.Context(), []byte("during an election"))
+		require.ErrorAs(t, err, &elsewhere)
+		require.Empty(t, elsewhere.Leader)
+		c.Network.Heal()
+	})
+}
+
+// A11: learners refuse commands, and removed members report their removal.
+//
+// Scenario A11.
+func TestLearnersAndRemovedMembersTakeNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
+		leader := c.Leader()
+		c.Join("d")
+		require.NoError(t, c.Node(leader).AddLearner(fixture.TimeoutContext(t), fixture.Member("d")))
+		c.Eventually(convergeTime, "the learner follows", func() bool { return c.Status("d").Leader == leader })
+		for _, way := range []func(context.Context, *raft.Node) error{fixture.Propose, fixture.ProposeAsync} {
+			err := way(t.Context(), c.Node("d"))
+			fixture.RequireRefused(t, err)
+			var elsewhere *raft.NotLeaderError
+			require.ErrorAs(t, err, &elsewhere)
+			require.Equal(t, raft.NotLeaderError{Leader: leader, Address: fixture.AddressOf(leader)}, *elsewhere)
+		}
+		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), "d"))
+		c.AwaitEnd("d")
+		for _, way := range []func(context.Context, *raft.Node) error{fixture.Propose, fixture.ProposeAsync} {
+			err := way(t.Context(), c.Node("d"))
+			fixture.RequireRefused(t, err)
+			require.ErrorIs(t, err, raft.ErrStopped)
+			require.ErrorContains(t, err, raft.ErrRemoved.Error())
+		}
+		c.CheckExit(c.Members["d"])
+		require.Empty(t, c.AwaitEqual())
+	})
+}
+
+// Scenario A11.
+func TestQueueIsBoundedInBytes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1000
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
+			config.MaxCommandBytes, config.MaxPendingBytes, config.MaxUnappliedBytes = size, 100*(size+70), 1
+		}})
+		leader := c.Leader()
+		node := c.Node(leader)
+		c.Disk(c.Others(leader)[0]).Stall()
+		c.Disk(c.Others(leader)[1]).Stall()
+		command := func(i int) []byte { return fmt.Appendf(nil, "%0*d", size, i) }
+
+		first := c.ProposeLater(t.Context(), leader, "in the log") // beyond MaxUnappliedBytes: the rest is queued
+		synctest.Wait()
+		accepted := 0
+		for i := range testenv.Size(1000, 10_000) {
+			node.ProposeAsync(command(i), func(_ raft.Result, err error) {
+				if err == nil {
+					accepted++
+					return
+				}
+				fixture.RequireRefused(t, err)
+				require.ErrorIs(t, err, raft.ErrOverloaded)
+			})
+		}
+		synctest.Wait()
+
+		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		_, err := node.Propose(short, command(-1))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, 100*time.Millisecond, time.Since(began))
+		waiting := c.ProposeLater(t.Context(), leader, "patient")
+		time.Sleep(100 * time.Millisecond)
+		require.Empty(t, waiting)
+
+		c.Disk(c.Others(leader)[0]).Resume()
+		c.Disk(c.Others(leader)[1]).Resume()
+		time.Sleep(time.Second)
+		require.NoError(t, fixture.Receive(t, first, "the first's outcome").Err)
+		require.NoError(t, fixture.Receive(t, waiting, "the patient one's outcome").Err)
+		require.InDelta(t, 100, accepted, 1)
+		applied := c.AwaitEqual()
+		require.Equal(t, "patient", applied[len(applied)-1])
+		require.Len(t, applied, accepted+2)
+	})
+}
+
+func TestContextEndsInTheQueue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
+		leader := c.Leader()
+		for _, id := range c.Others(leader) {
+			c.Disk(id).Stall()
+		}
+		first := c.ProposeLater(t.Context(), leader, "in the log")
+		synctest.Wait()
+		before := c.ProposeLater(t.Context(), leader, "before")
+		synctest.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		leaves := c.ProposeLater(ctx, leader, "leaves")
+		synctest.Wait()
+		after := c.ProposeLater(t.Context(), leader, "after")
+		synctest.Wait()
+		cancel()
+		err := fixture.Receive(t, leaves, "the outcome").Err
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, context.Canceled)
+		_, err = c.Node(leader).Propose(ctx, []byte("never starts"))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, context.Canceled)
+
+		for _, id := range c.Others(leader) {
+			c.Disk(id).Resume()
+		}
+		time.Sleep(time.Second)
+		results := []raft.Result{fixture.Receive(t, first, "first").Result, fixture.Receive(t, before, "before").Result, fixture.Receive(t, after, "after").Result}
+		require.Equal(t, []string{"1", "2", "3"}, []string{string(results[0].Response), string(results[1].Response), string(results[2].Response)})
+		c.AwaitApplied("in the log", "before", "after")
+	})
+}
+
+func TestContextEndsAfterAcceptance(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		for _, id := range c.Others(leader) {
+			c.Disk(id).Stall()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		_, err := c.Node(leader).Propose(ctx, []byte("accepted"))
+		unknown := fixture.RequireUnknown(t, err)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, c.Status(leader).LastIndex, unknown.Index)
+		require.Equal(t, c.Status(leader).Term, unknown.Term)
+		for _, id := range c.Others(leader) {
+			c.Disk(id).Resume()
+		}
+		c.AwaitApplied("accepted")
+		require.Equal(t, unknown.Index, c.Status(leader).AppliedIndex)
+	})
+}
+
+func TestCausesOfContextsDoNotChangeTheClass(t *testing.T) {
+	t.Parallel()
+	causes := map[string]error{
+		"unknown":  &raft.OutcomeUnknownError{Index: 1, Cause: context.Canceled},
+		"refused":  fmt.Errorf("another call: %w", raft.ErrStopped),
+		"applied":  &raft.ApplyError{Index: 1, Err: errors.New("what another command led to")},
+		"anything": errors.New("the caller has changed its mind"),
+	}
+	for name, cause := range causes {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
+				leader := c.Leader()
+				for _, id := range c.Others(leader) {
+					c.Disk(id).Stall()
+				}
+				ctx, cancel := context.WithCancelCause(t.Context())
+				accepted := c.ProposeLater(ctx, leader, "accepted")
+				synctest.Wait()
+				queued := c.ProposeLater(ctx, leader, "queued")
+				synctest.Wait()
+				cancel(cause)
+				for _, err := range []error{fixture.Receive(t, accepted, "its outcome").Err, fixture.Receive(t, queued, "its outcome").Err} {
+					require.ErrorIs(t, err, context.Canceled)
+					require.ErrorContains(t, err, cause.Error())
+					require.NotEqual(t, errors.Is(err, raft.ErrNotAccepted), errors.Is(err, raft.ErrOutcomeUnknown), "%v", err)
+					var apply *raft.ApplyError
+					require.False(t, errors.As(err, &apply), "%v", err)
+					require.NotEqual(t, raft.CodeApply, raft.CodeOf(err))
+				}
+			})
+		})
+	}
+}
+
+func TestCommandMayBeReusedAfterTheCall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		var want []string
+		buffer := make([]byte, 8)
+		for i := range 100 {
+			copy(buffer, fmt.Appendf(nil, "%08d", i))
+			want = append(want, string(buffer))
+			if i%2 == 0 {
+				_, err := c.Node(leader).Propose(t.Context(), buffer)
+				require.NoError(t, err)
+			} else {
+				c.Node(leader).ProposeAsync(buffer, nil)
+			}
+			clear(buffer)
+		}
+		c.AwaitApplied(want...)
+	})
+}
+
+func TestNoErrorIsOfBothClasses(t *testing.T) {
+	base := []error{
+		raft.ErrNotAccepted, raft.ErrNotLeader, raft.ErrOverloaded, raft.ErrTooLarge, raft.ErrStopped, raft.ErrUnreachable,
+		raft.ErrOutcomeUnknown, context.Canceled, fixture.ErrDisk, raft.ErrConfig, raft.ErrUnsupported, nil,
+		&raft.NotLeaderError{Leader: "a", Address: "there"},
+		&raft.RemoteError{Peer: "b", Code: raft.CodeOverloaded}, &raft.RemoteError{Peer: "b", Code: raft.CodeOutcomeUnknown},
+	}
+	refused := base[:6]
+	for _, err := range append(refused[:6:6], base[12], base[13]) {
+		fixture.RequireRefused(t, err)
+	}
+	for _, cause := range base {
+		causes := []error{cause, fmt.Errorf("wrapped: %w", cause), errors.Join(cause, fixture.ErrDisk), &raft.OutcomeUnknownError{Cause: cause},
+			&raft.ApplyError{Err: cause}}
+		for _, cause := range causes {
+			fixture.RequireUnknown(t, &raft.OutcomeUnknownError{Index: 1, Term: 2, Cause: cause})
+			fixture.RequireUnknown(t, fmt.Errorf("on the way: %w", &raft.OutcomeUnknownError{Cause: cause}))
+			applied := &raft.ApplyError{Index: 1, Err: cause}
+			require.NotErrorIs(t, applied, raft.ErrNotAccepted, "%v", cause)
+			require.NotErrorIs(t, applied, raft.ErrOutcomeUnknown, "%v", cause)
+			require.NotEmpty(t, applied.Error())
+		}
+	}
+	for code := raft.CodeOK; code <= raft.CodeInvalidMessage; code++ {
+		err := &raft.RemoteError{Peer: "b", Code: code, Message: "no"}
+		require.False(t, errors.Is(err, raft.ErrNotAccepted) && errors.Is(err, raft.ErrOutcomeUnknown), "code %d", code)
+	}
+}

@@ -1,0 +1,315 @@
+package calls_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Reads on any member, with and without a lease.
+
+// ReadIndex on any member, including a learner, sees every earlier write and causes no disk write.
+func TestReadsOnEveryMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(func(string) error {
+			time.Sleep(10 * time.Millisecond)
+			return nil
+		})})
+		leader := c.Leader()
+		c.Join("d")
+		require.NoError(t, c.Node(leader).AddLearner(t.Context(), fixture.Member("d")))
+		c.Eventually(convergeTime, "the learner follows", func() bool { return c.Status("d").Leader == leader })
+		for _, id := range c.IDs {
+			command := "before the read on " + string(id)
+			result := c.Propose(leader, command)
+			last := c.Status(leader).LastIndex
+			time.Sleep(time.Second) // the leader's own disk is the last to be asked
+			saves := c.Disk(leader).Writes()
+			index, err := c.Node(id).ReadIndex(t.Context())
+			require.NoError(t, err, "%s", id)
+			require.GreaterOrEqual(t, index, result.Index)
+			require.Contains(t, c.Applied(id), command)
+			require.Equal(t, last, c.Status(leader).LastIndex)
+			require.Equal(t, saves, c.Disk(leader).Writes(), "nothing is written")
+		}
+	})
+}
+
+// A2: reads on the leader and on followers end when leadership is lost or the node stops, and are safe to retry.
+//
+// Scenario A2.
+func TestEveryReadEnds(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*fixture.Cluster, ...raft.NodeID){
+		"quorum lost": func(*fixture.Cluster, ...raft.NodeID) {},
+		"stopped":     (*fixture.Cluster).Stop,
+		"killed":      (*fixture.Cluster).Kill,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 5, fixture.Options{})
+				leader := c.Leader()
+				follower := c.Others(leader)[0]
+				away := c.Others(leader)[1:]
+				c.Network.Partition([]raft.NodeID{leader, follower}, away)
+				var ends []<-chan fixture.Outcome
+				for range testenv.Size(10, 100) {
+					for _, id := range []raft.NodeID{leader, follower} {
+						ends = append(ends, c.ReadLater(context.Background(), id, raft.ReadOptions{}))
+					}
+				}
+				synctest.Wait()
+				for _, ended := range ends {
+					require.Empty(t, ended)
+				}
+				end(c, leader)
+				if c.IsRunning(leader) {
+					time.Sleep(electionTimeout + time.Second)
+				} else {
+					end(c, follower)
+				}
+				for _, ended := range ends {
+					fixture.RequireRefused(t, fixture.Receive(t, ended, "the end of a read").Err)
+				}
+			})
+		})
+	}
+}
+
+// R7: cancelling ctx ends a read at once, on every member.
+//
+// Scenario R7.
+func TestReadersLeaveWithTheirContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		for _, id := range c.IDs {
+			ctx, cancel := context.WithCancel(t.Context())
+			ended := c.ReadLater(ctx, id, raft.ReadOptions{Level: raft.ReadLocal, MinIndex: 1000})
+			synctest.Wait()
+			require.Empty(t, ended)
+			cancel()
+			require.ErrorIs(t, fixture.Receive(t, ended, "the end").Err, context.Canceled)
+		}
+	})
+}
+
+// R7: a read whose ctx ends as it completes returns either a valid index or the error of ctx.
+//
+// Scenario R7.
+func TestReadThatEndsWithItsContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{})
+		leader := c.Leader()
+		for range testenv.Size(60, 300) {
+			index := c.Status(leader).AppliedIndex + 1
+			ctx, cancel := context.WithCancel(t.Context())
+			ended := c.ReadLater(ctx, leader, raft.ReadOptions{Level: raft.ReadLocal, MinIndex: index})
+			proposed := make(chan error, 1)
+			c.Node(leader).ProposeAsync(nil, func(_ raft.Result, err error) {
+				cancel()
+				proposed <- err
+			})
+			require.NoError(t, <-proposed)
+			if o := <-ended; o.Err == nil {
+				require.GreaterOrEqual(t, o.Result.Index, index)
+			} else {
+				require.ErrorIs(t, o.Err, context.Canceled)
+			}
+		}
+	})
+}
+
+// R7: readers ignore ctx while reads are fast, and watch it as soon as one is slow. This holds for a read in the
+// current round, in the next batch, or after both.
+//
+// Scenario R7.
+func TestReadersOfALostRoundLeaveWithTheirContext(t *testing.T) {
+	t.Parallel()
+	for _, first := range []raft.ReadOptions{{}, {MinIndex: 1}, {MaxStaleness: 1}} { // the last two watch ctx from the start
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartCluster(t, 3, fixture.Options{})
+			for _, id := range []raft.NodeID{c.Leader(), c.Others(c.Leader())[0]} {
+				require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), id, raft.ReadOptions{}), "the index").Err)
+				time.Sleep(heartbeat) // so the last confirmation is older than MaxStaleness
+				c.Network.Intercept(losesRounds)
+				ctx, cancel := context.WithCancel(t.Context())
+				asks := c.ReadLater(ctx, id, first)
+				synctest.Wait()
+				gathers := c.ReadLater(ctx, id, raft.ReadOptions{})
+				synctest.Wait()
+				require.Empty(t, asks)
+				require.Empty(t, gathers)
+				cancel()
+				time.Sleep(5 * time.Millisecond) // the waiting readers are notified after this delay
+				require.ErrorIs(t, fixture.Receive(t, asks, "the end").Err, context.Canceled)
+				require.ErrorIs(t, fixture.Receive(t, gathers, "the end").Err, context.Canceled)
+				ctx, cancel = context.WithCancel(t.Context())
+				later := c.ReadLater(ctx, id, raft.ReadOptions{})
+				synctest.Wait()
+				cancel()
+				require.ErrorIs(t, fixture.Receive(t, later, "the end, at once").Err, context.Canceled)
+				c.Network.Intercept(nil)
+				time.Sleep(electionTimeout / 2) // the leader has confirmed its leadership again
+			}
+		})
+	}
+}
+
+// R7: readers also watch ctx if they arrive while a second batch, which was queued as an event, is in flight.
+//
+// Scenario R7.
+func TestReadersBehindASecondBatchLeaveWithTheirContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		id := c.Leader()
+		require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), id, raft.ReadOptions{}), "the index").Err)
+		time.Sleep(heartbeat) // so the last confirmation is older than MaxStaleness
+		c.Network.Intercept(losesRounds)
+		c.ReadLater(t.Context(), id, raft.ReadOptions{})
+		synctest.Wait()
+		c.ReadLater(t.Context(), id, raft.ReadOptions{MaxStaleness: 1})
+		time.Sleep(2 * heartbeat) // both reads count as slow, and a round for the second has begun
+		ctx, cancel := context.WithCancel(t.Context())
+		later := c.ReadLater(ctx, id, raft.ReadOptions{})
+		synctest.Wait()
+		cancel()
+		require.ErrorIs(t, fixture.Receive(t, later, "the end, at once").Err, context.Canceled)
+	})
+}
+
+// losesRounds drops the messages that confirm reads.
+func losesRounds(_, _ raft.NodeID, message any) raft.Verdict {
+	switch message.(type) {
+	case *raft.Heartbeat, *raft.ForwardRequest:
+		return raft.Verdict{Drop: true}
+	default:
+		return raft.Verdict{}
+	}
+}
+
+// An isolated leader serves reads until its lease expires.
+//
+// Scenario LS2.
+func TestLeaseReadsOfAnIsolatedLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.LeaseReads = true }})
+		leader := c.Leader()
+		c.Wake(leader)
+		time.Sleep(2 * heartbeat)
+		c.Network.Isolate(leader)
+		require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), leader, raft.ReadOptions{}), "the answer").Err)
+		confirmed := c.ReadLater(t.Context(), leader, raft.ReadOptions{Level: raft.ReadConfirmed})
+		synctest.Wait()
+		require.Empty(t, confirmed)
+		time.Sleep(electionTimeout * 9 / 10)
+		late := c.ReadLater(t.Context(), leader, raft.ReadOptions{})
+		synctest.Wait()
+		require.Empty(t, late, "others may lead by now")
+		time.Sleep(electionTimeout)
+		fixture.RequireRefused(t, fixture.Receive(t, confirmed, "the end").Err)
+		fixture.RequireRefused(t, fixture.Receive(t, late, "the end").Err)
+	})
+}
+
+// T3: the lease ends when TimeoutNow is sent, because the successor may commit at once.
+//
+// Scenario T3.
+func TestReadersSeeNoLeaseOnceASuccessorIsAsked(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.LeaseReads = true }})
+		leader := c.Leader()
+		c.Wake(leader)
+		time.Sleep(2 * heartbeat)
+		var asked atomic.Bool
+		reads := make(chan (<-chan fixture.Outcome), 1)
+		c.Network.Intercept(func(from, _ raft.NodeID, m any) raft.Verdict {
+			_, beats := m.(*raft.Heartbeat)
+			if _, ok := m.(*raft.TimeoutNow); ok && !asked.Swap(true) {
+				go func() { reads <- c.ReadLater(context.Background(), leader, raft.ReadOptions{}) }()
+				return raft.Verdict{Delay: heartbeat / 2} // the read begins before there is another leader
+			}
+			return raft.Verdict{Drop: beats && from == leader && asked.Load()}
+		})
+		require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), leader, raft.ReadOptions{}), "the answer by the lease").Err)
+		require.NoError(t, c.Node(leader).TransferLeadership(t.Context(), ""))
+		fixture.RequireRefused(t, fixture.Receive(t, <-reads, "the end of the read").Err)
+	})
+}
+
+// R3: the reads that queue during a round start their own round as soon as it ends.
+//
+// Scenario R3.
+func TestNextRoundBeginsWhenOneEnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		const there = 600 * time.Microsecond
+		c.Network.Intercept(func(from, _ raft.NodeID, m any) raft.Verdict {
+			if _, beats := m.(*raft.Heartbeat); beats && from == leader {
+				return raft.Verdict{Delay: there}
+			}
+			return raft.Verdict{}
+		})
+		began := time.Now()
+		first := c.ReadLater(t.Context(), leader, raft.ReadOptions{})
+		time.Sleep(there / 2) // its round is under way
+		second := c.ReadLater(t.Context(), leader, raft.ReadOptions{})
+		require.NoError(t, (<-first).Err)
+		require.Equal(t, there, time.Since(began))
+		require.NoError(t, (<-second).Err)
+		require.Equal(t, 2*there, time.Since(began))
+	})
+}
+
+// ignoresDeadlines ignores the deadlines of heartbeats.
+type ignoresDeadlines struct {
+	raft.Transport
+	calls, most *atomic.Int64
+	end         <-chan struct{}
+}
+
+func (d ignoresDeadlines) CallHeartbeat(context.Context, raft.NodeID, *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	n := d.calls.Add(1)
+	defer d.calls.Add(-1)
+	for most := d.most.Load(); n > most && !d.most.CompareAndSwap(most, n); most = d.most.Load() {
+	}
+	<-d.end
+	return nil, context.DeadlineExceeded
+}
+
+// A transport that ignores deadlines causes no unbounded growth of goroutines.
+func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var calls, most atomic.Int64
+		end := make(chan struct{})
+		defer close(end) // the nodes stop after that, whatever has failed
+		c := fixture.NewCluster(t, 2, fixture.Options{
+			Configure: func(config *raft.Config) { config.ElectionTimeout = testenv.Size(10*time.Second, time.Minute) },
+			Transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
+		})
+		c.Start(c.IDs...)
+		if fixture.IsHosted() {
+			time.Sleep(3 * c.Config("a").ElectionTimeout) // founders with Join wait that long
+		}
+		c.Eventually(3*time.Minute, "a leader", func() bool { return c.IsLeader("a") || c.IsLeader("b") })
+		const bound = 16                  // for each peer
+		time.Sleep(3 * bound * heartbeat) // as many are due
+		require.EqualValues(t, bound, most.Load())
+	})
+}

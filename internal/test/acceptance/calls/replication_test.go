@@ -1,0 +1,405 @@
+package calls_test
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// How commands reach all members, over slow links and beside members that do not answer.
+
+func TestAClusterOfOneWorksAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{})
+		for i := range 10 {
+			require.Equal(t, fmt.Sprint(i+1), string(c.Propose("a", fmt.Sprint(i)).Response))
+		}
+		began := time.Now()
+		c.Stop("a")
+		c.Start("a")
+		c.Leader()
+		require.Less(t, time.Since(began), electionTimeout, "a sole voter need not wait")
+		c.AwaitApplied("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
+	})
+}
+
+func TestFiveNodesGoOnWithoutTwo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 5, fixture.Options{})
+		first := c.Leader()
+		c.Propose(first, "five")
+		c.Kill(first)
+		second := c.Leader()
+		c.Propose(second, "four")
+		c.Kill(second)
+		third := c.Leader()
+		c.Propose(third, "three")
+
+		lonely := c.Others(third)
+		lonely = slices.DeleteFunc(lonely, func(id raft.NodeID) bool { return !c.IsRunning(id) })
+		c.Kill(lonely[0])
+		pending := c.ProposeLater(t.Context(), third, "two are too few")
+		time.Sleep(2 * electionTimeout)
+		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+
+		c.Start(first)
+		c.Start(second)
+		c.Start(lonely[0])
+		last := c.Leader()
+		c.Propose(last, "five again")
+		applied := slices.DeleteFunc(c.AwaitEqual(), func(command string) bool { return command == "two are too few" })
+		require.Equal(t, []string{"five", "four", "three", "five again"}, applied)
+	})
+}
+
+// withoutStreams hides the optional interface of a transport.
+type withoutStreams struct{ raft.Transport }
+
+func TestTransportWithoutAppendStreams(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{
+			Transport: func(transport raft.Transport) raft.Transport { return withoutStreams{transport} },
+		})
+		var want []string
+		for i := range 50 {
+			want = append(want, fmt.Sprint(i))
+			c.Propose(c.Leader(), want[i])
+		}
+		c.AwaitApplied(want...)
+
+		old := c.Leader()
+		c.Network.Isolate(old)
+		pending := c.ProposeLater(t.Context(), old, "lost")
+		c.Propose(c.LeaderOf(c.Others(old)...), "kept")
+		time.Sleep(electionTimeout) // the old leader steps down about when the others elect a new one
+		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		c.Network.Heal()
+		c.AwaitApplied(append(want, "kept")...)
+	})
+}
+
+// countedStreams counts the streams that are open.
+type countedStreams struct {
+	raft.Transport
+	open *atomic.Int64
+}
+
+func (c countedStreams) OpenAppendStream(peer raft.NodeID, onResponse func(*raft.AppendResponse), onClosed func(error)) raft.AppendStream {
+	c.open.Add(1)
+	return &countedStream{AppendStream: c.Transport.(raft.AppendStreamer).OpenAppendStream(peer, onResponse, onClosed), open: c.open}
+}
+
+type countedStream struct {
+	raft.AppendStream
+	open *atomic.Int64
+	once sync.Once
+}
+
+func (s *countedStream) Close() {
+	s.AppendStream.Close()
+	s.once.Do(func() { s.open.Add(-1) })
+}
+
+// The streams of a leader close with its leadership, because their queued messages would only burden the
+// followers.
+func TestNoStreamOutlivesItsLeadership(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		open := map[raft.Transport]*atomic.Int64{}
+		c := fixture.StartCluster(t, 3, fixture.Options{
+			Transport: func(transport raft.Transport) raft.Transport {
+				open[transport] = new(atomic.Int64)
+				return countedStreams{transport, open[transport]}
+			},
+		})
+		requireOfOneNode := func() {
+			var counts []int64
+			for _, n := range open {
+				counts = append(counts, n.Load())
+			}
+			slices.Sort(counts)
+			require.Equal(t, []int64{0, 0, 2}, counts)
+		}
+		for i := range 4 {
+			old := c.Leader()
+			c.Propose(old, fmt.Sprint(i))
+			requireOfOneNode()
+			require.NoError(t, c.Node(old).TransferLeadership(fixture.TimeoutContext(t), ""))
+			synctest.Wait()
+		}
+		c.Propose(c.Leader(), "last")
+		requireOfOneNode()
+	})
+}
+
+func TestBatchStateMachineGetsManyCommandsAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{
+			Machine: func(raft.NodeID) raft.StateMachine {
+				return &fixture.Batcher{Recorder: &fixture.Recorder{Before: func(command string) error {
+					if command == "7" {
+						return fmt.Errorf("no %s", command)
+					}
+					return nil
+				}}}
+			},
+		})
+		leader := c.Leader()
+		const commands = 1000
+		outcomes := make(chan fixture.Outcome, commands)
+		for i := range commands {
+			c.Node(leader).ProposeAsync(fmt.Append(nil, i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.Len(t, outcomes, commands)
+		machine := c.Members[leader].Machine.(*fixture.Batcher)
+		for i := range commands {
+			o := <-outcomes
+			if i == 7 {
+				var refused *raft.ApplyError
+				require.ErrorAs(t, o.Err, &refused)
+				require.ErrorContains(t, refused.Err, "no 7")
+				require.Equal(t, machine.Indexes[i], refused.Index)
+				continue
+			}
+			require.NoError(t, o.Err)
+			require.Equal(t, machine.Indexes[i], o.Result.Index)
+		}
+		require.Less(t, len(machine.Batches), commands/10, "commands come in batches: %v", machine.Batches)
+		require.True(t, slices.IsSorted(machine.Indexes))
+		for _, id := range c.IDs {
+			require.Equal(t, machine.Seen(), c.Members[id].Machine.(*fixture.Batcher).Seen())
+		}
+	})
+}
+
+// sentTo counts the bytes of entries that a cluster hands over for a node.
+func sentTo(c *fixture.Cluster, id raft.NodeID) *atomic.Int64 {
+	var sent atomic.Int64
+	c.Network.Intercept(func(_, to raft.NodeID, m any) raft.Verdict {
+		if a, ok := m.(*raft.AppendEntries); ok && to == id {
+			sent.Add(int64(a.Entries.Size()))
+		}
+		return raft.Verdict{}
+	})
+	return &sent
+}
+
+func counted(c *fixture.Cluster, id raft.NodeID) int {
+	return c.Members[id].Machine.(*fixture.Counter).Count()
+}
+
+// A follower catches up over a link on which a batch takes longer than the usual timeout, and little is sent
+// twice.
+func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
+	t.Parallel()
+	for _, rate := range fixture.FirstOf(2, []int{500_000, 200_000, 20_000}) {
+		t.Run(fmt.Sprint(rate), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters})
+				leader := c.Leader()
+				slow := c.Others(leader)[0]
+				c.Network.Isolate(slow)
+				const commands, size = 48, 64 << 10
+				for range commands {
+					c.Propose(leader, string(make([]byte, size)))
+				}
+				c.Network.Heal()
+				c.Network.Bandwidth(leader, slow, rate)
+				sent := sentTo(c, slow)
+				least := time.Duration(commands*size) * time.Second / time.Duration(rate)
+				c.Eventually(2*least+10*time.Second, "caught up", func() bool { return counted(c, slow) == commands })
+				require.Less(t, sent.Load(), int64(2*commands*size))
+			})
+		})
+	}
+}
+
+// If the window is larger than a stream's queue, the leader holds back what does not fit and discards nothing.
+func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
+	testenv.FullOnly(t, "sends 60 MiB")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{
+			Machine: fixture.Counters,
+			Configure: func(config *raft.Config) {
+				config.MaxInflightBytes, config.MaxInflightMessages = 64<<20, 128
+			},
+		})
+		leader := c.Leader()
+		slow := c.Others(leader)[0]
+		c.Network.Bandwidth(leader, slow, 1_000_000)
+		sent := sentTo(c, slow)
+		const commands = 60
+		for range commands {
+			c.Propose(leader, string(make([]byte, 1<<20)))
+		}
+		c.Eventually(70*time.Second, "caught up", func() bool { return counted(c, slow) == commands })
+		require.Less(t, sent.Load(), int64(commands*5/4)<<20)
+	})
+}
+
+// One lost message after a failover causes no long delay.
+func TestLossAfterAFailoverCausesNoLongDelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters})
+		old := c.Leader()
+		commands := testenv.Size(8, 20)
+		for range commands {
+			c.Propose(old, string(make([]byte, 1<<20)))
+		}
+		c.Eventually(time.Minute, "all have all", func() bool {
+			return counted(c, "a") == commands && counted(c, "b") == commands && counted(c, "c") == commands
+		})
+		var lost atomic.Bool
+		c.Network.Intercept(func(from, to raft.NodeID, m any) raft.Verdict {
+			_, ok := m.(*raft.AppendEntries)
+			return raft.Verdict{Drop: ok && from != old && to != old && lost.CompareAndSwap(false, true)}
+		})
+		c.Network.Bandwidth("", "", 1_000_000)
+		c.Kill(old)
+		began := time.Now()
+		c.LeaderOf(c.Others(old)...)
+		require.True(t, lost.Load())
+		require.Less(t, time.Since(began), 4*time.Second)
+	})
+}
+
+// Scenario N1.
+func TestBulkDelaysNoHeartbeat(t *testing.T) {
+	t.Parallel()
+	for name, slow := range map[string]int{"one slow link": 1, "both links slow": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const size, rate = 1 << 20, 1_000_000
+				entries := testenv.Size(4, 64)
+				c := fixture.StartCluster(t, 3, fixture.Options{
+					Machine: fixture.Counters,
+					Configure: func(config *raft.Config) {
+						config.HeartbeatInterval, config.MaxPendingBytes = 50*time.Millisecond, 2*entries*size
+					},
+				})
+				leader := c.Leader()
+				term := c.Status(leader).Term
+				followers := c.Others(leader)
+				for _, id := range followers[:slow] {
+					c.Network.Bandwidth(leader, id, rate)
+				}
+				command := make([]byte, size)
+				began := time.Now()
+				outcomes := make(chan fixture.Outcome, entries)
+				for range entries {
+					c.Node(leader).ProposeAsync(command, func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
+				}
+				if slow == 1 {
+					for range entries {
+						require.NoError(t, fixture.Receive(t, outcomes, "an outcome").Err, "the fast majority goes on at full speed")
+					}
+				}
+				transfer := time.Duration(entries) * size * time.Second / rate
+				c.Eventually(transfer*3/2, "the arrival of everything", func() bool {
+					for _, id := range c.IDs {
+						if s := c.Status(id); s.Leader != leader || s.Term != term {
+							require.Fail(t, "the leader was changed", "%v: %+v", time.Since(began), s)
+						}
+						if c.Members[id].Machine.(*fixture.Counter).Count() < entries {
+							return false
+						}
+					}
+					return true
+				})
+				t.Logf("%v for %v of transfer", time.Since(began), transfer)
+			})
+		})
+	}
+}
+
+// Scenario N3.
+func TestSlowOrDeadPeerCostsNoMemory(t *testing.T) {
+	t.Parallel()
+	faults := map[string]func(c *fixture.Cluster, leader, peer raft.NodeID){
+		"slow":    func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Bandwidth(leader, peer, 1000) },
+		"silent":  func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Drop(peer, leader, 1) },
+		"dead":    func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Kill(peer) },
+		"cut off": func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Isolate(peer) },
+	}
+	for name, fault := range fixture.Sample(faults, "slow", "dead") {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const inflight, messages, batch, size = 100_000, 16, 20_000, 10_000
+				commands := testenv.Size(100, 500)
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
+					config.MaxInflightBytes, config.MaxInflightMessages, config.MaxBatchBytes = inflight, messages, batch
+				}})
+				leader := c.Leader()
+				peer := c.Others(leader)[0]
+				c.RequireStableLeader(leader, time.Second, "in good health")
+				fault(c, leader, peer)
+				var sent atomic.Int64
+				c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+					if entries, ok := message.(*raft.AppendEntries); ok && to == peer {
+						sent.Add(int64(entries.Entries.Size()))
+					}
+					return raft.Verdict{}
+				})
+				began := time.Now()
+				for i := range commands {
+					c.Propose(leader, fmt.Sprintf("%0*d", size, i))
+					if i%10 == 0 {
+						time.Sleep(100 * time.Millisecond)
+					}
+					for _, p := range c.Status(leader).Peers {
+						require.LessOrEqual(t, p.InflightBytes, inflight+batch)
+						require.LessOrEqual(t, p.Inflight, messages)
+					}
+				}
+				full := time.Duration(commands) * 10 * time.Millisecond
+				require.Equal(t, full, time.Since(began), "writes go on at full speed")
+				attempts := int64(full / heartbeat) // one message each, at most
+				require.LessOrEqual(t, sent.Load(), attempts*batch+inflight, "what is lost is not sent over and over")
+				c.Network.Heal()
+				if !c.IsRunning(peer) {
+					c.Start(peer)
+				}
+				c.AwaitEqual()
+			})
+		})
+	}
+}
+
+// Scenario N6.
+func TestPeerThatNeverAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		mute := c.Others(leader)[0]
+		c.Network.Drop(mute, "", 1)
+		c.RequireStableLeader(leader, 10*electionTimeout, "with a mute peer")
+		synctest.Wait()
+		early := runtime.NumGoroutine()
+		c.RequireStableLeader(leader, testenv.Size[time.Duration](30, 100)*electionTimeout, "with a mute peer")
+		synctest.Wait()
+		require.LessOrEqual(t, runtime.NumGoroutine(), early+5, "calls of the mute peer do not pile up")
+		require.NotEmpty(t, c.Status(leader).Peers[0].Trouble+c.Status(leader).Peers[1].Trouble)
+		began := time.Now()
+		c.Stop(leader)
+		require.Zero(t, time.Since(began))
+	})
+}

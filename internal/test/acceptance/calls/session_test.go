@@ -1,0 +1,444 @@
+package calls_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Sessions in clusters.
+
+// The followers have a command, but their responses are lost. The session retries on the old leader while the
+// client retries on the next one. The command is executed once, and both get the same reply.
+//
+// Scenario CS1.
+func TestRetryIsExecutedOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo)})
+		a := c.Leader()
+		bc := c.Others(a)
+		s := c.Session(a)
+		var expected []string
+		for i, command := range []string{"increment", "no"} {
+			c.AwaitEqual()
+			synctest.Wait() // nothing is under way
+			c.Network.Cut(bc[0], a)
+			c.Network.Cut(bc[1], a)
+			first := fixture.InSession(t.Context(), s, command)
+			synctest.Wait()
+			c.Network.Isolate(a)
+			b := c.LeaderOf(bc...)
+			if command != "no" {
+				expected = append(expected, command)
+			}
+			c.Eventually(convergeTime, "an entry of the new leader", func() bool { return c.Status(b).AppliedIndex == c.Status(b).LastIndex })
+			require.Equal(t, expected, c.Applied(b), "what the old leader has accepted is executed")
+			c.Network.Heal()
+			c.MakeLeader(bc[0])
+			retried, retriedErr := c.ProposeNth(bc[0], s, uint64(i+1), command)
+			c.MakeLeader(a)
+			replied := c.AwaitOutcome(first)
+			require.Equal(t, replied.Result, retried)
+			if command == "no" {
+				var one, two *raft.ApplyError
+				require.ErrorAs(t, replied.Err, &one)
+				require.ErrorAs(t, retriedErr, &two)
+				require.Equal(t, *one, *two)
+				require.EqualError(t, one.Err, fixture.ErrMachine.Error())
+			} else {
+				require.NoError(t, replied.Err)
+				require.NoError(t, retriedErr)
+				require.Equal(t, "1", string(replied.Result.Response))
+			}
+		}
+		c.AwaitApplied(expected...)
+	})
+}
+
+// Many clients, each with several commands under way in one session, while leaders come and
+// go: each command is executed once. With forwarding the sessions live on all members.
+//
+// Scenario CS1.
+func TestManyCommandsWhileLeadersChange(t *testing.T) {
+	t.Parallel()
+	for _, forwards := range []bool{false, true} {
+		t.Run(fmt.Sprintf("forwarding %t", forwards), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
+					fixture.FrequentSnapshots(config)
+					config.ForwardProposals = forwards
+				}})
+				a := c.Leader()
+				sessions := []*raft.Session{c.Session(a)}
+				if forwards {
+					sessions = append(sessions, c.Session(c.Others(a)[0]), c.Session(c.Others(a)[1]))
+				}
+				clients, each := testenv.Size(3, 6), testenv.Size(8, 30)
+				var all sync.WaitGroup
+				for client := range clients {
+					all.Go(func() {
+						s := sessions[client%len(sessions)]
+						for i := range each {
+							result, err := s.Propose(t.Context(), fmt.Appendf(nil, "%d.%d", client, i))
+							require.NoError(t, err)
+							require.NotEmpty(t, result.Response)
+							time.Sleep(20 * time.Millisecond)
+						}
+					})
+				}
+				done := make(chan struct{})
+				go func() { all.Wait(); close(done) }()
+				for over := false; !over; {
+					c.Network.Isolate(a)
+					c.LeaderOf(c.Others(a)...)
+					c.Network.Heal()
+					c.MakeLeader(a)
+					select {
+					case <-done:
+						over = true
+					case <-time.After(100 * time.Millisecond):
+					}
+				}
+				seen := map[string]int{}
+				for _, command := range c.AwaitEqual() {
+					seen[command]++
+					require.Equal(t, 1, seen[command], command)
+				}
+				require.Len(t, seen, clients*each)
+			})
+		})
+	}
+}
+
+// A client that numbers its own commands gets the same reply from every leader. A command below FirstAwaited is
+// not executed.
+//
+// Scenario CS1.
+func TestClientsThatKeepTheirNumbers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo)})
+		id := c.Session(c.Leader()).ID()
+		propose := func(sequence, awaited uint64, command string) (raft.Result, error) {
+			return c.Node(c.Leader()).ProposeInSession(t.Context(),
+				raft.SessionPlace{Session: id, Sequence: sequence, FirstAwaited: awaited}, []byte(command))
+		}
+		first, err := propose(256, 1, "first")
+		require.NoError(t, err)
+		refused, refusal := propose(3, 1, "no")
+		require.ErrorContains(t, refusal, fixture.ErrMachine.Error())
+		for _, leader := range c.IDs {
+			c.MakeLeader(leader)
+			again, err := propose(256, 1, "something else")
+			require.NoError(t, err)
+			require.Equal(t, first, again)
+			again, err = propose(3, 1, "no")
+			require.Equal(t, refusal, err)
+			require.Equal(t, refused, again)
+		}
+		_, err = propose(300, 256, "second")
+		require.NoError(t, err)
+		late, err := propose(4, 1, "not awaited")
+		require.ErrorIs(t, err, raft.ErrReplyDropped)
+		require.Zero(t, late)
+
+		c.MakeLeader(c.Others(c.Leader())[0])
+		for range 2 {
+			require.NoError(t, c.Node(c.Leader()).CloseSession(t.Context(), id))
+		}
+		_, err = propose(301, 256, "third")
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+		fixture.RequireRefused(t, err)
+		c.AwaitApplied("first", "second")
+	})
+}
+
+// An invalid SessionPlace is refused before any other check.
+//
+// Scenario CS1.
+func TestInvalidPlacesAreRefused(t *testing.T) {
+	t.Parallel()
+	node, err := raft.NewNode(raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"}), new(fixture.Recorder), raft.NewMemoryNetwork().Transport("a"))
+	require.NoError(t, err)
+	for _, p := range [][3]uint64{{}, {0, 1, 1}, {1, 0, 0}, {1, 0, 1}, {1, 1, 0}, {1, 1, 2}, {1, 257, 1}, {1, math.MaxUint64, 1}} {
+		place := raft.SessionPlace{Session: raft.Index(p[0]), Sequence: p[1], FirstAwaited: p[2]}
+		_, err := node.ProposeInSession(t.Context(), place, []byte("x"))
+		require.Error(t, err, "%v", place)
+		fixture.RequireRefused(t, err)
+		require.NotErrorIs(t, err, raft.ErrStopped)
+		require.ErrorContains(t, err, fmt.Sprintf("command %d of session %d", place.Sequence, place.Session))
+	}
+	require.NoError(t, node.Stop(t.Context()))
+	_, err = node.ProposeInSession(t.Context(), raft.SessionPlace{Session: 1, Sequence: 256, FirstAwaited: 1}, []byte("x"))
+	require.ErrorIs(t, err, raft.ErrStopped)
+}
+
+// Snapshots include the sessions, so a member that installs one or restarts from one gives the same replies as the
+// others.
+//
+// Scenario CS2.
+func TestSessionsAreInSnapshots(t *testing.T) {
+	t.Parallel()
+	for name, how := range map[string]struct{ streams, forwards bool }{
+		"at once": {false, false}, "streaming": {true, false}, "forwarding": {false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				options := fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo), Configure: func(config *raft.Config) {
+					fixture.FrequentSnapshots(config)
+					config.ForwardProposals = how.forwards
+				}}
+				if how.streams {
+					options.Machine = func(raft.NodeID) raft.StateMachine {
+						return &fixture.Streamer{Recorder: fixture.Recorder{Before: fixture.RefuseNo}}
+					}
+				}
+				c := fixture.StartCluster(t, 3, options)
+				leader := c.Leader()
+				away := c.Others(leader)[0]
+				at := leader
+				if how.forwards {
+					at = away
+				}
+				s, o := c.Session(at), c.Session(at)
+				first, err := s.Propose(t.Context(), []byte("once"))
+				require.NoError(t, err)
+				no, err := o.Propose(t.Context(), []byte("no"))
+				var refused *raft.ApplyError
+				require.ErrorAs(t, err, &refused)
+				c.Kill(away)
+				time.Sleep(2 * electionTimeout)
+				c.ProposeMany(leader, 0, 100)
+				require.Greater(t, c.Status(leader).FirstIndex, no.Index)
+				c.Start(away)
+				c.AwaitEqual()
+				require.Equal(t, 1, c.RestoreCount(away))
+				retry := func(id raft.NodeID) {
+					if !how.forwards {
+						c.MakeLeader(id)
+					}
+					result, err := c.ProposeNth(id, s, 1, "once")
+					require.NoError(t, err)
+					require.Equal(t, first, result)
+					_, err = c.ProposeNth(id, o, 1, "no")
+					require.Equal(t, error(refused), err)
+				}
+				retry(away)
+				require.Len(t, c.AwaitEqual(), 101)
+				c.Restart(c.IDs...)
+				c.Leader()
+				for _, id := range c.IDs {
+					retry(id)
+				}
+				require.Len(t, c.AwaitEqual(), 101)
+			})
+		})
+	}
+}
+
+// The limits are in the log. When a leader with a lower MaxSessions opens a session, the same session expires on
+// all members, whatever their settings.
+//
+// Scenario CS3.
+func TestMembersWithOtherSettings(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
+			config.MaxSessions = map[raft.NodeID]int{"a": 1, "b": 2, "c": 100}[id]
+		}})
+		c.MakeLeader("c")
+		one, two := c.Session("c"), c.Session("c")
+		c.MakeLeader("b")
+		three := c.Session("b")
+		for _, id := range c.IDs {
+			c.MakeLeader(id)
+			_, err := c.ProposeNth(id, one, 1, "expired")
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+			_, err = c.ProposeNth(id, three, 1, "three")
+			require.NoError(t, err)
+		}
+		c.MakeLeader("c")
+		_, err := c.ProposeNth("c", two, 1, "two")
+		require.NoError(t, err)
+		c.AwaitApplied("three", "two")
+	})
+}
+
+// A command in an expired session is not executed, and not retried in another session.
+//
+// Scenario CS4.
+func TestExpiredSession(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxSessions = 2 }})
+		a := c.Leader()
+		bc := c.Others(a)
+		s, other := c.Session(a), c.Session(a)
+		_, err := s.Propose(t.Context(), []byte("first"))
+		require.NoError(t, err)
+		_, err = other.Propose(t.Context(), []byte("other"))
+		require.NoError(t, err)
+
+		// One command is in flight with an unknown outcome.
+		synctest.Wait() // no other message is in flight
+		c.Network.Cut(bc[0], a)
+		c.Network.Cut(bc[1], a)
+		pending := fixture.InSession(t.Context(), s, "second")
+		synctest.Wait()
+		c.Network.Isolate(a)
+		b := c.LeaderOf(bc...)
+		c.Network.Heal()
+		c.MakeLeader(b)
+		_, err = c.ProposeNth(b, other, 2, "used")
+		require.NoError(t, err)
+		c.Session(b)
+		c.MakeLeader(a)
+		unknown := fixture.RequireUnknown(t, c.AwaitOutcome(pending).Err)
+		require.ErrorIs(t, unknown, raft.ErrSessionExpired)
+		require.Zero(t, unknown.Index, "being in the log would not say that it was executed")
+
+		_, err = s.Propose(t.Context(), []byte("third"))
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+		fixture.RequireRefused(t, err)
+		require.NoError(t, other.Close(t.Context()))
+		_, err = other.Propose(t.Context(), []byte("fourth"))
+		require.ErrorIs(t, err, raft.ErrSessionExpired)
+		require.NoError(t, s.Close(t.Context()), "it is closed")
+		c.AwaitApplied("first", "other", "second", "used")
+	})
+}
+
+// A2: a call in a session ends with its ctx or with the node.
+//
+// Scenario A2.
+func TestWaitsInSessionsEnd(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		a := c.Leader()
+		s, single := c.Session(a), c.Session(a)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := c.Node(c.Others(a)[0]).ProposeInSession(ctx, raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1},
+			[]byte("at a follower"))
+		fixture.RequireRefused(t, err)
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		_, err = c.Node(c.Others(a)[0]).OpenSession(t.Context())
+		require.ErrorIs(t, err, raft.ErrNotLeader)
+
+		c.Network.Isolate(a)
+		var waits []<-chan fixture.Outcome
+		for i := range 300 { // more than there is room for
+			waits = append(waits, fixture.InSession(t.Context(), s, fmt.Sprint(i)))
+		}
+		brief, stop := context.WithTimeout(t.Context(), time.Second)
+		defer stop()
+		unknown := fixture.RequireUnknown(t, c.AwaitOutcome(fixture.InSession(brief, single, "brief")).Err)
+		require.ErrorIs(t, unknown, context.DeadlineExceeded)
+		synctest.Wait()
+		c.Stop(a)
+		refused := 0
+		for _, wait := range waits {
+			if err := c.AwaitOutcome(wait).Err; errors.Is(err, raft.ErrNotAccepted) {
+				refused++
+			} else {
+				fixture.RequireUnknown(t, err)
+			}
+		}
+		require.Less(t, refused, 300)
+		_, err = s.Propose(t.Context(), []byte("after"))
+		require.ErrorIs(t, err, raft.ErrStopped)
+	})
+}
+
+// crashAll kills and restarts all nodes, which must have durable state machines. If synced is set, these sync
+// first and lose nothing.
+func crashAll(c *fixture.Cluster, synced bool) {
+	for _, id := range c.IDs {
+		c.Kill(id)
+		if synced {
+			_, err := c.DurableMachine(id).Sync()
+			require.NoError(c.T, err)
+		}
+		c.DurableMachine(id).Crash()
+	}
+	c.Start(c.IDs...)
+}
+
+// A DurableStateMachine executes a command of a session once across crashes of all members, even if it applied the
+// command before the crash.
+//
+// Scenario CS1.
+func TestDurableStateMachineExecutesOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.DurableMachines(nil))
+		leader := c.Leader()
+		s := c.Session(leader)
+		first, err := s.Propose(t.Context(), []byte("once"))
+		require.NoError(t, err)
+		retry := func(want error) {
+			for _, id := range c.IDs {
+				c.MakeLeader(id)
+				result, err := c.ProposeNth(id, s, 1, "once")
+				require.ErrorIs(t, err, want)
+				require.Equal(t, first.Index, result.Index)
+				if want == nil {
+					require.Equal(t, first, result)
+				}
+			}
+		}
+		retry(nil)
+		crashAll(c, false)
+		retry(nil) // all of them were given it again
+		crashAll(c, true)
+		retry(raft.ErrReplyDropped) // they have it, and the reply is nowhere
+		require.Equal(t, []string{"once"}, c.AwaitEqual())
+	})
+}
+
+// Once there are sessions, compacting the log of a DurableStateMachine takes snapshots, because those store the
+// sessions.
+//
+// Scenario CS2.
+func TestSessionsOfADurableStateMachineAreInSnapshots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
+		leader := c.Leader()
+		c.ProposeMany(leader, 0, 50)
+		c.DurableMachine(leader).With(func(a *fixture.DurableMachine) { require.Zero(t, a.Taken, "there is no session") })
+		s := c.Session(leader)
+		first, err := s.Propose(t.Context(), []byte("once"))
+		require.NoError(t, err)
+		c.ProposeMany(leader, 50, 150)
+		c.AwaitEqual()
+		for _, id := range c.IDs {
+			c.Eventually(convergeTime, "a compacted log", func() bool { return c.Status(id).FirstIndex > first.Index })
+			c.DurableMachine(id).With(func(a *fixture.DurableMachine) { require.Positive(t, a.Taken) })
+		}
+		crashAll(c, true)
+		for _, id := range c.IDs {
+			c.MakeLeader(id)
+			result, err := c.ProposeNth(id, s, 1, "once")
+			require.NoError(t, err)
+			require.Equal(t, first, result)
+		}
+		require.Len(t, c.AwaitEqual(), 201)
+	})
+}

@@ -1,0 +1,115 @@
+package members_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// EnsureMember works on any member, and its result does not depend on the previous configuration.
+func TestEnsureMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c.MakeLeader("a")
+		member := raft.Member{ID: "d", Address: fixture.AddressOf("d")}
+		c.Join("d")
+		for _, at := range []raft.NodeID{"b", "a", "c"} {
+			require.NoError(t, c.Node(at).EnsureMember(t.Context(), member))
+			require.Equal(t, "abcd", fixture.Voters(c.Status("a")))
+		}
+		member.Priority, member.Metadata = 3, []byte("rack 1")
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), member))
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), raft.Member{ID: "d", Address: fixture.AddressOf("d")}))
+		member.Role = raft.Voter
+		require.Contains(t, c.Status("a").Members, member, "what is zero stays as it is")
+
+		member.Role = raft.Learner
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), member))
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+		member.Role = raft.Voter
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), member))
+		require.Equal(t, "abcd", fixture.Voters(c.Status("a")))
+	})
+}
+
+// A member that has lost its disk is replaced, and one that has not is left alone.
+func TestEnsureMemberReplacesALostDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c.MakeLeader("a")
+		c.Propose("a", "before")
+		c.Kill("c")
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: fixture.AddressOf("c")}), "it is only down")
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+
+		c.Members["c"].Disk, c.Members["c"].Joins = fixture.NewDisk(), true
+		c.Start("c")
+		require.NoError(t, c.Node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: fixture.AddressOf("c")}))
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+		c.Eventually(convergeTime, "c to have it", func() bool { return len(c.Applied("c")) == 1 })
+		c.Kill("b")
+		c.Propose(c.LeaderOf("a", "c"), "it counts")
+	})
+}
+
+// Three calls at once each set another field of a member.
+func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for offset := range testenv.Size(2, 4) {
+			c := fixture.StartCluster(t, 5, fixture.Options{})
+			c.MakeLeader("a")
+			c.DelayAll(5 * time.Millisecond)
+			time.Sleep(time.Second)
+			ended := make(chan error, 3)
+			for i, m := range []raft.Member{{ID: "e", Role: raft.Learner}, {ID: "e", Metadata: []byte("y")}, {ID: "e", Priority: 1}} {
+				node := c.Node(c.IDs[i+1])
+				go func() { ended <- node.EnsureMember(t.Context(), m) }()
+				time.Sleep(time.Duration(offset) * time.Millisecond)
+			}
+			for range cap(ended) {
+				require.NoError(t, <-ended)
+			}
+			require.Equal(t, raft.Member{ID: "e", Address: fixture.AddressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")},
+				c.Status("a").Members[4])
+		}
+	})
+}
+
+// A caller without a majority learns that its context has ended.
+func TestEnsureMemberEndsWithItsContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		c.Kill("b", "c")
+		err := c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "b", Priority: 7})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		fixture.RequireRefused(t, err)
+	})
+}
+
+func TestEnsureMemberChangesNothingForBadFields(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		c.Options.Each = func(_ raft.NodeID, config *raft.Config) { config.Address = "elsewhere" }
+		c.Wipe("c")
+		before := c.Status("a").ConfigurationIndex
+		for _, id := range []raft.NodeID{"c", "d"} {
+			for _, m := range []raft.Member{{Metadata: make([]byte, 5000)}, {Role: raft.Leaving}, {Role: 9}} {
+				m.ID, m.Address = id, "elsewhere"
+				require.ErrorIs(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), m), raft.ErrInvalidChange)
+			}
+		}
+		require.Equal(t, before, c.Status("a").ConfigurationIndex)
+	})
+}

@@ -1,0 +1,470 @@
+package members_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// Which nodes and disks belong together: founders that disagree, and members whose disks are lost,
+// replaced or mixed up.
+
+// W3: one founder has other Peers or another cluster name. It and the others refuse each other and say why, and
+// the others continue without it.
+//
+// Scenario W3.
+func TestFoundersDisagree(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	for name, differs := range fixture.Sample(map[string]func(*raft.Config){
+		"one more member": func(c *raft.Config) { c.Peers["d"] = "address of d" },
+		"one less member": func(c *raft.Config) { delete(c.Peers, "a") },
+		"another address": func(c *raft.Config) { c.Peers["b"] = "somewhere else" },
+		"another cluster": func(c *raft.Config) { c.Cluster = "another" },
+	}, "one more member", "another cluster") {
+		t.Run(name, func(t *testing.T) {
+			logs := map[raft.NodeID]*observer.ObservedLogs{}
+			options := fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
+				core, observed := observer.New(zapcore.InfoLevel)
+				config.Logger, logs[id] = zap.New(core), observed
+				if config.Peers = maps.Clone(config.Peers); id == "c" {
+					differs(config)
+				}
+			}}
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.NewCluster(t, 3, options)
+				c.Start(c.IDs...)
+				leader := c.LeaderOf("a", "b")
+				c.Propose(leader, "without c")
+				time.Sleep(10 * electionTimeout)
+				require.Contains(t, c.Status("c").Reason, "refused by b: request from another cluster: c has fingerprint ")
+				require.Contains(t, c.Status("c").Reason, "they were founded with other names, Peers or addresses")
+				require.Empty(t, c.Status("c").Leader)
+				require.Empty(t, c.Applied("c"))
+				peers := c.Status(leader).Peers
+				i := slices.IndexFunc(peers, func(p raft.PeerStatus) bool { return p.ID == "c" })
+				require.GreaterOrEqual(t, i, 0)
+				require.Contains(t, peers[i].Trouble, "they were founded with other names, Peers or addresses")
+				require.Positive(t, c.Status("b").Refused)
+				require.Positive(t, c.Status("c").Refused)
+				require.True(t, c.IsLeader(leader), "the leader is undisturbed")
+				require.NotZero(t, logs["b"].FilterMessage("turn peer away").Len())
+			})
+		})
+	}
+}
+
+func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
+			if id == "c" {
+				config.Cluster = "another"
+			}
+		}})
+		c.Start(c.IDs...)
+		leader := c.LeaderOf("a", "b")
+		c.RequireStableLeader(leader, 20*electionTimeout, "without c")
+		require.Contains(t, c.Status(leader).Reason, "c is turned away")
+		require.Contains(t, c.Status("c").Reason, "fingerprint")
+		require.Empty(t, c.Status("c").Leader)
+		require.Empty(t, c.Applied("c"))
+	})
+}
+
+func TestRequestsForOthersAreTurnedAway(t *testing.T) {
+	fixture.PlainOnly(t, "a host serves and closes the transport, and gives it its own logger")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		leader := c.Leader()
+		target := c.Others(leader)[0]
+		spy, header := c.RawTransport(leader, target)
+		before := c.Status(target)
+
+		otherCluster, otherGroup, otherNode, itself, nameless := header, header, header, header, header
+		otherCluster.Fingerprint[0]++
+		otherGroup.Group = 1
+		otherNode.To = leader
+		itself.From = target
+		nameless.From = ""
+		otherDisk := header
+		otherDisk.Disk += 2
+		for name, refused := range map[string]struct {
+			header raft.Header
+			want   error
+		}{
+			"another cluster": {otherCluster, raft.ErrWrongCluster},
+			"another group":   {otherGroup, raft.ErrWrongCluster},
+			"another node":    {otherNode, raft.ErrWrongNode},
+			"from itself":     {itself, raft.ErrWrongNode},
+			"from nobody":     {nameless, raft.ErrWrongNode},
+			"another disk":    {otherDisk, raft.ErrOtherDisk},
+		} {
+			_, err := spy.CallVote(t.Context(), target,
+				&raft.VoteRequest{Header: refused.header, Term: 1000, LastLogIndex: 1000, LastLogTerm: 999, Transfer: true})
+			require.ErrorIs(t, err, refused.want, name)
+			_, err = spy.CallHeartbeat(t.Context(), target, &raft.Heartbeat{Header: refused.header, Term: 1000, Configuration: 1})
+			require.ErrorIs(t, err, refused.want, name)
+			_, err = spy.CallAppend(t.Context(), target, &raft.AppendEntries{Header: refused.header, Term: 1000})
+			require.ErrorIs(t, err, refused.want, name)
+			var remote *raft.RemoteError
+			require.ErrorAs(t, err, &remote)
+			require.Equal(t, target, remote.Peer)
+		}
+		require.Equal(t, before.Term, c.Status(target).Term)
+		require.Equal(t, leader, c.Status(target).Leader)
+
+		_, err := spy.CallSnapshot(t.Context(), target, &raft.InstallSnapshot{Header: header})
+		require.ErrorIs(t, err, raft.ErrInvalidMessage)
+		answer, err := spy.CallTimeoutNow(t.Context(), target, &raft.TimeoutNow{Header: header})
+		require.NoError(t, err)
+		require.False(t, answer.Started, "in a term that is long over")
+		_, err = spy.CallForward(t.Context(), target, &raft.ForwardRequest{Header: header})
+		require.ErrorIs(t, err, raft.ErrUnsupported)
+		_, err = spy.CallHeartbeat(t.Context(), target, &raft.Heartbeat{Header: header})
+		require.ErrorIs(t, err, raft.ErrInvalidMessage)
+		_, err = spy.CallHeartbeat(t.Context(), "nobody", &raft.Heartbeat{Header: header})
+		require.ErrorIs(t, err, raft.ErrUnreachable)
+		c.RequireStableLeader(leader, 2*electionTimeout, "after all this")
+		for _, id := range c.IDs {
+			require.NotContains(t, c.Status(id).Reason, "turned away", "the real leader is heard again")
+		}
+	})
+}
+
+// A refused peer may be a missing member, so the log line is a warning.
+func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		core, logs := observer.New(zapcore.WarnLevel)
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.Logger = zap.New(core) }})
+		_, err := c.Node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{Header: raft.Header{From: "b", To: "a", Fingerprint: [16]byte{1}}})
+		require.ErrorIs(t, err, raft.ErrWrongCluster)
+		synctest.Wait()
+		require.Equal(t, 1, logs.FilterMessage("turn peer away").Len())
+	})
+}
+
+// Scenario W1.
+func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
+		leader := c.Leader()
+		for led := map[raft.NodeID]bool{leader: true}; len(led) < 3; led[leader] = true {
+			// A node that has led has recorded the disks of all members.
+			c.Network.Isolate(leader)
+			c.LeaderOf(c.Others(leader)...)
+			c.Network.Heal()
+			leader = c.Leader()
+		}
+		wiped, other := c.Others(leader)[0], c.Others(leader)[1]
+		c.Propose(leader, "before")
+		c.AwaitApplied("before")
+		c.Kill(wiped)
+		oldDisk := c.Disk(wiped)
+		c.Members[wiped].Disk = fixture.NewDisk()
+		c.Start(wiped)
+		c.RequireStableLeader(leader, 10*electionTimeout, "the other two go on")
+		fault := func() string {
+			for _, peer := range c.Status(leader).Peers {
+				if peer.ID == wiped {
+					return peer.Trouble
+				}
+			}
+			return "not a peer"
+		}
+		require.Contains(t, fault(), "peer came back with another disk")
+		require.Contains(t, c.Status(leader).Reason, string(wiped)+" is turned away")
+		require.ErrorIs(t, c.Node(wiped).Err(), raft.ErrOtherDisk, "it learns it too")
+		require.Empty(t, c.Applied(wiped))
+
+		// Neither its acknowledgement nor its vote makes a majority.
+		c.Kill(other)
+		pending := c.ProposeLater(t.Context(), leader, "with the empty disk alone")
+		time.Sleep(20 * electionTimeout)
+		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		require.NotEqual(t, raft.Leader, c.Status(leader).Role)
+		require.NotEqual(t, raft.Leader, c.Status(wiped).Role)
+		require.Empty(t, c.Applied(wiped))
+
+		// With its old disk it is itself again, under the same leader too.
+		c.Start(other)
+		again := c.LeaderOf(leader, other)
+		c.Propose(again, "after")
+		c.Kill(wiped)
+		c.Members[wiped].Disk = oldDisk
+		c.Start(wiped)
+		c.Eventually(convergeTime, "its return", func() bool { return slices.Contains(c.Applied(wiped), "after") })
+		require.Equal(t, again, c.Leader())
+		require.NotContains(t, c.Status(again).Reason, "turned away")
+		c.AwaitEqual()
+	})
+}
+
+// The log says which disks count, so even a member that never spoke to the node refuses its swapped disk.
+//
+// Scenario W1.
+func TestSwappedDiskIsKnownThroughTheLeader(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
+		leader := c.Leader()
+		others := c.Others(leader)
+		swapped, behind := others[0], others[1]
+		time.Sleep(3 * heartbeat)
+		c.Network.Isolate(behind)
+		c.Propose(leader, "x") // on the leader and the one whose disk is swapped
+		c.Kill(leader)
+		c.Kill(swapped)
+		c.Members[swapped].Disk = fixture.NewDisk()
+		c.Network.Heal()
+		c.Start(swapped)
+		time.Sleep(50 * electionTimeout)
+		require.NotEqual(t, raft.Leader, c.Status(swapped).Role)
+		require.NotEqual(t, raft.Leader, c.Status(behind).Role, "it lacks x")
+		require.ErrorIs(t, c.Node(swapped).Err(), raft.ErrOtherDisk)
+		c.Start(leader)
+		c.Eventually(convergeTime, "x where it was missing", func() bool { return slices.Contains(c.Applied(behind), "x") })
+	})
+}
+
+// W1: the only founder returns empty while the others are unreachable, and leads alone for a moment. Once it has
+// learned of its old disk it serves nothing, however often it restarts.
+//
+// Scenario W1.
+func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c.Leader()
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.Join(id)
+			require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member(id)))
+		}
+		c.Propose("a", "x")
+		require.NoError(t, c.Node("a").TransferLeadership(t.Context(), "b"))
+		c.Kill("a")
+		c.Members["a"].Disk = fixture.NewDisk()
+		c.Network.Isolate("a")
+		c.Start("a")
+		time.Sleep(5 * electionTimeout)
+		c.Network.Heal()
+		time.Sleep(5 * electionTimeout)
+		require.ErrorIs(t, c.Node("a").Err(), raft.ErrOtherDisk)
+		for range 3 { // a supervisor does that
+			c.Restart("a")
+			time.Sleep(20 * electionTimeout)
+		}
+		require.NotEqual(t, raft.Leader, c.Status("a").Role, "it leads alone again")
+	})
+}
+
+// AddLearner reports that an existing learner has lost its disk.
+func TestLearnerWithAnotherDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c.Leader()
+		c.Join("b")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
+		c.Kill("b")
+		c.Members["b"].Disk = fixture.NewDisk()
+		c.Start("b")
+		time.Sleep(20 * electionTimeout)
+		require.ErrorIs(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")), raft.ErrOtherDisk)
+	})
+}
+
+// An id comes back through remove and add, with another disk.
+func TestWipedMemberIsAddedAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
+		leader := c.Leader()
+		c.Propose(leader, "1")
+		out := c.Others(leader)[0]
+		c.Stop(out)
+		c.IDs = slices.DeleteFunc(c.IDs, func(id raft.NodeID) bool { return id == out })
+		c.Join(out)
+		c.Eventually(convergeTime, "the leader to tell of the other disk", func() bool {
+			return strings.Contains(c.Status(leader).Reason+fmt.Sprint(c.Status(leader).Peers), "other disk")
+		})
+		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), out))
+		require.NoError(t, c.Node(leader).AddVoter(fixture.TimeoutContext(t), fixture.Member(out)))
+		c.Propose(leader, "2")
+		require.Equal(t, []string{"1", "2"}, c.AwaitEqual())
+	})
+}
+
+// keepingFounderPeers gives every founder the original Peers, even after members were replaced.
+func keepingFounderPeers(n int) fixture.Options {
+	peers := map[raft.NodeID]string{}
+	for i := range n {
+		id := raft.NodeID('a' + rune(i))
+		peers[id] = fixture.AddressOf(id)
+	}
+	return fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Each: func(_ raft.NodeID, config *raft.Config) {
+		if !config.Join {
+			config.Peers = peers
+		}
+	}}
+}
+
+// Two of five founders are replaced. Another founder, which has never run, reaches only the replacements, and must
+// not count them as founders.
+//
+// Scenario W1.
+func TestReplacementsAreNoFounders(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 5, keepingFounderPeers(5))
+		c.StartWith("a", "b", "c", "d")
+		for _, id := range []raft.NodeID{"c", "d"} {
+			c.Kill(id)
+			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), true
+			require.NoError(t, c.Node("a").RemoveMember(t.Context(), id))
+			c.Start(id)
+		}
+		c.Network.Partition([]raft.NodeID{"a", "b"}, []raft.NodeID{"c", "d", "e"})
+		c.Start("e")
+		time.Sleep(20 * electionTimeout)
+		require.NotEqual(t, raft.Leader, c.Status("e").Role)
+		c.Propose("a", "x")
+		c.Network.Heal()
+		c.Eventually(convergeTime, "e to follow", func() bool { return len(c.Applied("e")) == 1 })
+	})
+}
+
+// A founder returns empty, beside a replaced member that waits to be added. The two are no majority, although
+// their ids were two of three.
+//
+// Scenario W1.
+func TestLostFounderAndAReplacedOne(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, keepingFounderPeers(3))
+		c.StartWith("a", "b", "c")
+		c.Propose("a", "x")
+		c.Join("d")
+		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.Kill(id)
+			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), id == "b"
+			c.Start(id)
+			time.Sleep(20 * electionTimeout)
+		}
+		require.ErrorIs(t, c.Node("c").Err(), raft.ErrOtherDisk)
+		require.True(t, c.IsLeader("a"))
+		c.Propose("a", "y")
+		require.Equal(t, []string{"x", "y"}, c.Applied("a"))
+
+		// What the errors say helps: remove the member, then add it with Join.
+		require.ErrorIs(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")), raft.ErrOtherDisk)
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
+		c.Kill("c")
+		c.Members["c"].Disk, c.Members["c"].Joins = fixture.NewDisk(), true
+		c.Start("c")
+		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
+		c.Eventually(convergeTime, "c to follow", func() bool { return len(c.Applied("c")) == 2 })
+	})
+}
+
+// W3: an address now belongs to a node of another cluster with the same name, Peers and addresses. Neither cluster
+// accepts anything from the other.
+//
+// Scenario W3.
+func TestClustersOfOneTemplate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		one, other := fixture.StartCluster(t, 3, keepingFounderPeers(3)), fixture.StartCluster(t, 3, keepingFounderPeers(3))
+		leader := other.Leader()
+		mixed := other.Others(leader)[0]
+		if one.IsLeader(mixed) {
+			require.NoError(t, one.Node(mixed).TransferLeadership(t.Context(), leader))
+			one.Leader()
+		}
+		other.Kill(mixed)
+		require.NoError(t, other.Network.Transport(mixed).Serve(raft.Local{ID: mixed}, one.Node(mixed)))
+		other.Propose(leader, "of the other cluster")
+		time.Sleep(20 * electionTimeout)
+		for _, p := range other.Status(leader).Peers {
+			if p.ID == mixed {
+				require.Contains(t, p.Trouble, "request from another cluster")
+			}
+		}
+		one.Propose(one.Leader(), "of this one")
+		one.AwaitApplied("of this one")
+	})
+}
+
+// A node that is configured for another cluster is not added, and the cluster stays as it is.
+//
+// Scenario W3.
+func TestNewcomerOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
+			config.Cluster = map[raft.NodeID]string{"a": "production", "b": "staging", "c": "production"}[id]
+		}})
+		c.Join("b")
+		before := c.Status("a").ConfigurationIndex
+		require.ErrorIs(t, c.Node("a").AddVoter(t.Context(), fixture.Member("b")), raft.ErrWrongCluster)
+		require.Equal(t, before, c.Status("a").ConfigurationIndex)
+		c.Join("c")
+		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
+	})
+}
+
+// slowToAnswer is a transport that takes a moment to send the answer to a heartbeat.
+type slowToAnswer struct {
+	raft.Transport
+	raft.Handler
+}
+
+func (s *slowToAnswer) Serve(local raft.Local, handler raft.Handler) error {
+	s.Handler = handler
+	return s.Transport.Serve(local, s)
+}
+
+func (s *slowToAnswer) HandleHeartbeat(ctx context.Context, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	defer time.Sleep(time.Millisecond)
+	return s.Handler.HandleHeartbeat(ctx, request)
+}
+
+func TestLeaderGetsTheRefusalThatStopsANode(t *testing.T) {
+	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk,
+			Transport: func(t raft.Transport) raft.Transport { return &slowToAnswer{Transport: t} }})
+		c.MakeLeader("a")
+		time.Sleep(convergeTime)
+		c.Kill("c")
+		c.Members["c"].Disk = fixture.NewDisk()
+		c.Start("c")
+		c.AwaitEnd("c")
+		time.Sleep(heartbeat)
+		require.ErrorIs(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")), raft.ErrOtherDisk)
+	})
+}

@@ -1,0 +1,198 @@
+package members_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// Nodes that ask to join.
+
+// admitRecorder is an Admit that records its requests.
+type admitRecorder struct {
+	mu     sync.Mutex
+	asked  []raft.JoinRequest
+	refuse error
+}
+
+func (d *admitRecorder) admit(_ context.Context, request raft.JoinRequest) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.asked = append(d.asked, request)
+	return d.refuse
+}
+
+// requests returns a copy of the requests so far.
+func (d *admitRecorder) requests() []raft.JoinRequest {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.asked)
+}
+
+func (d *admitRecorder) last() raft.JoinRequest {
+	all := d.requests()
+	return all[len(all)-1]
+}
+
+// startOpenCluster starts three members that admit the nodes that d accepts.
+func startOpenCluster(t *testing.T, d *admitRecorder) *fixture.Cluster {
+	c := fixture.StartCluster(t, 3, fixture.Options{
+		Ended: fixture.MayBeRemovedOrWiped,
+		Each: func(id raft.NodeID, config *raft.Config) {
+			config.Admit = d.admit
+			if config.Join {
+				config.Peers = map[raft.NodeID]string{"b": fixture.AddressOf("b"), "c": fixture.AddressOf("c")}
+				delete(config.Peers, id)
+			}
+		},
+	})
+	c.MakeLeader("a")
+	return c
+}
+
+// A node joins by itself, through members that do not lead.
+func TestNodeJoinsByItself(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := new(admitRecorder)
+		c := startOpenCluster(t, d)
+		c.Propose("a", "before")
+		c.Join("d")
+		c.Eventually(10*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "abcd" })
+		require.Equal(t, []string{"before"}, c.Applied("d"))
+		require.Equal(t, raft.JoinRequest{Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}}, d.asked[0])
+		fixture.Idle(time.Minute)
+		require.Len(t, d.requests(), 1, "it has stopped asking")
+		c.Stop("d")
+		c.Start("d")
+		fixture.Idle(time.Minute)
+		require.Len(t, d.requests(), 1)
+	})
+}
+
+// A node that asks to join becomes a voter, whatever role its request names.
+func TestNodesThatAskBecomeVoters(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOpenCluster(t, new(admitRecorder))
+		role := func(r raft.MemberRole) []byte { return append([]byte(fixture.AddressOf("d")), byte(r)) }
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardJoin {
+				r.Payload = bytes.Replace(r.Payload, role(raft.Voter), role(raft.Learner), 1)
+			}
+			return raft.Verdict{}
+		})
+		c.Join("d")
+		c.Eventually(10*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "abcd" })
+	})
+}
+
+// A member that comes back without its disk is a full voter again by itself.
+func TestWipedMemberHeals(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := new(admitRecorder)
+		c := startOpenCluster(t, d)
+		for _, id := range []raft.NodeID{"c", "a", "b", "c"} {
+			c.Propose(c.LeaderOf(c.Running()...), "before "+string(id))
+			c.Kill(id)
+			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), true
+			c.Start(id)
+			c.Eventually(20*electionTimeout, string(id)+" to vote", func() bool { return fixture.Voters(c.Status(id)) == "abc" })
+			require.True(t, d.last().NewDisk)
+			require.Equal(t, id, d.last().Current.ID)
+			c.Eventually(convergeTime, "all to be equal", func() bool { return len(c.Applied(id)) == len(c.Applied(c.Others(id)[0])) })
+		}
+	})
+}
+
+// A node does not join until Admit agrees.
+func TestNodeIsNotAdmitted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := &admitRecorder{refuse: errors.New("not in the inventory")}
+		c := startOpenCluster(t, d)
+		c.Join("d")
+		fixture.Idle(time.Minute)
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+		require.Greater(t, len(d.requests()), 10, "it goes on asking")
+		require.Contains(t, c.Status("d").Reason, "not in the inventory")
+		d.mu.Lock()
+		d.refuse = nil
+		d.mu.Unlock()
+		c.Eventually(10*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("a")) == "abcd" })
+	})
+}
+
+// A second process with the id of a healthy member does not replace it, by asking to join or through EnsureMember.
+func TestImpostorReplacesNoMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := fixture.NewMovingCluster(t)
+		m.Configure = func(c *raft.Config) { c.Admit = fixture.AdmitAll }
+		nodes := []*raft.Node{m.Start("a", fixture.FoundingAddresses), m.Start("b", fixture.FoundingAddresses), m.Start("c", fixture.FoundingAddresses)}
+		leader := fixture.AwaitLeader(t, nodes...)
+		time.Sleep(10 * time.Second)
+		configured := leader.Status().ConfigurationIndex
+		m.Configure = func(c *raft.Config) {
+			c.Storage, c.Join, c.Peers = fixture.NewDisk(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
+		}
+		impostor := m.Start("c", map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:2"})
+		fixture.Idle(time.Minute)
+		require.Empty(t, impostor.Status().Members)
+		require.Equal(t, configured, leader.Status().ConfigurationIndex, "its address does not get into the log either")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := leader.EnsureMember(ctx, raft.Member{ID: "c", Address: "c:2"})
+		if leader != nodes[2] {
+			require.Error(t, err)
+		}
+		_, err = leader.Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+		time.Sleep(10 * time.Second)
+		for _, n := range nodes {
+			require.NoError(t, n.Err())
+			require.Equal(t, "abc", fixture.Voters(n.Status()))
+			require.GreaterOrEqual(t, n.Status().AppliedIndex, leader.Status().AppliedIndex)
+		}
+	})
+}
+
+func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
+		c.Join("d")
+		c.Eventually(3*time.Minute, "d to vote", func() bool { return fixture.Voters(c.Status("a")) == "abcd" })
+	})
+}
+
+// RemoveMember is acknowledged while a node that has joined by itself is still behind.
+func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := new(admitRecorder)
+		c := startWithLog(t, d)
+		c.Network.Bandwidth("a", "d", 100_000)
+		c.Options.Ended = func(t *testing.T, id raft.NodeID, err error) {
+			require.Equal(t, id == "d", errors.Is(err, raft.ErrRemoved), err)
+		}
+		c.Join("d")
+		c.Eventually(convergeTime, "d", func() bool { return strings.Contains(c.Roles("a"), "d:learner") })
+		time.Sleep(time.Second)
+		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "d"))
+		fixture.Idle(2 * time.Minute)
+		require.Equal(t, "a:voter b:voter c:voter ", c.Roles("a"), "Admit was asked %d times", len(d.requests()))
+	})
+}

@@ -1,0 +1,212 @@
+package members_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+func TestRollingReplacementMayTrustReadiness(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithLog(t, new(admitRecorder))
+		c.Wipe("c")
+		c.Eventually(time.Minute, "c is ready", func() bool { return c.FailedChecks("c", raft.ReadyOptions{MaxLag: 1000}) == "" })
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+		c.Wipe("b")
+		c.AwaitReady("b")
+		require.Len(t, c.Applied("b"), 200)
+	})
+}
+
+func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
+		c.Stop("c")
+		c.Corrupt("c", "*.wal", "command 7")
+		c.Network.Delay("", "", 30*time.Millisecond, 30*time.Millisecond)
+		c.Start("c")
+		c.AwaitReady("c")
+		s := c.Status("c")
+		require.Equal(t, "abc", fixture.Voters(s))
+		require.GreaterOrEqual(t, s.CommitIndex, s.ConfigurationIndex)
+		require.WithinDuration(t, time.Now(), s.LastRepair, time.Minute)
+	})
+}
+
+func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
+	t.Parallel()
+	for name, options := range fixture.Releases {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartFilled(t, 3, options)
+				c.Stop("c")
+				c.Start("c")
+				c.AwaitReady("c") // although it gets nothing but heartbeats
+				c.DropEntriesTo("c")
+				c.ProposeMany("a", 30, 20)
+				time.Sleep(2 * electionTimeout)
+				require.Equal(t, c.Status("a").CommitIndex, c.Status("c").LeaderCommitIndex)
+				require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{MaxLag: 19}))
+				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
+				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
+
+				c.Stop("c")
+				c.Start("c")
+				time.Sleep(2 * electionTimeout)
+				require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{}), "it lacks entries from before its start")
+				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
+				c.Network.Intercept(nil)
+				c.AwaitReady("c")
+			})
+		})
+	}
+}
+
+// The commit index on the disks is older than the last writes, and so is that of a new leader.
+func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
+	t.Parallel()
+	for name, options := range fixture.Sample(fixture.Releases, "this release") {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartFilled(t, 3, options)
+				c.Propose("a", "last")
+				c.Kill(c.IDs...)
+				c.Options.Machine = func(raft.NodeID) raft.StateMachine {
+					return &fixture.Recorder{Before: func(command string) error {
+						if command == "last" {
+							time.Sleep(10 * time.Second)
+						}
+						return nil
+					}}
+				}
+				c.DelayAll(time.Millisecond)
+				c.Start(c.IDs...)
+				c.Eventually(time.Minute, "one is ready", func() bool {
+					return slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return c.FailedChecks(id, raft.ReadyOptions{}) == "" })
+				})
+				for _, id := range c.IDs {
+					if c.FailedChecks(id, raft.ReadyOptions{}) == "" {
+						require.Contains(t, c.Applied(id), "last", id)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestUnknownLagIsNotReady(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{Transport: fixture.AsEarlierRelease})
+		c.Stop("c")
+		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			_, asks := fixture.ForwardedCallIn(message)
+			return raft.Verdict{Drop: asks && from == "c"}
+		})
+		c.Start("c")
+		time.Sleep(convergeTime)
+		require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{MaxLag: 1000}))
+		c.Network.Intercept(nil)
+		c.AwaitReady("c")
+	})
+}
+
+func TestStuckApplyIsNotReady(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{Machine: fixture.SlowOn("a", time.Minute)})
+		time.Sleep(time.Minute)
+		c.Node("a").ProposeAsync([]byte("command"), nil)
+		time.Sleep(39 * electionTimeout)
+		require.Empty(t, c.FailedChecks("a", raft.ReadyOptions{}), "idle time does not count")
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, "applied", c.FailedChecks("a", raft.ReadyOptions{MaxLag: 100, WithoutLeader: true}))
+		require.Contains(t, c.Status("a").Causes, raft.CauseApplyStalled)
+		c.AwaitReady("a")
+	})
+}
+
+func TestLearnerIsReadyWhileItHasALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{})
+		c.Join("b")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
+		c.AwaitReady("b")
+		c.Kill("a")
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, "leader", c.FailedChecks("b", raft.ReadyOptions{}))
+		require.Empty(t, (<-c.Node("b").WatchLeader(t.Context())).Leader)
+		time.Sleep(testenv.Size(25*time.Second, time.Minute))
+		require.Empty(t, c.FailedChecks("b", raft.ReadyOptions{WithoutLeader: true}))
+		c.Start("a")
+		c.AwaitReady("b")
+	})
+}
+
+func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOpenCluster(t, &admitRecorder{refuse: errors.New("no")})
+		ensure := func(m raft.Member) {
+			require.NoError(t, c.Node("a").EnsureMember(t.Context(), m))
+			time.Sleep(convergeTime)
+		}
+		c.Join("d")
+		ensure(raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Learner})
+		require.Equal(t, "voter", c.FailedChecks("d", raft.ReadyOptions{}))
+		ensure(raft.Member{ID: "c", Metadata: []byte("another change")})
+		c.Stop("d")
+		c.Start("d")
+		time.Sleep(testenv.Size(2*convergeTime, 4*convergeTime))
+		require.Equal(t, "voter", c.FailedChecks("d", raft.ReadyOptions{}), "a refusal is no demotion")
+		ensure(raft.Member{ID: "d", Role: raft.Voter})
+		ensure(raft.Member{ID: "d", Role: raft.Learner})
+		require.Empty(t, c.FailedChecks("d", raft.ReadyOptions{}))
+		for i := range 4 { // later configurations push the demotion out of its storage
+			c.Stop("d")
+			c.Start("d")
+			c.AwaitReady("d")
+			ensure(raft.Member{ID: "b", Metadata: fmt.Append(nil, i)})
+		}
+
+		c.Stop("d")
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "d"))
+		time.Sleep(2 * convergeTime) // the leader gives up telling it, which would stop it
+		c.Start("d")
+		ensure(raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Learner})
+		c.Stop("d")
+		c.Start("d")
+		time.Sleep(convergeTime)
+		require.Equal(t, "voter", c.FailedChecks("d", raft.ReadyOptions{}), "the demotion ended with its membership")
+	})
+}
+
+func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOpenCluster(t, new(admitRecorder))
+		events := c.Node("a").Events(t.Context())
+		c.Wipe("c")
+		time.Sleep(2 * heartbeat)
+		require.ErrorContains(t, c.Node("a").ClusterStatus(t.Context())[2].Err, "c has no data")
+		advice := c.Status("c").Reason
+		c.AwaitReady("c")
+		for len(events) > 0 {
+			advice += (<-events).Because
+		}
+		require.Contains(t, advice, "to take it in")
+		require.NotContains(t, advice, "remove")
+	})
+}

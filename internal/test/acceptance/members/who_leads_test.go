@@ -1,0 +1,61 @@
+package members_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+func TestLeaderFollowsTheCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		for _, leader := range []raft.NodeID{"a", "b"} {
+			c.MakeLeader(leader)
+			time.Sleep(heartbeat)
+			for _, id := range c.IDs {
+				want := raft.Leadership{Term: c.Status(leader).Term, Leader: leader, Address: fixture.AddressOf(leader), IsSelf: id == leader}
+				require.Equal(t, want, c.Node(id).Leader())
+			}
+		}
+		stopped := c.Node("b")
+		c.Stop("b")
+		require.Equal(t, raft.Leadership{Term: stopped.Status().Term}, stopped.Leader())
+	})
+}
+
+func TestLeaderOfANodeThatHasNotStarted(t *testing.T) {
+	t.Parallel()
+	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
+	node, err := raft.NewNode(config, new(fixture.Counter), raft.NewMemoryNetwork().Transport("a"))
+	require.NoError(t, err)
+	require.Zero(t, node.Leader())
+	require.NoError(t, node.Stop(t.Context()))
+	require.Zero(t, node.Leader())
+}
+
+// A program that retries a failed command at the leader must not be sent back to the same node.
+func TestLeaderIsAsNewAsAnError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		c.MakeLeader("a")
+		c.Network.Partition([]raft.NodeID{"a"}, c.Others("a"))
+		_, err := c.Node("a").Propose(fixture.TimeoutContext(t), []byte("x"))
+		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
+		require.Empty(t, c.Node("a").Leader().Leader)
+	})
+}
+
+func TestLeaderAllocatesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{})
+		node := c.Node("a")
+		require.Zero(t, testing.AllocsPerRun(100, func() { require.True(t, node.Leader().IsSelf) }))
+	})
+}

@@ -1,0 +1,177 @@
+package repair_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Repairs in clusters with a diverged member.
+
+// The leader knows that c differs, and c is about to stop for that. So c is no part of the majority without b.
+func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		gate := make(chan struct{})
+		options := fixture.Repairing(t, fixture.Comparing, stoppingOnDivergence, func(config *raft.Config) {
+			config.Admit = func(ctx context.Context, _ raft.JoinRequest) error {
+				select {
+				case <-gate:
+					return nil
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+		})
+		options.Machine, options.Ended = fixture.NewSumming, fixture.MayDiverge
+		c := fixture.StartFilled(t, 3, options)
+		_, err := c.Members["c"].Machine.Apply([]byte(fixture.Flaw))
+		require.NoError(t, err)
+		time.Sleep(fixture.CompareEvery - 9*time.Second)
+		c.Corrupt("b", fixture.LogFiles, "command 7")
+		c.Eventually(2*fixture.CompareEvery, "the leader to know", func() bool { r := c.Status("a").Comparison; return r != nil && len(r.Differing) > 0 })
+		close(gate)
+		time.Sleep(testenv.Size(3*fixture.CompareEvery, 5*time.Minute))
+		_, err = c.Node("a").Propose(fixture.TimeoutContext(t), []byte("x"))
+		require.NoError(t, err)
+	})
+}
+
+// A member that StopOnDivergence has stopped, and whose log has one damaged entry at the next start.
+func TestMemberStoppedForDivergenceServesNothingAfterARepair(t *testing.T) {
+	fixture.PlainOnly(t, "the test knows the files of a node's directory")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Repairing(t, fixture.Comparing, stoppingOnDivergence)
+		all := map[raft.NodeID]fixture.SummingDurable{}
+		options.Ended = fixture.MayDiverge
+		options.Machine = func(id raft.NodeID) raft.StateMachine {
+			if _, ok := all[id]; !ok {
+				all[id] = fixture.SummingDurable{DurableMachine: new(fixture.DurableMachine), HasFlaw: new(atomic.Bool)}
+			}
+			return all[id]
+		}
+		c := fixture.StartFilled(t, 3, options)
+		c.InjectFlaw("c")
+		c.AwaitEnd("c")
+		c.CheckExit(c.Members["c"])
+		c.Corrupt("c", fixture.LogFiles, "command 7")
+		c.Start("c")
+		c.Eventually(time.Minute, "the end", func() bool {
+			_, err := c.Node("c").Read(fixture.TimeoutContext(t), raft.ReadOptions{})
+			require.Error(t, err)
+			return c.Node("c").Err() != nil
+		})
+		require.ErrorIs(t, c.Node("c").Err(), raft.ErrDiverged)
+
+		c.CheckExit(c.Members["c"])
+		fixture.DropNewDisk(t, c.Config("c").DataDir)
+		_, err := c.FailStart("c")
+		require.ErrorIs(t, err, raft.ErrDiverged)
+	})
+}
+
+// The disk of c fails before c learns that it differs. Its state machine outlives the repair.
+func TestFindingReachesTheNextDisk(t *testing.T) {
+	fixture.PlainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Repairing(t, fixture.Comparing, stoppingOnDivergence, func(config *raft.Config) { config.ScrubInterval = time.Second })
+		options.Machine, options.Ended = fixture.NewSumming, fixture.MayDiverge
+		c := fixture.StartFilled(t, 3, options)
+		divergeUnnotified(c, "c", "a")
+		require.NoError(t, os.Remove(c.NewestFile("c", fixture.LogFiles)))
+		time.Sleep(4 * electionTimeout)
+		c.Network.Intercept(nil)
+		c.AwaitEnd("c")
+		require.ErrorIs(t, c.Node("c").Err(), raft.ErrDiverged)
+	})
+}
+
+// No comparison can clear c while it alone has its version.
+func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		versions := map[raft.NodeID]string{}
+		options := fixture.Repairing(t, fixture.Comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
+		options.Machine = fixture.NewSumming
+		c := fixture.StartFilled(t, 3, options)
+		c.InjectFlaw("c")
+		versions["c"] = "2"
+		c.Restart("c")
+		time.Sleep(2 * fixture.CompareEvery)
+		c.MakeLeader("c")
+		c.Stop("b")
+		c.Corrupt("b", fixture.LogFiles, "command 7")
+		c.Start("b")
+		c.Eventually(time.Minute, "a new disk", func() bool { return c.Status("b").Repairs == 1 })
+	})
+}
+
+func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Repairing(t, fixture.Comparing)
+		options.Machine = fixture.NewSumming
+		c := fixture.StartFilled(t, 3, options)
+		c.InjectFlaw("c")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { // so that no comparison finds it again
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
+		})
+		c.Corrupt("c", fixture.LogFiles, "command 25")
+		c.Eventually(time.Minute, "c is repaired", func() bool { return c.Status("c").Repairs > 0 })
+		time.Sleep(2 * convergeTime)
+		require.Contains(t, c.Applied("c"), fixture.Flaw)
+		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
+	})
+}
+
+// The repair loses the record of the divergence with the log, but the durable state remains.
+func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options, machines := fixture.Repairing(t, fixture.Comparing), map[raft.NodeID]fixture.SummingDurable{}
+		options.Machine = func(id raft.NodeID) raft.StateMachine {
+			if _, exists := machines[id]; !exists {
+				machines[id] = fixture.SummingDurable{DurableMachine: new(fixture.DurableMachine), HasFlaw: new(atomic.Bool)}
+			}
+			return machines[id]
+		}
+		c := fixture.StartFilled(t, 3, options)
+		c.InjectFlaw("c")
+		c.Stop("c")
+		c.Corrupt("c", fixture.LogFiles, "command 25")
+		require.NoError(t, os.Remove(filepath.Join(c.ReplicaDir("c"), "cluster")))
+		c.Restart("a", "b") // so no member remembers the divergence
+		var chunks atomic.Int64
+		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
+				chunks.Add(1)
+			}
+			call, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
+		})
+		c.Start("c")
+		c.Eventually(time.Minute, "c is repaired", func() bool { return c.Status("c").Repairs > 0 })
+		c.AwaitReady("c")
+		c.TakeSnapshot("c")
+		c.MakeLeader("c")
+		c.Join("d")
+		require.NoError(t, c.Node("c").AddLearner(t.Context(), fixture.Member("d")))
+		time.Sleep(2 * convergeTime)
+		require.Equal(t, c.Applied("a"), c.Applied("d"))
+		require.Zero(t, chunks.Load())
+	})
+}

@@ -1,0 +1,501 @@
+package repair_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// Clusters that lost their majority for good.
+
+// lostMajority returns a cluster whose nodes are all killed. survivor has the longest log, and behind has a
+// shorter one.
+func lostMajority(t *testing.T, options fixture.Options) (c *fixture.Cluster, survivor, behind raft.NodeID, commands []string) {
+	c = fixture.StartCluster(t, 3, options)
+	survivor = c.Leader()
+	behind = c.Others(survivor)[0]
+	for i := range 60 {
+		if i == 30 {
+			c.Kill(behind)
+		}
+		commands = append(commands, fmt.Sprint("command ", i))
+		c.Propose(survivor, commands[i])
+	}
+	c.Kill(c.Running()...)
+	return c, survivor, behind, commands
+}
+
+// Two of three are lost for good. The survivor goes on alone, with all that was
+// acknowledged, and others join it.
+func TestMajorityIsLostForGood(t *testing.T) {
+	t.Parallel()
+	for name, configure := range fixture.Sample(map[string]func(*raft.Config){"log": nil, "snapshots": fixture.FrequentSnapshots}, "snapshots") {
+		t.Run(name, func(t *testing.T) {
+			options := fixture.Directories(t)
+			options.Configure = configure
+			synctest.Test(t, func(t *testing.T) {
+				c, a, b, commands := lostMajority(t, options)
+				require.Greater(t, c.Inspect(a).LastIndex, c.Inspect(b).LastIndex)
+				require.Equal(t, c.Inspect(a).Fingerprint, c.Inspect(b).Fingerprint)
+
+				found, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+				require.NoError(t, err)
+				require.Equal(t, a, found.ID)
+				require.Len(t, found.Members, 3)
+				require.NotEqual(t, found.Fingerprint, c.Inspect(a).Fingerprint)
+
+				c.Start(a)
+				require.Equal(t, a, c.Leader())
+				require.Equal(t, commands, c.Applied(a))
+				require.Equal(t, []raft.Member{{ID: a, Address: fixture.AddressOf(a), Role: raft.Voter}}, c.Status(a).Members)
+				for _, id := range []raft.NodeID{"x", "y"} {
+					c.Join(id)
+					require.NoError(t, c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member(id)))
+				}
+				c.Propose(a, "with others")
+				c.Kill(a)
+				c.Leader()
+				c.Start(a)
+				c.AwaitApplied(append(commands, "with others")...)
+			})
+		})
+	}
+}
+
+// An old member returns with its data. It and the recovered cluster refuse each other and say why. Neither side
+// changes, even if AddVoter is called for it.
+func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b, commands := lostMajority(t, options)
+		_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+		require.NoError(t, err)
+		before, recovered := c.Inspect(b), c.Inspect(a)
+		c.Start(a)
+		c.Leader()
+		c.Start(b)
+		term := c.Status(a).Term
+		time.Sleep(20 * electionTimeout)
+		require.Contains(t, c.Status(b).Reason, "pre-vote refused by "+string(a)+": request from another cluster: ")
+		require.Contains(t, c.Status(b).Reason, "was recovered")
+		require.Empty(t, c.Status(b).Leader)
+
+		_, err = c.Node(b).HandleHeartbeat(t.Context(), &raft.Heartbeat{
+			Header: raft.Header{Fingerprint: recovered.Fingerprint, From: a, To: b}, Term: 1000, LeaderAddress: fixture.AddressOf(a),
+		})
+		require.ErrorIs(t, err, raft.ErrWrongCluster)
+
+		err = c.Node(a).AddVoter(t.Context(), fixture.Member(b))
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorIs(t, err, raft.ErrWrongCluster)
+		require.Len(t, c.Status(a).Members, 1)
+		require.Equal(t, term, c.Status(a).Term)
+		c.Propose(a, "goes on")
+		require.Equal(t, append(commands, "goes on"), c.Applied(a))
+
+		c.Stop(b)
+		require.Equal(t, before, c.Inspect(b))
+	})
+}
+
+// Two survivors that were both recovered are two clusters.
+func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b, _ := lostMajority(t, options)
+		for _, id := range []raft.NodeID{a, b} {
+			_, err := raft.RecoverCluster(c.OfflineDir(id), raft.Member{ID: id})
+			require.NoError(t, err)
+			c.Start(id)
+			c.LeaderOf(id)
+		}
+		c.Propose(a, "here")
+		c.Propose(b, "there")
+		time.Sleep(20 * electionTimeout)
+		require.NotContains(t, c.Applied(a), "there")
+		require.NotContains(t, c.Applied(b), "here")
+	})
+}
+
+// An old name may be used again, with another disk.
+func TestOldNameAfterARecovery(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Configure = fixture.FrequentSnapshots
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b, commands := lostMajority(t, options)
+		_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+		require.NoError(t, err)
+		recovered := c.Inspect(a).LastIndex
+		require.NoError(t, os.RemoveAll(c.Config(b).DataDir))
+		c.Members[b].Joins = true
+		c.Start(a)
+		c.Leader()
+		c.Start(b)
+		require.NoError(t, c.Node(a).AddLearner(t.Context(), fixture.Member(b)), "the log from before does not name its disk")
+		time.Sleep(20 * electionTimeout) // the leader has stopped looking for the old members
+		for range 40 {
+			commands = append(commands, "more")
+			c.Propose(a, "more")
+		}
+		_, err = c.Node(a).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.Eventually(convergeTime, "the log is compacted", func() bool { return c.Status(a).FirstIndex > recovered })
+		require.NoError(t, c.Node(a).AddVoter(t.Context(), fixture.Member(b)))
+		c.AwaitApplied(commands...)
+	})
+}
+
+// Two new members have the ids of lost founders, and have only the founding entry when the survivor dies. They are
+// a majority of that configuration, but lack the votes and entries of the lost founders, so they must not elect a
+// leader.
+func TestNewMembersAreNoFounders(t *testing.T) {
+	fixture.PlainOnly(t, "a host takes no Storage")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		c.Stop(c.IDs...)
+		for _, id := range []raft.NodeID{"b", "c"} {
+			state, err := c.Disk(id).Load()
+			require.NoError(t, err)
+			founding, err := c.Disk(id).Entries(1, 1, 1<<20)
+			require.NoError(t, err)
+			hard := raft.HardState{ID: id, Incarnation: state.HardState.Incarnation + 2, Fingerprint: state.HardState.Fingerprint,
+				Joined: true, Term: 1}
+			for entry := range founding.All() {
+				hard.Configurations = []raft.ConfigurationEntry{{Index: 1, Data: entry.Data}}
+			}
+			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), true
+			require.NoError(t, c.Disk(id).Save(raft.SaveBatch{HardState: &hard, Entries: founding, Commit: 1}))
+			c.Start(id)
+		}
+		for range 20 {
+			time.Sleep(electionTimeout)
+			require.Empty(t, c.Status("b").Leader)
+			require.Empty(t, c.Status("c").Leader)
+		}
+	})
+}
+
+// recoverFrom kills survivor once it has all that is committed, calls more with the leader of the others, and kills
+// those too. Then it recovers the cluster from survivor.
+func recoverFrom(c *fixture.Cluster, survivor raft.NodeID, more func(leader raft.NodeID)) {
+	c.T.Helper()
+	c.AwaitStored()
+	c.Kill(survivor)
+	more(c.Leader())
+	c.Kill(c.Running()...)
+	_, err := raft.RecoverCluster(c.OfflineDir(survivor), raft.Member{ID: survivor})
+	require.NoError(c.T, err)
+	c.Start(survivor)
+	c.LeaderOf(survivor)
+}
+
+// A client still uses the id of a session that was lost with the majority. No new session gets that id, so no
+// client gets another's reply and no command is skipped.
+//
+// Scenario CS4.
+func TestSessionThatARecoveryHasLost(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, options)
+		leader := c.Leader()
+		survivor := c.Others(leader)[0]
+		kept := c.Session(leader)
+		first := raft.SessionPlace{Session: kept.ID(), Sequence: 1, FirstAwaited: 1}
+		replied, err := c.Node(leader).ProposeInSession(t.Context(), first, []byte("kept"))
+		require.NoError(t, err)
+		var lost raft.SessionPlace
+		recoverFrom(c, survivor, func(leader raft.NodeID) {
+			for range 5 {
+				c.Propose(leader, "lost")
+			}
+			lost = raft.SessionPlace{Session: c.Session(leader).ID(), Sequence: 1, FirstAwaited: 1}
+			_, err := c.Node(leader).ProposeInSession(t.Context(), lost, []byte("lost"))
+			require.NoError(t, err)
+		})
+
+		for c.Status(survivor).LastIndex < lost.Session+5 { // the indexes are used again
+			next := c.Session(survivor)
+			require.NotEqual(t, lost.Session, next.ID())
+			_, err = c.Node(survivor).ProposeInSession(t.Context(), lost, []byte("lost"))
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+			fixture.RequireRefused(t, err)
+			_, err = next.Propose(t.Context(), []byte("new"))
+			require.NoError(t, err)
+			require.Equal(t, "new", c.Applied(survivor)[len(c.Applied(survivor))-1])
+		}
+		again, err := c.Node(survivor).ProposeInSession(t.Context(), first, []byte("kept"))
+		require.NoError(t, err, "what the survivor knows of goes on")
+		require.Equal(t, replied, again)
+	})
+}
+
+// Resolve reports a lost command as not committed, although its index is reused, and whichever elections the
+// survivor has missed.
+func TestOutcomeThatARecoveryHasLost(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, options)
+		survivor := c.Others(c.Leader())[0]
+		var lost raft.Result
+		recoverFrom(c, survivor, func(raft.NodeID) {
+			for range 3 {
+				for _, id := range c.Running() {
+					c.MakeLeader(id)
+				}
+			}
+			lost = c.Propose(c.Leader(), "lost")
+		})
+		for c.Status(survivor).LastIndex <= lost.Index {
+			c.Propose(survivor, "new")
+		}
+		for term := range lost.Term + 10 {
+			committed, err := c.Node(survivor).Resolve(t.Context(), lost.Index, term+1)
+			require.NoError(t, err)
+			require.False(t, committed, "entry %d of term %d", lost.Index, term+1)
+		}
+	})
+}
+
+// Each recovery gets a new range of terms and session ids, and keeps the earlier sessions.
+func TestRecoveriesInARow(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Configure = fixture.FrequentSnapshots
+	synctest.Test(t, func(t *testing.T) {
+		c, a, _, _ := lostMajority(t, options)
+		sessions := map[*raft.Session]uint64{} // how many commands each has had
+		var history raft.Index
+		for round := range 3 {
+			found, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+			require.NoError(t, err)
+			require.Equal(t, history, raft.Index(found.Term>>32))
+			c.Start(a)
+			c.LeaderOf(a)
+			s := c.Session(a)
+			require.Greater(t, s.ID()>>48, history)
+			history = s.ID() >> 48
+			require.LessOrEqual(t, s.ID()%(1<<48), c.Status(a).LastIndex)
+			for other := range sessions {
+				require.NotEqual(t, other.ID(), s.ID())
+			}
+			sessions[s] = 0
+			for s := range sessions {
+				sessions[s]++
+				_, err := c.ProposeNth(a, s, sessions[s], fmt.Sprint("in ", s.ID()))
+				require.NoError(t, err)
+			}
+			b := raft.NodeID(fmt.Sprint("next", round))
+			c.Join(b)
+			require.NoError(t, c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member(b)))
+			require.Len(t, c.AwaitEqual(), 60+int((round+1)*(round+2)/2))
+			c.Kill(a)
+			c.Kill(b)
+		}
+	})
+}
+
+// The log of a DurableStateMachine is compacted without a snapshot until there are sessions. Recovery works in
+// both cases, and with a snapshot that is older than the log or newer than the state machine.
+func TestRecoveryOfADurableStateMachine(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range fixture.Sample(map[string]func(c *fixture.Cluster, a raft.NodeID){
+		"no snapshot": func(*fixture.Cluster, raft.NodeID) {},
+		"old snapshot": func(c *fixture.Cluster, a raft.NodeID) {
+			_, err := c.Node(a).TakeSnapshot(c.T.Context())
+			require.NoError(c.T, err)
+			c.ProposeMany(a, 60, 50)
+		},
+		"sessions": func(c *fixture.Cluster, a raft.NodeID) {
+			c.Session(a)
+			c.ProposeMany(a, 60, 50)
+		},
+		"new snapshot": func(c *fixture.Cluster, a raft.NodeID) {
+			_, err := c.Node(a).TakeSnapshot(c.T.Context())
+			require.NoError(c.T, err)
+		},
+	}, "no snapshot", "sessions") {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			options := fixture.Directories(t)
+			options.Configure = fixture.FrequentSnapshots
+			options.Machine = fixture.DurableMachines(nil).Machine
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, options)
+				a := c.Leader()
+				c.ProposeMany(a, 0, 60)
+				prepare(c, a)
+				commands := c.AwaitEqual()
+				c.Kill(c.IDs...)
+				c.DurableMachine(a).Crash()
+				before := c.Inspect(a)
+				require.Greater(t, before.FirstIndex, raft.Index(1))
+				lacks := before.SnapshotIndex < before.FirstIndex-1
+				require.Equal(t, name == "no snapshot" || name == "old snapshot", lacks)
+				require.Equal(t, lacks, strings.Contains(before.String(), "only a state machine that keeps its own state"))
+
+				_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+				require.NoError(t, err)
+				c.Start(a)
+				require.Equal(t, a, c.LeaderOf(a))
+				require.Equal(t, commands, c.Applied(a))
+				c.Join("x")
+				require.NoError(t, c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member("x")))
+				require.Equal(t, commands, c.AwaitEqual())
+			})
+		})
+	}
+}
+
+// oldNewcomers is a transport whose peers answer questions as version 0.1.0 does.
+type oldNewcomers struct{ raft.Transport }
+
+func (o oldNewcomers) CallVote(ctx context.Context, peer raft.NodeID, request *raft.VoteRequest) (*raft.VoteResponse, error) {
+	response, err := o.Transport.CallVote(ctx, peer, request)
+	if response != nil {
+		response = &raft.VoteResponse{Term: response.Term, VoteGranted: response.VoteGranted, PreVote: response.PreVote,
+			Incarnation: response.Incarnation}
+	}
+	return response, err
+}
+
+// A node of version 0.1.0 would not execute the commands of sessions that were opened after a
+// recovery. No such node joins then.
+func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Transport = func(transport raft.Transport) raft.Transport { return oldNewcomers{transport} }
+	synctest.Test(t, func(t *testing.T) {
+		c, a, _, _ := lostMajority(t, options)
+		_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
+		require.NoError(t, err)
+		c.Start(a)
+		c.Leader()
+		c.Join("x")
+		err = c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member("x"))
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "upgrade x first")
+	})
+}
+
+// A sole voter gets a new address, also twice without a start in between. It keeps its state and its sessions.
+func TestSoleVoterIsRecoveredAtANewAddress(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		s := c.Session("a")
+		c.Propose("a", "in the snapshot")
+		c.TakeSnapshot("a")
+		c.Propose("a", "in the log")
+		c.Stop("a")
+		for _, address := range []string{"mistyped", "new"} {
+			before, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a", Address: address})
+			require.NoError(t, err)
+			require.NotEqual(t, before.Fingerprint, c.Inspect("a").Fingerprint)
+			require.Equal(t, []raft.Member{{ID: "a", Address: address, Role: raft.Voter}}, c.Inspect("a").Members)
+		}
+		c.Options.Configure = func(config *raft.Config) {
+			config.Address, config.Peers = "new", map[raft.NodeID]string{"a": "new"}
+		}
+		c.Start("a")
+		c.Leader()
+		_, err := c.ProposeNth("a", s, 1, "in the session")
+		require.NoError(t, err)
+		c.AwaitApplied("in the snapshot", "in the log", "in the session")
+	})
+}
+
+// The errors name the directory, and RecoverCluster refuses one that is in use.
+func TestRunningNodeIsNotRecovered(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		dir := c.Config("a").DataDir
+		_, err := raft.RecoverCluster(dir, raft.Member{ID: "a"})
+		require.ErrorIs(t, err, raft.ErrDataDirInUse)
+		require.ErrorContains(t, err, "raft: cannot recover a cluster from "+dir+": ")
+		_, err = raft.InspectSurvivor(dir)
+		require.ErrorIs(t, err, raft.ErrDataDirInUse)
+		c.Propose("a", "goes on")
+		c.Stop("a")
+		require.Contains(t, c.Inspect("a").String(), "node a of cluster ")
+
+		nowhere := filepath.Join(dir, "nowhere")
+		_, err = raft.InspectSurvivor(nowhere)
+		require.ErrorIs(t, err, raft.ErrNoData)
+		require.NoDirExists(t, nowhere)
+	})
+}
+
+// The survivor was in the middle of a repair: its state machine is ahead of its new log.
+func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Repairing(t, func(config *raft.Config) { config.MaxBatchBytes, config.MaxCommandBytes = 8<<10, 4<<10 })
+		options.Machine = fixture.DurableMachines(nil).Machine
+		c := fixture.StartCluster(t, 3, options)
+		c.MakeLeader("a")
+		for i := range 200 {
+			c.Propose("a", fmt.Sprint("command ", i, " ", strings.Repeat("x", 2000)))
+		}
+		c.AwaitEqual()
+		c.Network.Bandwidth("a", "c", 50_000)
+		c.Corrupt("c", fixture.LogFiles, "command 199")
+		c.Eventually(time.Minute, "a part of the log",
+			func() bool { s := c.Status("c"); return s.Repairs == 1 && s.LastIndex > 20 && s.LastIndex < 100 })
+		c.Kill("a", "b")
+		c.Stop("c")
+		_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "middle of a repair")
+	})
+}
+
+// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
+func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Directories(t)
+		options.Machine = fixture.DurableMachines(nil).Machine
+		c := fixture.StartFilled(t, 3, options)
+		corruptLastWrite(c, "c")
+		_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
+		require.NoError(t, err)
+		_, err = c.FailStart("c")
+		require.ErrorContains(t, err, "has applied entry")
+	})
+}
+
+func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.Directories(t)
+		options.Machine = fixture.DurableMachines(nil).Machine
+		c := fixture.StartFilled(t, 3, options)
+		corruptLastWrite(c, "c")
+		for range 2 {
+			_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
+			require.NoError(t, err)
+		}
+		node, err := c.FailStart("c")
+		require.NoError(t, node.Stop(t.Context()))
+		require.ErrorContains(t, err, "has applied entry")
+	})
+}

@@ -1,0 +1,282 @@
+package snapshots_test
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// State machines that keep their own state.
+
+// The log is compacted up to the synced index, without a snapshot. After a crash the state machine is given
+// exactly the commands that it has lost.
+func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
+		c.ProposeMany(c.Leader(), 0, 110)
+		c.AwaitEqual()
+		for _, id := range c.IDs {
+			a, s := c.DurableMachine(id), c.Status(id)
+			a.With(func(a *fixture.DurableMachine) {
+				require.Zero(t, a.Taken, "snapshots")
+				require.Positive(t, a.Syncs)
+				require.Greater(t, s.FirstIndex, raft.Index(30))
+				require.LessOrEqual(t, s.FirstIndex, a.Durable.Applied-5+1, "no more than what is durable is gone, but for the trailing entries")
+			})
+			require.Zero(t, s.SnapshotIndex)
+		}
+		had := map[raft.NodeID]raft.Index{}
+		for _, id := range c.IDs {
+			c.Kill(id)
+			c.DurableMachine(id).Crash()
+			c.DurableMachine(id).With(func(a *fixture.DurableMachine) { had[id] = a.Durable.Applied })
+		}
+		c.Start(c.IDs...)
+		require.Len(t, c.AwaitEqual(), 110)
+		for _, id := range c.IDs {
+			c.DurableMachine(id).With(func(a *fixture.DurableMachine) {
+				require.Less(t, len(a.Applied), 80)
+				for _, index := range a.Applied {
+					require.Greater(t, index, had[id], "it had that")
+				}
+				require.Zero(t, a.Restored)
+			})
+		}
+	})
+}
+
+// The leader takes a snapshot on demand for a follower that lacks compacted entries.
+func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
+		leader := c.Leader()
+		away, other := c.Others(leader)[0], c.Others(leader)[1]
+		c.ProposeMany(leader, 0, 3)
+		c.Kill(away)
+		c.DurableMachine(away).Crash()
+		time.Sleep(2 * electionTimeout)
+		c.ProposeMany(leader, 3, 100)
+		require.Greater(t, c.Status(leader).FirstIndex, raft.Index(50))
+		c.Start(away)
+		require.Len(t, c.AwaitEqual(), 103)
+		require.Equal(t, 1, c.DurableMachine(away).Restored)
+		require.Equal(t, 1, c.DurableMachine(leader).Taken)
+		require.Zero(t, c.DurableMachine(other).Taken)
+		require.NotZero(t, c.Status(leader).SnapshotIndex)
+		size := c.Status(leader).SnapshotBytes
+		require.NotZero(t, size)
+		c.ProposeMany(leader, 103, 50)
+		require.Len(t, c.AwaitEqual(), 153)
+		require.Equal(t, 1, c.DurableMachine(leader).Taken, "it was needed once")
+		require.Equal(t, size, c.Status(leader).SnapshotBytes)
+
+		c.Kill(away)
+		c.DurableMachine(away).Crash()
+		c.Start(away)
+		require.Len(t, c.AwaitEqual(), 153)
+		require.Equal(t, 1, c.DurableMachine(away).Restored)
+
+		index, err := c.Node(leader).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, c.Status(leader).AppliedIndex, index)
+		require.Equal(t, 2, c.DurableMachine(leader).Taken)
+	})
+}
+
+// A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
+func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.DurableMachines(fixture.FrequentSnapshots)
+		options.Ended = fixture.AnyExit
+		c := fixture.StartCluster(t, 1, options)
+		c.ProposeMany("a", 0, 5)
+		c.Stop("a")
+		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.Current.Applied = 8 })
+		c.Start("a")
+		<-c.Node("a").Done()
+		require.EqualError(t, c.Node("a").Err(), "raft: the state machine of node a has applied entry 8, and its log ends at 7: one of them is another node's, or has lost something")
+		c.Stop("a")
+		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.Current.Applied, a.ApplyErr = 7, fixture.ErrMachine })
+		c.Start("a")
+		<-c.Node("a").Done()
+		require.ErrorIs(t, c.Node("a").Err(), fixture.ErrMachine)
+		require.ErrorContains(t, c.Node("a").Err(), "raft: the state machine of node a does not say what it has applied: ")
+		c.Stop("a")
+		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.ApplyErr = nil })
+		c.Start("a")
+		c.Leader()
+	})
+}
+
+// A state machine that has lost entries which the log has compacted cannot catch up.
+func TestDurableStateMachineBehindTheLogIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.DurableMachines(fixture.FrequentSnapshots)
+		options.Ended = fixture.AnyExit
+		c := fixture.StartCluster(t, 1, options)
+		c.ProposeMany("a", 0, 50)
+		first := c.Status("a").FirstIndex
+		require.Greater(t, first, raft.Index(10))
+		c.Stop("a")
+		c.DurableMachine("a").With(func(a *fixture.DurableMachine) { a.Current = fixture.DurableState{} })
+		c.Start("a")
+		<-c.Node("a").Done()
+		require.ErrorContains(t, c.Node("a").Err(), "raft: the state machine of node a has lost data: it has applied entry 0, ")
+		require.NotErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt, "nothing else is damaged")
+	})
+}
+
+// If Sync fails or reports a low index, the log is not compacted. The node keeps applying and calls Sync again
+// later.
+func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.DurableMachines(fixture.FrequentSnapshots))
+		a := c.DurableMachine("a")
+		a.With(func(a *fixture.DurableMachine) { a.SyncErr = fixture.ErrMachine })
+		c.ProposeMany("a", 0, 100)
+		a.With(func(a *fixture.DurableMachine) { require.Equal(t, 1, a.Syncs) })
+		require.EqualValues(t, 1, c.Status("a").FirstIndex)
+		require.Contains(t, c.Status("a").Reason, fixture.ErrMachine.Error())
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err, "a snapshot needs no sync")
+		first := c.Status("a").FirstIndex
+
+		a.With(func(a *fixture.DurableMachine) {
+			a.SyncErr, a.Syncs = nil, 0
+			a.SyncResult = func(raft.Index) raft.Index { return 10 }
+		})
+		time.Sleep(time.Minute)
+		c.ProposeMany("a", 100, 100)
+		a.With(func(a *fixture.DurableMachine) {
+			require.Positive(t, a.Syncs)
+			require.LessOrEqual(t, a.Syncs, 5, "once for so many entries")
+			require.Len(t, a.Current.Commands, 200)
+		})
+		require.Equal(t, first, c.Status("a").FirstIndex, "no more is gone than the snapshot covers")
+	})
+}
+
+// Entries applied before a restart count towards the next sync, so a node that restarts often still has a short
+// log.
+func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.DurableMachines(fixture.FrequentSnapshots))
+		for i := range 10 {
+			c.ProposeMany("a", 10*i, 10) // half as many as lead to a sync
+			c.Stop("a")
+			c.Start("a")
+			c.Leader()
+		}
+		require.Greater(t, c.Status("a").FirstIndex, raft.Index(50))
+	})
+}
+
+// A damaged snapshot does not prevent a start if the state machine does not need it.
+func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	directory := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.DurableMachines(fixture.FrequentSnapshots)
+		options.Each = directory.Each
+		c := fixture.StartCluster(t, 1, options)
+		c.ProposeMany("a", 0, 30)
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.ProposeMany("a", 30, 60)
+		c.Stop("a")
+		require.Greater(t, c.DurableMachine("a").Durable.Applied, raft.Index(50))
+		fixture.FlipAt(t, fixture.SnapshotsIn(t, c.ReplicaDir("a"))[0], 100)
+		c.Start("a")
+		c.Leader()
+		require.Len(t, c.Applied("a"), 90)
+		index, err := c.Node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, c.Status("a").SnapshotIndex, index)
+	})
+}
+
+// A damaged snapshot is replaced before the log is compacted. Otherwise the next start could not tell whether
+// there were sessions.
+func TestDurableStateMachineReplacesADamagedSnapshot(t *testing.T) {
+	t.Parallel()
+	directory := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.DurableMachines(func(config *raft.Config) { config.SnapshotEntries, config.TrailingEntries = 20, 15 })
+		options.Each = directory.Each
+		c := fixture.StartCluster(t, 1, options)
+		c.Leader()
+		c.ProposeMany("a", 0, 10) // few enough for all of the log to be kept
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.Stop("a")
+		fixture.FlipAt(t, fixture.SnapshotsIn(t, c.ReplicaDir("a"))[0], 100)
+
+		c.Start("a")
+		c.Leader()
+		c.ProposeMany("a", 10, 25)
+		c.Eventually(convergeTime, "a compacted log", func() bool { return c.Status("a").FirstIndex > 1 })
+		c.Stop("a")
+		c.Start("a")
+		c.Leader()
+		require.Len(t, c.Applied("a"), 35)
+	})
+}
+
+// The state machine restored a leader's snapshot, the power failed before the log was reset, and then the snapshot
+// was damaged. The node reports damage, which Repair can fix, and not a mix-up of nodes.
+func TestDurableStateMachineAheadByADamagedSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.DurableMachines(nil)
+		options.Each, options.Ended = fixture.Directories(t).Each, fixture.AnyExit
+		c := fixture.StartCluster(t, 1, options)
+		dir, before := c.Config("a").DataDir, testenv.TempDir(t)
+		require.NoError(t, os.CopyFS(before, os.DirFS(dir)))
+		c.ProposeMany("a", 0, 5)
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.Stop("a")
+		require.NoError(t, os.CopyFS(fixture.ReplicaDirIn(before)+"/snapshots", os.DirFS(c.ReplicaDir("a")+"/snapshots")))
+		require.NoError(t, errors.Join(os.RemoveAll(dir), os.Rename(before, dir)))
+		fixture.FlipAt(t, c.NewestFile("a", fixture.SnapshotFiles), 100)
+		c.Start("a")
+		<-c.Node("a").Done()
+		require.ErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt)
+		require.ErrorContains(t, c.Node("a").Err(), "needs a snapshot")
+	})
+}
+
+// A DurableStateMachine is given only durable entries. Otherwise a crash could leave it ahead of the log for good.
+func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.DurableMachines(nil))
+		leader := c.Leader()
+		slow := c.Others(leader)[0]
+		c.ProposeMany(leader, 0, 3)
+		c.Disk(slow).Stall()
+		c.ProposeMany(leader, 3, 3)
+		time.Sleep(heartbeat)
+		s := c.Status(slow)
+		require.Greater(t, s.CommitIndex, s.DurableIndex)
+		require.LessOrEqual(t, s.AppliedIndex, s.DurableIndex)
+		c.Kill(slow)
+		c.Start(slow)
+		c.Eventually(convergeTime, "all to be applied", func() bool { return c.Status(slow).AppliedIndex == c.Status(leader).LastIndex })
+		require.Equal(t, c.Applied(leader), c.Applied(slow), "each once")
+	})
+}

@@ -1,0 +1,426 @@
+package snapshots_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// keysFor returns how many keys make a state of so many percent of a volume.
+func keysFor(percent int) int { return volumeBytes * percent / 100 / valueBytes }
+
+func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
+	percents, volumes := []int{1, 10, 27, 33, 40}, 10
+	if testenv.Brief() {
+		percents, volumes = testenv.Size([]int{27}, []int{27, 40}), testenv.Size(2, 3)
+	}
+	if fixture.IsHosted() { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
+		percents = slices.DeleteFunc(percents, func(percent int) bool { return percent == 40 })
+	}
+	for _, percent := range percents {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.Options{})
+				term := c.Status("a").Term
+				c.putMany("a", keysFor(percent), volumes*volumeBytes/valueBytes)
+				require.Equal(t, term, c.Status("a").Term)
+				c.requireWritten(c.IDs...)
+				c.cutPower(c.IDs...)
+				c.Start(c.IDs...)
+				c.requireWritten(c.IDs...)
+			})
+		})
+	}
+}
+
+func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		versions := testenv.Size(4, 10) // four fill the volume
+		var callers sync.WaitGroup
+		for key := range keysFor(27) {
+			c.written[fmt.Sprint(key)] = versions
+			callers.Go(func() {
+				for version := 1; version <= versions; version++ {
+					_, err := c.Node("a").Propose(t.Context(), []byte(row(fmt.Sprint(key), version)))
+					assert.NoError(t, err)
+				}
+			})
+		}
+		callers.Wait()
+		c.requireWritten(c.IDs...)
+	})
+}
+
+func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{})
+		for range 2 {
+			c.putMany("a", 10, 10)
+			c.TakeSnapshot("a")
+		}
+		time.Sleep(convergeTime)
+		require.Equal(t, 2, c.snapshotFiles("a"))
+		c.fill("a")
+		require.Equal(t, 1, c.snapshotFiles("a"))
+		c.cutPower("a")
+		c.Start("a")
+		c.requireWritten("a")
+	})
+}
+
+func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
+	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
+	testenv.Slow(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		var err error
+		for key := 0; err == nil; key++ {
+			err = c.put("a", key)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.Greater(t, len(c.written), keysFor(40))
+		c.requireWritten(c.AnyLeader())
+
+		c.cutPower(c.IDs...)
+		c.Start(c.IDs...)
+		c.requireWritten(c.AnyLeader())
+		for _, volume := range c.volumes {
+			volume.SetCapacity(2 * volumeBytes)
+		}
+		c.awaitRoom()
+		c.putMany(c.Leader(), keysFor(60), keysFor(120))
+		c.requireWritten(c.IDs...)
+	})
+}
+
+func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		session := c.Session("b")
+		c.putMany("a", 20, 50)
+		c.requireWritten(c.IDs...)
+		c.fill(c.IDs...)
+		for _, id := range c.IDs {
+			require.ErrorIs(t, c.put(id, 0), raft.ErrDiskFull, "on %s", id)
+			require.NoError(t, c.Status(id).Readiness(raft.ReadyOptions{}).Err(), "it serves reads")
+			require.EqualValues(t, volumeBytes, c.Status(id).DiskBytes)
+		}
+		_, err := session.Propose(t.Context(), []byte(row("0", 0)))
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.EqualValues(t, 4, c.Node(c.Leader()).Metrics().ProposalsRefused)
+		c.requireWritten(c.IDs...)
+		term := c.Status("a").Term
+		fixture.Idle(time.Minute)
+		require.Equal(t, term, c.Status("a").Term, "no other leader would do better")
+
+		for range 3 { // votes and the first entry of a term use the reserve
+			c.cutPower(c.IDs...)
+			c.Start(c.IDs...)
+			c.requireWritten(c.IDs...)
+		}
+		c.free(c.IDs...)
+		c.awaitRoom()
+		c.putMany(c.Leader(), 20, 50)
+		c.requireWritten(c.IDs...)
+	})
+}
+
+func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.putMany("a", 20, 20)
+		c.fill("b", "c")
+		c.Eventually(convergeTime, "the leader to learn it", func() bool { return c.isFull("a") })
+		err := c.put("a", 0)
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.ErrorContains(t, err, "no majority")
+		c.requireWritten(c.IDs...)
+		c.free("c")
+		c.Eventually(convergeTime, "a majority with room", func() bool { return !c.isFull("a") })
+		c.putMany("a", 20, 20)
+		c.requireWritten("a", "c")
+	})
+}
+
+func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.putMany("a", 20, 20)
+		c.fill("c")
+		c.putMany("a", 20, volumeBytes/valueBytes)
+		began := time.Now()
+		for range 30 { // longer than a follower waits for committed entries
+			c.putMany("c", 20, 5)
+			time.Sleep(2 * electionTimeout)
+		}
+		require.Less(t, time.Since(began), 65*electionTimeout, "forwarded commands wait for the full disk")
+		require.Less(t, c.Status("c").LastIndex, c.Status("a").FirstIndex)
+		require.Error(t, c.Status("c").Readiness(raft.ReadyOptions{}).Err())
+		_, err := c.Node("c").Read(fixture.TimeoutContext(t), raft.ReadOptions{})
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		c.requireWritten("a", "b")
+
+		c.free("c")
+		c.awaitRoom()
+		c.requireWritten("c")
+	})
+}
+
+func TestFullLeaderHandsOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.putMany("a", 20, 20)
+		for i := range 300 {
+			c.takeFreeSpace("a")
+			require.NoError(t, c.put("a", i%20), "command %d", i)
+			time.Sleep(10 * time.Millisecond)
+		}
+		require.NotEqual(t, raft.NodeID("a"), c.AnyLeader())
+		c.free("a")
+		c.awaitRoom()
+		c.requireWritten(c.IDs...)
+	})
+}
+
+func TestMembersChangeWhileAllDisksAreFull(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
+		c.putMany("a", 20, 50)
+		c.fill(c.IDs...)
+		change := func(call func(*raft.Node) error) {
+			var err error
+			c.Eventually(convergeTime, "the end of a full leader's handover", func() bool {
+				err = call(c.Node(c.AnyLeader()))
+				return !errors.Is(err, raft.ErrChangeInProgress) && !errors.Is(err, raft.ErrNotLeader)
+			})
+			require.NoError(t, err)
+		}
+		for _, pair := range [][2]raft.NodeID{{"d", "b"}, {"e", "c"}} {
+			c.Join(pair[0])
+			change(func(n *raft.Node) error { return n.AddVoter(fixture.TimeoutContext(t), fixture.Member(pair[0])) })
+			change(func(n *raft.Node) error { return n.RemoveMember(fixture.TimeoutContext(t), pair[1]) })
+		}
+		c.Eventually(convergeTime, "a leader with room", func() bool {
+			leader := c.AnyLeader()
+			return leader == "d" || leader == "e"
+		})
+		c.putMany(c.AnyLeader(), 20, 50)
+		c.requireWritten("d", "e")
+	})
+}
+
+func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		require.ErrorIs(t, c.submit("a", strings.Repeat("x", volumeBytes/2)), raft.ErrDiskFull)
+		c.awaitRoom()
+		c.putMany(c.Leader(), 20, 50)
+		c.requireWritten(c.IDs...)
+	})
+}
+
+func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.volumes["a"].SetCapacity(64 * volumeBytes)
+		c.putMany("a", 5, 20)
+		fixture.Idle(2 * electionTimeout)
+		ended := c.ProposeLater(t.Context(), "a", strings.Repeat("x", volumeBytes/2))
+		fixture.Idle(20 * electionTimeout)
+		c.requireServing(c.IDs...)
+		fixture.RequireUnknown(t, c.AwaitOutcome(ended).Err)
+	})
+}
+
+// Another program may take the space between a measurement and a write.
+func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{})
+		synctest.Wait()
+		c.takeFreeSpace("a")
+		ended := c.ProposeLater(t.Context(), "a", "large="+strings.Repeat("x", volumeBytes/8))
+		c.Eventually(convergeTime, "a full disk", func() bool { return c.isFull("a") })
+		require.Less(t, c.Status("a").DurableIndex, c.Status("a").LastIndex)
+		c.free("a")
+		require.NoError(t, c.AwaitOutcome(ended).Err)
+	})
+}
+
+func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{})
+		c.putMany("a", 20, 20)
+		c.fill("a")
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, vfs.ErrNoSpace)
+		c.free("a")
+		c.Eventually(2*electionTimeout, "a snapshot", func() bool { s := c.Status("a"); return s.SnapshotIndex == s.LastIndex })
+		require.Empty(t, c.Status("a").Causes)
+	})
+}
+
+func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{})
+		for range 2 {
+			c.putMany("a", 10, 10)
+			c.TakeSnapshot("a")
+		}
+		var failures atomic.Int64
+		c.volumes["a"].Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && strings.Contains(op.Name, "snapshots") {
+				failures.Add(1)
+				return vfs.ErrIO
+			}
+			return nil
+		})
+		c.fill("a")
+		time.Sleep(convergeTime)
+		require.Equal(t, 2, c.snapshotFiles("a"))
+		require.Less(t, failures.Load(), int64(5))
+		c.volumes["a"].Inject(nil)
+		c.Eventually(convergeTime, "one snapshot", func() bool { return c.snapshotFiles("a") == 1 })
+	})
+}
+
+func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.DurableMachines(nil))
+		c.putMany("a", 1, 2*volumeBytes/valueBytes)
+		require.Len(t, c.AwaitEqual(), 2*volumeBytes/valueBytes)
+		require.Zero(t, c.snapshotFiles("a"))
+	})
+}
+
+func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.DurableMachines(nil))
+		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = func(raft.Index) raft.Index { return 0 } })
+		var err error
+		for err == nil {
+			err = c.put("a", 0)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = nil })
+		c.awaitRoom()
+		c.putMany("a", 1, 20)
+	})
+}
+
+// healingMachine ends the failure of its syncs after many of them, because no time passes in a busy bubble.
+type healingMachine struct{ *fixture.DurableMachine }
+
+func (m healingMachine) Sync() (raft.Index, error) {
+	m.With(func(m *fixture.DurableMachine) {
+		if m.Syncs > 1000 {
+			m.SyncErr = nil
+		}
+	})
+	return m.DurableMachine.Sync()
+}
+
+func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
+	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		machine := healingMachine{new(fixture.DurableMachine)}
+		c := startOnVolumes(t, 1, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return machine }})
+		c.putMany("a", 1, keysFor(110))
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, vfs.ErrNoSpace)
+		machine.With(func(m *fixture.DurableMachine) { m.SyncErr, m.Syncs = fixture.ErrMachine, 0 })
+		c.putMany("a", 1, 30)
+		machine.With(func(m *fixture.DurableMachine) { require.Equal(t, 1, m.Syncs) })
+	})
+}
+
+// The state machine has synced less than the only snapshot covers, so no snapshot has the sessions of its state.
+func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.DurableMachines(nil))
+		place := raft.SessionPlace{Session: c.Session("a").ID(), FirstAwaited: 1}
+		for _, command := range []string{"first", "second"} {
+			_, err := c.DurableMachine("a").Sync()
+			require.NoError(t, err)
+			place.Sequence++
+			_, err = c.Node("a").ProposeInSession(t.Context(), place, []byte(command))
+			require.NoError(t, err)
+			c.TakeSnapshot("a")
+		}
+		c.fill("a")
+		c.Eventually(convergeTime, "that the older snapshot is dropped", func() bool { return c.snapshotFiles("a") == 1 })
+		c.cutPower("a")
+		c.DurableMachine("a").Crash()
+		c.free("a")
+		c.Start("a")
+		result, err := c.Node("a").ProposeInSession(fixture.TimeoutContext(t), place, []byte("second"))
+		require.NoError(t, err)
+		require.Equal(t, "noted", string(result.Response))
+		require.Equal(t, []string{"first", "second"}, c.Applied("a"))
+	})
+}
+
+func TestSlowBackupLeavesRoomForCommands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var isLarge atomic.Bool
+		machine := &fixture.Streamer{Writing: func(_ context.Context, w io.Writer, _ []byte) (err error) {
+			for chunk := make([]byte, 4<<10); isLarge.Load() && err == nil; {
+				_, err = w.Write(chunk)
+			}
+			return err
+		}}
+		c := startOnVolumes(t, 1, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return machine }})
+		machine.Closing = func() error { isLarge.Store(false); return nil }
+		isLarge.Store(true)
+		reader, writer := io.Pipe()
+		ended := make(chan error)
+		go func() {
+			_, err := c.Node("a").Backup(t.Context(), writer)
+			ended <- err
+		}()
+		c.Eventually(time.Minute, "the end of the view", func() bool { return !isLarge.Load() })
+		c.putMany("a", 1, 20)
+		go io.Copy(io.Discard, reader)
+		err := <-ended
+		require.ErrorIs(t, err, vfs.ErrNoSpace)
+		require.ErrorContains(t, err, "the log and the next snapshot need")
+		require.NoError(t, writer.Close())
+	})
+}

@@ -1,0 +1,174 @@
+package snapshots_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// restoreRows has a restore a table of so many percent of a volume. It records the outcome, and reports whether the
+// state was replaced.
+func (c *volumeCluster) restoreRows(percent int) bool {
+	c.T.Helper()
+	var rows []string
+	restored := map[string]int{}
+	for key := range keysFor(percent) {
+		rows, restored[fmt.Sprint(key)] = append(rows, row(fmt.Sprint(key), 0)), 0
+	}
+	var backup bytes.Buffer
+	require.NoError(c.T, raft.WriteBackup(&backup, raft.EntryID{Index: 1, Term: 1}, strings.NewReader(strings.Join(rows, "\n"))))
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	_, err := c.Node("a").Restore(ctx, &backup)
+	require.NoError(c.T, ctx.Err())
+	var unknown *raft.OutcomeUnknownError
+	switch {
+	case err == nil:
+	case errors.As(err, &unknown):
+		isCommitted, err := c.Node("a").Resolve(ctx, unknown.Index, unknown.Term)
+		if require.NoError(c.T, err); !isCommitted {
+			return false
+		}
+	default:
+		require.ErrorIs(c.T, err, raft.ErrDiskFull)
+		return false
+	}
+	c.written = restored
+	return true
+}
+
+// requireServing requires that the cluster has the expected state, and takes commands without anybody's help.
+func (c *volumeCluster) requireServing(ids ...raft.NodeID) {
+	c.T.Helper()
+	c.Eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.Leader(), 0) == nil })
+	c.putMany(c.Leader(), 5, 20)
+	c.requireWritten(ids...)
+}
+
+func TestRestoreThatDoesNotFitLeavesTheClusterServing(t *testing.T) {
+	t.Parallel()
+	for percent, fits := range map[int]bool{5: true, 12: true, 30: false, 60: false, 120: false} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.Options{})
+				c.putMany("a", 5, 20)
+				require.Equal(t, fits, c.restoreRows(percent))
+				c.requireServing(c.IDs...)
+			})
+		})
+	}
+}
+
+func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
+	t.Parallel()
+	for _, voters := range []int{2, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c := startOnVolumes(t, voters, fixture.Options{})
+			c.volumes["a"].SetCapacity(64 * volumeBytes)
+			c.putMany("a", 5, 20)
+			fixture.Idle(2 * electionTimeout)
+			last := c.Status("a").LastIndex
+			require.False(t, c.restoreRows(40))
+			require.Equal(t, last, c.Status("a").LastIndex)
+			c.requireServing(c.IDs...)
+		})
+	}
+}
+
+// The leader appends pieces that the others cannot take, and cannot compact either.
+func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, percent := range []int{40, 100, 400} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.Options{})
+				c.putMany("a", 5, 20)
+				c.shrinkFollowersUnnoticed()
+				require.False(t, c.restoreRows(percent))
+				c.requireServing(c.IDs...)
+			})
+		})
+	}
+}
+
+func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.putMany("a", 5, 20)
+		c.fill("c")
+		require.True(t, c.restoreRows(10))
+		c.requireServing("a", "b")
+		c.free("c")
+		c.awaitRoom()
+		c.requireWritten("c")
+	})
+}
+
+// A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
+// snapshot, no node could lead.
+func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
+	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
+	testenv.Slow(t)
+	t.Parallel()
+	for percent, fits := range map[int]bool{20: true, 48: false} {
+		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startOnVolumes(t, 3, fixture.DurableMachines(nil))
+				c.restoreOnLargerLeader(percent)
+				c.Eventually(convergeTime, "that a command is accepted", func() bool { return c.put(c.Leader(), 0) == nil })
+				require.Equal(t, fits, strings.HasPrefix(c.AwaitEqual()[0], "x"))
+			})
+		})
+	}
+}
+
+// restoreOnLargerLeader has a restore a durable state of so many percent of a follower's volume, with any outcome.
+func (c *volumeCluster) restoreOnLargerLeader(percent int) {
+	c.putMany("a", 5, 20)
+	c.shrinkFollowersUnnoticed()
+	_, _ = c.Node("a").Restore(fixture.TimeoutContext(c.T), bytes.NewReader(durableBackup(c.T, volumeBytes*percent/100)))
+}
+
+// durableBackup returns a backup of a durable state with one command of a size.
+func durableBackup(t *testing.T, size int) []byte {
+	return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", size)))
+}
+
+// The pieces make the room short, and the state machine says that everything is durable.
+func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.DurableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
+		c.volumes["a"].SetCapacity(16 * volumeBytes)
+		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = func(raft.Index) raft.Index { return math.MaxUint64 } })
+		c.putMany("a", 5, 20)
+		fixture.Idle(2 * electionTimeout)
+		restore(c.Cluster, "a", durableBackup(t, 16*volumeBytes*18/100))
+		c.putMany("a", 5, 20)
+	})
+}
+
+// shrinkFollowersUnnoticed leaves only a with a large volume, right after b and c have told it of theirs.
+func (c *volumeCluster) shrinkFollowersUnnoticed() {
+	for _, volume := range c.volumes {
+		volume.SetCapacity(64 * volumeBytes)
+	}
+	fixture.Idle(2 * electionTimeout)
+	c.volumes["b"].SetCapacity(volumeBytes)
+	c.volumes["c"].SetCapacity(volumeBytes)
+}

@@ -1,0 +1,536 @@
+package snapshots_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// Followers that are brought up to date by a snapshot, over links that are slow or cut, and from
+// leaders that change.
+
+// A follower whose missing entries were compacted catches up by a snapshot, then by the log (§5.1).
+func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots})
+		leader := c.Leader()
+		away := c.Others(leader)[0]
+		c.ProposeMany(leader, 0, 10)
+		c.Kill(away)
+		time.Sleep(2 * electionTimeout) // nothing is kept for it any more
+		c.ProposeMany(leader, 10, 200)
+		require.Greater(t, c.Status(leader).FirstIndex, raft.Index(50), "the log is compacted")
+		term := c.Status(leader).Term
+		c.Start(away)
+		c.AwaitEqual()
+		require.Len(t, c.Applied(away), 210)
+		require.Equal(t, 1, c.RestoreCount(away))
+		require.Equal(t, term, c.Status(leader).Term)
+		c.ProposeMany(leader, 210, 10)
+		require.Len(t, c.AwaitEqual(), 220)
+		require.Equal(t, 1, c.RestoreCount(away), "the log is enough")
+	})
+}
+
+// A follower that was away for several snapshots gets the newest one, and no other.
+func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.TrailingEntries = 5 }})
+		leader := c.Leader()
+		away := c.Others(leader)[0]
+		c.Kill(away)
+		time.Sleep(2 * electionTimeout)
+		var newest raft.Index
+		for i := range 2 {
+			c.ProposeMany(leader, 20*i, 20)
+			var err error
+			newest, err = c.Node(leader).TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			time.Sleep(2 * electionTimeout) // the leader tries to send it
+		}
+		c.Start(away)
+		c.AwaitEqual()
+		require.Equal(t, 1, c.RestoreCount(away))
+		require.Equal(t, newest, c.Status(away).SnapshotIndex)
+	})
+}
+
+// N1: a snapshot of up to 100 MB over a link of 1 MB/s does not delay heartbeats.
+//
+// Scenario N1.
+func TestSnapshotOverASlowLink(t *testing.T) {
+	t.Parallel()
+	mib := testenv.Size(5, 100)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, fixture.Options{
+			Configure: func(config *raft.Config) { config.TrailingEntries = 5 },
+			Machine:   func(raft.NodeID) raft.StateMachine { return &zeroMachine{size: mib << 20} },
+		})
+		c.Start(c.IDs...)
+		leader := c.Leader()
+		away := c.Others(leader)[0]
+		c.Kill(away)
+		time.Sleep(2 * electionTimeout)
+		c.ProposeMany(leader, 0, 60)
+		_, err := c.Node(leader).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		term := c.Status(leader).Term
+		c.Network.Bandwidth(leader, away, 1<<20)
+		c.Start(away)
+		began := time.Now()
+		c.Eventually(3*time.Minute, "the snapshot installed", func() bool { return c.Status(away).AppliedIndex >= c.Status(leader).SnapshotIndex })
+		require.Greater(t, time.Since(began), time.Duration(mib)*time.Second*9/10)
+		require.Equal(t, term, c.Status(leader).Term)
+		c.RequireStableLeader(leader, 2*electionTimeout, "after the transfer")
+	})
+}
+
+// zeroMachine is a state machine whose state is size zeros.
+type zeroMachine struct{ size int }
+
+func (b *zeroMachine) Apply([]byte) ([]byte, error) { return nil, nil }
+func (b *zeroMachine) Snapshot() ([]byte, error)    { return make([]byte, b.size), nil }
+func (b *zeroMachine) Restore(state []byte) error {
+	if len(state) != b.size {
+		return fmt.Errorf("%d bytes to restore, not %d", len(state), b.size)
+	}
+	return nil
+}
+
+// sizedMachine is a streaming state machine of any size. Each word of its state holds its own offset, and the last one the
+// number of commands.
+type sizedMachine struct {
+	size     int // bytes, a multiple of 8
+	commands atomic.Int64
+	restored atomic.Int64                    // snapshots
+	slow     func(ctx context.Context) error // while it is restored
+}
+
+func (p *sizedMachine) Apply([]byte) ([]byte, error) { p.commands.Add(1); return nil, nil }
+func (p *sizedMachine) Snapshot() ([]byte, error)    { panic("not called") }
+func (p *sizedMachine) Restore([]byte) error         { panic("not called") }
+func (p *sizedMachine) count() int                   { return int(p.commands.Load()) }
+
+func (p *sizedMachine) CaptureSnapshot() (raft.SnapshotView, error) {
+	return &sizedView{p.size, p.commands.Load()}, nil
+}
+
+func (p *sizedMachine) RestoreFrom(ctx context.Context, r io.Reader) error {
+	if p.slow != nil {
+		if err := p.slow(ctx); err != nil {
+			return err
+		}
+	}
+	state, err := io.ReadAll(r)
+	if err != nil {
+		return err
+	}
+	if len(state) != p.size+8 {
+		return fmt.Errorf("%d bytes of a state of %d", len(state), p.size+8)
+	}
+	for at := 0; at < p.size; at += 8 {
+		if n := binary.BigEndian.Uint64(state[at:]); n != uint64(at) {
+			return fmt.Errorf("%d stands at %d", n, at)
+		}
+	}
+	p.commands.Store(int64(binary.BigEndian.Uint64(state[p.size:])))
+	p.restored.Add(1)
+	return nil
+}
+
+type sizedView struct {
+	size     int
+	commands int64
+}
+
+func (v *sizedView) WriteTo(ctx context.Context, w io.Writer) error {
+	const block = 64 << 10
+	var b []byte
+	for at := 0; at < v.size; at += 8 {
+		if b = binary.BigEndian.AppendUint64(b, uint64(at)); len(b) < block {
+			continue
+		}
+		if _, err := w.Write(b); err != nil || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		b = b[:0]
+	}
+	_, err := w.Write(binary.BigEndian.AppendUint64(b, uint64(v.commands)))
+	return err
+}
+
+func (v *sizedView) Close() error { return nil }
+
+func sizedMachines(size int) func(raft.NodeID) raft.StateMachine {
+	return func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: size} }
+}
+
+func sizedMachineOf(c *fixture.Cluster, id raft.NodeID) *sizedMachine {
+	return c.Members[id].Machine.(*sizedMachine)
+}
+
+// startBehind starts three nodes with a state of size bytes. The node behind is down, and the others have
+// compacted the entries that it lacks.
+func startBehind(t *testing.T, size int, configure func(*raft.Config)) (c *fixture.Cluster, leader, other, behind raft.NodeID) {
+	c = fixture.StartCluster(t, 3, fixture.Options{Machine: sizedMachines(size), Configure: func(config *raft.Config) {
+		config.TrailingEntries = 5
+		configure(config)
+	}})
+	leader = c.Leader()
+	behind, other = c.Others(leader)[0], c.Others(leader)[1]
+	c.Kill(behind)
+	time.Sleep(2 * electionTimeout)
+	c.ProposeMany(leader, 0, 60)
+	for _, id := range []raft.NodeID{leader, other} {
+		c.Eventually(convergeTime, "all of it applied", func() bool { return c.Status(id).AppliedIndex == c.Status(leader).LastIndex })
+		_, err := c.Node(id).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+	}
+	return c, leader, other, behind
+}
+
+// chunksTo counts the bytes of snapshots that are sent to a node.
+func chunksTo(c *fixture.Cluster, to raft.NodeID) *atomic.Int64 {
+	sent := new(atomic.Int64)
+	c.Network.Intercept(func(_, receiver raft.NodeID, message any) raft.Verdict {
+		if m, ok := message.(*raft.InstallSnapshot); ok && receiver == to {
+			sent.Add(int64(len(m.Data)))
+		}
+		return raft.Verdict{}
+	})
+	return sent
+}
+
+// received returns how many bytes of a snapshot have come to a node.
+func received(c *fixture.Cluster, id raft.NodeID) uint64 {
+	if r := c.Status(id).Receiving; r != nil {
+		return r.Done
+	}
+	return 0
+}
+
+// awaitCaughtUp waits until a node has applied what another one has.
+func awaitCaughtUp(c *fixture.Cluster, within time.Duration, id, with raft.NodeID) {
+	c.T.Helper()
+	c.Eventually(within, fmt.Sprintf("%s has what %s has", id, with), func() bool {
+		return sizedMachineOf(c, id).count() == sizedMachineOf(c, with).count() && c.Status(id).AppliedIndex == c.Status(with).AppliedIndex
+	})
+}
+
+// S15: the receiver restarts during a transfer, which resumes after the synced part.
+//
+// Scenario S15.
+func TestReceiverRestartsInATransfer(t *testing.T) {
+	t.Parallel()
+	const size, rate = 24 << 20, 4 << 20
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		term := c.Status(leader).Term
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		c.Eventually(10*time.Second, "much of it received", func() bool { return received(c, behind) > 20<<20 })
+		require.Equal(t, leader, c.Status(behind).Receiving.Peer)
+		require.Equal(t, c.Status(leader).SnapshotIndex, c.Status(behind).Receiving.Index)
+		require.Greater(t, c.Status(behind).Receiving.Total, uint64(size))
+		require.InDelta(t, rate, c.Status(behind).Receiving.BytesPerSecond, rate/5)
+		c.Kill(behind)
+		before := sent.Load()
+		c.Start(behind)
+		began := time.Now()
+		c.Eventually(10*time.Second, "it goes on", func() bool { return received(c, behind) > 0 })
+		time.Sleep(time.Second) // the rate is computed from several chunks
+		require.InDelta(t, rate, c.Status(behind).Receiving.BytesPerSecond, rate/5, "the resumed part does not count")
+		awaitCaughtUp(c, 10*time.Second, behind, leader)
+		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
+		require.Less(t, sent.Load()-before, int64(size-16<<20+1<<20), "two syncs of 8 MiB each were there")
+		require.Less(t, time.Since(began), 5*time.Second)
+		require.Equal(t, term, c.Status(leader).Term)
+		require.Nil(t, c.Status(behind).Receiving)
+		c.RequireStableLeader(leader, 2*electionTimeout, "afterwards")
+	})
+}
+
+// S15: the leader is gone in the middle of a transfer. Another one begins anew, with
+// its own snapshot.
+//
+// Scenario S15.
+func TestLeaderChangesInATransfer(t *testing.T) {
+	t.Parallel()
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
+	for name, end := range fixture.Sample(map[string]func(*fixture.Cluster, ...raft.NodeID){
+		"killed":  (*fixture.Cluster).Kill,
+		"cut off": func(c *fixture.Cluster, ids ...raft.NodeID) { c.Network.Isolate(ids...) },
+		"stopped": (*fixture.Cluster).Stop,
+	}, "killed") {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+				c.Start(behind)
+				c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/2) })
+				end(c, leader)
+				require.Equal(t, other, c.LeaderOf(other, behind), "the log of %s is too short", behind)
+				awaitCaughtUp(c, 10*time.Second, behind, other)
+				require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
+				c.Network.Heal()
+				if !c.IsRunning(leader) {
+					c.Start(leader)
+				}
+				c.Propose(c.Leader(), "afterwards")
+				awaitCaughtUp(c, 10*time.Second, behind, other)
+				awaitCaughtUp(c, 10*time.Second, leader, other)
+			})
+		})
+	}
+}
+
+// S15: transfers from two leaders overlap, because chunks of the first arrive late.
+//
+// Scenario S15.
+func TestTransfersOfTwoLeadersOverlap(t *testing.T) {
+	t.Parallel()
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		c.Start(behind)
+		c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/4) })
+		c.Network.Hold(leader, behind)
+		c.Network.Cut(leader, other)
+		c.Eventually(10*time.Second, "another leader sends", func() bool {
+			r := c.Status(behind).Receiving
+			return c.IsLeader(other) && r != nil && r.Peer == other && r.Done > uint64(size/4)
+		})
+		held := c.Network.Held(leader, behind)
+		require.True(t, slices.ContainsFunc(held, func(m any) bool { _, ok := m.(*raft.InstallSnapshot); return ok }))
+		c.Network.Heal() // what was held arrives
+		awaitCaughtUp(c, 10*time.Second, behind, other)
+		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
+		require.Equal(t, other, c.Leader())
+		c.RequireStableLeader(other, 2*electionTimeout, "afterwards")
+		awaitCaughtUp(c, 10*time.Second, leader, other)
+	})
+}
+
+// A snapshot is sent at SnapshotRate, even in an idle cluster.
+func TestSnapshotRateIsKept(t *testing.T) {
+	t.Parallel()
+	for _, rate := range fixture.FirstOf(1, []int{1 << 20, 64 << 20}) {
+		t.Run(fmt.Sprint(rate>>20), func(t *testing.T) {
+			size := testenv.Size(4, 16) << 20
+			synctest.Test(t, func(t *testing.T) {
+				c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+				c.Network.Delay("", "", time.Millisecond, time.Millisecond)
+				sent := chunksTo(c, behind)
+				c.Start(behind)
+				c.Eventually(10*time.Second, "the first bytes", func() bool { return sent.Load() > 0 })
+				began, first := time.Now(), sent.Load()
+				awaitCaughtUp(c, time.Minute, behind, leader)
+				took := time.Since(began)
+				should := time.Duration(int64(size)-first) * time.Second / time.Duration(rate)
+				require.GreaterOrEqual(t, took, should-should/20)
+				require.LessOrEqual(t, took, should+should/5+heartbeat)
+			})
+		})
+	}
+}
+
+// A transfer over a very slow link completes, because the leader extends its timeout.
+func TestSnapshotOverAVerySlowLink(t *testing.T) {
+	t.Parallel()
+	const size, bandwidth = 2 << 20, 50_000
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _, behind := startBehind(t, size, func(*raft.Config) {})
+		term := c.Status(leader).Term
+		c.Network.Bandwidth(leader, behind, bandwidth)
+		c.Start(behind)
+		awaitCaughtUp(c, 4*size/bandwidth*time.Second, behind, leader)
+		require.Equal(t, term, c.Status(leader).Term)
+		c.Network.Heal()
+		c.RequireStableLeader(leader, 2*electionTimeout, "afterwards")
+	})
+}
+
+// The leader retains the entries after a snapshot while it sends it. The follower needs no second snapshot,
+// although newer ones are taken.
+func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
+	t.Parallel()
+	const rate = 1 << 20
+	size := testenv.Size(2<<20, 4<<20)
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) {
+			fixture.FrequentSnapshots(config)
+			config.SnapshotRate = rate
+		})
+		before := c.Status(leader).SnapshotIndex
+		c.Start(behind)
+		for i := 0; sizedMachineOf(c, behind).restored.Load() == 0; i++ {
+			c.Propose(leader, fmt.Sprintf("%0200000d", i)) // 2 MB a second
+			time.Sleep(heartbeat)
+			require.Less(t, i, 1000)
+		}
+		require.Greater(t, c.Status(leader).SnapshotIndex, before, "newer ones were taken meanwhile")
+		awaitCaughtUp(c, convergeTime, behind, leader)
+		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
+		c.Eventually(time.Minute, "nothing is kept for it any more", func() bool {
+			c.Propose(leader, fmt.Sprintf("%0200000d", 0))
+			s := c.Status(leader)
+			return s.LastIndex-s.FirstIndex < 60
+		})
+	})
+}
+
+// A follower goes down during a transfer, and returns after the log behind that snapshot is compacted. It installs
+// only the newer snapshot.
+func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
+	t.Parallel()
+	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		c.Start(behind)
+		c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/2) })
+		c.Kill(behind)
+		time.Sleep(2 * electionTimeout)
+		c.ProposeMany(leader, 60, 60)
+		newest, err := c.Node(leader).TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		time.Sleep(2 * electionTimeout)
+		c.Start(behind)
+		awaitCaughtUp(c, 10*time.Second, behind, leader)
+		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
+		require.Equal(t, newest, c.Status(behind).SnapshotIndex)
+	})
+}
+
+// During a slow restore a follower still responds and acknowledges entries, and a leader still leads.
+func TestSlowRestoreCostsNoLeadership(t *testing.T) {
+	t.Parallel()
+	// The restores end between two heartbeats of a host. A leader hands over if it learns that a follower has finished first.
+	takes := testenv.Size(12*time.Second, 30*time.Second) + heartbeat/2
+	slow := func(ctx context.Context) error { return fixture.Sleep(ctx, takes) }
+	t.Run("follower", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c, leader, _, behind := startBehind(t, 1<<20, func(*raft.Config) {})
+			c.Options.Machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
+			term := c.Status(leader).Term
+			c.Start(behind)
+			c.Eventually(convergeTime, "it restores", func() bool { return c.Status(behind).Reason != "" && c.Status(behind).SnapshotIndex > 0 })
+			require.Contains(t, c.Status(behind).Reason, "the state machine is restoring the snapshot of entry ")
+			began := time.Now()
+			for time.Since(began) < takes-time.Second {
+				c.Propose(leader, "meanwhile")
+				time.Sleep(heartbeat)
+				for _, p := range c.Status(leader).Peers {
+					require.LessOrEqual(t, p.LastContact, heartbeat+heartbeat/2)
+				}
+			}
+			require.Equal(t, term, c.Status(leader).Term)
+			require.Equal(t, c.Status(leader).LastIndex, c.Status(behind).LastIndex, "the log goes on")
+			require.Zero(t, sizedMachineOf(c, behind).count())
+			awaitCaughtUp(c, 2*time.Second, behind, leader)
+		})
+	})
+	t.Run("leader", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartCluster(t, 3, fixture.Options{Machine: sizedMachines(1 << 20)})
+			c.ProposeMany(c.Leader(), 0, 10)
+			for _, id := range c.IDs {
+				_, err := c.Node(id).TakeSnapshot(t.Context())
+				require.NoError(t, err)
+			}
+			c.Kill(c.IDs...)
+			c.Options.Machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
+			began := time.Now()
+			c.Start(c.IDs...)
+			c.Eventually(convergeTime, "a leader", func() bool { return c.Status("a").Leader != "" && c.IsLeader(c.Status("a").Leader) })
+			leader := c.Status("a").Leader
+			term := c.Status(leader).Term
+			pending := c.ProposeLater(t.Context(), leader, "waits for the state machine")
+			time.Sleep(20 * electionTimeout)
+			require.Empty(t, pending)
+			require.Equal(t, c.Status(leader).LastIndex, c.Status(leader).CommitIndex, "it is committed")
+			require.NoError(t, (<-pending).Err)
+			require.InDelta(t, takes, time.Since(began), float64(time.Second))
+			require.Equal(t, term, c.Status(leader).Term)
+			require.Equal(t, 11, sizedMachineOf(c, leader).count())
+		})
+	})
+}
+
+// W1: a node that returns with an empty disk is sent no snapshot, because it would not count anyway.
+//
+// Scenario W1.
+func TestEmptyDiskIsSentNoSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, other, behind := startBehind(t, 1<<20, func(*raft.Config) {})
+		c.Options.Ended = fixture.MayLoseDisk
+		c.Start(behind)
+		awaitCaughtUp(c, convergeTime, behind, leader)
+		c.Kill(behind)
+		c.Members[behind].Disk = fixture.NewDisk()
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		c.RequireStableLeader(leader, 10*electionTimeout, "the other two go on")
+		require.Zero(t, sent.Load())
+		require.Zero(t, c.Status(behind).SnapshotIndex)
+		require.Zero(t, sizedMachineOf(c, behind).count())
+
+		c.Kill(other)
+		pending := c.ProposeLater(t.Context(), leader, "with the empty disk alone")
+		time.Sleep(20 * electionTimeout)
+		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
+		require.NotEqual(t, raft.Leader, c.Status(behind).Role)
+	})
+}
+
+// D17: a follower needs a snapshot that is damaged on the leader's disk. The leader detects that and stops without
+// sending a byte, and the next leader sends its own.
+//
+// Scenario D17.
+func TestDamagedSnapshotIsNotSpread(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Ended = fixture.AnyExit
+	options.Configure = func(config *raft.Config) { config.TrailingEntries = 5 }
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, options)
+		leader := c.Leader()
+		behind, other := c.Others(leader)[0], c.Others(leader)[1]
+		c.Stop(behind)
+		time.Sleep(2 * electionTimeout)
+		c.ProposeMany(leader, 0, 100)
+		for _, id := range []raft.NodeID{leader, other} {
+			c.Eventually(convergeTime, "all of it applied", func() bool { return len(c.Applied(id)) == 100 })
+			_, err := c.Node(id).TakeSnapshot(t.Context())
+			require.NoError(t, err)
+		}
+		name := fixture.SnapshotsIn(t, c.ReplicaDir(leader))[0]
+		fixture.FlipAt(t, name, 500)
+		sent := chunksTo(c, behind)
+		c.Start(behind)
+		<-c.Members[leader].Ended
+		require.Zero(t, sent.Load(), "not a byte left")
+		require.ErrorIs(t, c.Members[leader].Err, raft.ErrCorrupt)
+		require.ErrorContains(t, c.Members[leader].Err, filepath.ToSlash(name))
+		require.ErrorContains(t, c.Members[leader].Err, "cannot read its snapshot of entry ")
+		c.CheckExit(c.Members[leader])
+		require.Equal(t, other, c.Leader())
+		require.Len(t, c.AwaitEqual(), 100)
+		require.Equal(t, 1, c.RestoreCount(behind))
+	})
+}
