@@ -299,6 +299,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, committed*commandBytes, uint64(10*logBytes))
 		require.LessOrEqual(t, heap, memoryBytes)
+		require.LessOrEqual(t, heapUnderLoad, memoryBytes+2<<20, "the buffers of writes are not in the budget")
 		require.LessOrEqual(t, most.memory, int64(memoryBytes))
 		require.LessOrEqual(t, most.log, int64(logBytes))
 		require.LessOrEqual(t, most.files, int64(3*logBytes+8*segmentBytes))

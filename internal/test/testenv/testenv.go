@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"strconv"
 	"testing"
@@ -87,14 +88,14 @@ func Repeats[T int | uint64](small, full T) T {
 // instant of a host's timer may see the work of that instant half done.
 const PollInterval = 10*time.Millisecond + time.Nanosecond
 
-// HeapBytes returns how much of the heap is in use. It collects twice, because a
-// sync.Pool releases its contents only then.
+// HeapBytes returns how much of the heap a collection finds in use. Garbage that other goroutines make
+// afterwards does not count. It collects twice, because a sync.Pool releases its contents only then.
 func HeapBytes() int {
 	runtime.GC()
 	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return int(live[0].Value.Uint64())
 }
 
 // timeout is how long anything in a test with real time may take.
