@@ -1,7 +1,9 @@
 package simulation
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
@@ -48,4 +50,46 @@ func (n *node) checkHostFounding() {
 	case len(n.simulation.peers) == 1 && n.hasBegun():
 		n.judge.Failf("a group is founded once", "%s founds it again, while the hosts of other members run", n.id)
 	}
+}
+
+// foundByCalls ends some runs. A new group gets replicas that wait. Callers of Found compete for them while hosts crash, and
+// then repeat their calls. All lists share host c, so exactly one must succeed.
+func (r *hostRun) foundByCalls() error {
+	if len(r.groups) == len(groupIDs) || r.hasFailed() {
+		return nil
+	}
+	r.addGroup(groupIDs[len(r.groups)])
+	f, lists := &foundingRun{simulation: r.groups[len(r.groups)-1]}, []string{"abc", "ac", "bc"}
+	f.settings.waits, f.faultsOver = true, true
+	clear(f.peers)
+	restart := func(m *hostMachine, mode vfs.CrashMode) {
+		m.crash(mode, r.random.Uint64())
+		m.start()
+		f.nodes[m.number].create(nil)
+	}
+	for _, m := range r.machines { // with room for one more group
+		restart(m, vfs.CrashKill)
+	}
+	r.world.RunUntil(r.world.Now()+3*electionTimeout, r.hasFailed) // replicas consent two election timeouts after their start
+	for range 1 + r.random.IntN(3) {
+		list, m := pick(r.random, lists...), r.machines[r.random.IntN(3)]
+		r.world.After(m.upTo(10*time.Millisecond), func() { f.call(list, f.nodes[pick(r.random, []byte(list)...)-'a']) })
+		r.world.After(m.upTo(30*time.Millisecond), func() { restart(m, r.drawCrashMode()) })
+	}
+	r.world.RunUntil(r.world.Now()+4*electionTimeout, r.hasFailed)
+	for _, list := range lists {
+		if f.winner == "" || f.winner == list {
+			for _, id := range list {
+				f.call(list, f.nodes[id-'a'])
+			}
+			r.within(12, func() bool { return f.winner != "" })
+		}
+	}
+	if r.hasFailed() {
+		return nil
+	}
+	if f.winner == "" {
+		return fmt.Errorf("liveness: repeated calls of Found have begun no group: %s", f.simulation)
+	}
+	return f.awaitHealth(r.hasFailed)
 }

@@ -43,7 +43,13 @@ func (r *hostRun) checkHostLiveness() error {
 			return err
 		}
 	}
-	r.loseSoleFounder()
+	if r.random.IntN(8) == 0 {
+		if err := r.foundByCalls(); err != nil {
+			return err
+		}
+	} else {
+		r.loseSoleFounder()
+	}
 	for _, m := range r.machines {
 		if err := m.checkMeters(); err != nil {
 			return err

@@ -76,7 +76,7 @@ func (n *node) replicaSettings() replica.Settings {
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
 	}
-	if n.settings.waits {
+	if n.settings.waits && n.host == nil {
 		n.varyWaitingNode(&s)
 	}
 	if n.settings.allJoin {

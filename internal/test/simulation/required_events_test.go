@@ -100,5 +100,5 @@ var requiredRareHostEvents = []string{
 	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
-	"older copies with a state ahead of its log", "starts refused over nodes among its groups",
+	"calls of Found that succeeded", "calls of Found that failed", "older copies with a state ahead of its log", "starts refused over nodes among its groups",
 }
