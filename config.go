@@ -450,7 +450,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },
 		},
-		Founders: c.Peers, RequireExisting: c.RequireExisting,
+		InitialMembers: c.Peers, RequireExisting: c.RequireExisting,
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
 	if admit := c.Admit; admit != nil {

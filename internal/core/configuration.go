@@ -12,7 +12,7 @@ import (
 // have replaced that of a founding member, whose promises are lost.
 func (c *Core) Counts(configuration proto.Configuration) bool {
 	own, member := configuration.Origins[c.settings.ID]
-	return member && (own.Disk == c.settings.Incarnation || own.Disk == 0 && own.Added == 0 && !c.joined)
+	return member && (own.Incarnation == c.settings.Incarnation || own.Incarnation == 0 && own.Added == 0 && !c.joined)
 }
 
 // IsVoterOf reports whether this node, with its disk, is a voter of a configuration.
@@ -47,13 +47,13 @@ func (c *Core) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
 // CheckAnswer returns an error if a member's answer does not count, because it comes from another
 // disk than the one that the configuration names. Other implementations may send 0, which names no
 // disk and counts.
-func (c *Core) CheckAnswer(from proto.NodeID, disk uint64) error {
-	named := c.configuration.Disk(from)
-	if disk == 0 || disk == named || named == proto.AnyFounder || c.settings.Incarnation == 0 {
+func (c *Core) CheckAnswer(from proto.NodeID, incarnation uint64) error {
+	named := c.configuration.Incarnation(from)
+	if incarnation == 0 || incarnation == named || named == proto.AnyInitialMember || c.settings.Incarnation == 0 {
 		return nil
 	}
 	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join",
-		proto.ErrOtherDisk, from, disk, c.configuration.Index, named)
+		proto.ErrOtherDisk, from, incarnation, c.configuration.Index, named)
 }
 
 // A configuration is in force as soon as its entry is appended, committed or not (thesis §4.1). If the entry is
@@ -71,7 +71,7 @@ func (c *Core) adopt(next proto.Configuration) {
 // putInForce makes next the configuration in force.
 func (c *Core) putInForce(next proto.Configuration) {
 	_, member := next.Member(c.settings.ID)
-	c.configuration = withLegacyDisks(next, c.legacyOrigins())
+	c.configuration = withLegacyIncarnations(next, c.legacyOrigins())
 	c.belonged = c.belonged || member
 	if c.removed && c.Counts(next) { // it was added again
 		c.removed, c.ending = false, nil
@@ -113,7 +113,7 @@ func (c *Core) rollBack(first proto.Index) {
 		c.earlier = c.earlier[:last]
 		c.NoteChange()
 		if before.Founding != c.configuration.Founding {
-			c.founded = c.lastChange
+			c.bootstrapped = c.lastChange
 		}
 		c.putInForce(before)
 	}
@@ -190,7 +190,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	if c.legacyOrigins()[c.settings.ID].Added > 0 { // the contacts omit this node
 		contacts = append(slices.Clip(contacts), proto.Contact{ID: c.settings.ID, Incarnation: c.settings.Incarnation})
 	}
-	c.fillLegacyDisks(contacts)
+	c.fillLegacyIncarnations(contacts)
 	c.removed = state.Removed && !c.Counts(c.configuration)
 	c.forgetConfigurations(c.commitIndex)
 	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {
@@ -203,12 +203,12 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	return nil
 }
 
-// MemberDisks lists the members for a request. It includes those whose removal is not committed, because a founder
+// MemberIncarnations lists the members for a request. It includes those whose removal is not committed, because a founder
 // that is missing from the list gives up its slot for good.
-func (c *Core) MemberDisks() []proto.Contact {
-	roster := c.configuration.MemberDisks()
-	for _, m := range c.ConfigurationAt(c.commitIndex).MemberDisks() {
-		if _, isListed := proto.FindDisk(roster, m.ID); !isListed {
+func (c *Core) MemberIncarnations() []proto.Contact {
+	roster := c.configuration.MemberIncarnations()
+	for _, m := range c.ConfigurationAt(c.commitIndex).MemberIncarnations() {
+		if _, isListed := proto.FindIncarnation(roster, m.ID); !isListed {
 			roster = append(roster, m)
 		}
 	}

@@ -22,7 +22,7 @@ const listenTimeouts = 2
 
 // AfterFoundCall returns the state of a node after a call. The call is one that checkFoundCall has accepted. The
 // first member names a new attempt by drawn.
-func AfterFoundCall(f proto.Founder, call proto.FoundCall, isFirst bool, drawn uint64) proto.Founder {
+func AfterFoundCall(f proto.InitialMember, call proto.FoundCall, isFirst bool, drawn uint64) proto.InitialMember {
 	held, asked := f.Consent, call.Consent
 	isHeld := held.Attempt != 0 && held.Attempt == asked.Attempt
 	switch {
@@ -50,20 +50,20 @@ func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respo
 	if call.Step == proto.FoundRevoke && now < c.revocableAt {
 		call.Step = proto.FoundAsk
 	}
-	before := c.founder()
+	before := c.initialMember()
 	switch after := AfterFoundCall(before, call, isFirst, c.random.Uint64()|1); {
 	case after.Cluster != before.Cluster:
-		c.foundByConsent(now)
+		c.bootstrapByConsent(now)
 	case after.Consent != before.Consent:
 		c.learned.Consent, c.learned.IsBound = after.Consent, after.IsBound
 		c.revocableAt = now + consentTimeouts*c.settings.ElectionTimeout
 		c.NoteChange()
 	}
-	c.reply(respond, &proto.ForwardResponse{Payload: c.founder().Marshal()}, c.promised(min(c.log.Last(), FoundingIndex)))
+	c.reply(respond, &proto.ForwardResponse{Payload: c.initialMember().Marshal()}, c.promised(min(c.log.Last(), BootstrapIndex)))
 }
 
-func (c *Core) founder() proto.Founder {
-	return proto.Founder{Disk: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound, FirstName: c.learned.FirstName,
+func (c *Core) initialMember() proto.InitialMember {
+	return proto.InitialMember{Incarnation: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound, FirstName: c.learned.FirstName,
 		Cluster: proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}}
 }
 
@@ -86,7 +86,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, err
 	case c.settings.AsksToJoin:
 		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or founds a cluster by itself", proto.ErrInvalidChange, id)
-	case c.settings.NeverFounds:
+	case c.settings.NeverBootstraps:
 		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or take another number",
 			proto.ErrOtherDisk, id, c.settings.Group)
 	case len(c.learned.KnownMembers) > 0:
@@ -96,32 +96,32 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
 		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && MayBeCalledSoon(c.conditions.Unheard, first.Votes):
+	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Unheard, first.Votes):
 		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
 	isFirst = first.Members[0].ID == id
-	if first.Origins[id].Disk != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
+	if first.Origins[id].Incarnation != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
 		call.Step = proto.FoundAsk
 	}
 	return call, isFirst, nil
 }
 
-// MayBeCalledSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
-func MayBeCalledSoon(unheard []proto.NodeID, isFounder func(proto.NodeID) bool) bool {
-	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isFounder(id) })
+// MayGetHeartbeatSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
+func MayGetHeartbeatSoon(unheard []proto.NodeID, isInitialMember func(proto.NodeID) bool) bool {
+	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isInitialMember(id) })
 }
 
-// foundByConsent begins the log with the configuration that this node has consented to. That names the disks, so
+// bootstrapByConsent begins the log with the configuration that this node has consented to. That names the disks, so
 // the node counts although it has waited.
-func (c *Core) foundByConsent(now time.Duration) {
+func (c *Core) bootstrapByConsent(now time.Duration) {
 	consent := c.learned.Consent
 	first, err := consent.Configuration()
 	if err != nil {
 		_ = c.Fail(fmt.Errorf("raft: node %s cannot read the members that it has consented to: %w", c.settings.ID, err))
 		return
 	}
-	c.beginLog(now, consent.Fingerprint, foundingEntries(first))
-	if len(first.Members) == 1 { // see [Core.IsLoneFounder]
+	c.beginLog(now, consent.Fingerprint, bootstrapEntries(first))
+	if len(first.Members) == 1 { // see [Core.IsLoneInitialMember]
 		c.beganAlone, c.learned.IsAlone = true, true
 	}
 	c.Info("found cluster", "", "all have consented: %s", c.configuration)

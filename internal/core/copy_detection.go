@@ -62,13 +62,13 @@ func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
 		return false
 	}
 	return !slices.ContainsFunc(append(slices.Clip(c.earlier), c.configuration), func(one proto.Configuration) bool {
-		founders := map[proto.NodeID]string{}
+		initialMembers := map[proto.NodeID]string{}
 		for _, m := range one.Members {
 			if one.Origins[m.ID].Added == 0 {
-				founders[m.ID] = m.Address
+				initialMembers[m.ID] = m.Address
 			}
 		}
-		return Bootstrap(c.settings.ID, c.settings.Cluster, c.settings.Group, founders, 0).HardState.Fingerprint == fingerprint
+		return Bootstrap(c.settings.ID, c.settings.Cluster, c.settings.Group, initialMembers, 0).HardState.Fingerprint == fingerprint
 	})
 }
 
@@ -80,7 +80,7 @@ func (c *Core) recordName() {
 		return
 	}
 	c.learned.LastUse = c.NameAndAddress()
-	if isKnown || c.settings.Cluster != "" && c.currentTerm > FoundingTerm {
+	if isKnown || c.settings.Cluster != "" && c.currentTerm > BootstrapTerm {
 		c.NoteChange()
 	}
 }

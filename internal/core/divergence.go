@@ -85,7 +85,7 @@ func (c *Core) maySendSnapshot() bool {
 // WithholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
 func (c *Core) WithholdsNeededSnapshot() bool {
 	return c.WithholdsState() && !c.HasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *Progress) bool {
-		return c.LacksCompacted(p) && !p.removed && !p.otherDisk && p.disk != proto.AwaitedDisk
+		return c.LacksCompacted(p) && !p.removed && !p.otherIncarnation && p.incarnation != proto.AwaitedIncarnation
 	})
 }
 

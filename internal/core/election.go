@@ -27,7 +27,7 @@ func (c *Core) campaign(now time.Duration) {
 		c.restartTimer(now, reluctantWait)
 		c.Info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
 	case !c.getsTurn():
-	case c.hasPreVotesOfFounders(now):
+	case c.hasPreVotesOfInitialMembers(now):
 		c.startElection(now)
 	default:
 		c.startPreElection(now)
@@ -76,8 +76,8 @@ func (c *Core) startPreElection(now time.Duration) {
 //
 // It does not wait for its turn, because the candidate has had one.
 func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
-	isOtherDisk := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
-	if c.role != proto.Follower || c.MayLead() || isOtherDisk || c.ending != nil || c.conditions.Obstacle != "" {
+	isOtherIncarnation := c.isMember(c.settings.ID, nil) && !c.Counts(c.configuration)
+	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" {
 		return
 	}
 	c.Info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
@@ -112,11 +112,11 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
 	request.Cluster = c.ClaimedName()
-	if c.joined && c.log.Last() == FoundingIndex { // the receivers conclude that their attempt to found is committed
-		p.index = FoundingIndex
+	if c.joined && c.log.Last() == BootstrapIndex { // the receivers conclude that their attempt to found is committed
+		p.index = BootstrapIndex
 	}
 	if request.PreVote {
-		members := c.MemberDisks()
+		members := c.MemberIncarnations()
 		request.Members = &members
 	}
 	for _, m := range c.configuration.Members {
@@ -124,7 +124,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 			continue
 		}
 		r := request
-		r.Header = c.Header(m.ID, c.configuration.Disk(m.ID))
+		r.Header = c.Header(m.ID, c.configuration.Incarnation(m.ID))
 		c.send(m.ID, &r, p)
 	}
 }
@@ -165,7 +165,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 		c.Info("become follower", r.From, "it campaigns in term %d", r.Term)
 		c.becomeFollower(now, r.Term, "")
 	}
-	if r.Term == c.currentTerm && c.votedFor != "" && (c.votedFor != r.From || c.votedDisk != r.Incarnation) {
+	if r.Term == c.currentTerm && c.votedFor != "" && (c.votedFor != r.From || c.votedIncarnation != r.Incarnation) {
 		c.refuseVote(r, respond, proto.RefusalVoted)
 		return
 	}
@@ -181,7 +181,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	response := &proto.VoteResponse{VoteGranted: true, PreVote: r.PreVote}
 	if !r.PreVote {
 		if c.votedFor == "" {
-			c.votedFor, c.votedDisk = r.From, r.Incarnation
+			c.votedFor, c.votedIncarnation = r.From, r.Incarnation
 			c.NoteChange()
 		}
 		c.becomeFollower(now, c.currentTerm, c.leader)
@@ -258,7 +258,7 @@ func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e
 	if response.VoteGranted && !asked.PreVote && (response.PreVote || response.Term != c.currentTerm) {
 		return // the vote was granted in another election
 	}
-	c.ballots[e.From] = ballot{granted: response.VoteGranted, disk: response.Incarnation, reason: DescribeRefusal(response.Refusal, response.Leader)}
+	c.ballots[e.From] = ballot{granted: response.VoteGranted, incarnation: response.Incarnation, reason: DescribeRefusal(response.Refusal, response.Leader)}
 	c.countVotes(now)
 }
 
@@ -281,16 +281,16 @@ func lostBallot(err error) ballot {
 	return ballot{lost: true, reason: proto.ErrorText(err)}
 }
 
-// DiskClaimed reports that a node with this id and disk has asked to join while no leader is known.
-type DiskClaimed struct {
-	ID   proto.NodeID
-	Disk uint64
+// IncarnationClaimed reports that a node with this id and disk has asked to join while no leader is known.
+type IncarnationClaimed struct {
+	ID          proto.NodeID
+	Incarnation uint64
 }
 
-// handleDiskClaimed records a member that has returned with another disk. Vote requests do not find
+// handleIncarnationClaimed records a member that has returned with another disk. Vote requests do not find
 // that out if its address has changed too.
-func (c *Core) handleDiskClaimed(e DiskClaimed) {
-	if proto.DisksDiffer(c.configuration.Disk(e.ID), e.Disk) && !slices.Contains(c.claimed, e.ID) {
+func (c *Core) handleIncarnationClaimed(e IncarnationClaimed) {
+	if proto.IncarnationsDiffer(c.configuration.Incarnation(e.ID), e.Incarnation) && !slices.Contains(c.claimed, e.ID) {
 		c.claimed = append(c.claimed, e.ID)
 	}
 }
@@ -300,8 +300,8 @@ func (c *Core) checkDeadlock() {
 	var lost []proto.NodeID
 	for _, id := range proto.SortedKeys(c.ballots) {
 		b := c.ballots[id]
-		isElsewhere := b.disk == 0 && slices.Contains(c.claimed, id) // and the named disk has not answered
-		if (b.isOther || isElsewhere) && c.configuration.Disk(id) != proto.AnyFounder {
+		isElsewhere := b.incarnation == 0 && slices.Contains(c.claimed, id) // and the named disk has not answered
+		if (b.isOther || isElsewhere) && c.configuration.Incarnation(id) != proto.AnyInitialMember {
 			lost = append(lost, id)
 		}
 	}

@@ -103,9 +103,9 @@ func (ChunkRead) IsEvent()             {}
 func (ChunkStored) IsEvent()           {}
 func (ClusterSeen) IsEvent()           {}
 func (ConfigurationProposed) IsEvent() {}
-func (DiskClaimed) IsEvent()           {}
+func (IncarnationClaimed) IsEvent()    {}
 func (EntriesRead) IsEvent()           {}
-func (FoundingRequested) IsEvent()     {}
+func (BootstrapRequested) IsEvent()    {}
 func (HandoverRequested) IsEvent()     {}
 func (LeaderEnded) IsEvent()           {}
 func (CommandsProposed) IsEvent()      {}

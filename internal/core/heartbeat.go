@@ -53,13 +53,13 @@ func (c *Core) beginRound(now time.Duration) {
 
 // sendHeartbeat sends a heartbeat of the current round.
 func (c *Core) sendHeartbeat(now time.Duration, p *Progress) {
-	if p.disk == proto.AwaitedDisk { // the driver asks it for its disk instead
+	if p.incarnation == proto.AwaitedIncarnation { // the driver asks it for its disk instead
 		return
 	}
 	var members []proto.Contact
 	var cluster string
-	if p.removed || p.otherDisk || p.lastError != "" {
-		members, cluster = c.MemberDisks(), c.settings.Cluster
+	if p.removed || p.otherIncarnation || p.lastError != "" {
+		members, cluster = c.MemberIncarnations(), c.settings.Cluster
 	}
 	commit := min(c.commitIndex, p.match)
 	// A removed member can tell that its removal is committed only once it has an entry of this term.
@@ -68,7 +68,7 @@ func (c *Core) sendHeartbeat(now time.Duration, p *Progress) {
 	}
 	p.ask(now, c.round)
 	c.send(p.id, &proto.Heartbeat{
-		Header: c.Header(p.id, p.disk), Term: c.currentTerm, Commit: commit, Match: p.match,
+		Header: c.Header(p.id, p.incarnation), Term: c.currentTerm, Commit: commit, Match: p.match,
 		Round: c.round, LeaderAddress: c.settings.Address, Contacts: p.contacts, Configuration: c.configuration.Index,
 		NoLease: c.settings.Lease == 0, Members: members, Cluster: cluster,
 	}, promise{})
@@ -88,7 +88,7 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
 		}
-		c.recordLegacyDisks(r)
+		c.recordLegacyIncarnations(r)
 		if c.log.LastTerm() == c.currentTerm {
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)
@@ -107,13 +107,13 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 	} else if c.settings.AsksToJoin {
 		advice = proto.DiscardData + " and start it again, and it asks to be taken in"
 	}
-	return c.abandonDisk(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
+	return c.abandonIncarnation(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
 		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.Last(), proto.ErrOlderCopy, advice))
 }
 
-// abandonDisk stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever
+// abandonIncarnation stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever
 // counts the disk again, even if no peer contacts the next process on it.
-func (c *Core) abandonDisk(err error) error {
+func (c *Core) abandonIncarnation(err error) error {
 	if c.ending == nil {
 		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true
 		c.endRemoved(err)
@@ -137,7 +137,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 		c.becomeFollower(now, term, from)
 	}
 	c.noteAdded(h.Disk)
-	c.leaderAddress, c.leaderDisk, c.deadlock, c.claimed = address, h.Incarnation, "", nil
+	c.leaderAddress, c.leaderIncarnation, c.deadlock, c.claimed = address, h.Incarnation, "", nil
 	c.leaderContact, c.hasLeaderContact = now, true
 	c.failover.end()
 	c.restartTimer(now, usualWait)

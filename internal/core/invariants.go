@@ -32,8 +32,8 @@ func (c *Core) CheckInvariants() {
 	must(c.role == proto.Leader || len(c.peers) == 0 && c.round == 0 && c.handover == nil, "%s keeps what only a leader knows", c.role)
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
-		if p.removed == c.isMember(p.id, nil) || !p.removed && c.CheckAnswer(p.id, p.disk) != nil { // ReceiveResponse relies on both
-			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.disk, c.configuration)
+		if p.removed == c.isMember(p.id, nil) || !p.removed && c.CheckAnswer(p.id, p.incarnation) != nil { // ReceiveResponse relies on both
+			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.incarnation, c.configuration)
 		}
 		bytes := 0
 		for _, f := range p.inflight {

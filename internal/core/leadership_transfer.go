@@ -46,7 +46,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 		return fmt.Errorf("%w: %q", proto.ErrUnknownMember, to)
 	case !proto.Votes(m.Role) || !c.configuration.MayLead(to):
 		return fmt.Errorf("%w: %s is a %s", proto.ErrTransferFailed, to, m.Role)
-	case to != c.settings.ID && c.Peer(to).otherDisk:
+	case to != c.settings.ID && c.Peer(to).otherIncarnation:
 		return fmt.Errorf("%w: %s came back with another disk, and does not count", proto.ErrTransferFailed, to)
 	default:
 		return nil
@@ -75,7 +75,7 @@ func (c *Core) advanceHandover(now time.Duration) {
 	case c.conditions.HoldsHandover:
 	case !h.sent && p.match == c.log.Last():
 		h.sent, c.lease.void = true, true
-		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.disk), Term: c.currentTerm, Named: h.isNamed}, promise{})
+		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed}, promise{})
 	}
 }
 

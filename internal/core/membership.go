@@ -70,7 +70,7 @@ func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
 	dead := c.SilentVoters(now, timeout, next)
 	mayAnswer := slices.ContainsFunc(dead, func(id proto.NodeID) bool {
 		p := c.Peer(id)
-		return !p.otherDisk && now < p.contact+timeout
+		return !p.otherIncarnation && now < p.contact+timeout
 	})
 	after := afterJoint(next)
 	isNew := func(id proto.NodeID) bool {
@@ -98,7 +98,7 @@ func (c *Core) CheckWorking(now time.Duration, next proto.Configuration) error {
 func (c *Core) SilentVoters(now, timeout time.Duration, next proto.Configuration) []proto.NodeID {
 	return slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
 		p := c.Peer(id)
-		return id == c.settings.ID || p == nil || p.removed || !p.otherDisk && p.HasResponded() && now < p.contact+timeout
+		return id == c.settings.ID || p == nil || p.removed || !p.otherIncarnation && p.HasResponded() && now < p.contact+timeout
 	})
 }
 
@@ -115,7 +115,7 @@ func HasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bo
 // describeSilence describes why the first of the dead voters does not count.
 func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
 	p := c.Peer(dead[0])
-	if p.otherDisk {
+	if p.otherIncarnation {
 		return fmt.Sprintf("%s came back with another disk", p.id)
 	}
 	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
@@ -143,7 +143,7 @@ func withGenerations(c proto.Configuration, before proto.Configuration, index pr
 	origins, intents := map[proto.NodeID]proto.Origin{}, map[proto.NodeID]proto.Intent{}
 	for _, m := range c.Members {
 		from := c.Origins[m.ID]
-		if was, known := before.Origins[m.ID]; !known || was.Disk == proto.AwaitedDisk && from.Disk != proto.AwaitedDisk {
+		if was, known := before.Origins[m.ID]; !known || was.Incarnation == proto.AwaitedIncarnation && from.Incarnation != proto.AwaitedIncarnation {
 			from.Added = index
 		}
 		origins[m.ID] = from
@@ -185,13 +185,13 @@ func (c *Core) updatePeers(now time.Duration) {
 	for _, m := range slices.Concat(c.configuration.Members, before.Members) {
 		p := c.Peer(m.ID)
 		_, member := c.configuration.Member(m.ID)
-		isNamedNow := p != nil && member && p.disk == proto.AwaitedDisk && c.configuration.Disk(m.ID) != proto.AwaitedDisk
+		isNamedNow := p != nil && member && p.incarnation == proto.AwaitedIncarnation && c.configuration.Incarnation(m.ID) != proto.AwaitedIncarnation
 		if m.ID == c.settings.ID || p != nil && (!p.removed || !member) && !isNamedNow {
 			continue
 		}
 		c.peers = slices.DeleteFunc(c.peers, func(other *Progress) bool { return other == p })
 		next := newProgress(m.ID, c.log.Last()+1, now)
-		if next.disk = before.Disk(m.ID); p != nil {
+		if next.incarnation = before.Incarnation(m.ID); p != nil {
 			next.since = now
 		}
 		c.peers = append(c.peers, next)
@@ -199,10 +199,10 @@ func (c *Core) updatePeers(now time.Duration) {
 	slices.SortFunc(c.peers, func(p, q *Progress) int { return cmp.Compare(p.id, q.id) })
 	for _, p := range c.peers {
 		if _, member := c.configuration.Member(p.id); member {
-			p.disk = c.configuration.Disk(p.id)
+			p.incarnation = c.configuration.Incarnation(p.id)
 			p.contacts = nil
-			if c.configuration.Origins[p.id].Disk > 0 {
-				p.contacts = []proto.Contact{{ID: p.id, Incarnation: p.disk}}
+			if c.configuration.Origins[p.id].Incarnation > 0 {
+				p.contacts = []proto.Contact{{ID: p.id, Incarnation: p.incarnation}}
 			}
 		} else if !p.removed {
 			p.removed, p.removedAt = true, now

@@ -22,8 +22,8 @@ func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response p
 	vote, isVote := e.Request.(*proto.VoteRequest)
 	call, isCall := e.Request.(*proto.ForwardRequest)
 	switch {
-	case isVote && vote.Disk == proto.WhichDisk:
-		return nil, c.handleDiskQuery(vote, e.Respond)
+	case isVote && vote.Disk == proto.WhichIncarnation:
+		return nil, c.handleIncarnationQuery(vote, e.Respond)
 	case isCall && call.Kind == proto.ForwardFound: // neither end need belong to a cluster
 		c.handleFoundCall(now, call, e.Respond)
 		return nil, nil
@@ -41,7 +41,7 @@ func (c *Core) HeaderOf(request proto.PeerRequest) proto.Header {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
 	}
 	if beat, ok := request.(*proto.Heartbeat); ok && h.Disk == 0 {
-		h.Disk = legacyDiskIn(beat, c.settings.ID)
+		h.Disk = legacyIncarnationIn(beat, c.settings.ID)
 	}
 	return h
 }
@@ -56,21 +56,21 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	}
 	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
 		c.joinCluster(now, h, e.Request)
-		c.abandonFounding(h, membersIn(e.Request))
+		c.abandonBootstrap(h, membersIn(e.Request))
 	}
 	err := c.checkHeader(h)
 	if err == nil {
 		err = cmp.Or(invalid, c.CheckName(e.Request))
-	} else if errors.Is(err, proto.ErrOtherDisk) && c.IsLoneFounder() && h.Disk != proto.AwaitedDisk {
-		if (carriesLog(e.Request) || h.Disk == proto.AnyFounder) && c.mayWaitToBeAdded() { // a fellow founder knows no more
-			c.suspendFounding()
+	} else if errors.Is(err, proto.ErrOtherDisk) && c.IsLoneInitialMember() && h.Disk != proto.AwaitedIncarnation {
+		if (carriesLog(e.Request) || h.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded() { // a fellow founder knows no more
+			c.suspendBootstrap()
 		} else {
-			err = c.abandonDisk(err)
+			err = c.abandonIncarnation(err)
 		}
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.Fail(err)
-	} else if isBeat && invalid == nil && c.foundsAgain(beat) {
-		err = c.abandonDisk(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
+	} else if isBeat && invalid == nil && c.bootstrapsAgain(beat) {
+		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
 	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
@@ -79,9 +79,9 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	return err
 }
 
-// handleDiskQuery answers a leader that is about to add this node. Only here the names of the
+// handleIncarnationQuery answers a leader that is about to add this node. Only here the names of the
 // clusters are compared, because a node that waits to be added has no fingerprint.
-func (c *Core) handleDiskQuery(r *proto.VoteRequest, respond proto.Responder) error {
+func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Responder) error {
 	h := r.Header
 	joins := c.settings.Fingerprint == [16]byte{}
 	if joins {
@@ -98,9 +98,9 @@ func (c *Core) handleDiskQuery(r *proto.VoteRequest, respond proto.Responder) er
 			c.NoteChange()
 		}
 		c.recordCluster(h.From, proto.ListedMembers(r))
-		c.abandonFounding(r.Header, proto.ListedMembers(r))
+		c.abandonBootstrap(r.Header, proto.ListedMembers(r))
 	}
-	if err == nil && c.IsLoneFounder() { // it may give its disk up at any time
+	if err == nil && c.IsLoneInitialMember() { // it may give its disk up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
@@ -147,7 +147,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat, *proto.AppendEntries:
 		if hasConsented {
-			c.foundByConsent(now)
+			c.bootstrapByConsent(now)
 			return
 		}
 		c.enterCluster(h.Fingerprint)
@@ -156,8 +156,8 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 }
 
 // isFor reports whether disk, as a request names it, stands for the disk of this node.
-func (c *Core) isFor(disk uint64) bool {
-	return disk == c.settings.Incarnation || disk == 0 || disk == proto.AnyFounder && !c.joined
+func (c *Core) isFor(incarnation uint64) bool {
+	return incarnation == c.settings.Incarnation || incarnation == 0 || incarnation == proto.AnyInitialMember && !c.joined
 }
 
 // checkHeader returns an error if a request is not for this node. A node that waits to be added has
@@ -165,29 +165,29 @@ func (c *Core) isFor(disk uint64) bool {
 // the cluster.
 func (c *Core) checkHeader(h proto.Header) error {
 	founding := cmp.Or(c.ConfigurationAt(c.commitIndex).Founding, c.settings.Founding) // an uncommitted one may still be replaced
-	otherDisk, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
+	otherIncarnation, waits := !c.isFor(h.Disk), c.settings.Fingerprint == [16]byte{}
 	switch {
 	case proto.GroupID(h.Group) != c.settings.Group:
 		return fmt.Errorf("%w: a request of %s for group %d arrived at %s, which runs without a host", proto.ErrWrongCluster, h.From, h.Group, c.settings.ID)
-	case h.Fingerprint != c.settings.Fingerprint && waits && !otherDisk:
+	case h.Fingerprint != c.settings.Fingerprint && waits && !otherIncarnation:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits:
 		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
 			proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
 		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
-	case !IsSameFounding(h.Founding, founding) && !(otherDisk && c.IsLoneFounder()):
+	case !IsSameBootstrap(h.Founding, founding) && !(otherIncarnation && c.IsLoneInitialMember()):
 		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other",
 			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
-	case otherDisk && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
+	case otherIncarnation && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
-	case otherDisk && h.Disk == proto.AnyFounder && h.Founding == 0:
+	case otherIncarnation && h.Disk == proto.AnyInitialMember && h.Founding == 0:
 		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or stop %s, "+proto.DiscardData+", and start it with only itself in Peers",
 			proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
-	case otherDisk && h.Disk == proto.AnyFounder:
+	case otherIncarnation && h.Disk == proto.AnyInitialMember:
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it",
 			proto.ErrOtherDisk, h.From, c.settings.ID)
-	case otherDisk:
+	case otherIncarnation:
 		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join",
 			proto.ErrOtherDisk, h.From, c.settings.ID, h.Disk, c.settings.Incarnation)
 	default:
@@ -195,28 +195,28 @@ func (c *Core) checkHeader(h proto.Header) error {
 	}
 }
 
-// foundsAgain reports whether this node has just founded a cluster of one, and a leader with the same name and another
+// bootstrapsAgain reports whether this node has just founded a cluster of one, and a leader with the same name and another
 // fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
 // leads to the fingerprint of the cluster.
-func (c *Core) foundsAgain(r *proto.Heartbeat) bool {
-	disk, isListed := proto.FindDisk(r.Members, c.settings.ID)
+func (c *Core) bootstrapsAgain(r *proto.Heartbeat) bool {
+	incarnation, isListed := proto.FindIncarnation(r.Members, c.settings.ID)
 	isMeant := r.To == c.settings.ID && proto.GroupID(r.Group) == c.settings.Group && r.Cluster == c.settings.Cluster && r.Fingerprint != c.settings.Fingerprint
-	return isMeant && isListed && disk == r.Disk && !c.isFor(disk) && c.IsLoneFounder() && c.beganAlone
+	return isMeant && isListed && incarnation == r.Disk && !c.isFor(incarnation) && c.IsLoneInitialMember() && c.beganAlone
 }
 
-// IsSameFounding compares the numbers of two foundings. Zero means unknown, and matches any number.
-func IsSameFounding(a, b uint64) bool { return a == b || a == 0 || b == 0 }
+// IsSameBootstrap compares the numbers of two foundings. Zero means unknown, and matches any number.
+func IsSameBootstrap(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 
-// IsLoneFounder reports whether this node was about to found a cluster, or has founded one as its
+// IsLoneInitialMember reports whether this node was about to found a cluster, or has founded one as its
 // only member and has led it alone since. If another node then knows it with another disk, that
 // disk is lost and the cluster exists already. This node must neither vote nor lead.
-func (c *Core) IsLoneFounder() bool {
-	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.configuration.Index <= FoundingIndex+1) // version 0.2.0 has no record
-	if c.commitIndex > FoundingIndex && !isFirst {
+func (c *Core) IsLoneInitialMember() bool {
+	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.configuration.Index <= BootstrapIndex+1) // version 0.2.0 has no record
+	if c.commitIndex > BootstrapIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
-	isAloneByCall := c.learned.IsAlone && c.configuration.Disk(c.settings.ID) == c.settings.Incarnation // it has waited for Node.Found
-	return (!c.joined || c.isUndecided || isAloneByCall) && !c.namesOtherDisk()
+	isAloneByCall := c.learned.IsAlone && c.configuration.Incarnation(c.settings.ID) == c.settings.Incarnation // it has waited for Node.Found
+	return (!c.joined || c.isUndecided || isAloneByCall) && !c.namesOtherIncarnation()
 }
 
 // isReplaced reports whether a heartbeat for another disk proves that this node's disk has been
@@ -224,9 +224,9 @@ func (c *Core) IsLoneFounder() bool {
 // names the other. A node that waits to be added keeps waiting. So does a node that the leader
 // takes for a removed member, because the change that added it may have been lost.
 func (c *Core) isReplaced(r *proto.Heartbeat) bool {
-	wasNamed := c.configuration.Origins[c.settings.ID].Disk == c.settings.Incarnation
+	wasNamed := c.configuration.Origins[c.settings.ID].Incarnation == c.settings.Incarnation
 	isLater := r.Configuration > c.configuration.Index && r.Term >= c.currentTerm
-	isOtherNamed := legacyDiskIn(r, c.settings.ID) > 0
+	isOtherNamed := legacyIncarnationIn(r, c.settings.ID) > 0
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
 }
 
@@ -255,7 +255,7 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 		return Receipt{Counts: counts}
 	}
 	var err error
-	if p == nil || p.disk != incarnation { // which is the disk that the configuration names
+	if p == nil || p.incarnation != incarnation { // which is the disk that the configuration names
 		err = c.CheckAnswer(e.From, incarnation)
 	}
 	if term > proto.MaxTerm { // the core would adopt it
@@ -265,7 +265,7 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 		return Receipt{}
 	}
 	if p != nil {
-		p.otherDisk = err != nil
+		p.otherIncarnation = err != nil
 	}
 	if err != nil {
 		return Receipt{Refusal: err}
@@ -273,9 +273,9 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	// A response to a vote request does not name the disk, because it may come from a node of another
 	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
 	_, isVote := e.Response.(*proto.VoteResponse)
-	if p != nil && p.disk == proto.AnyFounder && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
-		c.nameFounder(now, e.From, incarnation)
-		if p.disk == proto.AnyFounder {
+	if p != nil && p.incarnation == proto.AnyInitialMember && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
+		c.nameInitialMember(now, e.From, incarnation)
+		if p.incarnation == proto.AnyInitialMember {
 			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
 				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
 			}
@@ -286,14 +286,14 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	return Receipt{IsOfMember: true, Counts: true}
 }
 
-// NoteOtherDisk records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
+// NoteOtherIncarnation records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
 // The member may stop after that, and not say so again.
-func (c *Core) NoteOtherDisk(now time.Duration, from proto.NodeID, err error) bool {
+func (c *Core) NoteOtherIncarnation(now time.Duration, from proto.NodeID, err error) bool {
 	p := c.Peer(from)
 	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.IsNewAt(now, c.settings.ElectionTimeout) {
 		return false
 	}
-	p.otherDisk = true
+	p.otherIncarnation = true
 	return true
 }
 

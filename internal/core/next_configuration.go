@@ -81,7 +81,7 @@ func intentAfterAddition(s proto.Slot, role proto.MemberRole, stated proto.Inten
 func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.NodeID]proto.Intent) error {
 	switch m := change.Member; {
 	case change.Kind != proto.ChangeUpdate || proto.Votes(s.Role) && proto.Votes(m.Role):
-	case proto.Votes(m.Role) && s.Disk == proto.AwaitedDisk:
+	case proto.Votes(m.Role) && s.Incarnation == proto.AwaitedIncarnation:
 		return fmt.Errorf("%w: %s has not answered since it was added, so its disk is not known: start it with Join", proto.ErrCannotFollow, m.ID)
 	case proto.Votes(m.Role) && s.Intent.Stage == proto.StageMayRepair && !change.Force:
 		return fmt.Errorf("%w: %s is about to repair its storage", proto.ErrChangeInProgress, m.ID)

@@ -11,18 +11,18 @@ import (
 // The leader probes a follower, with one message at a time, until it knows where their logs agree.
 // From then on it sends entries before earlier ones are acknowledged, as far as the window allows.
 type Progress struct {
-	id       proto.NodeID
-	disk     uint64          // Header.Disk of messages to it
-	contacts []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
+	id          proto.NodeID
+	incarnation uint64          // Header.Disk of messages to it
+	contacts    []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
 
 	match proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
 	next  proto.Index // the next entry to send; nextIndex in the thesis
 	window
 
-	contact   time.Duration // when it last answered
-	granted   bool          // it voted for this leader
-	otherDisk bool          // it answers from another disk, or with impossible terms, so it does not count
-	lastError string        // why the last message failed; empty once it answers
+	contact          time.Duration // when it last answered
+	granted          bool          // it voted for this leader
+	otherIncarnation bool          // it answers from another disk, or with impossible terms, so it does not count
+	lastError        string        // why the last message failed; empty once it answers
 	heartbeatTimes
 	removal
 
@@ -39,7 +39,7 @@ type heartbeatTimes struct {
 	took     time.Duration // how long its answers take, as a moving average
 	quiet    time.Duration // how long it says it refuses votes after a heartbeat
 
-	calledAt time.Duration // when it was last sent a heartbeat
+	sentAt time.Duration // when it was last sent a heartbeat
 
 }
 

@@ -24,47 +24,47 @@ type Core struct {
 	random     rand.PCG // the only source of randomness
 
 	// Durable state, and how much of it is on disk. Methods that change it call NoteChange.
-	currentTerm   proto.Term
-	votedFor      proto.NodeID
-	votedDisk     uint64 // the incarnation of the disk of votedFor
-	joined        bool   // this disk does not belong to a founding member
-	removed       bool   // the node has learned that this disk belongs to no member
-	learned       proto.Learned
-	lastChange    uint64 // counts the changes of these fields and of the configurations
-	durableChange uint64 // the last change on disk
-	writingChange uint64 // the last change in the write under way
-	writingSince  time.Duration
-	isWriting     bool
-	configuration proto.Configuration   // in force
-	earlier       []proto.Configuration // earlier ones that are still needed, oldest first
-	belonged      bool                  // this node was a member in a configuration that was in force
-	isUndecided   bool                  // see [Core.suspendFounding]
-	reconfigured  uint64                // counts the changes of the configuration in force
+	currentTerm      proto.Term
+	votedFor         proto.NodeID
+	votedIncarnation uint64 // the incarnation of the disk of votedFor
+	joined           bool   // this disk does not belong to a founding member
+	removed          bool   // the node has learned that this disk belongs to no member
+	learned          proto.Learned
+	lastChange       uint64 // counts the changes of these fields and of the configurations
+	durableChange    uint64 // the last change on disk
+	writingChange    uint64 // the last change in the write under way
+	writingSince     time.Duration
+	isWriting        bool
+	configuration    proto.Configuration   // in force
+	earlier          []proto.Configuration // earlier ones that are still needed, oldest first
+	belonged         bool                  // this node was a member in a configuration that was in force
+	isUndecided      bool                  // see [Core.suspendBootstrap]
+	reconfigured     uint64                // counts the changes of the configuration in force
 
-	log         raftlog.Log
-	commitIndex proto.Index
-	marked      proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
-	ending      error         // why this node stops once its removal is on disk; nil if it does not
-	endingAfter uint64        // the change that records the removal
-	founded     uint64        // the last change that records where this node belongs, see [Core.MayForgetCluster]
-	snapshot    proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
-	installing  uint64        // the change by which a snapshot replaces the log
-	incoming    *Transfer     // the snapshot that a leader is sending
-	partial     proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
+	log          raftlog.Log
+	commitIndex  proto.Index
+	marked       proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
+	ending       error         // why this node stops once its removal is on disk; nil if it does not
+	endingAfter  uint64        // the change that records the removal
+	bootstrapped uint64        // the last change that records where this node belongs, see [Core.MayForgetCluster]
+	snapshot     proto.EntryID // the last entry that the newest snapshot on disk covers; zero if there is none
+	installing   uint64        // the change by which a snapshot replaces the log
+	incoming     *Transfer     // the snapshot that a leader is sending
+	partial      proto.Index   // the last entry of an incomplete snapshot, perhaps from before a restart; 0 if there is none
 
-	role             proto.Role
-	leader           proto.NodeID // in currentTerm; empty if unknown
-	leaderAddress    string
-	leaderDisk       uint64
-	leaderContact    time.Duration // when the leader was last heard from
-	hasLeaderContact bool          // since the start, so leaderContact is valid
-	ledUntil         time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
-	quietUntil       time.Duration // no votes before, because a promise from before a restart may still hold
-	startedAt        time.Duration
-	unanimousUntil   time.Duration // a founder expects the votes of all others, see [FoundingRequested]; 0: it does not
-	revocableAt      time.Duration // from when on its consent to found a cluster may be revoked
-	failover         failover
-	resumption       resumption
+	role              proto.Role
+	leader            proto.NodeID // in currentTerm; empty if unknown
+	leaderAddress     string
+	leaderIncarnation uint64
+	leaderContact     time.Duration // when the leader was last heard from
+	hasLeaderContact  bool          // since the start, so leaderContact is valid
+	ledUntil          time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
+	quietUntil        time.Duration // no votes before, because a promise from before a restart may still hold
+	startedAt         time.Duration
+	unanimousUntil    time.Duration // a founder expects the votes of all others, see [BootstrapRequested]; 0: it does not
+	revocableAt       time.Duration // from when on its consent to found a cluster may be revoked
+	failover          failover
+	resumption        resumption
 
 	beganAlone bool // since this start, as the only founder
 
@@ -113,7 +113,7 @@ type Settings struct {
 	MaxInflightMessages int
 	Join                bool // the node may start without a configuration and wait until it is added
 	AsksToJoin          bool // with a new disk it asks to be added
-	NeverFounds         bool // its cluster is known to exist, or to have existed
+	NeverBootstraps     bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
 	ChunkBytes          int  // the size of a chunk of a snapshot
@@ -121,11 +121,11 @@ type Settings struct {
 
 // ballot is the answer of a peer in the current election or pre-election.
 type ballot struct {
-	granted bool
-	disk    uint64 // the incarnation that answered
-	lost    bool   // no answer arrived
-	isOther bool   // the voter came back with another disk
-	reason  string // why the vote was refused, or why no answer arrived
+	granted     bool
+	incarnation uint64 // the incarnation that answered
+	lost        bool   // no answer arrived
+	isOther     bool   // the voter came back with another disk
+	reason      string // why the vote was refused, or why no answer arrived
 }
 
 // New returns a follower with the state that a storage has kept. For an election timeout it
@@ -135,15 +135,15 @@ type ballot struct {
 // intervals before it grants votes, so that a living leader can tell it so.
 func New(settings Settings, state proto.StorageState, seed uint64, now time.Duration) (*Core, error) {
 	c := &Core{
-		settings:    settings,
-		random:      *rand.NewPCG(seed, settings.Incarnation),
-		currentTerm: state.HardState.Term,
-		votedFor:    state.HardState.VotedFor,
-		votedDisk:   state.HardState.VotedDisk,
-		joined:      state.HardState.Joined,
-		startedAt:   now,
-		log:         raftlog.New(state),
-		ballots:     map[proto.NodeID]ballot{},
+		settings:         settings,
+		random:           *rand.NewPCG(seed, settings.Incarnation),
+		currentTerm:      state.HardState.Term,
+		votedFor:         state.HardState.VotedFor,
+		votedIncarnation: state.HardState.VotedDisk,
+		joined:           state.HardState.Joined,
+		startedAt:        now,
+		log:              raftlog.New(state),
+		ballots:          map[proto.NodeID]ballot{},
 	}
 	if err := cmp.Or(proto.CheckStorageState(state), c.learned.Unmarshal(state.HardState.Learned)); err != nil {
 		return nil, fmt.Errorf("raft: storage of node %q does not fit together: %w", settings.ID, err)
@@ -165,7 +165,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 func (c *Core) beginQuietPeriod(now time.Duration) {
 	c.restartTimer(now, usualWait)
 	c.quietUntil = now + c.settings.ElectionTimeout
-	if c.currentTerm <= FoundingTerm {
+	if c.currentTerm <= BootstrapTerm {
 		c.quietUntil = now + 3*c.settings.HeartbeatInterval
 	}
 }
@@ -216,12 +216,12 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.handleChunkRead(now, e)
 	case ChunkStored:
 		c.handleChunkStored(now, e)
-	case FoundingRequested:
-		c.handleFoundingRequested(now, e)
+	case BootstrapRequested:
+		c.handleBootstrapRequested(now, e)
 	case ClusterSeen:
 		c.recordCluster(e.Peer, e.Members)
-	case DiskClaimed:
-		c.handleDiskClaimed(e)
+	case IncarnationClaimed:
+		c.handleIncarnationClaimed(e)
 	case ConfigurationProposed:
 		c.appendConfiguration(now, e.Next)
 	case HandoverRequested:
@@ -321,7 +321,7 @@ func (c *Core) leaderDeadline() time.Duration {
 		next = min(next, c.hedgeAt)
 	}
 	for _, p := range c.peers {
-		if t := p.transfer; t != nil && !t.busy && !p.otherDisk || p.paced {
+		if t := p.transfer; t != nil && !t.busy && !p.otherIncarnation || p.paced {
 			next = min(next, max(c.due(p), p.opensAt()))
 		}
 	}
@@ -342,7 +342,7 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 		c.restartTimer(now, usualWait)
 	}
 	if term > c.currentTerm {
-		c.currentTerm, c.votedFor, c.votedDisk = term, "", 0
+		c.currentTerm, c.votedFor, c.votedIncarnation = term, "", 0
 		c.NoteChange()
 		c.leader = ""
 	}
@@ -370,7 +370,7 @@ func (c *Core) becomeCandidate(now time.Duration) {
 	c.role = proto.Candidate
 	c.leader, c.leaderAddress = "", ""
 	c.currentTerm = c.nextTerm()
-	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
+	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.candidacy = c.NoteChange()
 	clear(c.ballots)
 	c.restartTimer(now, usualWait)
@@ -418,7 +418,7 @@ func (c *Core) NextWrite(now time.Duration) (proto.SaveBatch, bool) {
 	if c.writingChange != c.lastChange {
 		c.forgetConfigurations(batch.Commit)
 		batch.HardState = &proto.HardState{
-			ID: c.settings.ID, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedDisk,
+			ID: c.settings.ID, Term: c.currentTerm, VotedFor: c.votedFor, VotedDisk: c.votedIncarnation,
 			Incarnation: c.settings.Incarnation, Fingerprint: c.settings.Fingerprint,
 			Contacts:       c.savedContacts(),
 			Joined:         c.joined,
@@ -462,10 +462,10 @@ func (c *Core) isDurable(p promise) bool {
 // promised returns the promise of the current hard state, and of the log up to index.
 func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange, index} }
 
-func (c *Core) Header(to proto.NodeID, disk uint64) proto.Header {
+func (c *Core) Header(to proto.NodeID, incarnation uint64) proto.Header {
 	return proto.Header{
 		Fingerprint: c.settings.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
-		Disk: disk, Founding: c.configuration.Founding,
+		Disk: incarnation, Founding: c.configuration.Founding,
 	}
 }
 

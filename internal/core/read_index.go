@@ -80,7 +80,7 @@ func (p *heartbeatTimes) latency(now time.Duration) time.Duration {
 // ask records that a heartbeat of a round is sent. Several may be under way, but only one is timed
 // at once.
 func (p *heartbeatTimes) ask(now time.Duration, round uint64) {
-	p.asked, p.calledAt = round, now
+	p.asked, p.sentAt = round, now
 	if p.timed <= p.answered {
 		p.timed, p.timedAt = round, now
 	}
@@ -120,7 +120,7 @@ func (c *Core) knowsReadIndex() bool {
 // that a round would show. It shows nothing about other reads, which may have begun later.
 func (c *Core) ConfirmsItself(r *proto.ForwardRequest) bool {
 	isSender := func(p *Progress) uint64 {
-		return proto.BoolToUint(p.id == r.From && p.disk == r.Incarnation && !p.otherDisk)
+		return proto.BoolToUint(p.id == r.From && p.incarnation == r.Incarnation && !p.otherIncarnation)
 	}
 	return r.SenderTerm == c.currentTerm && c.knowsReadIndex() && c.QuorumValue(1, isSender) == 1
 }

@@ -9,7 +9,7 @@ import (
 // other members are dropped, since none of them may return under its old identity.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random uint64) error {
 	c.settings.Fingerprint = fingerprint
-	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Disk: c.settings.Incarnation}}
+	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Incarnation: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
 	term := proto.NextHistory(c.currentTerm, random)
 	if r := c.configuration.Restore; r.IsDecided() { // it may have been acknowledged, and its snapshot must follow the new term
@@ -20,7 +20,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 		return err
 	}
 	c.currentTerm = term
-	c.votedFor, c.votedDisk = c.settings.ID, c.settings.Incarnation
+	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone = false
 	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.LacksSessions() // those that it lacks end
@@ -95,11 +95,11 @@ func (c *Core) Resume(partial, applied proto.Index) {
 	}
 }
 
-// AbandonedDisk returns the disk that the log names for this node, if the node gave that up as an older
+// AbandonedIncarnation returns the disk that the log names for this node, if the node gave that up as an older
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
-func (c *Core) AbandonedDisk() uint64 {
-	named := c.configuration.Origins[c.settings.ID].Disk
-	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin || !proto.DisksDiffer(named, c.settings.Incarnation) {
+func (c *Core) AbandonedIncarnation() uint64 {
+	named := c.configuration.Origins[c.settings.ID].Incarnation
+	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
 		return 0
 	}
 	return named
@@ -109,5 +109,5 @@ func (c *Core) AbandonedDisk() uint64 {
 func HasBeenMember(state proto.StorageState) bool {
 	h := state.HardState
 	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)
-	return err == nil && c.configuration.Index > 0 && (c.removed || c.ConfigurationAt(c.commitIndex).Disk(h.ID) == h.Incarnation)
+	return err == nil && c.configuration.Index > 0 && (c.removed || c.ConfigurationAt(c.commitIndex).Incarnation(h.ID) == h.Incarnation)
 }

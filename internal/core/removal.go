@@ -17,7 +17,7 @@ func (c *Core) forgetRemoved(now time.Duration) {
 		}
 	}
 	c.peers = slices.DeleteFunc(c.peers, func(p *Progress) bool {
-		return p.removed && (p.knowsRemoval || p.disk == proto.AwaitedDisk || now >= p.removedAt+10*c.settings.ElectionTimeout)
+		return p.removed && (p.knowsRemoval || p.incarnation == proto.AwaitedIncarnation || now >= p.removedAt+10*c.settings.ElectionTimeout)
 	})
 }
 
@@ -54,8 +54,8 @@ func (c *Core) endRemoved(err error) {
 // noteAdded makes an empty founder that has given its disk up forget that, once a leader calls the disk that it has
 // drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {
-	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.Last() == FoundingIndex {
-		c.removed, c.founded = false, c.NoteChange()
+	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.Last() == BootstrapIndex {
+		c.removed, c.bootstrapped = false, c.NoteChange()
 	}
 }
 

@@ -16,10 +16,10 @@ import (
 // read, because a message without entries is enough to find where the logs agree.
 func (c *Core) replicate(now time.Duration, p *Progress) {
 	p.awaitsTransfer, p.paced = false, false
-	if p.disk == proto.AwaitedDisk || now < p.limit.SendAt {
+	if p.incarnation == proto.AwaitedIncarnation || now < p.limit.SendAt {
 		return
 	}
-	if c.LacksCompacted(p) && !p.otherDisk {
+	if c.LacksCompacted(p) && !p.otherIncarnation {
 		if !p.removed {
 			c.sendSnapshot(now, p)
 		}
@@ -59,7 +59,7 @@ func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries
 		panic(fmt.Sprintf("raft: next index %d of %s is not in the log from %d to %d", p.next, p.id, c.log.FirstKept(), c.log.Last()))
 	}
 	message := &proto.AppendEntries{
-		Header: c.Header(p.id, p.disk), Term: c.currentTerm,
+		Header: c.Header(p.id, p.incarnation), Term: c.currentTerm,
 		PrevLogIndex: p.next - 1, PrevLogTerm: prevTerm, Entries: entries,
 		LeaderCommit: c.commitIndex, LeaderAddress: c.settings.Address,
 	}
@@ -95,7 +95,7 @@ func (c *Core) handleEntriesRead(now time.Duration, e EntriesRead) {
 		p.retryAt = now + c.settings.HeartbeatInterval
 	case err != nil:
 		_ = c.Fail(fmt.Errorf("raft: node %s cannot read entries %d to %d of its log: %w", c.settings.ID, e.First, e.Last, err))
-	case p.next == e.First && !p.probing && !p.otherDisk && now >= p.opensAt():
+	case p.next == e.First && !p.probing && !p.otherIncarnation && now >= p.opensAt():
 		entries := proto.EntriesFrom(e.Entries, e.First, e.MaxBytes)
 		c.sendEntries(now, p, entries)
 		p.pace.spend(now, entries.Size(), c.log.Grown(), c.conditions.CatchUpRate, c.inflightBytes(p))
@@ -128,8 +128,8 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		return
 	}
 	switch {
-	case r.PrevLogIndex > FoundingIndex && c.isOfOtherFounding(r):
-		c.rejectAppend(r, respond, FoundingIndex, FoundingTerm)
+	case r.PrevLogIndex > BootstrapIndex && c.isOfOtherBootstrap(r):
+		c.rejectAppend(r, respond, BootstrapIndex, BootstrapTerm)
 		return
 	case r.PrevLogIndex < c.log.Compacted().Index:
 		if err := c.checkCompacted(r); err != nil {
@@ -154,10 +154,10 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }
 
-// isOfOtherFounding reports whether the sender's log and this one begin with different attempts to found the cluster. That of
+// isOfOtherBootstrap reports whether the sender's log and this one begin with different attempts to found the cluster. That of
 // this node was abandoned then. The two share only entry 1, and equal terms of later entries prove nothing.
-func (c *Core) isOfOtherFounding(r *proto.AppendEntries) bool {
-	return !IsSameFounding(r.Founding, c.configuration.Founding)
+func (c *Core) isOfOtherBootstrap(r *proto.AppendEntries) bool {
+	return !IsSameBootstrap(r.Founding, c.configuration.Founding)
 }
 
 // FreshEntries returns the entries of a request that this node appends if it accepts it.
@@ -166,8 +166,8 @@ func (c *Core) FreshEntries(r *proto.AppendEntries) proto.Entries {
 	if compacted := c.log.Compacted().Index; r.PrevLogIndex < compacted {
 		entries = proto.EntriesFrom(entries, compacted+1, math.MaxInt)
 	}
-	if c.isOfOtherFounding(r) {
-		return proto.EntriesFrom(entries, FoundingIndex+1, math.MaxInt)
+	if c.isOfOtherBootstrap(r) {
+		return proto.EntriesFrom(entries, BootstrapIndex+1, math.MaxInt)
 	}
 	return c.missing(entries)
 }
@@ -241,8 +241,8 @@ func (c *Core) refuseToReplace(from proto.NodeID, index proto.Index) error {
 func (c *Core) commitTo(index proto.Index) {
 	before := c.commitIndex
 	c.commitIndex = max(before, min(index, c.log.Last()))
-	if before <= FoundingIndex && c.commitIndex > FoundingIndex && c.configuration.Founding > 0 {
-		c.founded = c.NoteChange()
+	if before <= BootstrapIndex && c.commitIndex > BootstrapIndex && c.configuration.Founding > 0 {
+		c.bootstrapped = c.NoteChange()
 	}
 }
 

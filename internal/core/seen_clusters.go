@@ -19,8 +19,8 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 		return
 	}
 	for _, m := range append(slices.Clip(members), proto.Contact{ID: peer}) {
-		isNoFounder := m.ID != c.settings.ID || proto.DisksDiffer(m.Incarnation, c.settings.Incarnation)
-		if _, isKnown := proto.FindDisk(c.learned.KnownMembers, m.ID); !isKnown && isNoFounder && proto.IsValidID(m.ID) &&
+		isNoInitialMember := m.ID != c.settings.ID || proto.IncarnationsDiffer(m.Incarnation, c.settings.Incarnation)
+		if _, isKnown := proto.FindIncarnation(c.learned.KnownMembers, m.ID); !isKnown && isNoInitialMember && proto.IsValidID(m.ID) &&
 			len(c.learned.KnownMembers) < proto.MaxContacts {
 			c.learned.KnownMembers = append(slices.Clip(c.learned.KnownMembers), m)
 			c.NoteChange()
@@ -35,12 +35,12 @@ func (c *Core) forgetLearned() {
 		l.KnownMembers = nil
 		c.NoteChange()
 	}
-	if l.IsAlone && c.namesOtherDisk() {
+	if l.IsAlone && c.namesOtherIncarnation() {
 		l.IsAlone = false
 		c.NoteChange()
 	}
 	if l.Invited != nil && c.IsConfigurationFinal() &&
-		!slices.ContainsFunc(l.Invited, func(founder proto.Contact) bool { return c.configuration.Disk(founder.ID) == proto.AnyFounder }) {
+		!slices.ContainsFunc(l.Invited, func(m proto.Contact) bool { return c.configuration.Incarnation(m.ID) == proto.AnyInitialMember }) {
 		l.Invited = nil
 		c.NoteChange()
 	}

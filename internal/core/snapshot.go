@@ -148,7 +148,7 @@ func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
 	}
 	t.size, t.lastError = e.Size, ""
 	message := &proto.InstallSnapshot{
-		Header: c.Header(p.id, p.disk), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
+		Header: c.Header(p.id, p.incarnation), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
 		Transfer: e.Number, Size: e.Size, Offset: e.Offset, Data: e.Data,
 	}
 	t.sent, t.timeout = now, c.ackTimeout(p, len(e.Data))
@@ -252,7 +252,7 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replyError(e.Respond, err)
 		return
 	}
-	if c.log.Matches(r.LastIndex, r.LastTerm) && IsSameFounding(r.Founding, c.configuration.Founding) {
+	if c.log.Matches(r.LastIndex, r.LastTerm) && IsSameBootstrap(r.Founding, c.configuration.Founding) {
 		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
 	if r.LastIndex <= c.commitIndex {
@@ -373,7 +373,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 		return c.Fail(fmt.Errorf("raft: node %s: snapshot of entry %d: %w", c.settings.ID, s.Index, err))
 	}
 	if c.log.Matches(s.Index, s.Term) {
-		if !IsSameFounding(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
+		if !IsSameBootstrap(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
 			return c.Fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
 				proto.ErrWrongCluster, c.settings.ID, s.Index))
 		}
@@ -387,7 +387,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	c.Info("install snapshot", c.leader, "it covers entry %d, and the log ends at %d", s.Index, c.log.Last())
 	c.becomeFollower(now, c.currentTerm, c.leader)
 	if s.Term > c.currentTerm { // only at a start, if the term was not on disk yet
-		c.currentTerm, c.votedFor, c.votedDisk = s.Term, "", 0
+		c.currentTerm, c.votedFor, c.votedIncarnation = s.Term, "", 0
 	}
 	c.log.Compact(s.EntryID)
 	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
@@ -415,7 +415,7 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 		if p.transfer != nil {
 			needs = max(needs, p.transfer.id.Index)
 		}
-		if now < p.contact+c.settings.ElectionTimeout && !p.otherDisk {
+		if now < p.contact+c.settings.ElectionTimeout && !p.otherIncarnation {
 			upTo = min(upTo, max(needs, keep))
 		}
 	}

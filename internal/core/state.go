@@ -84,8 +84,8 @@ func (c *Core) Leader() proto.NodeID { return c.leader }
 // LeaderAddress returns where that leader says that it listens, or "".
 func (c *Core) LeaderAddress() string { return c.leaderAddress }
 
-// LeaderDisk returns the incarnation of the last leader.
-func (c *Core) LeaderDisk() uint64 { return c.leaderDisk }
+// LeaderIncarnation returns the incarnation of the last leader.
+func (c *Core) LeaderIncarnation() uint64 { return c.leaderIncarnation }
 
 // LeaderHeardAt returns when this node last heard from a leader.
 func (c *Core) LeaderHeardAt() time.Duration { return c.leaderContact }
@@ -133,10 +133,10 @@ func (h *Handover) IsSent() bool { return h.sent }
 func (p *Progress) ID() proto.NodeID { return p.id }
 
 // Disk returns Header.Disk of the messages to it.
-func (p *Progress) Disk() uint64 { return p.disk }
+func (p *Progress) Incarnation() uint64 { return p.incarnation }
 
-// HasOtherDisk reports whether it answers from another disk, and so does not count.
-func (p *Progress) HasOtherDisk() bool { return p.otherDisk }
+// HasOtherIncarnation reports whether it answers from another disk, and so does not count.
+func (p *Progress) HasOtherIncarnation() bool { return p.otherIncarnation }
 
 // IsRemoved reports whether it is no member any more.
 func (p *Progress) IsRemoved() bool { return p.removed }
@@ -174,8 +174,8 @@ func (p *Progress) LastAck() time.Duration { return p.lastAck }
 // LastError returns why the last message has failed, or "" if it has answered since.
 func (p *Progress) LastError() string { return p.lastError }
 
-// CalledAt returns when it was last sent a heartbeat.
-func (p *Progress) CalledAt() time.Duration { return p.calledAt }
+// HeartbeatSentAt returns when it was last sent a heartbeat.
+func (p *Progress) HeartbeatSentAt() time.Duration { return p.sentAt }
 
 // Asked returns the round of that heartbeat.
 func (p *Progress) Asked() uint64 { return p.asked }

@@ -9,10 +9,10 @@ import (
 
 // View is what other layers may know of a core. Nothing that it refers to ever changes.
 type View struct {
-	Role       proto.Role
-	Term       proto.Term
-	Leader     proto.NodeID // empty if unknown
-	LeaderDisk uint64
+	Role              proto.Role
+	Term              proto.Term
+	Leader            proto.NodeID // empty if unknown
+	LeaderIncarnation uint64
 
 	Header        proto.Header // of a request to the leader
 	Configuration proto.Configuration
@@ -30,8 +30,8 @@ type View struct {
 // View returns what other layers may know of the core.
 func (c *Core) View() View {
 	return View{
-		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderDisk: c.leaderDisk,
-		Header: c.Header(c.leader, c.leaderDisk), Configuration: c.configuration, Reconfigured: c.reconfigured,
+		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderIncarnation: c.leaderIncarnation,
+		Header: c.Header(c.leader, c.leaderIncarnation), Configuration: c.configuration, Reconfigured: c.reconfigured,
 		First: c.log.FirstKept(), Last: c.log.Last(), Durable: c.log.Durable(), Commit: c.commitIndex,
 		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
 		KeepsSessions: c.learned.KeepsSessions,

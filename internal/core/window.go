@@ -43,7 +43,7 @@ type opening struct {
 // openingFor returns how many bytes a follower may get next, and from when. Entries that must be read are paced, unless
 // commands wait for this follower.
 func (c *Core) openingFor(now time.Duration, p *Progress) opening {
-	if p.otherDisk || p.reading || !c.windowHasRoom(p) {
+	if p.otherIncarnation || p.reading || !c.windowHasRoom(p) {
 		return opening{from: Never}
 	}
 	o := opening{bytes: c.batchBytes(p), from: p.opensAt()}

@@ -37,9 +37,9 @@ func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
 	d.pingLeader(r.Leader, 0)
 }
 
-// recordCallingLeader records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
+// recordLeaderOfHeartbeat records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
 // because Config.Peers may name no other member. A replica without peers heeds only a call that could have opened it.
-func (d *Driver) recordCallingLeader(h proto.Header, address string, isInvitation bool) {
+func (d *Driver) recordLeaderOfHeartbeat(h proto.Header, address string, isInvitation bool) {
 	a, c := &d.addresses, d.core
 	mayAsk := len(d.settings.Peers) > 0 || d.isHosted && isInvitation
 	if mayAsk && c.Configuration().Index == 0 && (c.IsNew() || h.Fingerprint == c.Settings().Fingerprint) {
@@ -72,9 +72,9 @@ func (d *Driver) findLeader(beat *proto.Heartbeat) {
 
 // pingLeader tests the address of a leader with a pre-vote request. No member grants it, because it describes an empty
 // log.
-func (d *Driver) pingLeader(id proto.NodeID, disk uint64) {
+func (d *Driver) pingLeader(id proto.NodeID, incarnation uint64) {
 	c := d.core
-	question := &proto.VoteRequest{Header: c.Header(id, disk), Term: c.Term() + 1, PreVote: true, Address: c.Settings().Address}
+	question := &proto.VoteRequest{Header: c.Header(id, incarnation), Term: c.Term() + 1, PreVote: true, Address: c.Settings().Address}
 	d.work.Requests = append(d.work.Requests, core.Request{To: id, Message: question, Term: c.Term()})
 }
 
@@ -93,7 +93,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	for _, p := range d.followers {
 		v.Followers = append(v.Followers, p.ID())
 	}
-	for _, q := range d.reconfiguration.diskQueries {
+	for _, q := range d.reconfiguration.incarnationQueries {
 		for _, change := range q.Changes {
 			if change.Kind == proto.ChangeAdd {
 				v.Newcomers = append(v.Newcomers, change.Member)
@@ -133,7 +133,7 @@ func (d *Driver) proposeMovedAddresses(now time.Duration) {
 	a.EndMoves(statesOwn)
 }
 
-// FoundersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
-type FoundersNamed struct{ Members []proto.Member }
+// InitialMembersNamed has the transport learn where the nodes listen that a call of Node.Found asks.
+type InitialMembersNamed struct{ Members []proto.Member }
 
-func (FoundersNamed) IsEvent() {}
+func (InitialMembersNamed) IsEvent() {}

@@ -18,10 +18,10 @@ type Allowance struct {
 	InflightBytes int // under way to one follower
 	SnapshotRate  int
 
-	OthersRoom int64 // the sum of the other replicas' Demand.Room
-	LogBytes   int64 // of all replicas, with the entries that are not written yet
-	LogCeiling int64 // how far this replica's commands may raise that; 0: no limit
-	Lacking    int   // how many replicas have Demand.LacksRoom
+	OthersSpace int64 // the sum of the other replicas' Demand.Room
+	LogBytes    int64 // of all replicas, with the entries that are not written yet
+	LogCeiling  int64 // how far this replica's commands may raise that; 0: no limit
+	Lacking     int   // how many replicas have Demand.LacksSpace
 
 	MayWrite, MaySend bool // one snapshot
 	MayKeepNeedless   bool // all replicas together have few entries in memory
@@ -30,7 +30,7 @@ type Allowance struct {
 	// its next commands make needless.
 	IsBusy bool
 
-	LacksPlace bool // see [electionPlace]
+	LacksElectionSlot bool // see [electionSlot]
 }
 
 // HostState is what a host tells all its replicas.
@@ -53,9 +53,9 @@ type Demand struct {
 	ProposedBytes int // of a leader's commands that are not yet both applied and on its own disk
 	ReceivedBytes int // of a follower's entries that are not on its disk yet
 
-	Room      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
-	Unwritten int64 // the part for the log
-	LacksRoom bool  // it measures again and again
+	Space      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
+	Unwritten  int64 // the part for the log
+	LacksSpace bool  // it measures again and again
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
@@ -68,7 +68,7 @@ type Demand struct {
 // Allow limits the steps that follow.
 func (d *Driver) Allow(a Allowance) {
 	d.allowance, d.isHosted = a, true
-	host := space.Host{Others: a.OthersRoom, Logs: a.LogBytes, Ceiling: a.LogCeiling, IsExempt: !d.couldCompact()}
+	host := space.Host{Others: a.OthersSpace, Logs: a.LogBytes, Ceiling: a.LogCeiling, IsExempt: !d.couldCompact()}
 	if d.mustGrowLog() {
 		host.Ceiling = 0
 	}
@@ -78,13 +78,13 @@ func (d *Driver) Allow(a Allowance) {
 // Demand returns what the last step has left in use or waiting.
 func (d *Driver) Demand(now time.Duration) Demand {
 	c, p := d.core, &d.compaction
-	demand := Demand{CachedBytes: c.Log().CachedBytes(), ProposedBytes: d.unfinishedBytes, LacksRoom: d.lacksRoom()}
+	demand := Demand{CachedBytes: c.Log().CachedBytes(), ProposedBytes: d.unfinishedBytes, LacksSpace: d.lacksSpace()}
 	demand.Writes = d.allowance.MayWrite && (p.capturing || p.writing) || d.awaitsTurnToWrite(now)
 	demand.WritesLater = d.isApplierStuck(now) && d.needsCapture(now)
-	demand.Elects = d.place.isWanted || d.place.isUsed
-	demand.IsUrgent = d.place.isWanted && (now < d.place.urgentUntil || len(d.rollCalls) > 0)
+	demand.Elects = d.slot.isWanted || d.slot.isUsed
+	demand.IsUrgent = d.slot.isWanted && (now < d.slot.urgentUntil || len(d.rollCalls) > 0)
 	demand.Unwritten = c.Log().BytesAfter(c.Log().Durable())
-	demand.Room = demand.Unwritten + d.space.Claim(c.Log().Grown())
+	demand.Space = demand.Unwritten + d.space.Claim(c.Log().Grown())
 	if c.Role() != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
@@ -98,9 +98,9 @@ func (d *Driver) Demand(now time.Duration) Demand {
 // fewLacking is up to how many replicas of a host deal with a lack of room as if each were alone.
 const fewLacking = 8
 
-// roomPollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
+// spacePollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
 // lack it at once, and their measurements must leave the processors to the snapshots that free some.
-func (d *Driver) roomPollInterval() time.Duration {
+func (d *Driver) spacePollInterval() time.Duration {
 	c := d.core
 	eager := c.HeartbeatInterval() / 4
 	return min(eager*time.Duration(max(fewLacking, d.allowance.Lacking))/fewLacking, c.ElectionTimeout()/2)
@@ -170,7 +170,7 @@ func (d *Driver) yieldStuckTransfer(now time.Duration, p *follower) {
 	if t == nil || !d.isHosted || t.IsBusy() {
 		return
 	}
-	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherDisk() || p.IsRemoved() {
+	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherIncarnation() || p.IsRemoved() {
 		d.step(now, core.TransferAbandoned{To: p.ID(), RetryAt: now + timeout})
 	}
 }

@@ -97,9 +97,9 @@ func TestReplicasLookForRoomLessOftenTheMoreLackIt(t *testing.T) {
 		r.start("b")
 		d := r.node("b").driver
 		d.Allow(Allowance{CacheBytes: 1 << 20, Lacking: lacking})
-		require.False(t, d.Demand(r.now).LacksRoom)
+		require.False(t, d.Demand(r.now).LacksSpace)
 		r.measure(0, "b", "b") // the first has the next one begin
-		require.True(t, d.Demand(r.now).LacksRoom)
+		require.True(t, d.Demand(r.now).LacksSpace)
 		require.Equal(t, r.now+interval, d.space.Deadline(d.shortage.unsaved != nil), "%d lack room", lacking)
 	}
 }

@@ -48,8 +48,8 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	u.noteProgress(now, d, p)
 	isBehind := p.Match() < u.target || p.Answered() <= u.heartbeat
 	switch took := now - u.since; {
-	case p.HasOtherDisk():
-		return d.otherDiskError(p)
+	case p.HasOtherIncarnation():
+		return d.otherIncarnationError(p)
 	case isBehind && now >= max(p.Contact(), u.since, u.askedAt)+10*timeout:
 		return fmt.Errorf("%w: %s has not answered for %v: %s", proto.ErrCannotFollow, u.id, now-p.Contact(), proto.OrUnknown(d.lastErrorOf(p)))
 	case isBehind && now >= u.receivedAt+100*timeout:

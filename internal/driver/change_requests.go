@@ -17,15 +17,15 @@ import (
 
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
-	queued       []ChangeRequested  // they wait until the leader has committed an entry of its term
-	diskQueries  []*diskQuery       // changes that wait until new members have reported their disks
-	asked        proto.Index        // counts the disk queries
-	announced    proto.Index        // the leader's configuration, according to its last heartbeat
-	ledSince     proto.Index        // the lowest of those since the start; the first may be lost with its leader
-	change       *changeWaiter      // nil: no caller waits
-	observations []observation      // of members that callers wait for
-	handover     *handoverWaiter    // nil: no caller waits
-	postponed    *postponedTransfer // nil: no caller waits for a successor to become ready
+	queued             []ChangeRequested   // they wait until the leader has committed an entry of its term
+	incarnationQueries []*incarnationQuery // changes that wait until new members have reported their disks
+	asked              proto.Index         // counts the disk queries
+	announced          proto.Index         // the leader's configuration, according to its last heartbeat
+	ledSince           proto.Index         // the lowest of those since the start; the first may be lost with its leader
+	change             *changeWaiter       // nil: no caller waits
+	observations       []observation       // of members that callers wait for
+	handover           *handoverWaiter     // nil: no caller waits
+	postponed          *postponedTransfer  // nil: no caller waits for a successor to become ready
 }
 
 type (
@@ -35,8 +35,8 @@ type (
 		Changes  []proto.MemberChange
 		Done
 
-		Intents      map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
-		MayAwaitDisk bool                          // a new member that does not answer is added without a disk
+		Intents             map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
+		MayAwaitIncarnation bool                          // a new member that does not answer is added without a disk
 	}
 	// ChangeCancelled reports that the caller of the ChangeRequested with this very slice has stopped waiting.
 	ChangeCancelled struct{ Changes []proto.MemberChange }
@@ -57,7 +57,7 @@ func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) { d
 
 // change appends the configuration that the requested changes lead to. disks has the disk of each member that they
 // add, or is nil if the disks are not known yet.
-func (d *Driver) change(now time.Duration, e ChangeRequested, disks map[proto.NodeID]uint64) {
+func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]uint64) {
 	c, r := d.core, &d.reconfiguration
 	if d.holdsCalls && len(r.queued) < MaxQueuedChanges {
 		r.queued = append(r.queued, e)
@@ -76,10 +76,10 @@ func (d *Driver) change(now time.Duration, e ChangeRequested, disks map[proto.No
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for it", proto.ErrChangeInProgress, MaxQueuedChanges))
 	case err != nil:
 		d.endWait(e.Done, 0, err)
-	case disks == nil && len(e.newcomers()) > 0 && c.Settings().Incarnation > 0:
-		d.startDiskQuery(now, e, forChange)
+	case incarnations == nil && len(e.newcomers()) > 0 && c.Settings().Incarnation > 0:
+		d.startIncarnationQuery(now, e, forChange)
 	default:
-		d.proposeConfiguration(now, next, disks)
+		d.proposeConfiguration(now, next, incarnations)
 		r.change = &changeWaiter{c.Configuration().Index, c.Term(), e.Done}
 		d.finishChange()
 	}
@@ -105,10 +105,10 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 }
 
 // proposeConfiguration makes the leader append a configuration that names these disks.
-func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration, disks map[proto.NodeID]uint64) {
+func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration, incarnations map[proto.NodeID]uint64) {
 	next.Origins = maps.Clone(next.Origins)
-	for id, disk := range disks {
-		next.Origins[id] = proto.Origin{Disk: disk}
+	for id, incarnation := range incarnations {
+		next.Origins[id] = proto.Origin{Incarnation: incarnation}
 	}
 	d.step(now, core.ConfigurationProposed{Next: next})
 	if len(next.Vacancies) > 0 { // a member may have moved to the vacant address
@@ -128,9 +128,9 @@ func (d *Driver) handleChangeCancelled(e ChangeCancelled) {
 	}
 	r := &d.reconfiguration
 	r.queued = slices.DeleteFunc(r.queued, drop)
-	for _, q := range r.diskQueries {
+	for _, q := range r.incarnationQueries {
 		if drop(q.ChangeRequested) {
-			d.endDiskQuery(q)
+			d.endIncarnationQuery(q)
 		}
 	}
 }
@@ -143,7 +143,7 @@ const MaxQueuedChanges = 64
 // wait.
 func (d *Driver) advanceMembership(now time.Duration) {
 	r := &d.reconfiguration
-	d.advanceDiskQueries(now)
+	d.advanceIncarnationQueries(now)
 	d.finishChange()
 	d.finishHandover(now)
 	d.proposeMovedAddresses(now)
@@ -182,7 +182,7 @@ func (d *Driver) endLeadership(err error) {
 	for _, e := range r.queued {
 		d.endWait(e.Done, 0, err)
 	}
-	for _, q := range r.diskQueries {
+	for _, q := range r.incarnationQueries {
 		d.endWait(q.Done, 0, err)
 	}
 	for _, o := range r.observations {
@@ -191,7 +191,7 @@ func (d *Driver) endLeadership(err error) {
 	for _, w := range d.reconciler.waits {
 		d.endWait(w.Done, 0, err)
 	}
-	r.queued, r.diskQueries, r.observations, d.reconciler = nil, nil, nil, reconciler{}
+	r.queued, r.incarnationQueries, r.observations, d.reconciler = nil, nil, nil, reconciler{}
 	d.endPostponed(err)
 }
 
@@ -206,8 +206,8 @@ func (d *Driver) endMembershipWaits(err error) {
 
 func (d *Driver) addMembershipNeed(n *need) {
 	r, k := &d.reconfiguration, &d.reconciler
-	n.wakeAt(d.diskQueryDeadline())
-	n.needsFollowers = n.needsFollowers || len(r.queued)+len(r.diskQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) > 0
+	n.wakeAt(d.incarnationQueryDeadline())
+	n.needsFollowers = n.needsFollowers || len(r.queued)+len(r.incarnationQueries)+len(r.observations)+len(k.catchUps)+len(k.searches)+len(k.waits) > 0
 	n.hasWork = n.hasWork || len(d.rollCalls) > 0 || d.core.Role() == proto.Leader && d.addresses.SuspectsMoves()
 	if d.settings.RemoveDeadAfter == 0 {
 		return

@@ -146,7 +146,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.Snapshot().Index && d.core.KnowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
-	case d.syncsForRoom(now):
+	case d.syncsForSpace(now):
 		return true
 	case d.pausesSnapshots(now) || d.applied <= d.core.Snapshot().Index:
 		return false
@@ -199,7 +199,7 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
 	d.rescue.isWriting = d.isRescueDue(now)
-	task.SyncOnly = d.core.Settings().DurableMachine && (!p.isWanted() || d.syncsForRoom(now)) && len(p.waiters) == 0 && task.Backup == nil
+	task.SyncOnly = d.core.Settings().DurableMachine && (!p.isWanted() || d.syncsForSpace(now)) && len(p.waiters) == 0 && task.Backup == nil
 	task.SyncOnly = task.SyncOnly && !d.rescue.isWriting
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}

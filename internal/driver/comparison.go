@@ -89,10 +89,10 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	}
 	if c.WithholdsState() { // a comparison may clear it
 		d.recompare = d.recompare || slices.ContainsFunc(d.followers, func(p *follower) bool {
-			return d.lacksCompacted(p) && !p.IsRemoved() && !p.HasOtherDisk() && p.Disk() != proto.AwaitedDisk && now < p.Contact()+c.ElectionTimeout()
+			return d.lacksCompacted(p) && !p.IsRemoved() && !p.HasOtherIncarnation() && p.Incarnation() != proto.AwaitedIncarnation && now < p.Contact()+c.ElectionTimeout()
 		})
 	}
-	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForRoom(now, raftlog.RunOverhead) == nil {
+	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForSpace(now, raftlog.RunOverhead) == nil {
 		d.append(now, markBytes, core.MarkProposed{})
 		p.since, d.recompare, d.hasNewState = now, false, false
 	}
@@ -177,7 +177,7 @@ func (d *Driver) handleChecksumComputed(now time.Duration, e ChecksumComputed) {
 func (d *Driver) sendSum(to proto.NodeID, own proto.StateChecksum) {
 	c := d.core
 	own.ReceiverDiffersAt = d.differsAt(to)
-	call := &proto.ForwardRequest{Header: c.Header(to, c.Configuration().Disk(to)), Kind: proto.ForwardChecksum, Payload: own.Marshal()}
+	call := &proto.ForwardRequest{Header: c.Header(to, c.Configuration().Incarnation(to)), Kind: proto.ForwardChecksum, Payload: own.Marshal()}
 	d.work.Requests = append(d.work.Requests,
 		core.Request{To: to, Message: call, Term: c.Term(), Timeout: 2 * c.ElectionTimeout()})
 }

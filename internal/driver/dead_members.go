@@ -15,7 +15,7 @@ import (
 // isDead reports whether a member has not answered this leader for RemoveDeadAfter. Time in which this process was
 // paused does not count.
 func (d *Driver) isDead(now time.Duration, p *follower) bool {
-	return !p.IsRemoved() && p.Disk() != proto.AwaitedDisk && now >= d.deadAt(p)
+	return !p.IsRemoved() && p.Incarnation() != proto.AwaitedIncarnation && now >= d.deadAt(p)
 }
 
 func (d *Driver) deadAt(p *follower) time.Duration {

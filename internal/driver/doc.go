@@ -7,15 +7,15 @@
 //   - handover.go: the table of reasons to give up leadership. successor.go, rank.go: who follows. readiness.go,
 //     disk_stall.go: how fit this node is. transfer_requests.go: callers that want another leader.
 //   - read.go, resolve.go: callers that wait for the log.
-//   - change_requests.go, disk_query.go, member_observation.go: callers that change the members.
-//   - reconciler.go, catch_up.go, disk_search.go, dead_members.go, intent_wait.go: intents, which outlast a leader.
+//   - change_requests.go, incarnation_query.go, member_observation.go: callers that change the members.
+//   - reconciler.go, catch_up.go, incarnation_search.go, dead_members.go, intent_wait.go: intents, which outlast a leader.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
 //     place of damaged files.
 //   - restore_call.go, restore_support.go, rebuild.go: a backup replaces the state of the running cluster.
-//   - room.go, room_admission.go, room_budget.go, room_refusal.go: what a node does when its disk is nearly full.
+//   - space.go, space_admission.go, space_budget.go, space_refusal.go: what a node does when its disk is nearly full.
 //   - addresses.go, refusals.go, other_clusters.go, peer_timeouts.go: peers that have moved, or do not fit.
 //     legacy_leader.go: leaders of earlier releases.
-//   - allowance.go, shared_connections.go, election_place.go: what a replica may use of its host. sleep.go, roll_call.go:
+//   - allowance.go, shared_connections.go, election_slot.go: what a replica may use of its host. sleep.go, roll_call.go:
 //     idle groups there.
 //   - commit_notice.go, spare_follower.go, deferrable.go, ready_ack.go, memory_reuse.go: messages and steps that it saves.
 //   - status.go, shortfall.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the

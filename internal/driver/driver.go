@@ -60,7 +60,7 @@ type Driver struct {
 	isHosted  bool
 	allowance Allowance // zero without a host
 	host      HostState // likewise
-	place     electionPlace
+	slot      electionSlot
 	order     order
 
 	penalty   fitness.Penalty // of this node
@@ -183,7 +183,7 @@ type Work struct {
 	Snapshot          *proto.SnapshotJob
 	Rebuild           *RebuildJob
 	Piece             *RestoreCall // whose next piece is to be read
-	Room              RoomWork
+	Space             SpaceWork
 	DamagedReads      []core.Event // for followers; this leader is to hand over because of them, see [ReadDamaged]
 	Notices           []proto.RoutedNotice
 	Failed            []FailedRun
@@ -255,11 +255,11 @@ func New(c *core.Core, settings Settings) *Driver {
 
 // isAboutToServe reports whether this node is about to lead. It holds calls until then, because no other node could take them.
 func (d *Driver) isAboutToServe(now time.Duration) bool {
-	return (d.core.IsAboutToLead(now) || d.isAboutToFound(now)) && !d.diskHangs(now, d.core.ElectionTimeout())
+	return (d.core.IsAboutToLead(now) || d.isAboutToBootstrap(now)) && !d.diskHangs(now, d.core.ElectionTimeout())
 }
 
 // Advance handles the events in order, then the time that has passed, then the batches of
-// proposals, and returns the resulting work. The loop dequeues as many batches as ProposalRoom
+// proposals, and returns the resulting work. The loop dequeues as many batches as ProposalCapacity
 // allows.
 func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*CommandBatch) Work {
 	d.advancedAt = now
@@ -277,7 +277,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceAdmission(now)
 	d.considerHandover(now)
 	d.advanceRescue(now)
-	d.advanceRoom(now)
+	d.advanceSpace(now)
 	d.advanceMembership(now)
 	d.advanceRestore(now)
 	d.awaitSnapshot()
@@ -305,7 +305,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 
 // tick lets the core do what is due by time.
 func (d *Driver) tick(now time.Duration) {
-	d.place.isWanted = false
+	d.slot.isWanted = false
 	if now >= d.core.HeartbeatDue() {
 		d.limitFollowers(now)
 	}
@@ -329,9 +329,9 @@ func (d *Driver) finish(now time.Duration) {
 		d.scheduleNotice(now)
 	}
 	if d.work.Campaigns {
-		d.takePlace(now)
+		d.takeSlot(now)
 	}
-	d.releasePlace(now)
+	d.releaseSlot(now)
 	d.compaction.isAwaited = d.work.WantsSnapshot
 	if batch, ok := c.NextWrite(now); ok {
 		d.work.Save = placed(&d.spareSave, batch)
@@ -440,9 +440,9 @@ func (d *Driver) finishBatches() {
 	}
 }
 
-// ProposalRoom returns how many bytes of proposals the loop may dequeue. A node that cannot append
+// ProposalCapacity returns how many bytes of proposals the loop may dequeue. A node that cannot append
 // them gets all of them, to refuse them.
-func (d *Driver) ProposalRoom() int {
+func (d *Driver) ProposalCapacity() int {
 	switch c := d.core; {
 	case d.holdsCalls:
 		return 0

@@ -60,13 +60,13 @@ func TestUnappliedEntriesHoldBackProposals(t *testing.T) {
 	r.start("a")
 	r.drain()
 	r.node("a").slow = true
-	require.Positive(t, r.node("a").driver.ProposalRoom())
+	require.Positive(t, r.node("a").driver.ProposalCapacity())
 	r.propose("a", strings.Repeat("x", 300))
 	r.drain()
-	require.LessOrEqual(t, r.node("a").driver.ProposalRoom(), 0)
+	require.LessOrEqual(t, r.node("a").driver.ProposalCapacity(), 0)
 	r.node("a").slow = false
 	r.drain()
-	require.Positive(t, r.node("a").driver.ProposalRoom())
+	require.Positive(t, r.node("a").driver.ProposalCapacity())
 	r.propose("a")
 	require.Equal(t, proto.Index(3), r.core("a").Log().Last(), "an empty batch is nothing")
 }
@@ -176,9 +176,9 @@ func TestLeadersSlowDiskHoldsBackProposals(t *testing.T) {
 	r.propose("a", strings.Repeat("x", 2000))
 	r.drain()
 	require.Contains(t, r.node("a").machine.commands, strings.Repeat("x", 2000))
-	require.LessOrEqual(t, r.node("a").driver.ProposalRoom(), 0)
+	require.LessOrEqual(t, r.node("a").driver.ProposalCapacity(), 0)
 	r.resume("a")
-	require.Positive(t, r.node("a").driver.ProposalRoom())
+	require.Positive(t, r.node("a").driver.ProposalCapacity())
 }
 
 // Proposals that a leader has lost do not count once it leads again, because they will never be applied.
@@ -188,18 +188,18 @@ func TestLostProposalsTakeNoRoomOfTheNextLeadership(t *testing.T) {
 	r.restart("a")
 	r.elect("a")
 	r.drain()
-	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalRoom())
+	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalCapacity())
 	r.isolate("a")
 	for range 10 {
 		r.propose("a", strings.Repeat("x", 100))
 	}
 	r.do("a")
-	require.Less(t, r.node("a").driver.ProposalRoom(), r.maxUnappliedBytes-1000)
+	require.Less(t, r.node("a").driver.ProposalCapacity(), r.maxUnappliedBytes-1000)
 	r.elect("b")
 	r.heal()
 	r.passUntil(time.Minute, "what only a has to be gone", func() bool { return r.core("a").Log().Last() == r.core("b").Log().Last() })
 	require.Equal(t, proto.Follower, r.core("a").Role())
 	r.elect("a")
 	require.Less(t, r.core("a").Log().Last(), proto.Index(10), "their places are not taken again")
-	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalRoom())
+	require.Equal(t, r.maxUnappliedBytes, r.node("a").driver.ProposalCapacity())
 }

@@ -48,7 +48,7 @@ func (ChangeCancelled) IsEvent()      {}
 func (ChangeRequested) IsEvent()      {}
 func (ChecksumComputed) IsEvent()     {}
 func (ConsentWithheld) IsEvent()      {}
-func (DiskRequested) IsEvent()        {}
+func (IncarnationRequested) IsEvent() {}
 func (NodeFailed) IsEvent()           {}
 func (*IntentAwaited) IsEvent()       {}
 func (IntentWaitCancelled) IsEvent()  {}
@@ -83,8 +83,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.receiveResult(now, e)
 	case core.AppendLost:
 		d.handleAppendLost(now, e)
-	case core.FoundingRequested:
-		d.handleFoundingRequested(now, e)
+	case core.BootstrapRequested:
+		d.handleBootstrapRequested(now, e)
 	case core.ProcessPaused:
 		if d.core.Role() == proto.Leader && e.Late >= d.core.ElectionTimeout()/2 {
 			d.awakeSince = now
@@ -121,17 +121,17 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleChangeRequested(now, e)
 	case ChangeCancelled:
 		d.handleChangeCancelled(e)
-	case DiskRequested:
-		d.handleDiskRequested(now, e)
+	case IncarnationRequested:
+		d.handleIncarnationRequested(now, e)
 	case ObservationRequested:
 		d.handleObservationRequested(now, e)
 	case *IntentAwaited:
 		d.handleIntentAwaited(now, e)
 	case IntentWaitCancelled:
 		d.handleIntentWaitCancelled(e)
-	case RoomMeasured:
-		d.handleRoomMeasured(now, proto.DiskRoom(e))
-	case RoomChanged:
+	case SpaceMeasured:
+		d.handleSpaceMeasured(now, proto.DiskSpace(e))
+	case SpaceChanged:
 		d.space.FilesChanged()
 	case NoticeReceived:
 		d.handleNotice(now, proto.RoutedNotice(e))
@@ -150,8 +150,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleJoinAsked(e)
 	case AddressInUse:
 		d.addresses.RecordInUse(e.ID, e.Address)
-	case FoundersNamed:
-		d.addresses.RecordFounders(e.Members)
+	case InitialMembersNamed:
+		d.addresses.RecordInitialMembers(e.Members)
 	case RepairAsked:
 		d.asksForRepair = e.IsUnderWay
 	case ConsentWithheld:

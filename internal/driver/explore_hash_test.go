@@ -95,7 +95,7 @@ func diskWord(disk uint64) uint64 {
 	switch {
 	case disk == 0:
 		return 0
-	case disk == proto.AnyFounder:
+	case disk == proto.AnyInitialMember:
 		return 1
 	default:
 		return 2 + (disk-1)/exploredNodes
@@ -152,7 +152,7 @@ func (x *explorer) sumsOf(m *exploredNode) sums {
 	c := m.core()
 	for id, b := range inside.Elements(c, "ballots") {
 		if *inside.Field[bool](b, "granted") { // refusals only matter for the status
-			s.add(self, 3, nameWord(id.(proto.NodeID)), diskWord(*inside.Field[uint64](b, "disk")))
+			s.add(self, 3, nameWord(id.(proto.NodeID)), diskWord(*inside.Field[uint64](b, "incarnation")))
 		}
 	}
 	for _, p := range c.Peers() {
@@ -186,7 +186,7 @@ func (m *exploredNode) whenDurable(change uint64) uint64 {
 func (m *exploredNode) processWords() []uint64 {
 	c := m.core()
 	words := []uint64{
-		diskWord(m.storage.hardState.Incarnation), m.whenDurable(*inside.Field[uint64](c, "founded")),
+		diskWord(m.storage.hardState.Incarnation), m.whenDurable(*inside.Field[uint64](c, "bootstrapped")),
 		uint64(c.Term()), nameWord(c.VotedFor()), uint64(c.Role()), nameWord(c.Leader()), uint64(c.Commit()),
 		m.whenDurable(c.LastChange()), uint64(m.driver.applied),
 		uint64(c.Log().Last()), uint64(c.Log().Durable()), uint64(c.Log().Submitted()),
@@ -195,7 +195,7 @@ func (m *exploredNode) processWords() []uint64 {
 		uint64(len(m.driver.attempts)),
 	}
 	if c.VotedFor() != "" && c.VotedFor() != c.ID() {
-		words = append(words, proto.BoolToUint(isSecond(*inside.Field[uint64](c, "votedDisk"))))
+		words = append(words, proto.BoolToUint(isSecond(*inside.Field[uint64](c, "votedIncarnation"))))
 	}
 	if c.Role() == proto.Candidate {
 		words = append(words, m.whenDurable(*inside.Field[uint64](c, "candidacy")))
@@ -226,9 +226,9 @@ func (m *exploredNode) diskWords() []uint64 {
 }
 
 func progressWords(p *core.Progress) []uint64 {
-	words := []uint64{uint64(p.Match()), uint64(p.Next()), uint64(*inside.Field[proto.Index](p, "sentCommit")), proto.BoolToUint(p.IsProbing()), proto.BoolToUint(p.HasOtherDisk()),
+	words := []uint64{uint64(p.Match()), uint64(p.Next()), uint64(*inside.Field[proto.Index](p, "sentCommit")), proto.BoolToUint(p.IsProbing()), proto.BoolToUint(p.HasOtherIncarnation()),
 		proto.BoolToUint(p.IsReading()), proto.BoolToUint(p.IsRemoved()), proto.BoolToUint(*inside.Field[uint64](p, "removalRound") > 0), proto.BoolToUint(*inside.Field[bool](p, "knowsRemoval")),
-		diskWord(p.Disk())}
+		diskWord(p.Incarnation())}
 	for _, f := range inside.Elements(p, "inflight") {
 		words = append(words, uint64(*inside.Field[proto.Index](f, "prev")), uint64(*inside.Field[proto.Index](f, "last")), uint64(*inside.Field[int](f, "bytes")))
 	}

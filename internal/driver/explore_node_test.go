@@ -225,7 +225,7 @@ func (x *explorer) withDisks(next proto.Configuration, changes []proto.MemberCha
 	next.Origins = maps.Clone(next.Origins)
 	for _, change := range changes {
 		if !x.ignoresDisks() && change.Kind == proto.ChangeAdd {
-			next.Origins[change.Member.ID] = proto.Origin{Disk: uint64(numberOf(change.Member.ID) + 1 + x.wipes*exploredNodes)}
+			next.Origins[change.Member.ID] = proto.Origin{Incarnation: uint64(numberOf(change.Member.ID) + 1 + x.wipes*exploredNodes)}
 		}
 	}
 	return next
@@ -373,7 +373,7 @@ func clearPenalties(d *Driver) {
 	c := d.core
 	d.backlog, d.oldLeader = fitness.Backlog{}, oldLeader{}
 	d.backlog.Start(stepTime)
-	inside.Set(&d.backlog, "first", core.FoundingIndex)
+	inside.Set(&d.backlog, "first", core.BootstrapIndex)
 	inside.Set(&d.backlog, "currentUntil", never)
 	if c.Role() != proto.Leader {
 		d.attempts = nil

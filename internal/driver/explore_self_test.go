@@ -74,7 +74,7 @@ func forgetsDisks(_ *explorer, p *process) {
 		}
 	}
 	for _, peer := range c.Peers() {
-		inside.Set(peer, "disk", 0)
+		inside.Set(peer, "incarnation", 0)
 	}
 }
 

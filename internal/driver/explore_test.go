@@ -235,7 +235,7 @@ func (x *explorer) allowed(w *world, node int, c choice) bool {
 func (w *world) isNamed(node int) bool {
 	named := func(m *exploredNode) bool {
 		c := m.core()
-		return c.ConfigurationAt(c.Commit()).Origins[exploredIDs[node]].Disk == w.members[node].storage.hardState.Incarnation
+		return c.ConfigurationAt(c.Commit()).Origins[exploredIDs[node]].Incarnation == w.members[node].storage.hardState.Incarnation
 	}
 	hasHeard := func(m *exploredNode) bool { return len(m.disk) > 1 }
 	return slices.ContainsFunc(w.members[:], named) && hasHeard(w.members[0]) && hasHeard(w.members[1]) && hasHeard(w.members[2])

@@ -29,7 +29,7 @@ type follower struct {
 	// As it last reported.
 	penalty  fitness.Penalty
 	isFull   bool            // it has no room for commands
-	room     uint64          // see HeartbeatResponse.Room
+	space    uint64          // see HeartbeatResponse.Room
 	lastKind proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
 	version  versionDigest
 	isHasty  bool // it has a shorter election timeout than this leader

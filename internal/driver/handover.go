@@ -28,7 +28,7 @@ type handoverReason struct {
 	outlastsTerm bool // the pause goes on if this node is elected again
 	abstains     bool // after stepping down it lets the others elect a leader
 	isRoutine    bool // operators get no warning
-	needsPlace   bool // all groups of a host may have this reason at once, see [electionPlace]
+	needsSlot    bool // all groups of a host may have this reason at once, see [electionSlot]
 }
 
 // handoverReasons are tried in this order, after each batch of steps.
@@ -37,11 +37,11 @@ var handoverReasons = [...]handoverReason{
 	{name: "stuck entries", fact: (*Driver).stuckEntries, abstains: true},
 	{name: "lost vote", fact: (*Driver).lostVote, accepts: (*Driver).isAnyVoter, pause: 10, isRoutine: true},
 	{name: "divergence", fact: (*Driver).divergence, accepts: (*Driver).needsNoSnapshot, pause: 2},
-	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasRoom, pause: 1, outlastsTerm: true},
-	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasRoom, pause: 10, outlastsTerm: true},
+	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasSpace, pause: 1, outlastsTerm: true},
+	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasSpace, pause: 10, outlastsTerm: true},
 	{name: "unready", fact: (*Driver).unreadiness, accepts: (*Driver).isFit, first: 1, pause: 10},
-	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isPreferred, pause: 2, isRoutine: true, needsPlace: true},
-	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isPreferred, first: 10, pause: 10, isRoutine: true, needsPlace: true},
+	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isPreferred, pause: 2, isRoutine: true, needsSlot: true},
+	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isPreferred, first: 10, pause: 10, isRoutine: true, needsSlot: true},
 }
 
 // forLargeCommand names the reason whose pause decides how long such a command waits.
@@ -78,12 +78,12 @@ func (d *Driver) divergence(time.Duration) string {
 }
 
 func (d *Driver) exhaustedDisk(now time.Duration) string {
-	return factIf(d.space.IsExhausted() && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+	return factIf(d.space.IsExhausted() && d.othersHaveSpace(now) && d.isLongFull(now), "the disk of this node is full")
 }
 
 // largeCommand applies to a leader that has room only for smaller commands. The command may be too large for every member.
 func (d *Driver) largeCommand(now time.Duration) string {
-	return factIf(!d.space.IsExhausted() && d.othersHaveRoom(now) && d.isLongFull(now), "the disk of this node is full")
+	return factIf(!d.space.IsExhausted() && d.othersHaveSpace(now) && d.isLongFull(now), "the disk of this node is full")
 }
 
 func (d *Driver) unreadiness(time.Duration) string {
@@ -107,7 +107,7 @@ func (d *Driver) needsNoSnapshot(now time.Duration, p *follower) bool {
 	return p.Answered() > 0 && !d.lacksCompacted(p) && isCurrent
 }
 
-func (d *Driver) hasRoom(now time.Duration, p *follower) bool {
+func (d *Driver) hasSpace(now time.Duration, p *follower) bool {
 	return !p.isFull && d.penaltyOf(now, p) <= fitness.Slow
 }
 
@@ -160,7 +160,7 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		return false
 	}
 	to := d.bestSuccessorAmong(now, func(p *follower) bool { return r.accepts(d, now, p) })
-	if to == "" || r.needsPlace && !d.takePlace(now) {
+	if to == "" || r.needsSlot && !d.takeSlot(now) {
 		return false
 	}
 	if !r.isRoutine {

@@ -125,7 +125,7 @@ func TestSuccessorHasTheLastEntry(t *testing.T) {
 		r.isolate("c")
 		r.elect("a")
 		takesOver(t, r, func() { clear(r.blocked) })
-		require.Equal(t, r.node("c").incarnation, r.core("b").Configuration().Disk("c"))
+		require.Equal(t, r.node("c").incarnation, r.core("b").Configuration().Incarnation("c"))
 	})
 	t.Run("a joint phase ends", func(t *testing.T) {
 		r := newCluster(t, "a b c d e")

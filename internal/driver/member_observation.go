@@ -19,7 +19,7 @@ type ObservationRequested struct {
 	Done
 
 	// Entry is 0, or a committed change of the caller. A member that has stored it needs no further round for
-	// DiskKnown. There may be none, because the change can make that member the next leader.
+	// IncarnationKnown. There may be none, because the change can make that member the next leader.
 	Entry proto.Index
 }
 
@@ -27,9 +27,9 @@ type ObservationRequested struct {
 type ObservationGoal uint8
 
 const (
-	DiskKnown     ObservationGoal = iota // the leader knows whether the member counts, and that it still leads
-	DiskSilent                           // the disk that counts has been silent for two election timeouts
-	QuorumWithout                        // a majority without it follows this leader, and has the log
+	IncarnationKnown  ObservationGoal = iota // the leader knows whether the member counts, and that it still leads
+	IncarnationSilent                        // the disk that counts has been silent for two election timeouts
+	QuorumWithout                            // a majority without it follows this leader, and has the log
 )
 
 type observation struct {
@@ -71,20 +71,20 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 	switch p := d.follower(o.ID); {
 	case c.Configuration().Vacancy(o.ID).ID != "":
 		return true, fmt.Errorf("%w: the disk of %s is being replaced", proto.ErrChangeInProgress, o.ID)
-	case o.Goal == DiskKnown && o.ID == c.ID():
+	case o.Goal == IncarnationKnown && o.ID == c.ID():
 		return stillLeads, nil
 	case p == nil || p.IsRemoved():
 		return true, RemovedError(o.ID)
-	case o.Goal == DiskKnown && p.HasOtherDisk():
-		return true, d.otherDiskError(p)
-	case o.Goal == DiskKnown && o.Entry > 0 && p.Match() >= o.Entry:
+	case o.Goal == IncarnationKnown && p.HasOtherIncarnation():
+		return true, d.otherIncarnationError(p)
+	case o.Goal == IncarnationKnown && o.Entry > 0 && p.Match() >= o.Entry:
 		return true, nil
-	case o.Goal == DiskKnown:
+	case o.Goal == IncarnationKnown:
 		isSilent := now >= o.since+timeout && !p.IsNewAt(now-timeout, timeout) // the refusals of a new one do not count
-		return stillLeads && (p.Contact() > o.since || isSilent || p.Disk() == proto.AwaitedDisk), nil
-	case o.Goal == DiskSilent && p.Contact() > o.since:
+		return stillLeads && (p.Contact() > o.since || isSilent || p.Incarnation() == proto.AwaitedIncarnation), nil
+	case o.Goal == IncarnationSilent && p.Contact() > o.since:
 		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", proto.ErrMemberExists, o.ID)
-	case o.Goal == DiskSilent:
+	case o.Goal == IncarnationSilent:
 		return now >= o.since+2*timeout, nil
 	case d.isDispensable(now, o):
 		return true, nil
@@ -122,6 +122,6 @@ func RemovedError(id proto.NodeID) error {
 	return fmt.Errorf("%w: %q was taken out meanwhile", proto.ErrUnknownMember, id)
 }
 
-func (d *Driver) otherDiskError(p *follower) error {
+func (d *Driver) otherIncarnationError(p *follower) error {
 	return fmt.Errorf("%w: %s does not count: %s", proto.ErrOtherDisk, p.ID(), proto.OrUnknown(d.lastErrorOf(p)))
 }

@@ -45,17 +45,17 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s.IsLeaving, s.HasLeft = s.Follows && c.HasBelonged() && !s.Counts, c.IsRemoved()
 	for _, met := range c.Learned().KnownMembers {
 		if met.ID == c.ID() {
-			s.WasKnown = proto.DisksDiffer(met.Incarnation, c.Settings().Incarnation)
+			s.WasKnown = proto.IncarnationsDiffer(met.Incarnation, c.Settings().Incarnation)
 		} else if !d.isInPeers(met.ID) {
 			s.Survivors = append(s.Survivors, met.ID)
 		}
 	}
-	mayExist := c.Settings().NeverFounds || s.IsMissed || core.MayBeCalledSoon(d.host.Unasked, d.isInPeers)
+	mayExist := c.Settings().NeverBootstraps || s.IsMissed || core.MayGetHeartbeatSoon(d.host.Unasked, d.isInPeers)
 	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 ||
 		c.AwaitsFirstElection()
-	for _, founder := range c.Learned().Invited {
-		if expectsFounder(c.Configuration(), founder) {
-			s.Invited = append(s.Invited, founder)
+	for _, initialMember := range c.Learned().Invited {
+		if expectsInitialMember(c.Configuration(), initialMember) {
+			s.Invited = append(s.Invited, initialMember)
 		}
 	}
 	return s
@@ -70,15 +70,15 @@ func (d *Driver) HasLostDisk(now time.Duration) bool {
 
 func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
 
-// expectsFounder reports whether a founder is still in its first generation, and has no other disk.
-func expectsFounder(c proto.Configuration, founder proto.Contact) bool {
-	s := c.Slot(founder.ID)
-	return s.IsMember() && s.Added == 0 && !proto.DisksDiffer(s.Disk, founder.Incarnation)
+// expectsInitialMember reports whether a founder is still in its first generation, and has no other disk.
+func expectsInitialMember(c proto.Configuration, initialMember proto.Contact) bool {
+	s := c.Slot(initialMember.ID)
+	return s.IsMember() && s.Added == 0 && !proto.IncarnationsDiffer(s.Incarnation, initialMember.Incarnation)
 }
 
-// isAboutToFound reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
+// isAboutToBootstrap reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
 // may exist. The driver holds calls meanwhile, as it does for an only voter.
-func (d *Driver) isAboutToFound(now time.Duration) bool {
+func (d *Driver) isAboutToBootstrap(now time.Duration) bool {
 	c, peers := d.core, d.settings.Peers
 	return c.Settings().AsksToJoin && len(peers) == 1 && peers[c.ID()] != "" && c.Leader() == "" && c.Ending() == nil &&
 		c.IsNew() && d.MembershipView(now).KnowsNone

@@ -156,13 +156,13 @@ func TestTermsBeyondTheLimitAreRefused(t *testing.T) {
 		} {
 			r.nodes["a"].advance([]core.Event{event}, nil)
 			require.Equal(t, proto.Leader, r.core("a").Role(), "%T", event)
-			require.True(t, r.core("a").Peer("b").HasOtherDisk(), "%T: what is under way to it ends", event)
+			require.True(t, r.core("a").Peer("b").HasOtherIncarnation(), "%T: what is under way to it ends", event)
 		}
 		r.pass(3 * electionTimeout)
 		for _, id := range r.ids {
 			require.Equal(t, was, r.core(id).Term())
 		}
-		require.False(t, r.core("a").Peer("b").HasOtherDisk(), "it counts again")
+		require.False(t, r.core("a").Peer("b").HasOtherIncarnation(), "it counts again")
 		r.requireHealthy()
 	}
 }

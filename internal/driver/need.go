@@ -37,11 +37,11 @@ func (d *Driver) need() need {
 	d.addLogNeed(&n)
 	d.addReadNeed(&n)
 	d.addCompactionNeed(&n)
-	d.addRoomNeed(&n)
+	d.addSpaceNeed(&n)
 	d.addMembershipNeed(&n)
 	d.addHandoverNeed(&n)
 	d.addComparisonNeed(&n)
-	d.addPlaceNeed(&n)
+	d.addSlotNeed(&n)
 	d.survey.addNeed(&n)
 	return n
 }

@@ -18,7 +18,7 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 	conditions := core.Conditions{
 		Reluctance:   int(d.electionPenalty()),
 		IsLastResort: c.IsDiverged(),
-		IsPostponed:  d.allowance.LacksPlace,
+		IsPostponed:  d.allowance.LacksElectionSlot,
 		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
 
@@ -73,7 +73,7 @@ func (d *Driver) nextEntries(p *follower) time.Duration {
 func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
 	restsUntil := d.sleep.RestsUntil(p.ID())
 	if d.allowance.IsBusy && d.core.Settings().Lease == 0 && !p.isHasty {
-		restsUntil = max(restsUntil, d.sleep.NextRareCall(d.asSleeper(p), d.links(), d.core.HeartbeatInterval()))
+		restsUntil = max(restsUntil, d.sleep.NextRareHeartbeat(d.asSleeper(p), d.links(), d.core.HeartbeatInterval()))
 	}
 	if now < restsUntil {
 		p.slack = d.links().Period
@@ -85,8 +85,8 @@ func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
 // that, and do not queue behind entries, so there are still several in each election timeout.
 func (d *Driver) acksSufficeUntil(p *follower) time.Duration {
 	s := d.core.Settings()
-	if !d.allowance.IsBusy || s.Lease > 0 || p.Answered() < p.Asked() || p.LastError() != "" || p.IsRemoved() || p.HasOtherDisk() {
+	if !d.allowance.IsBusy || s.Lease > 0 || p.Answered() < p.Asked() || p.LastError() != "" || p.IsRemoved() || p.HasOtherIncarnation() {
 		return 0
 	}
-	return min(p.LastAck()+2*s.HeartbeatInterval, p.CalledAt()+s.ElectionTimeout*9/20-s.HeartbeatInterval+1)
+	return min(p.LastAck()+2*s.HeartbeatInterval, p.HeartbeatSentAt()+s.ElectionTimeout*9/20-s.HeartbeatInterval+1)
 }

@@ -62,8 +62,8 @@ func (d *Driver) currentOrder() *order {
 	return &d.order
 }
 
-// handleFoundingRequested lets the founder with the first rank campaign early.
-func (d *Driver) handleFoundingRequested(now time.Duration, e core.FoundingRequested) {
+// handleBootstrapRequested lets the founder with the first rank campaign early.
+func (d *Driver) handleBootstrapRequested(now time.Duration, e core.BootstrapRequested) {
 	c := d.core
 	wasNew := c.IsNew()
 	d.step(now, e)

@@ -169,7 +169,7 @@ func (d *Driver) advanceReads(now time.Duration) {
 		d.askLeader(now)
 	}
 	d.finishAppliedReads()
-	d.endReadsWithoutRoom(now)
+	d.endReadsWithoutSpace(now)
 	d.endStrandedReads(now)
 	d.notifySlowReaders(now)
 }
@@ -282,7 +282,7 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 // readRequest asks a leader what reads of a level must see.
 func (d *Driver) readRequest(level proto.ReadLevel) *proto.ForwardRequest {
 	c := d.core
-	return &proto.ForwardRequest{Header: c.Header(c.Leader(), c.LeaderDisk()), Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)},
+	return &proto.ForwardRequest{Header: c.Header(c.Leader(), c.LeaderIncarnation()), Kind: proto.ForwardReadIndex, Payload: []byte{byte(level)},
 		SenderTerm: c.Term()}
 }
 

@@ -70,7 +70,7 @@ func (d *Driver) wasElectedBehind() bool {
 func (d *Driver) awaitsPromotion() bool {
 	c, asks := d.core, d.settings.AsksToVote || proto.Votes(d.settings.ReturnsAs)
 	committed, own := c.ConfigurationAt(c.Commit()), c.Configuration().Origins[c.ID()]
-	isUnnamed := own.Disk == 0 && own.Added > 0 && c.Configuration().Index >= d.reconfiguration.announced // by a leader of version 0.1.0
+	isUnnamed := own.Incarnation == 0 && own.Added > 0 && c.Configuration().Index >= d.reconfiguration.announced // by a leader of version 0.1.0
 	switch s := committed.Slot(c.ID()); {
 	case !c.Counts(c.Configuration()) && !isUnnamed:
 		return asks

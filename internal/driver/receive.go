@@ -46,7 +46,7 @@ func (d *Driver) deliver(now time.Duration, e *core.RequestReceived) (response p
 	response, err := d.offer(now, e)
 	if err != nil {
 		if errors.Is(err, proto.ErrOtherDisk) {
-			d.noteCallOfOtherDisk(now, e.Request)
+			d.noteRequestOfOtherIncarnation(now, e.Request)
 		}
 		return nil, false
 	}
@@ -72,8 +72,8 @@ func addressIn(request proto.PeerRequest) string {
 	}
 }
 
-// noteCallOfOtherDisk learns from a request that was meant for another disk of this node.
-func (d *Driver) noteCallOfOtherDisk(now time.Duration, request proto.PeerRequest) {
+// noteRequestOfOtherIncarnation learns from a request that was meant for another disk of this node.
+func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.PeerRequest) {
 	c, h := d.core, d.core.HeaderOf(request)
 	if proto.ShowsElection(h) {
 		d.noteMissed(now)
@@ -82,8 +82,8 @@ func (d *Driver) noteCallOfOtherDisk(now time.Duration, request proto.PeerReques
 	if !isBeat || proto.CheckRequest(beat) != nil {
 		return
 	}
-	disk, isListed := proto.FindDisk(beat.Members, c.ID())
-	d.recordCallingLeader(h, beat.LeaderAddress, isListed && disk != proto.AwaitedDisk && beat.Cluster == c.Settings().Cluster)
+	incarnation, isListed := proto.FindIncarnation(beat.Members, c.ID())
+	d.recordLeaderOfHeartbeat(h, beat.LeaderAddress, isListed && incarnation != proto.AwaitedIncarnation && beat.Cluster == c.Settings().Cluster)
 	if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
 		d.recordDivergenceReport(h.From, beat.DiffersAt)
 	}
@@ -99,8 +99,8 @@ func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *co
 	c := d.core
 	fresh := c.FreshEntries(r)
 	taken, cost := d.space.Fit(fresh, r.LeaderCommit)
-	lacksRoom := taken.Len() < fresh.Len()
-	if lacksRoom {
+	lacksSpace := taken.Len() < fresh.Len()
+	if lacksSpace {
 		e = d.shortened(r, fresh.First()-1+proto.Index(taken.Len()), e.Respond)
 	}
 	response, isAccepted := d.deliver(now, e)
@@ -113,11 +113,11 @@ func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *co
 		return
 	}
 	d.space.Pay(cost)
-	ack.DiskFull = lacksRoom
+	ack.DiskFull = lacksSpace
 	if !d.backlog.IsConfirmed() && c.Log().Matches(r.LeaderCommit, r.Term) {
 		d.backlog.Confirm(r.LeaderCommit)
 	}
-	if lacksRoom { // the leader sends the log, so an incomplete snapshot only takes room
+	if lacksSpace { // the leader sends the log, so an incomplete snapshot only takes room
 		c.DiscardPartial()
 	}
 }
@@ -144,7 +144,7 @@ func (d *Driver) receiveHeartbeat(now time.Duration, beat *proto.Heartbeat, e *c
 
 func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *core.RequestReceived) {
 	c := d.core
-	if r.Disk != proto.WhichDisk {
+	if r.Disk != proto.WhichIncarnation {
 		if _, isAccepted := d.deliver(now, e); isAccepted {
 			d.sleep.Call(now, c.Round(), r.From)
 		}
@@ -152,7 +152,7 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 	}
 	if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a disk that is lost too
 		d.noteMissed(now)
-		d.recordCallingLeader(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
+		d.recordLeaderOfHeartbeat(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
 	}
 }
 
@@ -184,8 +184,8 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 		d.handleSurveyAnswer(e)
 	case isCall:
 		d.handleForwardAnswer(call, e)
-	case isVote && vote.Disk == proto.WhichDisk:
-		d.handleDiskAnswer(now, vote.LastLogIndex, e)
+	case isVote && vote.Disk == proto.WhichIncarnation:
+		d.handleIncarnationAnswer(now, vote.LastLogIndex, e)
 	case e.Response != nil:
 		d.receiveResponse(now, e)
 	case isVote:
@@ -273,7 +273,7 @@ func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
 	if s := &d.survey; p != nil && !p.IsRemoved() && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
 		s.refusing = append(slices.Clip(s.refusing), from)
 	}
-	if d.core.NoteOtherDisk(now, from, err) {
+	if d.core.NoteOtherIncarnation(now, from, err) {
 		d.reject(now, from, err)
 	}
 }

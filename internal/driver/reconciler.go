@@ -18,7 +18,7 @@ import (
 type reconciler struct {
 	builtFor proto.Index // the configuration that catchUps and searches belong to
 	catchUps []catchUp
-	searches []diskSearch
+	searches []incarnationSearch
 	waits    []intentWait
 }
 
@@ -50,7 +50,7 @@ func (d *Driver) loadIntents(now time.Duration) {
 	for _, m := range slices.Concat(c.Configuration().Members, c.Configuration().Vacancies) {
 		s := c.Configuration().Slot(m.ID)
 		isOwn := s.Generation > c.Configuration().CopiedAt // otherwise the original waits for the same node
-		if isOwn && (s.Disk == proto.AwaitedDisk || s.IsVacant && s.Intent.Generation > 0) {
+		if isOwn && (s.Incarnation == proto.AwaitedIncarnation || s.IsVacant && s.Intent.Generation > 0) {
 			r.searches = append(r.searches, d.searchFor(now, s, was.searches))
 		}
 		if s.IsMember() && s.Intent.IsPending() && m.ID != c.ID() {
@@ -140,11 +140,11 @@ func UpdateChange(m proto.Member, next proto.Intent) ChangeRequested {
 }
 
 // tryChange makes a change for which no caller waits. It returns nil also if the change has to wait.
-func (d *Driver) tryChange(now time.Duration, e ChangeRequested, disks map[proto.NodeID]uint64) error {
+func (d *Driver) tryChange(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]uint64) error {
 	next, err := d.checkedChange(now, e)
 	switch {
 	case err == nil:
-		d.proposeConfiguration(now, next, disks)
+		d.proposeConfiguration(now, next, incarnations)
 	case errors.Is(err, core.ErrTooEarly), errors.Is(err, proto.ErrChangeInProgress):
 		return nil
 	}

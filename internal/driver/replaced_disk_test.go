@@ -228,7 +228,7 @@ func TestNewcomerLearnsDisksFromTheLog(t *testing.T) {
 	r.change("a", 0, r.adds("d"))
 	r.drain()
 	for _, id := range []proto.NodeID{"a", "b", "c"} {
-		require.Equal(t, r.nodes[id].incarnation, r.core("d").Configuration().Origins[id].Disk, "%s", id)
+		require.Equal(t, r.nodes[id].incarnation, r.core("d").Configuration().Origins[id].Incarnation, "%s", id)
 	}
 	require.ErrorIs(t, r.core("d").CheckAnswer("c", r.nodes["c"].incarnation+1), proto.ErrOtherDisk)
 }
@@ -305,7 +305,7 @@ func TestReplacedDiskStops(t *testing.T) {
 func TestLeaderCountsByItsDisk(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.finishWrite("b")
-	r.core("b").Configuration().Origins["b"] = proto.Origin{Disk: 0xbb}
+	r.core("b").Configuration().Origins["b"] = proto.Origin{Incarnation: 0xbb}
 	r.acknowledge("b", "a", 3)
 	require.Zero(t, r.core("b").Commit())
 	r.acknowledge("b", "c", 3)
@@ -325,10 +325,10 @@ func TestLateRefusalOfTheOldDisk(t *testing.T) {
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.adds("c"))
 	r.do("a", refusal)
-	require.False(t, r.core("a").Peer("c").HasOtherDisk())
+	require.False(t, r.core("a").Peer("c").HasOtherIncarnation())
 	r.now += 2 * electionTimeout
 	r.do("a", refusal)
-	require.False(t, r.core("a").Role() == proto.Leader && !r.core("a").Peer("c").HasOtherDisk(), "a later refusal counts")
+	require.False(t, r.core("a").Role() == proto.Leader && !r.core("a").Peer("c").HasOtherIncarnation(), "a later refusal counts")
 }
 
 // A new member loses its disk between two attempts to add it. Its answer to the first attempt arrives during the
@@ -341,10 +341,10 @@ func TestLateAnswerOfANewcomer(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
-	first := r.node("a").driver.reconfiguration.diskQueries[0].number
+	first := r.node("a").driver.reconfiguration.incarnationQueries[0].number
 	r.isolate("d")
 	r.pass(11 * electionTimeout)
-	require.Empty(t, r.node("a").driver.reconfiguration.diskQueries)
+	require.Empty(t, r.node("a").driver.reconfiguration.incarnationQueries)
 	before := r.node("d").incarnation
 	r.wipe("d")
 	r.start("d")
@@ -371,10 +371,10 @@ func TestLateAnswerDoesNotTurnANewcomerAway(t *testing.T) {
 	r.node("c").incarnation += 2
 	r.change("a", 0, r.addsLearner("c"))
 	o := new(decision)
-	r.do("a", ObservationRequested{ID: "c", Goal: DiskKnown, Done: o.end(t)})
+	r.do("a", ObservationRequested{ID: "c", Goal: IncarnationKnown, Done: o.end(t)})
 	r.do("a", late)
 	require.NoError(t, o.err, "AddVoter would fail and remove the new member")
-	require.False(t, r.core("a").Peer("c").HasOtherDisk())
+	require.False(t, r.core("a").Peer("c").HasOtherIncarnation())
 }
 
 // W1: a vote is for an id and a disk. A member that does not know of its removal and its replacement may campaign
@@ -389,7 +389,7 @@ func TestVoteIsForOneDisk(t *testing.T) {
 		asks := func(disk uint64) bool {
 			r.node("b").incarnation = disk
 			return r.askVote("b", "c", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1,
-				Header: proto.Header{Disk: proto.AnyFounder}, Transfer: true}).VoteGranted
+				Header: proto.Header{Disk: proto.AnyInitialMember}, Transfer: true}).VoteGranted
 		}
 		require.True(t, asks(first))
 		require.True(t, asks(first), "it asks again")

@@ -35,7 +35,7 @@ func (d *Driver) writeReports(m *core.Messages) {
 // readLeaderReport reads a heartbeat of this node's leader. answer is nil if the core has refused it.
 func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
 	d.oldLeader.isFollowed = beat.LeaderCommit == 0
-	if beat.LeaderCommit > core.FoundingIndex {
+	if beat.LeaderCommit > core.BootstrapIndex {
 		d.backlog.Confirm(beat.LeaderCommit)
 	}
 	d.survey.leaderSeesOther = beat.OtherCluster
@@ -51,7 +51,7 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 	if isLatest {
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap))
 		d.recordFullness(now, p, answer.DiskFull)
-		p.room = answer.Room
+		p.space = answer.Room
 	}
 	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
 	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
@@ -68,7 +68,7 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 func (d *Driver) statedCommit() proto.Index {
 	c := d.core
 	if !c.CommittedInTerm() {
-		return core.FoundingIndex
+		return core.BootstrapIndex
 	}
 	return c.Commit()
 }

@@ -130,7 +130,7 @@ func (d *Driver) isInEveryMajority() bool {
 func (d *Driver) hasSoundVoter(now time.Duration) bool {
 	c := d.core
 	return slices.ContainsFunc(d.followers, func(p *follower) bool {
-		isInContact := !p.HasOtherDisk() && now < p.Contact()+c.ElectionTimeout()+p.slack
+		isInContact := !p.HasOtherIncarnation() && now < p.Contact()+c.ElectionTimeout()+p.slack
 		hasCopy := c.Configuration().Votes(p.ID()) && c.Configuration().HasState(p.ID())
 		return hasCopy && isInContact && !p.IsReading() && !d.lacksCompacted(p) && d.knownPenalty(p) == fitness.None
 	})

@@ -28,7 +28,7 @@ type RestoreCall struct {
 	piece   *PieceRead // read, and not appended yet
 	isWhole bool       // the log has all pieces
 
-	lacksRoomAt time.Duration // since when the piece waits for room; 0 if it does not
+	lacksSpaceAt time.Duration // since when the piece waits for room; 0 if it does not
 
 	decision    proto.EntryID // its configuration; zero until that is appended
 	to          proto.EntryID
@@ -123,7 +123,7 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.finishRestore(call)
 	case c.Role() != proto.Leader || c.Term() != call.began.Term:
 		d.failRestore(call, d.notLeader())
-	case !d.majorityHasRoom(now, true):
+	case !d.majorityHasSpace(now, true):
 		d.failRestore(call, d.diskFullError(now))
 	case call.isTried:
 		d.appendPieces(now, call)
@@ -148,7 +148,7 @@ func (d *Driver) proposeRestore(now time.Duration, r proto.Restore) proto.EntryI
 func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 	err := d.checkRestore(now)
 	if err == nil && call.Source != nil {
-		err = d.checkRoomForState(now, call.Size)
+		err = d.checkSpaceForState(now, call.Size)
 	}
 	switch {
 	case errors.Is(err, core.ErrTooEarly):
@@ -181,13 +181,13 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	return d.checkSupport(now)
 }
 
-// checkRoomForState returns an error unless a majority has said that it has room for a state. A leader cannot take
+// checkSpaceForState returns an error unless a majority has said that it has room for a state. A leader cannot take
 // back the pieces that it has appended, and they would block all later entries.
-func (d *Driver) checkRoomForState(now time.Duration, size int64) error {
-	if size > d.measuredRoom(now) {
+func (d *Driver) checkSpaceForState(now time.Duration, size int64) error {
+	if size > d.measuredSpace(now) {
 		return d.diskFullError(now)
 	}
-	fits := func(p *follower) bool { return p.room == 0 || p.room >= uint64(size) }
+	fits := func(p *follower) bool { return p.space == 0 || p.space >= uint64(size) }
 	if slices.ContainsFunc(d.followers, func(p *follower) bool { return !fits(p) }) && !d.isMajority(now, true, fits) {
 		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
 	}
@@ -215,14 +215,14 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	}
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
-		if err := d.refusalForRoom(now, len(entry)+raftlog.RunOverhead); err != nil {
-			if call.lacksRoomAt = cmp.Or(call.lacksRoomAt, now); now >= call.lacksRoomAt+2*c.ElectionTimeout() {
+		if err := d.refusalForSpace(now, len(entry)+raftlog.RunOverhead); err != nil {
+			if call.lacksSpaceAt = cmp.Or(call.lacksSpaceAt, now); now >= call.lacksSpaceAt+2*c.ElectionTimeout() {
 				d.failRestore(call, err) // a measurement without pieces under way has confirmed it
 			}
 			return
 		}
 		d.append(now, len(entry), core.CommandsProposed{Count: 1, Body: entry})
-		call.piece, call.isWhole, call.lacksRoomAt = nil, piece.IsLast, 0
+		call.piece, call.isWhole, call.lacksSpaceAt = nil, piece.IsLast, 0
 	}
 	switch {
 	case call.isWhole:

@@ -54,7 +54,7 @@ func (r supportReport) of(configuration proto.Index) support {
 // reportedSupport returns what a member has said, to this leader or else to an earlier one.
 func (d *Driver) reportedSupport(p *follower) support {
 	c := d.core
-	if p.Answered() > 0 || p.Disk() == proto.AnyFounder || c.Configuration().Origins[p.ID()].Added > d.supported.configuration {
+	if p.Answered() > 0 || p.Incarnation() == proto.AnyInitialMember || c.Configuration().Origins[p.ID()].Added > d.supported.configuration {
 		return support{p.lastKind, p.version}
 	}
 	return d.supported.common
@@ -68,7 +68,7 @@ func (d *Driver) renewSupportReport() {
 	}
 	common := support{proto.LastKind, d.version}
 	for _, p := range d.followers {
-		if p.IsRemoved() || p.Disk() == proto.AwaitedDisk {
+		if p.IsRemoved() || p.Incarnation() == proto.AwaitedIncarnation {
 			continue
 		}
 		s := d.reportedSupport(p)
@@ -85,7 +85,7 @@ func (d *Driver) checkSupport(now time.Duration) error {
 	c := d.core
 	for _, p := range d.followers {
 		switch s := d.reportedSupport(p); {
-		case p.IsRemoved() || p.Disk() == proto.AwaitedDisk:
+		case p.IsRemoved() || p.Incarnation() == proto.AwaitedIncarnation:
 		case p.Answered() == 0 && now < p.Contact()+c.ElectionTimeout():
 			return core.ErrTooEarly
 		case s.kind < proto.EntryRestorePiece:
@@ -104,7 +104,7 @@ func (d *Driver) checkSupport(now time.Duration) error {
 func (d *Driver) commonKind() proto.EntryKind {
 	common := proto.LastKind
 	for _, p := range d.followers {
-		if !p.IsRemoved() && p.Disk() != proto.AwaitedDisk {
+		if !p.IsRemoved() && p.Incarnation() != proto.AwaitedIncarnation {
 			common = min(common, max(p.lastKind, proto.EntryCloseSession))
 		}
 	}
@@ -120,7 +120,7 @@ func (d *Driver) checkUnderstood(now time.Duration, next proto.Configuration) er
 	}
 	for _, p := range d.followers {
 		switch {
-		case p.IsRemoved() || p.Disk() == proto.AwaitedDisk || p.lastKind >= next.Kind():
+		case p.IsRemoved() || p.Incarnation() == proto.AwaitedIncarnation || p.lastKind >= next.Kind():
 		case p.Answered() == 0 && now < p.Contact()+c.ElectionTimeout():
 			return core.ErrTooEarly
 		default:

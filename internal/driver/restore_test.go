@@ -102,7 +102,7 @@ func TestNextLeaderGivesUpAnUndecidedRestore(t *testing.T) {
 	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "" && r.leader() != "a" && call.ended })
 	require.ErrorIs(t, call.err, proto.ErrNotLeader)
 	require.Zero(t, r.core(r.leader()).Configuration().Restore)
-	require.Positive(t, r.node(r.leader()).driver.ProposalRoom())
+	require.Positive(t, r.node(r.leader()).driver.ProposalCapacity())
 }
 
 func TestNextLeaderAppendsNoCommandToADecidedRestore(t *testing.T) {
@@ -114,7 +114,7 @@ func TestNextLeaderAppendsNoCommandToADecidedRestore(t *testing.T) {
 	r.passUntil(10*electionTimeout, "another leader", func() bool { return r.leader() != "" })
 	next := r.leader()
 	require.Equal(t, decided, r.core(next).Configuration())
-	require.Zero(t, r.node(next).driver.ProposalRoom())
+	require.Zero(t, r.node(next).driver.ProposalCapacity())
 	require.ErrorIs(t, r.propose(next, "dequeued as a candidate")[0].err, proto.ErrNotAccepted)
 	require.Equal(t, decided.Index+1, r.core(next).Log().Last())
 }

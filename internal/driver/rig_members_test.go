@@ -76,17 +76,17 @@ func (r *rig) addJoiners(names string) {
 // nameFounders has the log name the disks of all founding members from its first entry on, so
 // that a test need not begin with that.
 func nameFounders(batch *proto.SaveBatch, diskOf func(proto.NodeID) uint64) {
-	first, err := proto.DecodeConfiguration(core.FoundingIndex, batch.HardState.Configurations[0].Data)
+	first, err := proto.DecodeConfiguration(core.BootstrapIndex, batch.HardState.Configurations[0].Data)
 	if err != nil {
 		panic(err)
 	}
 	for id := range first.Origins {
-		first.Origins[id] = proto.Origin{Disk: diskOf(id)}
+		first.Origins[id] = proto.Origin{Incarnation: diskOf(id)}
 	}
 	data := first.Encode()
 	batch.HardState.Contacts = first.Contacts(batch.HardState.ID)
 	batch.HardState.Configurations[0].Data = data
-	batch.Entries = proto.MakeEntries(proto.LogEntry{Term: core.FoundingTerm, Index: core.FoundingIndex, Kind: proto.EntryConfiguration, Data: data})
+	batch.Entries = proto.MakeEntries(proto.LogEntry{Term: core.BootstrapTerm, Index: core.BootstrapIndex, Kind: proto.EntryConfiguration, Data: data})
 }
 
 // decision is the result of a membership change, a leadership transfer or a read.
@@ -119,9 +119,9 @@ func (r *rig) answerDiskQueries(leader proto.NodeID) {
 	}
 	r.inFlight = slices.DeleteFunc(r.inFlight, func(p *packet) bool {
 		m, is := p.request.(*proto.VoteRequest)
-		return is && m.Disk == proto.WhichDisk
+		return is && m.Disk == proto.WhichIncarnation
 	})
-	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.diskQueries) {
+	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.incarnationQueries) {
 		for _, id := range q.missing() {
 			r.do(leader, diskAnswered(id, q.number, &proto.VoteResponse{PreVote: true, Incarnation: r.nodes[id].incarnation}))
 		}

@@ -60,7 +60,7 @@ func (r *rig) fillHeader(from, to proto.NodeID, request proto.PeerRequest) {
 	case *proto.VoteRequest:
 		m.Header = h
 	case *proto.Heartbeat:
-		m.Header, m.LeaderCommit = h, max(m.LeaderCommit, m.Commit, core.FoundingIndex)
+		m.Header, m.LeaderCommit = h, max(m.LeaderCommit, m.Commit, core.BootstrapIndex)
 	case *proto.AppendEntries:
 		m.Header = h
 	case *proto.InstallSnapshot:

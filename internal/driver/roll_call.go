@@ -57,6 +57,6 @@ func (d *Driver) isRollCallOver(now time.Duration, call rollCall) bool {
 	case c.Role() != proto.Leader:
 		return c.Leader() != "" && c.LeaderHeardAt() >= call.At
 	default:
-		return p != nil && p.Contact() >= call.At && !p.HasOtherDisk() && !p.IsProbing() && !p.IsRemoved() && !slot.Intent.IsPending()
+		return p != nil && p.Contact() >= call.At && !p.HasOtherIncarnation() && !p.IsProbing() && !p.IsRemoved() && !slot.Intent.IsPending()
 	}
 }

@@ -48,10 +48,10 @@ func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
 	switch {
 	case !slot.HoldsVote() || d.isHostDown(id):
 		return false
-	case p == nil || slot.IsVacant || !proto.Votes(slot.Role) || p.HasOtherDisk():
+	case p == nil || slot.IsVacant || !proto.Votes(slot.Role) || p.HasOtherIncarnation():
 		return true
 	default:
-		isFirstLeader := c.Log().LastTermStart() <= core.FoundingIndex+1
+		isFirstLeader := c.Log().LastTermStart() <= core.BootstrapIndex+1
 		return d.sleep.RestsUntil(p.ID()) != core.Never && (now >= p.Contact()+c.ElectionTimeout() || p.Answered() == 0 && !isFirstLeader)
 	}
 }
@@ -63,7 +63,7 @@ func (d *Driver) isHostDown(id proto.NodeID) bool {
 		return link.IsAbsent
 	}
 	p := d.follower(id)
-	return p != nil && p.LastError() != "" && !p.HasOtherDisk() && c.Configuration().Votes(id) // one that returns refuses calls too
+	return p != nil && p.LastError() != "" && !p.HasOtherIncarnation() && c.Configuration().Votes(id) // one that returns refuses calls too
 }
 
 // mayVoteWithoutLog reports whether a voter has yet to show that it has the entry of its addition. A new leader knows
@@ -75,7 +75,7 @@ func (d *Driver) mayVoteWithoutLog(p *follower) bool {
 		return false
 	}
 	needsSnapshot := p.Transfer() != nil || p.AwaitsTransfer()
-	isSilent := p.IsProbing() && (p.LastError() != "" || p.HasOtherDisk() || d.isAsleep || d.links().To(p.ID()).IsAbsent)
+	isSilent := p.IsProbing() && (p.LastError() != "" || p.HasOtherIncarnation() || d.isAsleep || d.links().To(p.ID()).IsAbsent)
 	wasLearner := slot.Added < slot.Generation && slot.Added < c.Log().LastTermStart()
 	return p.Match() < slot.Added && !(isSilent && wasLearner) || needsSnapshot && p.Match() < slot.Generation
 }

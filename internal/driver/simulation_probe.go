@@ -75,7 +75,7 @@ func (p Probe) Reconfigured() uint64              { return p.d.core.Reconfigured
 func (p Probe) Counts(c proto.Configuration) bool { return p.d.core.Counts(c) }
 func (p Probe) MayLead() bool                     { return p.d.core.MayLead() }
 func (p Probe) IsNew() bool                       { return p.d.core.IsNew() }
-func (p Probe) IsLoneFounder() bool               { return p.d.core.IsLoneFounder() }
+func (p Probe) IsLoneInitialMember() bool         { return p.d.core.IsLoneInitialMember() }
 
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() (all []proto.Configuration) {
@@ -99,7 +99,7 @@ func (p Probe) OutdatedConfigurations() (count int) {
 func (p Probe) MayHandOverTo(id proto.NodeID) bool {
 	c := p.d.core
 	peer := p.d.follower(id)
-	return peer != nil && c.MaySucceed(id) && !peer.HasOtherDisk() && !p.d.lacksCompacted(peer)
+	return peer != nil && c.MaySucceed(id) && !peer.HasOtherIncarnation() && !p.d.lacksCompacted(peer)
 }
 
 // AcceptsNameOf reports whether the name of a candidate's cluster allows this node to vote for it.

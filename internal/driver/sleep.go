@@ -74,9 +74,9 @@ func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
 // matchesOffer reports whether this node follows the sender of an offer, and has nothing to learn from it or to tell it.
 func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
-	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderDisk() == n.LeaderDisk && !c.IsLeaderGone()
+	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderIncarnation() == n.LeaderIncarnation && !c.IsLeaderGone()
 	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index
-	return follows && isInformed && c.Settings().Incarnation == n.FollowerDisk && c.Log().Last() == n.Last && !d.need().isUnsettled
+	return follows && isInformed && c.Settings().Incarnation == n.FollowerIncarnation && c.Log().Last() == n.Last && !d.need().isUnsettled
 }
 
 // advanceSleep ends the agreements that the steps have outdated, and makes the offers that are due.
@@ -113,7 +113,7 @@ func (d *Driver) leadIdly(now time.Duration) bool {
 			Term: c.Term(), Last: c.Log().Last(), ReadRound: c.ReadRound(),
 			Reports: [3]uint64{uint64(report.common.kind), uint64(report.common.version), uint64(report.configuration)},
 		},
-		Group: c.Settings().Group, Disk: c.Settings().Incarnation, Round: c.Round(),
+		Group: c.Settings().Group, Incarnation: c.Settings().Incarnation, Round: c.Round(),
 		Configuration: c.Configuration(), IsNewsWhole: report.configuration == c.Configuration().Index,
 		Links: d.links(), HeartbeatInterval: c.HeartbeatInterval(), ElectionTimeout: c.ElectionTimeout(),
 	}
@@ -133,11 +133,11 @@ func (d *Driver) leadIdly(now time.Duration) bool {
 }
 
 func (d *Driver) asSleeper(p *follower) sleep.Peer {
-	hasTrouble := p.LastError() != "" || p.HasOtherDisk() || p.penalty != fitness.None || p.isFull || p.mayHaveRestarted
+	hasTrouble := p.LastError() != "" || p.HasOtherIncarnation() || p.penalty != fitness.None || p.isFull || p.mayHaveRestarted
 	return sleep.Peer{
-		ID: p.ID(), Disk: p.Disk(), IsRemoved: p.IsRemoved(),
+		ID: p.ID(), Incarnation: p.Incarnation(), IsRemoved: p.IsRemoved(),
 		IsFit: p.Match() == d.core.Log().Last() && !hasTrouble, IsFailing: p.LastError() != "", AwaitsAck: p.AwaitsAck(), IsFed: p.Transfer() != nil,
-		Asked: p.Asked(), Answered: p.Answered(), CalledAt: p.CalledAt(), Contact: p.Contact(),
+		Asked: p.Asked(), Answered: p.Answered(), HeartbeatSentAt: p.HeartbeatSentAt(), Contact: p.Contact(),
 	}
 }
 

@@ -568,7 +568,7 @@ func TestMembersAreInstalledWithTheSnapshot(t *testing.T) {
 func TestSnapshotWaitsUntilTheClusterIsDurable(t *testing.T) {
 	for name, enter := range map[string]func(*rig){
 		"it joins":  func(r *rig) { r.ask("a", "b", &proto.Heartbeat{Term: 2}) },
-		"it founds": func(r *rig) { r.do("b", core.FoundingRequested{First: r.firstBatch("a")}) },
+		"it founds": func(r *rig) { r.do("b", core.BootstrapRequested{First: r.firstBatch("a")}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, "a c")

@@ -24,7 +24,7 @@ func afterFailedSnapshot(t *testing.T) *rig {
 
 // measureShare reports to b that its part of a shared log is long.
 func (r *rig) measureShare(isFull bool) {
-	r.do("b", RoomMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true, IsFull: isFull, Compacted: r.core("b").Log().Compacted().Index}})
+	r.do("b", SpaceMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true, IsFull: isFull, Compacted: r.core("b").Log().Compacted().Index}})
 	r.drain()
 }
 

@@ -479,7 +479,7 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 		r.now += electionTimeout
 		r.acknowledge("b", "c", 31)
 	}), "a has not been heard of for a timeout")
-	require.Equal(t, proto.Index(30), compacted(func(_ *rig, p *core.Progress) { *inside.Field[bool](p, "otherDisk") = true }))
+	require.Equal(t, proto.Index(30), compacted(func(_ *rig, p *core.Progress) { *inside.Field[bool](p, "otherIncarnation") = true }))
 	require.Equal(t, proto.Index(25), compacted(func(r *rig, p *core.Progress) {
 		transfer := new(core.Transfer)
 		inside.Set(transfer, "id", proto.EntryID{Index: 25, Term: 1})
@@ -549,7 +549,7 @@ func TestNewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)},
-		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Disk: r.node("d").incarnation}}}
+		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Incarnation: r.node("d").incarnation}}}
 	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
 	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
 	r.stall("d")

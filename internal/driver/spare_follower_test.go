@@ -126,7 +126,7 @@ func TestSpareBatchIsNotCompacted(t *testing.T) {
 	for range 7 {
 		r.commitWithSlow("c", roundTrip)
 	}
-	r.do("a", RoomMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
+	r.do("a", SpaceMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}})
 	require.Equal(t, d.core.Log().Last(), r.takeSnapshot("a"))
 	require.Equal(t, 7, r.unsent("c"))
 	require.Equal(t, d.core.Peer("c").Next(), d.core.Log().FirstKept())

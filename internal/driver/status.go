@@ -60,7 +60,7 @@ func (d *Driver) lastErrorOf(p *follower) string {
 	if p.isFull && p.LastError() == "" {
 		return "its disk is full"
 	}
-	if p.Disk() == proto.AwaitedDisk {
+	if p.Incarnation() == proto.AwaitedIncarnation {
 		return strings.TrimPrefix(d.searchOf(p.ID()).lastError+"; it has not answered since it was added", "; ")
 	}
 	if c := d.core; d.lacksCompacted(p) && c.WithholdsState() {
@@ -70,7 +70,7 @@ func (d *Driver) lastErrorOf(p *follower) string {
 		return fmt.Sprintf("it needs entries from %d on, and the log starts at %d: it waits for a snapshot", p.Next(), c.Log().FirstKept())
 	}
 	lastError := p.Trouble()
-	if p.Disk() == proto.AnyFounder && !p.IsRemoved() {
+	if p.Incarnation() == proto.AnyInitialMember && !p.IsRemoved() {
 		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was founded", "; ")
 	}
 	return lastError
@@ -99,7 +99,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it")
 	case !member:
 		s.Addf(proto.CauseNotMember, "it is not a member according to entry %d, its last configuration", c.Configuration().Index)
-	case proto.DisksDiffer(c.Configuration().Disk(c.ID()), c.Settings().Incarnation):
+	case proto.IncarnationsDiffer(c.Configuration().Incarnation(c.ID()), c.Settings().Incarnation):
 		s.Addf(proto.CauseNotMember, "entry %d, its last configuration, knows it with another disk", c.Configuration().Index)
 	}
 	s.AddReason(proto.CauseMajorityLost, c.Deadlock())
@@ -107,7 +107,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Addf(proto.CauseUnapplied, "the state machine has %d committed entries still to apply", c.Commit()-applied)
 	}
 	d.explainReadiness(now, s)
-	d.explainRoom(now, s)
+	d.explainSpace(now, s)
 	if c.IsInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is taking the place of the log")
 	}

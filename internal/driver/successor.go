@@ -59,7 +59,7 @@ func (d *Driver) bestSuccessorAmong(now time.Duration, accepts func(*follower) b
 	c := d.core
 	var best *follower
 	for _, p := range d.followers {
-		isInContact := !p.HasOtherDisk() && now < p.Contact()+c.ElectionTimeout() && (p.Match() > 0 || p.HasVoted())
+		isInContact := !p.HasOtherIncarnation() && now < p.Contact()+c.ElectionTimeout() && (p.Match() > 0 || p.HasVoted())
 		if c.MaySucceed(p.ID()) && isInContact && accepts(p) && (best == nil || d.compareSuccessors(now, p, best) < 0) {
 			best = p
 		}

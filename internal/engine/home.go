@@ -48,7 +48,7 @@ type home interface {
 	// updatePeers returns a channel that is closed once the transport has the addresses, or nil.
 	updatePeers(map[proto.NodeID]string) <-chan struct{}
 	// watchLeader has the end of a leader's process reported to the replica, until stop is called.
-	watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, disk uint64) (stop func())
+	watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, incarnation uint64) (stop func())
 
 	// noteResult records how a call to a peer has ended. Any goroutine may call it.
 	noteResult(peer proto.NodeID, err error)

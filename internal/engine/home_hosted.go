@@ -84,7 +84,7 @@ func (h *hostedHome) open() (*Node, error) {
 		return nil, err
 	}
 	peers := h.tenant.Peers()
-	h.askFounders(peers)
+	h.askInitialMembers(peers)
 	return h.host.open(h.tenant, peers, h.newNode)
 }
 
@@ -96,8 +96,8 @@ func (h *hostedHome) newNode(parts Parts, t *transport.Transport) *Node {
 	return n
 }
 
-// askFounders makes the calls of [host.Tenant.Questions].
-func (h *hostedHome) askFounders(peers map[proto.NodeID]string) {
+// askInitialMembers makes the calls of [host.Tenant.Questions].
+func (h *hostedHome) askInitialMembers(peers map[proto.NodeID]string) {
 	questions := h.tenant.Questions()
 	if len(questions) == 0 {
 		return

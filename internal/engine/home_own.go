@@ -137,10 +137,10 @@ func (h *ownHome) updatePeers(peers map[proto.NodeID]string) <-chan struct{} {
 	return h.feed.delivered()
 }
 
-func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, disk uint64) (stop func()) {
+func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, incarnation uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(h.node.loop.ctx)
 	h.node.loop.workers.Go(func() {
-		for tcp.Connections.AwaitEnd(ctx, string(leader), disk) { // after a false alarm the leader answers again
+		for tcp.Connections.AwaitEnd(ctx, string(leader), incarnation) { // after a false alarm the leader answers again
 			h.node.Replica.LeaderEnded(term)
 		}
 	})

@@ -60,12 +60,12 @@ func (e hostEnv) ReportPeer(peer proto.NodeID, isLinked bool) {
 	}
 }
 
-// watchRoom watches the volume for the sleepers.
-func (h *Host) watchRoom(ctx context.Context) {
-	ticker := time.NewTicker(host.RoomTimeouts * h.settings.ElectionTimeout)
+// watchSpace watches the volume for the sleepers.
+func (h *Host) watchSpace(ctx context.Context) {
+	ticker := time.NewTicker(host.SpaceTimeouts * h.settings.ElectionTimeout)
 	defer ticker.Stop()
 	for {
-		h.shared.WatchRoom()
+		h.shared.WatchSpace()
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

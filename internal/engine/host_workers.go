@@ -71,7 +71,7 @@ func (h *Host) startWorkers() {
 	})
 	h.workers.Go(func() { scrub.New(c.ScrubInterval, c.ScrubRate).Run(ctx, h.scrub) })
 	h.workers.Go(func() { watchLog(ctx, c.ElectionTimeout, log.CheckName, h.failForDamage) })
-	h.workers.Go(func() { h.watchRoom(ctx) })
+	h.workers.Go(func() { h.watchSpace(ctx) })
 	hostEnv{h}.WakeWriter() // the log may need cleaning
 }
 

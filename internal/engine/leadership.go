@@ -37,10 +37,10 @@ func (l *loop) PublishLeadership(leadership replica.Leadership) {
 }
 
 // WatchLeader implements [replica.Env], if the transport is over TCP.
-func (l *loop) WatchLeader(term proto.Term, leader proto.NodeID, disk uint64) {
+func (l *loop) WatchLeader(term proto.Term, leader proto.NodeID, incarnation uint64) {
 	l.endWatch()
 	l.endWatch = func() {}
 	if tcp := l.node.transport.TCP(); tcp != nil && term > 0 {
-		l.endWatch = l.node.home.watchLeader(tcp, term, leader, disk)
+		l.endWatch = l.node.home.watchLeader(tcp, term, leader, incarnation)
 	}
 }

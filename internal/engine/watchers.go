@@ -26,7 +26,7 @@ func Watch[T, U any](ctx context.Context, w *Watchers[T], ch chan U, convert fun
 		close(ch)
 		return ch
 	}
-	added := &watcher[T]{send: func(value T) { ch <- convert(value, makeRoom(ch)) }}
+	added := &watcher[T]{send: func(value T) { ch <- convert(value, freeSpace(ch)) }}
 	stop := context.AfterFunc(ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -46,8 +46,8 @@ func Watch[T, U any](ctx context.Context, w *Watchers[T], ch chan U, convert fun
 	return ch
 }
 
-// makeRoom takes the oldest value out of a full channel, and returns it.
-func makeRoom[U any](ch chan U) *U {
+// freeSpace takes the oldest value out of a full channel, and returns it.
+func freeSpace[U any](ch chan U) *U {
 	if len(ch) == cap(ch) {
 		select {
 		case oldest := <-ch:

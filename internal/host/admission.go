@@ -78,15 +78,15 @@ func (t *Tenant) isUncounted() bool {
 	switch others := len(t.label.peers) - 1; {
 	case h.missed[t.Group] != 0 || h.heldBy[t.Group] != nil:
 		return false
-	case t.isFounder() && others > 0:
+	case t.isInitialMember() && others > 0:
 		return t.denials == others
 	default:
-		return t.isAddition && (t.isFounder() || t.origin == byAddition)
+		return t.isAddition && (t.isInitialMember() || t.origin == byAddition)
 	}
 }
 
-// isFounder reports whether Create has begun a replica that may found its group.
-func (t *Tenant) isFounder() bool {
+// isInitialMember reports whether Create has begun a replica that may found its group.
+func (t *Tenant) isInitialMember() bool {
 	_, isListed := t.label.peers[t.host.settings.ID]
 	return isListed && t.origin == byCreate && !t.label.exists && t.IsNew()
 }
@@ -94,7 +94,7 @@ func (t *Tenant) isFounder() bool {
 // Questions returns the calls that ask the other founders whether they know the group. If none does, nothing is at stake,
 // and the application need not open the state machine twice. The calls are optional, and go to the addresses in Peers.
 func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
-	if !t.isFounder() {
+	if !t.isInitialMember() {
 		return nil
 	}
 	for _, peer := range proto.SortedKeys(t.label.peers) {

@@ -18,8 +18,8 @@ import (
 type adoption struct {
 	// token is also in the notice that retires the source. So only this place can activate a copy of that source.
 	// A tombstone keeps it if the copy was never active.
-	token uint64
-	disk  uint64 // the incarnation of the source
+	token       uint64
+	incarnation uint64 // the incarnation of the source
 }
 
 // tombstone returns the label that follows the deletion of a replica.
@@ -50,7 +50,7 @@ func (o *Offline) AdoptionToken() (token uint64, isActive bool) {
 
 // BeginAdoption makes the place an empty, inactive replica for the data of a node with this state.
 func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
-	id, disk := source.HardState.ID, source.HardState.Incarnation
+	id, incarnation := source.HardState.ID, source.HardState.Incarnation
 	if err := o.checkAdoption(source); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
 			return store.DiskError(err)
 		}
 	}
-	next := label{generation: o.label.successor().generation, state: labelAdopting, exists: true, adoption: adoption{token, disk}}
+	next := label{generation: o.label.successor().generation, state: labelAdopting, exists: true, adoption: adoption{token, incarnation}}
 	if err := o.writeLabel(next, true); err != nil { // before any file, which a later replica would otherwise inherit
 		return err
 	}
@@ -70,19 +70,19 @@ func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
 }
 
 func (o *Offline) checkAdoption(source proto.StorageState) error {
-	id, disk := source.HardState.ID, source.HardState.Incarnation
+	id, incarnation := source.HardState.ID, source.HardState.Incarnation
 	switch owner, l := o.log.Owner(), o.label; {
 	case owner != nil && proto.NodeID(owner) != id:
 		return proto.WithSentinel(fmt.Errorf("the data is that of node %s, and the directory that of host %s: want the same ID", id, owner), proto.ErrInvalidChange)
 	case l.state == labelLive:
 		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: take another number, or delete that replica", id, o.group), iofs.ErrExist)
-	case l.state == labelAdopting && l.adoption.disk != disk:
+	case l.state == labelAdopting && l.adoption.incarnation != incarnation:
 		return proto.WithSentinel(fmt.Errorf("host %s has begun to adopt another directory as group %d: "+
 			"repeat that adoption, or discard its copy with Host.Delete", id, o.group), iofs.ErrExist)
-	case l.state == labelDeleted && l.adoption == adoption{disk: disk}:
+	case l.state == labelDeleted && l.adoption == adoption{incarnation: incarnation}:
 		return proto.WithSentinel(fmt.Errorf("host %s has already run and deleted this incarnation in group %d: "+
 			"the directory is an older copy, which may have forgotten votes and entries", id, o.group), proto.ErrOtherDisk)
-	case l.state == labelDeleted && l.adoption.disk != disk && !source.HardState.Joined && !replica.HasBeenMember(source):
+	case l.state == labelDeleted && l.adoption.incarnation != incarnation && !source.HardState.Joined && !replica.HasBeenMember(source):
 		return proto.WithSentinel(fmt.Errorf("host %s has deleted a replica of group %d, and the node is a founder whose incarnation its log does not name: "+
 			"it could repeat a vote of that replica, so take another number", id, o.group), proto.ErrOtherDisk)
 	}

@@ -26,14 +26,14 @@ func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration)
 	s.sampledAt, s.phase, s.isWaiting = now, phase, phase%2 == 1 || saves > 0
 }
 
-// RoomTimeouts is how many election timeouts pass between two calls of [Host.WatchRoom].
-const RoomTimeouts = 8
+// SpaceTimeouts is how many election timeouts pass between two calls of [Host.WatchSpace].
+const SpaceTimeouts = 8
 
-// WatchRoom has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
+// WatchSpace has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
 // eighth. It may block, and one call is under way at a time.
-func (h *Host) WatchRoom() {
+func (h *Host) WatchSpace() {
 	room := h.gauge.Read(false)
-	h.watchedRoom.Store(&room)
+	h.watchedSpace.Store(&room)
 	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
 	if hasChanged {
 		h.watchedFree = room.Free
@@ -44,14 +44,14 @@ func (h *Host) WatchRoom() {
 	}
 	for _, group := range h.groups() {
 		if t := h.serving(group); t != nil && t.replica.IsAsleep() && (hasChanged || t.logShare(isShort).IsLong) {
-			t.replica.RoomChanged()
+			t.replica.SpaceChanged()
 		}
 	}
 }
 
-// Volume returns the free space and the size of the volume at the last call of [Host.WatchRoom], or zeros if they are not known.
+// Volume returns the free space and the size of the volume at the last call of [Host.WatchSpace], or zeros if they are not known.
 func (h *Host) Volume() (free, size uint64) {
-	if room := h.watchedRoom.Load(); room != nil && room.IsKnown() {
+	if room := h.watchedSpace.Load(); room != nil && room.IsKnown() {
 		free, size = uint64(room.Free), uint64(room.Total)
 	}
 	return free, size

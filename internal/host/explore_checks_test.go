@@ -204,7 +204,7 @@ func (j *judge) checkFounder(m *machine) {
 // checkAccepted requires that no replica follows a request of a leader or candidate that is older than the replica.
 func (j *judge) checkAccepted(c *call) {
 	if _, isCall := c.request.(*proto.ForwardRequest); !isCall && !isQuestion(c.request) && c.lives != c.to.lives &&
-		!(j.hasForgotten && proto.HeaderOf(c.request).Disk == proto.AnyFounder) {
+		!(j.hasForgotten && proto.HeaderOf(c.request).Disk == proto.AnyInitialMember) {
 		j.failf("replica %d of %s accepts a request for replica %d: %v", c.to.lives, c.to.id, c.lives, c)
 	}
 }
@@ -225,14 +225,14 @@ func (j *judge) checkReplica(m *machine) {
 	}
 	d, _ := m.driver()
 	m.record.state, m.record.kept = state, promisesOf(d)
-	m.record.isWitness = m.record.isWitness || d.Term() > core.FoundingTerm
+	m.record.isWitness = m.record.isWitness || d.Term() > core.BootstrapTerm
 	if d.VotedFor() != "" {
 		j.checkVote(m, d.Term())
 	}
 	if d.Role() == proto.Leader {
 		j.checkLeader(m, termOf{d.Configuration().Founding, d.Term()})
 	}
-	if d.Commit() > core.FoundingIndex {
+	if d.Commit() > core.BootstrapIndex {
 		j.checkCommitted(m, d)
 	}
 	if c := d.Configuration(); m.lives > 1 && !j.hasForgotten && d.Counts(c) && c.Votes(m.id) && c.Origins[m.id].Added > 0 {
@@ -293,7 +293,7 @@ func (j *judge) checkSecondFounding(m *machine) {
 		wiped += int(proto.BoolToUint(j.world.machine(id).record.wasWiped))
 	}
 	for _, other := range j.world.machines {
-		if founders[other.id] == "" && other.record.kept.last > core.FoundingIndex {
+		if founders[other.id] == "" && other.record.kept.last > core.BootstrapIndex {
 			j.reached |= foundedAgainBesideReplica
 		}
 	}
@@ -334,7 +334,7 @@ func (j *judge) checkRest() {
 		case !m.reaches(leader) || !leader.reaches(m):
 		case !m.record.hasReplica && !m.record.hasTombstone:
 			j.failf("member %s has no replica, and %s leads", m.id, leader.id)
-		case runs && d.Settings().AsksToJoin && members.Disk(m.id) != d.Settings().Incarnation:
+		case runs && d.Settings().AsksToJoin && members.Incarnation(m.id) != d.Settings().Incarnation:
 			j.failf("member %s asks to join, and leader %s does not count it: %s", m.id, leader.id, m.run.replica.Probe().BlockedReason())
 		}
 	}

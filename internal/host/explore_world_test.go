@@ -261,5 +261,5 @@ func (c *call) String() string {
 
 func isQuestion(request proto.PeerRequest) bool {
 	r, ok := request.(*proto.VoteRequest)
-	return ok && r.Disk == proto.WhichDisk
+	return ok && r.Disk == proto.WhichIncarnation
 }

@@ -27,7 +27,7 @@ func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Te
 	if t := h.tenants[group]; t != nil && h.closed == nil && (t.state == opening || t.state == serving) {
 		return t, false, nil
 	}
-	last, err := h.checkRoomFor(group)
+	last, err := h.checkSpaceFor(group)
 	if err != nil {
 		return nil, false, err
 	}
@@ -35,16 +35,16 @@ func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Te
 		return nil, false, h.drainingError(group)
 	}
 	l := last.successor()
-	if _, isFounder := peers[h.settings.ID]; last.state == labelDeleted && isFounder && len(peers) == 1 {
+	if _, isInitialMember := peers[h.settings.ID]; last.state == labelDeleted && isInitialMember && len(peers) == 1 {
 		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and so never founds it again: take another number", proto.ErrOtherDisk, h.settings.ID, group)
 	}
 	l.peers, l.replacesLostDisk = maps.Clone(peers), false
 	return h.add(group, l, byCreate), true, nil
 }
 
-// checkRoomFor returns the label of a group whose tenant is stopped or missing, or why no replica of it may begin.
+// checkSpaceFor returns the label of a group whose tenant is stopped or missing, or why no replica of it may begin.
 // mu is held.
-func (h *Host) checkRoomFor(group proto.GroupID) (label, error) {
+func (h *Host) checkSpaceFor(group proto.GroupID) (label, error) {
 	switch t := h.tenants[group]; {
 	case h.closed != nil:
 		return label{}, h.closed

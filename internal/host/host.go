@@ -33,7 +33,7 @@ type Host struct {
 
 	isIntroduced atomic.Bool // all groups of the linked peers have called since the start
 	watchedFree  int64       // of the volume, when all sleepers last measured it
-	watchedRoom  atomic.Pointer[wal.Room]
+	watchedSpace atomic.Pointer[wal.Room]
 
 	mu           sync.RWMutex // guards what follows, and the states of the tenants
 	tenants      map[proto.GroupID]*Tenant
@@ -108,7 +108,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	}
 	h.Budgets.Host.Store(&replica.HostState{Links: h.pulses.exchange.Links()})
 	h.writer.init()
-	h.gauge.Measure = h.log.MeasureRoom
+	h.gauge.Measure = h.log.MeasureSpace
 	h.publishLogBytes()
 	h.book.peers = map[proto.NodeID]*peerAddresses{}
 	if err := h.load(); err != nil {

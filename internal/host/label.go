@@ -56,10 +56,10 @@ func (l label) encode() []byte {
 		b = wire.AppendString(wire.AppendString(b, string(id)), l.peers[id])
 	}
 	if fields > labelFields {
-		b = wire.AppendUint(wire.AppendUint(b, l.adoption.token), l.adoption.disk)
+		b = wire.AppendUint(wire.AppendUint(b, l.adoption.token), l.adoption.incarnation)
 	}
 	if fields > labelFields+adoptionFields {
-		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.disk), l.outdated.fingerprint[:])
+		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.incarnation), l.outdated.fingerprint[:])
 	}
 	return b
 }
@@ -81,10 +81,10 @@ func decodeLabel(data []byte) (l label, err error) {
 		r.Fail("it has too few fields")
 	}
 	if fields >= labelFields+adoptionFields {
-		l.adoption, fields = adoption{token: r.Uint(), disk: r.Uint()}, fields-adoptionFields
+		l.adoption, fields = adoption{token: r.Uint(), incarnation: r.Uint()}, fields-adoptionFields
 	}
 	if fields >= labelFields+findingFields {
-		l.hasOldState, l.outdated.disk, fields = r.Bool(), r.Uint(), fields-findingFields
+		l.hasOldState, l.outdated.incarnation, fields = r.Bool(), r.Uint(), fields-findingFields
 		if fingerprint := r.Bytes(); copy(l.outdated.fingerprint[:], fingerprint) != len(l.outdated.fingerprint) {
 			r.Fail("its fingerprint is too short")
 		}

@@ -81,8 +81,8 @@ func (h *Host) writeLabels() bool {
 	h.appendChanges(changes)
 	for _, c := range changes {
 		change := queued[proto.GroupID(c.Key)]
-		if errors.Is(c.Err, wal.ErrNoRoom) {
-			h.noteNoRoom()
+		if errors.Is(c.Err, wal.ErrNoSpace) {
+			h.noteNoSpace()
 		}
 		if c.Err != nil && change.isMark && w.closed == nil {
 			h.failLog(fmt.Errorf("it cannot record that its directory is an older copy: %w", c.Err))

@@ -12,8 +12,8 @@ import (
 // The time in which it shares no group with a peer does not count. Such a host may be wiped and cut off, and its program
 // may call Create at the moment when the network begins to work.
 
-// foundersTimeouts covers both waits of a founder, the one before entry 1 and the quiet period after it.
-const foundersTimeouts = 4
+// initialMembersTimeouts covers both waits of a founder, the one before entry 1 and the quiet period after it.
+const initialMembersTimeouts = 4
 
 // hasListened reports whether any group that counts on this host, and can reach it, has had its time to call, and none has.
 func (h *Host) hasListened() bool {
@@ -32,7 +32,7 @@ func (h *Host) setHasPeers(hasPeers bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.hasPeers = hasPeers
-	h.listenFor(foundersTimeouts)
+	h.listenFor(initialMembersTimeouts)
 }
 
 // noteRefused makes the host listen again if it has refused a request that would keep a new replica from founding

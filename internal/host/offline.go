@@ -81,7 +81,7 @@ func (o *Offline) Save(batch proto.SaveBatch) error {
 
 // MeasureLog implements [store.LogWriter].
 func (o *Offline) MeasureLog(release bool) (wal.Room, proto.LogShare) {
-	return o.log.MeasureRoom(release), proto.LogShare{}
+	return o.log.MeasureSpace(release), proto.LogShare{}
 }
 
 // write makes a change to the group's log durable. If it finds no room, cleaning may make some.
@@ -89,7 +89,7 @@ func (o *Offline) write(change wal.Change) error {
 	change.Key = uint64(o.group)
 	changes := []wal.Change{change}
 	err := o.log.Append(changes)
-	if err == nil && errors.Is(changes[0].Err, wal.ErrNoRoom) {
+	if err == nil && errors.Is(changes[0].Err, wal.ErrNoSpace) {
 		for err == nil && o.log.NeedsCleaning() {
 			err = o.log.Append(nil)
 		}

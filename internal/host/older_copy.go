@@ -18,13 +18,13 @@ import (
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
 type identity struct {
-	disk        uint64
+	incarnation uint64
 	fingerprint [16]byte // zero while it waits to be added
 }
 
 // covers reports whether a hard state belongs to this replica.
 func (i identity) covers(s proto.HardState) bool {
-	return i.disk != 0 && i.disk == s.Incarnation && (i.fingerprint == s.Fingerprint || i.fingerprint == [16]byte{})
+	return i.incarnation != 0 && i.incarnation == s.Incarnation && (i.fingerprint == s.Fingerprint || i.fingerprint == [16]byte{})
 }
 
 // stored returns the durable hard state of a group and its last index, as they were at one moment. The state is zero
@@ -62,7 +62,7 @@ func (t *Tenant) reportOlderCopy(finding error) {
 	s, _ := h.stored(t.Group)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	isNews := h.outdated[t.Group].disk != s.Incarnation // even if the replica was recovered since
+	isNews := h.outdated[t.Group].incarnation != s.Incarnation // even if the replica was recovered since
 	hasPeers := slices.ContainsFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool { return !h.isLone(group) })
 	if isNews && hasPeers && len(h.tenants) > 1 { // its own mark records that the others have had theirs
 		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))

@@ -80,7 +80,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 	if !call.isQuestion {
 		h.noteMissed(group)
 	}
-	last, err := h.checkRoomFor(group)
+	last, err := h.checkSpaceFor(group)
 	switch {
 	case err == nil && call.isQuestion && h.IsDraining():
 		return nil, finalRefusal(h.drainingError(group))
@@ -116,10 +116,10 @@ func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool)
 	}
 	switch r := request.(type) {
 	case *proto.VoteRequest:
-		return invitation{h.From, r.Address, r.Cluster, r.Added == 0}, h.Disk == proto.WhichDisk
+		return invitation{h.From, r.Address, r.Cluster, r.Added == 0}, h.Disk == proto.WhichIncarnation
 	case *proto.Heartbeat: // it states its members and its cluster once a heartbeat has failed
-		disk, isListed := proto.FindDisk(r.Members, id)
-		return invitation{h.From, r.LeaderAddress, r.Cluster, false}, isListed && disk == h.Disk && r.LeaderAddress != ""
+		incarnation, isListed := proto.FindIncarnation(r.Members, id)
+		return invitation{h.From, r.LeaderAddress, r.Cluster, false}, isListed && incarnation == h.Disk && r.LeaderAddress != ""
 	default:
 		return invitation{}, false
 	}
@@ -131,7 +131,7 @@ func addsNewcomer(request proto.PeerRequest) bool {
 	if !isQuestion || question.Added > 0 || question.Members == nil {
 		return false
 	}
-	_, isListed := proto.FindDisk(*question.Members, question.To)
+	_, isListed := proto.FindIncarnation(*question.Members, question.To)
 	return !isListed
 }
 

@@ -101,7 +101,7 @@ func (t *Tenant) Peers() map[proto.NodeID]string {
 		return nil
 	}
 	peers, s := maps.Clone(t.label.peers), &t.host.settings
-	if _, isFounder := peers[s.ID]; isFounder && s.Address != "" {
+	if _, isInitialMember := peers[s.ID]; isInitialMember && s.Address != "" {
 		peers[s.ID] = s.Address
 	}
 	return peers
@@ -130,7 +130,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.ReportOlderCopy = t.reportOlderCopy
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
-	s.Core.NeverFounds, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
+	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.Group != 0 && t.IsNew() { // the host ignores the calls for a stopped replica, and group 0 may have plain nodes
 		s.Procedures.HostHasListened = t.host.hasListened
 	}

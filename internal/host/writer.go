@@ -170,8 +170,8 @@ func (h *Host) writeOnce() bool {
 	for i, s := range w.taken {
 		done, err := s.done, s.encoder.End(s.batch, cmp.Or(w.closed, w.changes[i].Err))
 		s.batch, s.change = proto.SaveBatch{}, wal.Change{}
-		if errors.Is(w.changes[i].Err, wal.ErrNoRoom) {
-			h.noteNoRoom()
+		if errors.Is(w.changes[i].Err, wal.ErrNoSpace) {
+			h.noteNoSpace()
 		}
 		done(err)
 	}
@@ -203,7 +203,7 @@ func (h *Host) failLog(err error) {
 	h.env.Fail(w.closed) // first, so that no replica takes this for damage of its own
 }
 
-func (h *Host) noteNoRoom() {
+func (h *Host) noteNoSpace() {
 	h.writer.shortUntil.Store(int64(h.env.Now() + h.settings.ElectionTimeout))
 }
 

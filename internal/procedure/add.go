@@ -22,10 +22,10 @@ type addMember struct {
 type addState uint8
 
 const (
-	addStart          addState = iota
-	addProposing               // a new member
-	addUpdatingIntent          // of an existing learner
-	addCheckingDisk            // waits to learn whether an existing member counts
+	addStart               addState = iota
+	addProposing                    // a new member
+	addUpdatingIntent               // of an existing learner
+	addCheckingIncarnation          // waits to learn whether an existing member counts
 	addAwaitingPromotion
 	addWithdrawing // the intent, because the caller has stopped waiting
 )
@@ -58,8 +58,8 @@ func (p *addMember) plan(m *StepContext) Action {
 	case !s.IsMember():
 		p.state = addProposing
 		e := driver.ChangeRequested{
-			Changes:      []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
-			MayAwaitDisk: p.member.Role == proto.Learner,
+			Changes:             []proto.MemberChange{{Kind: proto.ChangeAdd, Member: proto.MergeMember(p.member, proto.Member{Role: proto.Learner})}},
+			MayAwaitIncarnation: p.member.Role == proto.Learner,
 		}
 		if proto.Votes(p.member.Role) {
 			e.Intents = map[proto.NodeID]proto.Intent{id: {Role: proto.Voter, Fallback: proto.FallbackRemove}}
@@ -70,8 +70,8 @@ func (p *addMember) plan(m *StepContext) Action {
 	case s.Role == p.member.Role && s.Intent.Fallback == proto.FallbackRemove:
 		return p.proposeUpdate(m, s.Member, s.Intent.WithoutRemoval())
 	case s.Role == p.member.Role:
-		p.state = addCheckingDisk
-		return observe(id, driver.DiskKnown)
+		p.state = addCheckingIncarnation
+		return observe(id, driver.IncarnationKnown)
 	}
 	updated, next := proto.MergeMember(proto.MergeMember(s.Member, p.member), proto.Member{Role: proto.Learner}), s.Intent
 	if p.ownsIntent = !proto.Votes(s.Intent.Role); p.ownsIntent {

@@ -39,7 +39,7 @@ func (p *admitMember) Step(m *StepContext) Action {
 		if errors.Is(end.Err, proto.ErrUnknownMember) && p.state != admitRelaying {
 			end.Err = p.removalError(m)
 		}
-		return Finish{proto.Result{Response: proto.JoinResponse{Members: m.Configuration.MemberDisks()}.Marshal()}, end.Err}
+		return Finish{proto.Result{Response: proto.JoinResponse{Members: m.Configuration.MemberIncarnations()}.Marshal()}, end.Err}
 	}
 	return next
 }
@@ -82,8 +82,8 @@ func (p *admitMember) begin(m *StepContext) Action {
 	switch isNew := p.request.Fingerprint == [16]byte{}; {
 	case len(p.joiner.Invitation) > 0:
 		return fail(acceptInvitation(m, p.request.From, proto.DecodeJoinResponse(p.joiner.Invitation)))
-	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Disk}), m.KnowsNone:
-		return Finish{proto.Result{Response: p.foundingAnswer(m).Marshal()}, &proto.NotLeaderError{}}
+	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Incarnation}), m.KnowsNone:
+		return Finish{proto.Result{Response: p.bootstrapAnswer(m).Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
 		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q",
 			proto.ErrWrongCluster, id, p.joiner.Cluster, m.Self.ID, m.Cluster))
@@ -96,14 +96,14 @@ func (p *admitMember) begin(m *StepContext) Action {
 		return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Payload, Stamp: p.request.Stamp},
 			Timeout: 10 * m.ElectionTimeout, IsRelayed: true}
 	default:
-		m.emit(core.DiskClaimed{ID: id, Disk: p.joiner.Disk})
+		m.emit(core.IncarnationClaimed{ID: id, Incarnation: p.joiner.Incarnation})
 		return fail(&proto.NotLeaderError{})
 	}
 }
 
-func (p *admitMember) foundingAnswer(m *StepContext) proto.JoinResponse {
-	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Disk: m.Header.Incarnation, Invited: m.Invited, HasListened: m.hasListened()}
-	if _, isFounder := m.Peers[m.Self.ID]; isFounder && a.Fingerprint == [16]byte{} {
+func (p *admitMember) bootstrapAnswer(m *StepContext) proto.JoinResponse {
+	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Incarnation: m.Header.Incarnation, Invited: m.Invited, HasListened: m.hasListened()}
+	if _, isInitialMember := m.Peers[m.Self.ID]; isInitialMember && a.Fingerprint == [16]byte{} {
 		a.Fingerprint = core.Fingerprint(m.Cluster, m.Group, core.FirstMembers(m.Peers))
 	}
 	return a
@@ -137,11 +137,11 @@ func (p *admitMember) decide(m *StepContext) Action {
 	if s.Intent.Role == proto.Learner { // a demotion holds
 		j.Member.Role = proto.Learner
 	}
-	p.consent = consent{s.Generation, j.Disk}
-	isSameAddress, isNewDisk := s.Address == j.Member.Address, s.IsVacant || proto.DisksDiffer(s.Disk, j.Disk)
+	p.consent = consent{s.Generation, j.Incarnation}
+	isSameAddress, isNewIncarnation := s.Address == j.Member.Address, s.IsVacant || proto.IncarnationsDiffer(s.Incarnation, j.Incarnation)
 	isGranted := isSameAddress && j.Member.Role >= s.Intended().Role
 	switch refusal := m.refuseIfStale(p.request, j.Member.ID); {
-	case isGranted && (s.IsMember() && s.Disk == j.Disk || s.IsVacant && s.Intent.Disk == j.Disk):
+	case isGranted && (s.IsMember() && s.Incarnation == j.Incarnation || s.IsVacant && s.Intent.Incarnation == j.Incarnation):
 		p.state = admitEnsuring
 		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(driver.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
 		return p.stepDelegate(m)
@@ -149,13 +149,13 @@ func (p *admitMember) decide(m *StepContext) Action {
 		return refusal
 	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
 		return p.ensure(m)
-	case isSameAddress && s.Disk == proto.AnyFounder && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
+	case isSameAddress && s.Incarnation == proto.AnyInitialMember && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
 		return p.ensure(m)
 	}
-	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewDisk}
+	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewIncarnation}
 	if s.ID != "" {
 		ask.Current = &s.Member
-		if isNewDisk {
+		if isNewIncarnation {
 			s.Member = s.Intended()
 		}
 	}
@@ -170,7 +170,7 @@ func checkTicket(m *StepContext, s proto.Slot, j *proto.JoinCall) error {
 		return fmt.Errorf("%w: the leader may not know yet what became of %s", proto.ErrChangeInProgress, j.Member.ID)
 	case s.ID == "":
 		return fmt.Errorf("%w: %s was removed during its repair", proto.ErrUnknownMember, j.Member.ID)
-	case s.Added > j.Generation && s.Disk != j.Disk && s.Intent.Disk != j.Disk && s.Disk != proto.AwaitedDisk:
+	case s.Added > j.Generation && s.Incarnation != j.Incarnation && s.Intent.Incarnation != j.Incarnation && s.Incarnation != proto.AwaitedIncarnation:
 		return fmt.Errorf("%w: another node has become %s since its repair began", proto.ErrOtherDisk, s.ID)
 	default:
 		return nil

@@ -29,8 +29,8 @@ func newRejoin(s *Settings, t *proto.Ticket) *rejoin {
 	return &rejoin{joining: &joinCluster{
 		request: proto.JoinCall{Member: proto.MergeMember(own.Member, proto.Member{Address: s.Self.Address}),
 			Cluster: s.Cluster, IsReturning: true, Generation: own.Generation},
-		founding: t.Founding,
-		founders: founders{others: proto.SortedKeys(t.PeersOf(s.Self.ID, s.Peers))},
+		founding:       t.Founding,
+		initialMembers: initialMembers{others: proto.SortedKeys(t.PeersOf(s.Self.ID, s.Peers))},
 	}}
 }
 

@@ -5,7 +5,7 @@
 // returns the next. Like package core, it has no goroutine, lock, clock or file.
 //
 //   - procedure.go: steps and actions. step_names.go: the names of the steps, for the simulation.
-//   - join.go, join_pace.go, founding.go, invite.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
+//   - join.go, join_pace.go, bootstrap.go, invite.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
 //   - found.go, found_attempt.go: waiting nodes found a cluster because a caller lists them.
 //     found_name.go: a member recognizes that list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these

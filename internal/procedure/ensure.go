@@ -24,35 +24,35 @@ type ensureMember struct {
 	overruledAfter proto.Index
 	consent        *consent // nil unless the node has asked for this itself
 
-	original    proto.Slot  // when the call began
-	known       *proto.Slot // the slot with the changes of this call; nil until the first step
-	isAtAddress bool        // no known disk answers elsewhere than at the wanted address
-	hasUpdated  bool        // a field other than the address
-	hasChanged  bool
-	newDisk     uint64
+	original       proto.Slot  // when the call began
+	known          *proto.Slot // the slot with the changes of this call; nil until the first step
+	isAtAddress    bool        // no known disk answers elsewhere than at the wanted address
+	hasUpdated     bool        // a field other than the address
+	hasChanged     bool
+	newIncarnation uint64
 }
 
 // consent is Admit's agreement to a node with a disk. It holds for one generation of the slot.
 type consent struct {
-	generation proto.Index
-	disk       uint64
+	generation  proto.Index
+	incarnation uint64
 }
 
 type ensureState uint8
 
 const (
-	ensureStart              ensureState = iota
-	ensureLocating                       // whether the host reaches a newcomer at the wanted address
-	ensureAdding                         // a new member, or the new disk of a vacancy
-	ensureWatchingOldAddress             // waits for the known disk to be silent at the old address
-	ensureAskingNewAddress               // which disk is at the new address
-	ensureUpdating                       // the fields and the intent
-	ensureCheckingDisk                   // whether the member counts
-	ensureRevertingAddress               // because another node is at the new address
-	ensureWatchingOldDisk                // waits for the known disk to be silent
-	ensureAskingNewDisk                  // which disk is to replace it
-	ensureVacating                       // the slot, for that disk
-	ensureAwaitingRole                   // until the reconciler has given the member its role
+	ensureStart                  ensureState = iota
+	ensureLocating                           // whether the host reaches a newcomer at the wanted address
+	ensureAdding                             // a new member, or the new disk of a vacancy
+	ensureWatchingOldAddress                 // waits for the known disk to be silent at the old address
+	ensureAskingNewAddress                   // which disk is at the new address
+	ensureUpdating                           // the fields and the intent
+	ensureCheckingIncarnation                // whether the member counts
+	ensureRevertingAddress                   // because another node is at the new address
+	ensureWatchingOldIncarnation             // waits for the known disk to be silent
+	ensureAskingNewIncarnation               // which disk is to replace it
+	ensureVacating                           // the slot, for that disk
+	ensureAwaitingRole                       // until the reconciler has given the member its role
 )
 
 func (p *ensureMember) Step(m *StepContext) Action {
@@ -75,8 +75,8 @@ func (p *ensureMember) next(m *StepContext) Action {
 		return p.update(m)
 	case state == ensureVacating && isMismatch(err):
 		return p.vacate(m)
-	case (state == ensureCheckingDisk || state == ensureAwaitingRole && p.newDisk == 0) && errors.Is(err, proto.ErrOtherDisk):
-		return p.afterOtherDisk(m)
+	case (state == ensureCheckingIncarnation || state == ensureAwaitingRole && p.newIncarnation == 0) && errors.Is(err, proto.ErrOtherDisk):
+		return p.afterOtherIncarnation(m)
 	case err != nil:
 		return fail(err)
 	}
@@ -88,11 +88,11 @@ func (p *ensureMember) next(m *StepContext) Action {
 		return p.plan(m)
 	case ensureWatchingOldAddress:
 		p.isAtAddress = true
-		return p.askForDisk(ensureAskingNewAddress, driver.ForFirstAnswer)
-	case ensureWatchingOldDisk:
-		return p.askForDisk(ensureAskingNewDisk, driver.ForDisk)
-	case ensureAskingNewAddress, ensureAskingNewDisk:
-		return p.afterDisk(m)
+		return p.askForIncarnation(ensureAskingNewAddress, driver.ForFirstAnswer)
+	case ensureWatchingOldIncarnation:
+		return p.askForIncarnation(ensureAskingNewIncarnation, driver.ForIncarnation)
+	case ensureAskingNewAddress, ensureAskingNewIncarnation:
+		return p.afterIncarnation(m)
 	case ensureUpdating:
 		if p.hasChanged = true; p.member.Address != "" && p.member.Address != p.original.Address { // it may have stored the entry at its old address
 			return p.check(m, 0)
@@ -107,7 +107,7 @@ func (p *ensureMember) next(m *StepContext) Action {
 	case ensureVacating:
 		p.hasChanged = true
 		return p.await(m)
-	case ensureCheckingDisk:
+	case ensureCheckingIncarnation:
 		s := m.Committed.Slot(id)
 		isVoter := m.IsSettled && s.IsMember() && proto.Votes(s.Role) // it may lead by now
 		if !isVoter && (proto.Votes(p.member.Role) || p.member.Role == 0 && !p.hasChanged) {
@@ -176,14 +176,14 @@ func (p *ensureMember) plan(m *StepContext) Action {
 	p.isAtAddress = s.ID == m.Self.ID || wanted.Address == s.Address
 	switch other, _ := p.otherAddress(m); {
 	case !s.IsMember() && other != "" && p.state != ensureLocating:
-		return p.askForDisk(ensureLocating, driver.ForDisk)
+		return p.askForIncarnation(ensureLocating, driver.ForIncarnation)
 	case !s.IsMember():
 		e := driver.Addition(m.Configuration, wanted, m.Self.ID, m.Self.Address)
 		p.state, e.Expected = ensureAdding, m.Configuration.Index
 		return m.change(e)
-	case p.consent != nil && proto.DisksDiffer(s.Disk, p.consent.disk):
-		return p.watch(ensureWatchingOldDisk)
-	case !p.isAtAddress && s.Disk != proto.AwaitedDisk:
+	case p.consent != nil && proto.IncarnationsDiffer(s.Incarnation, p.consent.incarnation):
+		return p.watch(ensureWatchingOldIncarnation)
+	case !p.isAtAddress && s.Incarnation != proto.AwaitedIncarnation:
 		return p.watch(ensureWatchingOldAddress)
 	default:
 		return p.update(m)
@@ -192,30 +192,30 @@ func (p *ensureMember) plan(m *StepContext) Action {
 
 func (p *ensureMember) watch(state ensureState) Action {
 	p.state = state
-	return observe(p.member.ID, driver.DiskSilent)
+	return observe(p.member.ID, driver.IncarnationSilent)
 }
 
-func (p *ensureMember) askForDisk(state ensureState, purpose driver.DiskQueryPurpose) Action {
+func (p *ensureMember) askForIncarnation(state ensureState, purpose driver.IncarnationQueryPurpose) Action {
 	p.state = state
 	member := proto.MergeMember(p.original.Member, p.member)
 	member.ID = p.member.ID // a newcomer has no slot
 	return AskDriver{Event: func(done driver.Done) core.Event {
-		return driver.DiskRequested{Member: member, Purpose: purpose, Done: done}
+		return driver.IncarnationRequested{Member: member, Purpose: purpose, Done: done}
 	}}
 }
 
-// afterDisk replaces the disk only if a node has answered with another. No update comes first, because the
+// afterIncarnation replaces the disk only if a node has answered with another. No update comes first, because the
 // log may have another lost member at that address.
-func (p *ensureMember) afterDisk(m *StepContext) Action {
-	switch disk := uint64(m.Result.Index); {
-	case p.consent != nil && disk != p.consent.disk && disk > 0:
+func (p *ensureMember) afterIncarnation(m *StepContext) Action {
+	switch incarnation := uint64(m.Result.Index); {
+	case p.consent != nil && incarnation != p.consent.incarnation && incarnation > 0:
 		return fail(fmt.Errorf("%w: another node than the one that was admitted answers for %s", proto.ErrOtherDisk, p.member.ID))
-	case p.state == ensureAskingNewAddress && (disk == 0 || !proto.DisksDiffer(p.original.Disk, disk)):
+	case p.state == ensureAskingNewAddress && (incarnation == 0 || !proto.IncarnationsDiffer(p.original.Incarnation, incarnation)):
 		return p.update(m)
-	case disk == p.original.Disk:
+	case incarnation == p.original.Incarnation:
 		return fail(fmt.Errorf("%w: %s answers with its known disk again", proto.ErrChangeInProgress, p.member.ID))
 	default:
-		p.newDisk = disk
+		p.newIncarnation = incarnation
 		return p.vacate(m)
 	}
 }
@@ -256,15 +256,15 @@ func (p *ensureMember) check(m *StepContext, entry proto.Index) Action {
 	if p.member.ID == m.Self.ID {
 		return Finish{}
 	}
-	p.state = ensureCheckingDisk
+	p.state = ensureCheckingIncarnation
 	return AskDriver{Event: func(done driver.Done) core.Event {
-		return driver.ObservationRequested{ID: p.member.ID, Goal: driver.DiskKnown, Entry: entry, Done: done}
+		return driver.ObservationRequested{ID: p.member.ID, Goal: driver.IncarnationKnown, Entry: entry, Done: done}
 	}}
 }
 
-func (p *ensureMember) afterOtherDisk(m *StepContext) Action {
+func (p *ensureMember) afterOtherIncarnation(m *StepContext) Action {
 	if p.isAtAddress {
-		return p.watch(ensureWatchingOldDisk)
+		return p.watch(ensureWatchingOldIncarnation)
 	}
 	s, err := p.slot(m)
 	if err != nil {
@@ -279,7 +279,7 @@ func (p *ensureMember) vacate(m *StepContext) Action {
 	if err != nil {
 		return fail(err)
 	}
-	vacancy, next := proto.MergeMember(s.Intended(), p.member), proto.Intent{Disk: p.newDisk, Added: s.Added, LacksVote: !s.HoldsVote()}
+	vacancy, next := proto.MergeMember(s.Intended(), p.member), proto.Intent{Incarnation: p.newIncarnation, Added: s.Added, LacksVote: !s.HoldsVote()}
 	if vacancy.Role == proto.Learner && (proto.Votes(s.Intended().Role) || s.Intent.Role == proto.Learner) {
 		next.Role = proto.Learner
 	}

@@ -12,8 +12,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// foundCluster is Node.Found. It makes the calls that its [foundAttempt] asks for.
-type foundCluster struct {
+// bootstrapCluster is Node.Found. It makes the calls that its [foundAttempt] asks for.
+type bootstrapCluster struct {
 	members     []proto.Member
 	hasDeadline bool
 
@@ -32,10 +32,10 @@ func NewFound(members []proto.Member, hasDeadline bool) Procedure {
 		members[i].Role = cmp.Or(members[i].Role, proto.Voter)
 	}
 	slices.SortFunc(members, proto.ByID)
-	return &foundCluster{members: members, hasDeadline: hasDeadline}
+	return &bootstrapCluster{members: members, hasDeadline: hasDeadline}
 }
 
-func (p *foundCluster) Step(m *StepContext) Action {
+func (p *bootstrapCluster) Step(m *StepContext) Action {
 	if p.giveUpAt == 0 {
 		if err := p.check(m); err != nil {
 			return fail(err)
@@ -45,7 +45,7 @@ func (p *foundCluster) Step(m *StepContext) Action {
 	switch own := m.Header.Fingerprint; {
 	case own != p.attempt.fingerprint && own != [16]byte{}:
 		return p.searchName(m)
-	case own == p.attempt.fingerprint && (m.Commit > core.FoundingIndex || !m.Counts):
+	case own == p.attempt.fingerprint && (m.Commit > core.BootstrapIndex || !m.Counts):
 		return p.confirmMember(m)
 	case m.Ended != nil:
 		return p.giveUp(m.Ended)
@@ -59,7 +59,7 @@ func (p *foundCluster) Step(m *StepContext) Action {
 	}
 	asked := p.asked
 	p.asked = ""
-	answer, err := founderIn(m, asked)
+	answer, err := initialMemberIn(m, asked)
 	if p.attempt.step != proto.FoundCommit && isFinalRefusal(err) {
 		return fail(err)
 	}
@@ -81,7 +81,7 @@ func (p *foundCluster) Step(m *StepContext) Action {
 }
 
 // searchName goes on with the fingerprint of this node's cluster if that was founded with the list, under another name.
-func (p *foundCluster) searchName(m *StepContext) Action {
+func (p *bootstrapCluster) searchName(m *StepContext) Action {
 	if p.nameSearch == nil {
 		p.nameSearch, p.asked = newNameSearch(m, p.members), ""
 	}
@@ -95,7 +95,7 @@ func (p *foundCluster) searchName(m *StepContext) Action {
 
 // confirmMember ends the call on a node that belongs to the cluster of the list. The node waits while a leader may be
 // adding it again, or may still take its removal back. A newcomer's configuration may be older than its addition.
-func (p *foundCluster) confirmMember(m *StepContext) Action {
+func (p *bootstrapCluster) confirmMember(m *StepContext) Action {
 	isKnown := m.Configuration.Index > 0 && m.IsSettled && (m.IsCurrent || m.HasLeft && !m.Follows)
 	switch {
 	case m.Counts:
@@ -114,8 +114,8 @@ func (p *foundCluster) confirmMember(m *StepContext) Action {
 	}
 }
 
-// founderIn returns the answer to the last call.
-func founderIn(m *StepContext, asked proto.NodeID) (answer proto.Founder, err error) {
+// initialMemberIn returns the answer to the last call.
+func initialMemberIn(m *StepContext, asked proto.NodeID) (answer proto.InitialMember, err error) {
 	if m.Result.IsDue {
 		return answer, errors.New("the call has timed out")
 	}
@@ -133,7 +133,7 @@ func isFinalRefusal(err error) bool {
 }
 
 // check returns an error for a call that can never succeed.
-func (p *foundCluster) check(m *StepContext) error {
+func (p *bootstrapCluster) check(m *StepContext) error {
 	if !m.Join && !m.HasWaited || len(m.Peers) > 0 {
 		return fmt.Errorf("%w of node %q: Found needs Join, and no Peers", proto.ErrConfig, m.Self.ID)
 	}
@@ -146,7 +146,7 @@ func (p *foundCluster) check(m *StepContext) error {
 		if _, isListed := first.Origins[member.ID]; isListed {
 			return fmt.Errorf("%w: %q is listed twice", proto.ErrInvalidChange, member.ID)
 		}
-		if first.Origins[member.ID] = (proto.Origin{Disk: proto.AnyFounder}); proto.Votes(member.Role) {
+		if first.Origins[member.ID] = (proto.Origin{Incarnation: proto.AnyInitialMember}); proto.Votes(member.Role) {
 			first.Incoming = append(first.Incoming, member.ID)
 		}
 		additions = append(additions, proto.MemberChange{Kind: proto.ChangeAdd, Member: member})
@@ -160,20 +160,20 @@ func (p *foundCluster) check(m *StepContext) error {
 	return cmp.Or(core.CheckMembers(first), m.checkAddresses(additions))
 }
 
-func (p *foundCluster) call(m *StepContext) Action {
+func (p *bootstrapCluster) call(m *StepContext) Action {
 	to, call := p.attempt.next()
-	m.emit(driver.FoundersNamed{Members: append(slices.Clip(p.members), to)})
+	m.emit(driver.InitialMembersNamed{Members: append(slices.Clip(p.members), to)})
 	p.asked, p.mayHaveDone = to.ID, p.mayHaveDone || call.Step == proto.FoundCommit
-	return m.askFounder(to.ID, call)
+	return m.askInitialMember(to.ID, call)
 }
 
-func (m *StepContext) askFounder(id proto.NodeID, call proto.FoundCall) Action {
+func (m *StepContext) askInitialMember(id proto.NodeID, call proto.FoundCall) Action {
 	m.Alarm = m.Now + 2*m.ElectionTimeout // the timeout does not apply if the caller has a deadline
 	request := &proto.ForwardRequest{Header: m.headerTo(id), Kind: proto.ForwardFound, Payload: call.Marshal()}
 	return AskPeer{Request: request, Timeout: 2 * m.ElectionTimeout}
 }
 
-func (p *foundCluster) giveUp(cause error) Action {
+func (p *bootstrapCluster) giveUp(cause error) Action {
 	if p.lastError != nil {
 		cause = fmt.Errorf("%w; before that: %v", cause, p.lastError)
 	}

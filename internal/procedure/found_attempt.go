@@ -21,16 +21,16 @@ type foundAttempt struct {
 	members     []proto.Member // sorted
 	fingerprint [16]byte
 
-	step     proto.FoundStep
-	at       int             // the member whose turn it is
-	disks    []proto.Contact // that have answered
-	consent  proto.Consent
-	rival    proto.Consent // that holds the member
-	replaces uint64        // that rival, once its first member will not commit it
-	binds    bool          // that member has lost its disk
+	step         proto.FoundStep
+	at           int             // the member whose turn it is
+	incarnations []proto.Contact // that have answered
+	consent      proto.Consent
+	rival        proto.Consent // that holds the member
+	replaces     uint64        // that rival, once its first member will not commit it
+	binds        bool          // that member has lost its disk
 
-	isFounded bool // the first member has committed
-	hasVoter  bool // a voter is known to have the first entry, so there will be an election
+	isBootstrapped bool // the first member has committed
+	hasVoter       bool // a voter is known to have the first entry, so there will be an election
 }
 
 func newFoundAttempt(self proto.NodeID, cluster string, group proto.GroupID, members []proto.Member) foundAttempt {
@@ -52,10 +52,10 @@ func (a *foundAttempt) next() (proto.Member, proto.FoundCall) {
 	}
 }
 
-func (a *foundAttempt) proposal(disks []proto.Contact) proto.Consent {
+func (a *foundAttempt) proposal(incarnations []proto.Contact) proto.Consent {
 	first := proto.Configuration{Members: a.members, Origins: map[proto.NodeID]proto.Origin{}}
-	for _, c := range disks {
-		first.Origins[c.ID] = proto.Origin{Disk: c.Incarnation}
+	for _, c := range incarnations {
+		first.Origins[c.ID] = proto.Origin{Incarnation: c.Incarnation}
 	}
 	return proto.Consent{Fingerprint: a.fingerprint, Members: string(first.Encode())}
 }
@@ -66,7 +66,7 @@ func firstOf(attempt proto.Consent) (proto.Member, uint64) {
 	if err != nil {
 		return proto.Member{}, 0
 	}
-	return first.Members[0], first.Origins[first.Members[0].ID].Disk
+	return first.Members[0], first.Origins[first.Members[0].ID].Incarnation
 }
 
 // foundProgress is what an answer leads to.
@@ -84,7 +84,7 @@ func (a *foundAttempt) restart(reason error) (foundProgress, error) {
 }
 
 // record takes the answer to the last call, or why there is none.
-func (a *foundAttempt) record(answer proto.Founder, err error) (foundProgress, error) {
+func (a *foundAttempt) record(answer proto.InitialMember, err error) (foundProgress, error) {
 	asked := a.members[a.at]
 	switch {
 	case a.step == proto.FoundCommit:
@@ -94,27 +94,27 @@ func (a *foundAttempt) record(answer proto.Founder, err error) (foundProgress, e
 	case a.step == proto.FoundRevoke:
 		return a.afterRevoke(answer)
 	case answer.Cluster.Fingerprint == a.fingerprint: // a call with an equal list was faster
-		a.step, a.at, a.consent, a.isFounded = proto.FoundCommit, 0, proto.Consent{Attempt: answer.Cluster.Founding}, true
+		a.step, a.at, a.consent, a.isBootstrapped = proto.FoundCommit, 0, proto.Consent{Attempt: answer.Cluster.Founding}, true
 		return foundGoesOn, nil
 	case answer.Cluster != proto.ClusterID{}:
 		return foundEnds, fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, asked.ID)
 	case a.step == proto.FoundConsent:
 		return a.afterConsent(answer)
 	}
-	a.disks = append(slices.Clip(a.disks), proto.Contact{ID: asked.ID, Incarnation: answer.Disk})
+	a.incarnations = append(slices.Clip(a.incarnations), proto.Contact{ID: asked.ID, Incarnation: answer.Incarnation})
 	if a.at++; a.at == len(a.members) {
-		a.step, a.at, a.consent = proto.FoundConsent, 0, a.proposal(a.disks)
+		a.step, a.at, a.consent = proto.FoundConsent, 0, a.proposal(a.incarnations)
 	}
 	return foundGoesOn, nil
 }
 
-func (a *foundAttempt) afterConsent(answer proto.Founder) (foundProgress, error) {
+func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, error) {
 	held := answer.Consent
 	if a.at == 0 && held.Members == a.consent.Members && held.Fingerprint == a.fingerprint {
 		a.consent = held
 	}
 	switch first, _ := firstOf(held); {
-	case answer.Disk != a.disks[a.at].Incarnation || first.ID == "":
+	case answer.Incarnation != a.incarnations[a.at].Incarnation || first.ID == "":
 		return a.restart(fmt.Errorf("%s has lost its storage", a.members[a.at].ID))
 	case answer.IsBound && held.Fingerprint != a.fingerprint:
 		return foundEnds, boundError(a.members[a.at].ID, first.ID)
@@ -131,18 +131,18 @@ func (a *foundAttempt) afterConsent(answer proto.Founder) (foundProgress, error)
 
 // afterRevoke goes on if the rival can never be committed. If its first member has lost its disk, it may have been
 // committed before. Only an equal list may replace it then, because that needs the consent of all who could know.
-func (a *foundAttempt) afterRevoke(answer proto.Founder) (foundProgress, error) {
+func (a *foundAttempt) afterRevoke(answer proto.InitialMember) (foundProgress, error) {
 	held := a.members[a.at].ID
-	first, disk := firstOf(a.rival)
+	first, incarnation := firstOf(a.rival)
 	switch {
-	case answer.Disk != disk && a.rival.Fingerprint != a.fingerprint:
+	case answer.Incarnation != incarnation && a.rival.Fingerprint != a.fingerprint:
 		return foundEnds, boundError(held, first.ID)
 	case answer.Cluster.Founding == a.rival.Attempt && a.rival.Fingerprint != a.fingerprint:
 		return foundEnds, fmt.Errorf("%w: %s is among the first members of the cluster that %s has founded", proto.ErrWrongCluster, held, first.ID)
 	case answer.Cluster.Founding == a.rival.Attempt, answer.Consent.Attempt == a.rival.Attempt:
 		return a.restart(fmt.Errorf("%s has consented to another call, which is still under way", held))
 	}
-	a.step, a.replaces, a.binds = proto.FoundConsent, a.rival.Attempt, answer.Disk != disk
+	a.step, a.replaces, a.binds = proto.FoundConsent, a.rival.Attempt, answer.Incarnation != incarnation
 	return foundGoesOn, nil
 }
 
@@ -152,15 +152,15 @@ func boundError(held, first proto.NodeID) error {
 }
 
 // afterCommit goes on to the next member. One that misses the call learns of the cluster from its first candidate.
-func (a *foundAttempt) afterCommit(answer proto.Founder, err error) (foundProgress, error) {
+func (a *foundAttempt) afterCommit(answer proto.InitialMember, err error) (foundProgress, error) {
 	asked := a.members[a.at]
 	hasJoined := err == nil && answer.Cluster.Fingerprint == a.fingerprint
 	switch {
 	case hasJoined:
-		a.isFounded, a.hasVoter = true, a.hasVoter || proto.Votes(asked.Role)
-	case err != nil && (!a.isFounded || asked.ID == a.self):
+		a.isBootstrapped, a.hasVoter = true, a.hasVoter || proto.Votes(asked.Role)
+	case err != nil && (!a.isBootstrapped || asked.ID == a.self):
 		return a.restart(err)
-	case !a.isFounded:
+	case !a.isBootstrapped:
 		return a.restart(fmt.Errorf("%s has given its consent to another call", asked.ID))
 	case asked.ID == a.self && answer.Cluster != proto.ClusterID{}:
 		return foundEnds, fmt.Errorf("%w: another cluster has added %s meanwhile", proto.ErrWrongCluster, a.self)

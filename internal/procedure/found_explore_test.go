@@ -37,7 +37,7 @@ type lateCall struct {
 }
 
 type foundWorld struct {
-	nodes         [4]proto.Founder
+	nodes         [4]proto.InitialMember
 	callers       []foundCaller
 	late          []lateCall
 	committed     []proto.Consent
@@ -65,11 +65,11 @@ func (w foundWorld) key() string {
 		b = append(b, n.Marshal()...)
 	}
 	for _, c := range w.callers {
-		b = append(b, byte(c.step), byte(c.at), byte(c.replaces), byte(c.rival.Attempt), byte(c.consent.Attempt), byte(len(c.disks)))
-		for _, flag := range []bool{c.hasEnded, c.err == nil, c.isFounded, c.hasVoter, c.binds} {
+		b = append(b, byte(c.step), byte(c.at), byte(c.replaces), byte(c.rival.Attempt), byte(c.consent.Attempt), byte(len(c.incarnations)))
+		for _, flag := range []bool{c.hasEnded, c.err == nil, c.isBootstrapped, c.hasVoter, c.binds} {
 			b = append(b, byte(proto.BoolToUint(flag)))
 		}
-		for _, disk := range c.disks {
+		for _, disk := range c.incarnations {
 			b = append(b, byte(disk.Incarnation))
 		}
 	}
@@ -79,11 +79,11 @@ func (w foundWorld) key() string {
 	return string(append(b, byte(w.losses), byte(w.wipes), byte(w.drawn), byte(len(w.committed))))
 }
 
-func (w *foundWorld) deliver(to proto.NodeID, call proto.FoundCall) proto.Founder {
+func (w *foundWorld) deliver(to proto.NodeID, call proto.FoundCall) proto.InitialMember {
 	n, isFirst := &w.nodes[to[0]-'a'], false
 	if call.Step == proto.FoundConsent {
 		first, _ := call.Consent.Configuration()
-		if isFirst = first.Members[0].ID == to; first.Origins[to].Disk != n.Disk {
+		if isFirst = first.Members[0].ID == to; first.Origins[to].Incarnation != n.Incarnation {
 			return *n
 		}
 	}
@@ -97,7 +97,7 @@ func (w *foundWorld) deliver(to proto.NodeID, call proto.FoundCall) proto.Founde
 	return *n
 }
 
-func (c *foundCaller) take(answer proto.Founder, err error) {
+func (c *foundCaller) take(answer proto.InitialMember, err error) {
 	if progress, err := c.record(answer, err); progress == foundEnds {
 		c.hasEnded, c.err = true, err
 	}
@@ -119,7 +119,7 @@ func (w foundWorld) successors(scope foundScope) (all []foundWorld) {
 		if w.losses < scope.losses && call.Step != proto.FoundAsk {
 			add(func(w *foundWorld) {
 				w.losses, w.late = w.losses+1, append(w.late, lateCall{to.ID, call})
-				w.callers[i].take(proto.Founder{}, proto.ErrUnreachable)
+				w.callers[i].take(proto.InitialMember{}, proto.ErrUnreachable)
 			})
 		}
 	}
@@ -127,8 +127,10 @@ func (w foundWorld) successors(scope foundScope) (all []foundWorld) {
 		add(func(w *foundWorld) { w.deliver(l.to, l.call); w.late = slices.Delete(w.late, i, i+1) })
 	}
 	for i, n := range w.nodes {
-		if w.wipes < scope.wipes && n != (proto.Founder{Disk: n.Disk}) {
-			add(func(w *foundWorld) { w.wipes, w.nodes[i] = w.wipes+1, proto.Founder{Disk: n.Disk + 10} })
+		if w.wipes < scope.wipes && n != (proto.InitialMember{Incarnation: n.Incarnation}) {
+			add(func(w *foundWorld) {
+				w.wipes, w.nodes[i] = w.wipes+1, proto.InitialMember{Incarnation: n.Incarnation + 10}
+			})
 		}
 	}
 	return all
@@ -151,7 +153,7 @@ func (w foundWorld) check(scope foundScope) error {
 	owners := map[proto.Contact]proto.Consent{}
 	for _, k := range w.committed {
 		first, _ := k.Configuration()
-		for _, disk := range first.MemberDisks() {
+		for _, disk := range first.MemberIncarnations() {
 			if other, isTaken := owners[disk]; isTaken && other.Fingerprint != k.Fingerprint {
 				return fmt.Errorf("%s is in two clusters", disk.ID)
 			}
@@ -168,7 +170,7 @@ func (w foundWorld) check(scope foundScope) error {
 	for i, c := range w.callers {
 		isFounded := slices.ContainsFunc(w.committed, func(k proto.Consent) bool { return k.Fingerprint == c.fingerprint })
 		isFree := !slices.ContainsFunc(c.members, func(m proto.Member) bool {
-			return owners[proto.Contact{ID: m.ID, Incarnation: w.nodes[m.ID[0]-'a'].Disk}] != proto.Consent{}
+			return owners[proto.Contact{ID: m.ID, Incarnation: w.nodes[m.ID[0]-'a'].Incarnation}] != proto.Consent{}
 		})
 		switch {
 		case c.hasEnded && c.err == nil && !isFounded:
@@ -197,7 +199,7 @@ func TestExplorationOfFound(t *testing.T) {
 		if scope.isFull && testenv.Brief() {
 			continue
 		}
-		start := foundWorld{nodes: [4]proto.Founder{{Disk: 1}, {Disk: 3}, {Disk: 5}, {Disk: 7}}}
+		start := foundWorld{nodes: [4]proto.InitialMember{{Incarnation: 1}, {Incarnation: 3}, {Incarnation: 5}, {Incarnation: 7}}}
 		for _, list := range scope.lists {
 			start.callers = append(start.callers, newFoundCaller(list))
 		}

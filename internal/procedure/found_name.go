@@ -11,24 +11,26 @@ import (
 // nameSearch succeeds if this node's cluster was founded with a list, under any name. A disk that is newer than the
 // last rename does not know that name, so it asks each other member once. The fingerprint proves an answer.
 type nameSearch struct {
-	founders []proto.Member
-	asked    proto.NodeID
-	unasked  []proto.Member
+	initialMembers []proto.Member
+	asked          proto.NodeID
+	unasked        []proto.Member
 }
 
-func newNameSearch(m *StepContext, founders []proto.Member) *nameSearch {
+func newNameSearch(m *StepContext, initialMembers []proto.Member) *nameSearch {
 	others := slices.DeleteFunc(slices.Clone(m.Configuration.Members), func(member proto.Member) bool { return member.ID == m.Self.ID })
-	return &nameSearch{founders: founders, unasked: others}
+	return &nameSearch{initialMembers: initialMembers, unasked: others}
 }
 
 func (p *nameSearch) Step(m *StepContext) Action {
 	names := []string{"", m.FirstName}
 	if p.asked != "" {
-		answer, _ := founderIn(m, p.asked)
+		answer, _ := initialMemberIn(m, p.asked)
 		names = []string{answer.FirstName}
 	}
 	switch {
-	case slices.ContainsFunc(names, func(name string) bool { return core.Fingerprint(name, m.Group, p.founders) == m.Header.Fingerprint }):
+	case slices.ContainsFunc(names, func(name string) bool {
+		return core.Fingerprint(name, m.Group, p.initialMembers) == m.Header.Fingerprint
+	}):
 		return Finish{}
 	case len(p.unasked) == 0, m.Counts && m.Configuration.Origins[m.Self.ID].Added == 0: // a founder's first disk knows the name
 		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members", proto.ErrWrongCluster, m.Self.ID))
@@ -36,5 +38,5 @@ func (p *nameSearch) Step(m *StepContext) Action {
 		return fail(m.Refusal())
 	}
 	p.asked, p.unasked = p.unasked[0].ID, p.unasked[1:]
-	return m.askFounder(p.asked, proto.FoundCall{Step: proto.FoundAsk})
+	return m.askInitialMember(p.asked, proto.FoundCall{Step: proto.FoundAsk})
 }

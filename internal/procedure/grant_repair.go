@@ -98,7 +98,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	case err != nil:
 	case s.ID == "" || s.Role == proto.Leaving || s.ID == m.Self.ID:
 		err = fmt.Errorf("%w: %q", proto.ErrUnknownMember, id)
-	case p.request.Incarnation > 0 && proto.DisksDiffer(s.Disk, p.request.Incarnation):
+	case p.request.Incarnation > 0 && proto.IncarnationsDiffer(s.Incarnation, p.request.Incarnation):
 		err = fmt.Errorf("%w: the cluster knows %s with another disk than the one that asks", proto.ErrOtherDisk, id)
 	case m.WithholdsState:
 		m.emit(driver.ConsentWithheld{})

@@ -18,24 +18,24 @@ func (m *StepContext) hasListened() bool { return m.HostHasListened != nil && m.
 // isPrompt reports whether this node may invite, because its host and those of all founders that have answered have
 // listened. A sole founder always waits, because no answer shows it that the network works.
 func (p *joinCluster) isPrompt(m *StepContext) bool {
-	return !p.hasInvited && len(p.founders.others) > 0 && len(p.founders.listening) == 0 && m.hasListened()
+	return !p.hasInvited && len(p.initialMembers.others) > 0 && len(p.initialMembers.listening) == 0 && m.hasListened()
 }
 
 // inviteNext lets the next founder begin, which may be this node. It gives up at any sign of a cluster.
 func (p *joinCluster) inviteNext(m *StepContext) Action {
-	f, last := &p.founders, len(p.uninvited)-1
+	f, last := &p.initialMembers, len(p.uninvited)-1
 	if last < 0 || !m.KnowsNone || !m.hasListened() {
 		p.uninvited, f.agreed = nil, 0
 		return p.rest(m, m.ElectionTimeout)
 	}
 	id := p.uninvited[last]
 	if p.uninvited = p.uninvited[:last]; id == m.Self.ID {
-		m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: true, HasPreVotes: p.accepted == len(f.others)})
+		m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations, HasListened: true, HasPreVotes: p.accepted == len(f.others)})
 		return p.inviteNext(m)
 	}
 	call, header := p.request, m.headerTo(id)
-	call.Disk, header.Disk, header.Fingerprint = header.Incarnation, 0, [16]byte{} // the receiver has no cluster yet
-	call.Invitation = proto.JoinResponse{Fingerprint: f.first.HardState.Fingerprint, Disk: call.Disk, Invited: f.disks}.Marshal()
+	call.Incarnation, header.Disk, header.Fingerprint = header.Incarnation, 0, [16]byte{} // the receiver has no cluster yet
+	call.Invitation = proto.JoinResponse{Fingerprint: f.first.HardState.Fingerprint, Incarnation: call.Incarnation, Invited: f.incarnations}.Marshal()
 	p.asked = id
 	p.pace.limitPlace(m)
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: call.Marshal()}, Timeout: m.ElectionTimeout}
@@ -53,17 +53,17 @@ func (p *joinCluster) handleInvitationAnswer(m *StepContext) Action {
 
 // acceptInvitation treats an invitation like the answer to a question of this node, if it still knows no cluster.
 func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinResponse) error {
-	f, self := newFounders(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
+	f, self := newInitialMembers(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
 	if !m.Join || !m.KnowsNone || f.record(self, from, invitation) != nil || !f.isInvited {
 		return fmt.Errorf("%w: %s knows a cluster, or the invitation of %s is for another disk or other Peers", proto.ErrNotAccepted, self.ID, from)
 	}
-	m.emit(core.FoundingRequested{First: f.first, Invited: f.disks, HasListened: m.hasListened()})
+	m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations, HasListened: m.hasListened()})
 	m.setBlockedReason("")
 	return nil
 }
 
-// foundersByRank returns the Peers, with the one first that should lead.
-func foundersByRank(s *Settings) []proto.NodeID {
+// initialMembersByRank returns the Peers, with the one first that should lead.
+func initialMembersByRank(s *Settings) []proto.NodeID {
 	ids := proto.SortedKeys(s.Peers)
 	slices.SortFunc(ids, func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) })
 	return ids

@@ -37,10 +37,10 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 // disk. Only the configuration of a living leader proves that, because the node's log may be old. If no node knows
 // a cluster, it founds one, see [founders].
 type joinCluster struct {
-	request  proto.JoinCall
-	founding uint64 // of the cluster that it returns to
-	founders founders
-	pace     joinPace
+	request        proto.JoinCall
+	founding       uint64 // of the cluster that it returns to
+	initialMembers initialMembers
+	pace           joinPace
 
 	uninvited  []proto.NodeID // by rank; nil unless it sends invitations
 	accepted   int            // how many of those
@@ -53,20 +53,20 @@ type joinCluster struct {
 	warnAt    time.Duration
 }
 
-// foundingTimeouts is how many election timeouts a founder waits. A cluster that misses it elects a leader meanwhile, which calls.
-const foundingTimeouts = 3
+// bootstrapTimeouts is how many election timeouts a founder waits. A cluster that misses it elects a leader meanwhile, which calls.
+const bootstrapTimeouts = 3
 
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
-		request:  proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk},
-		founders: newFounders(s),
-		pace:     joinPace{isOn: s.Group != 0 && s.Peers[s.Self.ID] != ""},
+		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk},
+		initialMembers: newInitialMembers(s),
+		pace:           joinPace{isOn: s.Group != 0 && s.Peers[s.Self.ID] != ""},
 	}
 }
 
 func (p *joinCluster) Step(m *StepContext) Action {
 	if p.turns == 0 {
-		p.notBefore = m.Now + foundingTimeouts*m.ElectionTimeout
+		p.notBefore = m.Now + bootstrapTimeouts*m.ElectionTimeout
 		p.warnAt = m.Now + 10*m.ElectionTimeout // the others may start a little later
 	}
 	switch {
@@ -87,7 +87,7 @@ func (p *joinCluster) Step(m *StepContext) Action {
 func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
 	p.noteBeginning(m)
-	f, own := &p.founders, m.Configuration.Slot(m.Self.ID)
+	f, own := &p.initialMembers, m.Configuration.Slot(m.Self.ID)
 	isJoined := m.Counts && (proto.Votes(own.Role) || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	switch {
@@ -97,11 +97,11 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
 	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
 		if f.isInvited = false; m.KnowsNone && p.isPrompt(m) {
-			p.uninvited, p.hasInvited = foundersByRank(m.Settings), true
+			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true
 			return p.inviteNext(m)
 		}
 		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has founded a second cluster
-			m.emit(core.FoundingRequested{First: f.first, Invited: f.disks})
+			m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations})
 		}
 	case !isJoined || p.turns > 10: // after a start it learns from the leader what is committed
 		if contacts := p.contacts(m); len(f.others)+len(contacts) > 0 {
@@ -127,7 +127,7 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
-	p.asked, p.request.Disk, p.request.MayBeCopy = peer, header.Incarnation, m.MayBeCopy
+	p.asked, p.request.Incarnation, p.request.MayBeCopy = peer, header.Incarnation, m.MayBeCopy
 	if !p.request.IsReturning { // the leader refuses the request if the node was removed since
 		p.request.Generation = m.LedSince
 	}
@@ -135,7 +135,7 @@ func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 }
 
 func (p *joinCluster) handleResponse(m *StepContext) Action {
-	peer, f := p.asked, &p.founders
+	peer, f := p.asked, &p.initialMembers
 	p.asked = ""
 	var response proto.JoinResponse
 	_, err := m.answer(peer)
@@ -146,12 +146,12 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
-		if response.Disk > 0 {
+		if response.Incarnation > 0 {
 			err = nil
 		} else if r.Code != proto.CodeWrongCluster {
 			m.emit(core.ClusterSeen{Peer: peer, Members: response.Members})
 		}
-		if response.Disk == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
+		if response.Incarnation == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
 			p.notBefore = m.Now + 10*m.ElectionTimeout
 		}
 	}
@@ -163,15 +163,15 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		}
 		return fail(err)
 	}
-	p.isGranted = err == nil && response.Disk == 0
+	p.isGranted = err == nil && response.Incarnation == 0
 	m.setBlockedReason("")
 	self := proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
-	p.request.Declines = p.request.Declines || slices.Contains(response.Invited, self) && !f.wouldFound(response.Fingerprint)
+	p.request.Declines = p.request.Declines || slices.Contains(response.Invited, self) && !f.wouldBootstrap(response.Fingerprint)
 	if err = cmp.Or(f.record(self, peer, response), err); err != nil {
 		m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 	}
-	if len(f.disks) > 0 {
-		return p.goOnFounding(m, peer)
+	if len(f.incarnations) > 0 {
+		return p.continueBootstrap(m, peer)
 	}
 	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) && m.Now >= p.warnAt {
 		p.warnAt = m.Now + driver.LogInterval

@@ -22,7 +22,7 @@ type joinPace struct {
 
 func (p *joinCluster) noteCall(m *StepContext) {
 	if m.Result.IsCalled {
-		p.pace.mayAsk, p.pace.wasCalled, p.pace.hurried = true, true, len(p.founders.others)
+		p.pace.mayAsk, p.pace.wasCalled, p.pace.hurried = true, true, len(p.initialMembers.others)
 	}
 }
 
@@ -50,11 +50,11 @@ func (p *joinCluster) awaitsCall(m *StepContext) bool {
 func (p *joinCluster) askNext(m *StepContext, contacts []proto.NodeID) Action {
 	if p.pace.isOn && !p.pace.mayAsk {
 		p.pace.mayAsk = true
-		isFirst := m.hasListened() && foundersByRank(m.Settings)[0] == m.Self.ID // so the hosts begin with different groups
+		isFirst := m.hasListened() && initialMembersByRank(m.Settings)[0] == m.Self.ID // so the hosts begin with different groups
 		return Await{Place: true, First: isFirst, Call: p.awaitsCall(m)}
 	}
 	p.pace.limitPlace(m)
-	return p.ask(m, p.founders.next(contacts))
+	return p.ask(m, p.initialMembers.next(contacts))
 }
 
 // rest pauses after an answer.
@@ -67,21 +67,21 @@ func (p *joinCluster) rest(m *StepContext, d time.Duration) Action {
 	return m.pause(d)
 }
 
-// goOnFounding follows the answer of a peer, while the founders seem to know no cluster.
-func (p *joinCluster) goOnFounding(m *StepContext, peer proto.NodeID) Action {
-	f := &p.founders
+// continueBootstrap follows the answer of a peer, while the founders seem to know no cluster.
+func (p *joinCluster) continueBootstrap(m *StepContext, peer proto.NodeID) Action {
+	f := &p.initialMembers
 	p.pace.hurried--
 	switch {
 	case !p.pace.isOn || !slices.Contains(f.others, peer):
 		return p.rest(m, m.HeartbeatInterval)
 	case m.Header.Fingerprint != [16]byte{}: // it has begun, and waits for an election
 		return p.rest(m, m.ElectionTimeout)
-	case f.isInvited || p.pace.hurried > 0 || len(f.disks) < len(f.others) || m.KnowsNone && p.hasWaited(m):
+	case f.isInvited || p.pace.hurried > 0 || len(f.incarnations) < len(f.others) || m.KnowsNone && p.hasWaited(m):
 		return p.decide(m)
 	}
 	f.agreed = 0 // the second answers must be fresh, because a member may still call one of the others
 	if m.Now < p.notBefore {
-		return p.rest(m, min(p.notBefore-m.Now, foundingTimeouts*m.ElectionTimeout))
+		return p.rest(m, min(p.notBefore-m.Now, bootstrapTimeouts*m.ElectionTimeout))
 	}
 	return p.rest(m, m.ElectionTimeout)
 }

@@ -100,7 +100,7 @@ func (p *forwardedMemberCall) Step(m *StepContext) Action {
 	switch {
 	case err != nil:
 		return fail(err)
-	case !caller.IsMember() || p.request.Incarnation > 0 && proto.DisksDiffer(caller.Disk, p.request.Incarnation):
+	case !caller.IsMember() || p.request.Incarnation > 0 && proto.IncarnationsDiffer(caller.Incarnation, p.request.Incarnation):
 		return fail(fmt.Errorf("%w: %s, which asks for a change", proto.ErrUnknownMember, p.request.From))
 	case m.Role != proto.Leader: // the call is never forwarded again
 		return fail(&proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress})
@@ -157,7 +157,7 @@ func (p *ensureOnAnyMember) Step(m *StepContext) Action {
 		if next := p.confirmation.Step(m); !isSuccess(next) {
 			return next
 		}
-		p.confirmed, p.hadSlot = max(m.Committed.Index, core.FoundingIndex), m.Committed.Slot(p.member.ID).ID != ""
+		p.confirmed, p.hadSlot = max(m.Committed.Index, core.BootstrapIndex), m.Committed.Slot(p.member.ID).ID != ""
 	}
 	if p.attempt == nil {
 		if m.Ended != nil {

@@ -62,8 +62,8 @@ type StepContext struct {
 	driver.View
 	driver.MembershipView
 
-	LeaderContacts  []LeaderContact // between two disks: the last call from each cluster since the step before
-	MayBeCalledSoon bool            // between two disks: sleeping groups of other hosts have yet to call this host
+	LeaderContacts      []LeaderContact // between two disks: the last call from each cluster since the step before
+	MayGetHeartbeatSoon bool            // between two disks: sleeping groups of other hosts have yet to call this host
 
 	stepOutput
 }

@@ -174,10 +174,10 @@ func (p *ResignDamaged) isObsolete(m *StepContext) bool {
 
 // DamagedDisk is what a node knows about a disk that it cannot use.
 type DamagedDisk struct {
-	Disk    uint64 // by which leaders call it; 0: not known
-	Cluster proto.ClusterID
-	Applied proto.Index   // of the state machine, which outlives the disk
-	Ticket  *proto.Ticket // of an earlier repair that has not ended; nil: there is none
+	Incarnation uint64 // by which leaders call it; 0: not known
+	Cluster     proto.ClusterID
+	Applied     proto.Index   // of the state machine, which outlives the disk
+	Ticket      *proto.Ticket // of an earlier repair that has not ended; nil: there is none
 }
 
 // LeaderContact is a request of a leader to a node that is between two disks.
@@ -246,7 +246,7 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 // without counting the time in which a leader checks its files, or may be asleep until its turn to call.
 func (p *ReplaceDisk) listen(m *StepContext) Action {
 	p.state = replaceAwaitingLeader
-	if p.leader == "" && m.MayBeCalledSoon {
+	if p.leader == "" && m.MayGetHeartbeatSoon {
 		p.giveUpAt = m.Now + 20*m.ElectionTimeout
 	}
 	if m.Now >= p.giveUpAt {
@@ -262,7 +262,7 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 	c := m.LeaderContacts[i]
 	p.state, p.leader = replaceAskingLeader, c.From
 	header := proto.Header{
-		Fingerprint: c.Fingerprint, Group: uint64(m.Group), From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Disk,
+		Fingerprint: c.Fingerprint, Group: uint64(m.Group), From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Incarnation,
 	}
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
 }
@@ -270,11 +270,11 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 // check returns an error unless a call is for this node, from a cluster whose log leads to the node's state.
 // The right disk proves less than the right cluster, because a copy of the cluster names the same disks.
 func (r DamagedDisk) check(c LeaderContact) error {
-	isNamed, knowsCluster := c.Disk != 0 && c.Disk != proto.AnyFounder, r.Cluster != proto.ClusterID{}
-	switch isProven := isNamed && r.Disk > 0; {
-	case isProven && c.Disk != r.Disk:
+	isNamed, knowsCluster := c.Disk != 0 && c.Disk != proto.AnyInitialMember, r.Cluster != proto.ClusterID{}
+	switch isProven := isNamed && r.Incarnation > 0; {
+	case isProven && c.Disk != r.Incarnation:
 		return fmt.Errorf("the cluster of %s knows this node with another disk", c.From)
-	case knowsCluster && (r.Cluster.Fingerprint != c.Fingerprint || !core.IsSameFounding(r.Cluster.Founding, c.Founding)):
+	case knowsCluster && (r.Cluster.Fingerprint != c.Fingerprint || !core.IsSameBootstrap(r.Cluster.Founding, c.Founding)):
 		return fmt.Errorf("%s belongs to another cluster than this node and its state machine", c.From)
 	case r.Applied == 0:
 		return nil

@@ -15,8 +15,8 @@ import (
 
 // Origin is what a configuration records about a member besides the fields of Member.
 type Origin struct {
-	Added Index  // the entry that added it; 0 for a founding member
-	Disk  uint64 // the incarnation of its storage; 0 if no leader has heard from it yet
+	Added       Index  // the entry that added it; 0 for a founding member
+	Incarnation uint64 // the incarnation of its storage; 0 if no leader has heard from it yet
 }
 
 // Configuration is the members of the cluster, as an entry of the log lists them (thesis ch. 4).
@@ -101,20 +101,20 @@ func (c Configuration) Member(id NodeID) (Member, bool) {
 }
 
 // Disk returns Header.Disk for requests to a member.
-func (c Configuration) Disk(id NodeID) uint64 {
+func (c Configuration) Incarnation(id NodeID) uint64 {
 	from, known := c.Origins[id]
 	if known && from == (Origin{}) {
-		return AnyFounder
+		return AnyInitialMember
 	}
-	return from.Disk
+	return from.Incarnation
 }
 
 // Contacts returns the known disks of all members but self, in the form that version 0.1.0 stores.
 func (c Configuration) Contacts(self NodeID) []Contact {
 	var contacts []Contact
 	for _, m := range c.Members {
-		if disk := c.Origins[m.ID].Disk; disk > 0 && disk != AwaitedDisk && m.ID != self {
-			contacts = append(contacts, Contact{m.ID, disk})
+		if incarnation := c.Origins[m.ID].Incarnation; incarnation > 0 && incarnation != AwaitedIncarnation && m.ID != self {
+			contacts = append(contacts, Contact{m.ID, incarnation})
 		}
 	}
 	return contacts
@@ -190,7 +190,7 @@ func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 	switch {
 	case intent != Intent{}:
 		fields = 8
-	case from.Disk > 0:
+	case from.Incarnation > 0:
 		fields = 7
 	case from.Added > 0:
 		fields = 6
@@ -213,7 +213,7 @@ func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 		dst = wire.AppendUint(dst, uint64(from.Added))
 	}
 	if fields > 6 {
-		dst = wire.AppendUint(dst, from.Disk)
+		dst = wire.AppendUint(dst, from.Incarnation)
 	}
 	if fields > 7 {
 		dst = intent.encode(dst)
@@ -240,7 +240,7 @@ func (c *Configuration) decodeMember(r *wire.Reader) (Member, Origin) {
 		from.Added = Index(r.Uint())
 	}
 	if n > 6 {
-		from.Disk = r.Uint()
+		from.Incarnation = r.Uint()
 	}
 	if n > 7 {
 		c.Intents[m.ID] = decodeIntent(r)
@@ -350,17 +350,17 @@ func (c Configuration) Vacancy(id NodeID) Member {
 	return Member{}
 }
 
-// MemberDisks lists the members with their disks, for a node that may lack the log.
-func (c Configuration) MemberDisks() []Contact {
-	disks := make([]Contact, len(c.Members))
+// MemberIncarnations lists the members with their disks, for a node that may lack the log.
+func (c Configuration) MemberIncarnations() []Contact {
+	incarnations := make([]Contact, len(c.Members))
 	for i, m := range c.Members {
-		disks[i] = Contact{m.ID, c.Disk(m.ID)}
+		incarnations[i] = Contact{m.ID, c.Incarnation(m.ID)}
 	}
-	return disks
+	return incarnations
 }
 
-// FindDisk returns the disk that a list names for an id.
-func FindDisk(contacts []Contact, id NodeID) (disk uint64, isListed bool) {
+// FindIncarnation returns the disk that a list names for an id.
+func FindIncarnation(contacts []Contact, id NodeID) (incarnation uint64, isListed bool) {
 	if i := slices.IndexFunc(contacts, func(c Contact) bool { return c.ID == id }); i >= 0 {
 		return contacts[i].Incarnation, true
 	}

@@ -17,7 +17,7 @@ func TestGoldenConfigurations(t *testing.T) {
 			{ID: "b", Address: "b:1", Role: Learner, Priority: 2, Metadata: []byte("rack")},
 			{ID: "c", Address: "c:1", Role: Learner},
 		},
-		Origins:   map[NodeID]Origin{"a": {Disk: 11}, "b": {Added: 5, Disk: 13}, "c": {Added: 6, Disk: AwaitedDisk}},
+		Origins:   map[NodeID]Origin{"a": {Incarnation: 11}, "b": {Added: 5, Incarnation: 13}, "c": {Added: 6, Incarnation: AwaitedIncarnation}},
 		Incoming:  []NodeID{"a"},
 		Founding:  77,
 		Vacancies: []Member{{ID: "d", Address: "d:1", Role: Voter}},
@@ -27,7 +27,7 @@ func TestGoldenConfigurations(t *testing.T) {
 	withIntents.LastRemoval, withIntents.Intents = 7, map[NodeID]Intent{
 		"b": {Role: Voter, Stage: StageMayRepair, Generation: 8},
 		"c": {Role: Voter, Fallback: FallbackStay, Generation: 10},
-		"d": {Generation: 9, Disk: 15, Added: 4},
+		"d": {Generation: 9, Incarnation: 15, Added: 4},
 	}
 	for golden, want := range map[string]Configuration{
 		// Version 0.2.0 writes these bytes.

@@ -12,8 +12,8 @@ func TestFirstNameIsATrailingField(t *testing.T) {
 		require.NoError(t, learned.Unmarshal(Learned{IsAlone: true, FirstName: name}.Marshal()))
 		require.Equal(t, Learned{IsAlone: true, FirstName: name}, learned)
 
-		var founder Founder
-		require.NoError(t, founder.Unmarshal(Founder{Disk: 1, FirstName: name}.Marshal()))
-		require.Equal(t, Founder{Disk: 1, FirstName: name}, founder)
+		var founder InitialMember
+		require.NoError(t, founder.Unmarshal(InitialMember{Incarnation: 1, FirstName: name}.Marshal()))
+		require.Equal(t, InitialMember{Incarnation: 1, FirstName: name}, founder)
 	}
 }

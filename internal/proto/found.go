@@ -74,17 +74,17 @@ func (f *FoundCall) Unmarshal(data []byte) error {
 }
 
 // Founder is the durable state of a node, as far as founding goes. It is the answer to every [FoundCall].
-type Founder struct {
-	Disk    uint64
-	Consent Consent
-	IsBound bool      // a cluster of that list may exist, so the node consents to no other list
-	Cluster ClusterID // zero while the node waits
+type InitialMember struct {
+	Incarnation uint64
+	Consent     Consent
+	IsBound     bool      // a cluster of that list may exist, so the node consents to no other list
+	Cluster     ClusterID // zero while the node waits
 
 	FirstName string // see [Learned]
 }
 
-func (f *Founder) fields(c *codec) {
-	number(c, &f.Disk)
+func (f *InitialMember) fields(c *codec) {
+	number(c, &f.Incarnation)
 	f.Consent.fields(c)
 	c.flag(&f.IsBound)
 	c.fingerprint(&f.Cluster.Fingerprint)
@@ -95,7 +95,7 @@ func (f *Founder) fields(c *codec) {
 }
 
 // Marshal returns the payload of the answer.
-func (f Founder) Marshal() []byte {
+func (f InitialMember) Marshal() []byte {
 	c := newEncoder(nil, "founder")
 	f.fields(&c)
 	data, _ := c.finishEncoding() // no field has a limit
@@ -103,7 +103,7 @@ func (f Founder) Marshal() []byte {
 }
 
 // Unmarshal reads what Marshal wrote, and ignores further fields.
-func (f *Founder) Unmarshal(data []byte) error {
+func (f *InitialMember) Unmarshal(data []byte) error {
 	c := newDecoder(data, "founder")
 	f.fields(&c)
 	return c.finishDecoding()

@@ -18,8 +18,8 @@ type Intent struct {
 	Generation Index
 
 	// Only of a vacancy.
-	Disk  uint64 // the new disk that may fill it without further consent
-	Added Index  // the entry that had added the member
+	Incarnation uint64 // the new disk that may fill it without further consent
+	Added       Index  // the entry that had added the member
 
 	// LacksVote says that a member had no vote when it began to replace its disk, whatever it is meant to be.
 	LacksVote bool
@@ -67,7 +67,7 @@ func (i Intent) IsPending() bool { return Votes(i.Role) || i.Stage == StageMayRe
 // encode appends [role, stage, fallback, generation, disk, added], followed by LacksVote if that is set.
 func (i Intent) encode(dst []byte) []byte {
 	dst = wire.AppendArrayLen(dst, 6+int(BoolToUint(i.LacksVote)))
-	for _, n := range [...]uint64{uint64(i.Role), uint64(i.Stage), uint64(i.Fallback), uint64(i.Generation), i.Disk, uint64(i.Added)} {
+	for _, n := range [...]uint64{uint64(i.Role), uint64(i.Stage), uint64(i.Fallback), uint64(i.Generation), i.Incarnation, uint64(i.Added)} {
 		dst = wire.AppendUint(dst, n)
 	}
 	if i.LacksVote {
@@ -81,7 +81,7 @@ func decodeIntent(r *wire.Reader) Intent {
 	fields := r.ArrayLen()
 	small := func() uint8 { return uint8(min(r.Uint(), math.MaxUint8)) }
 	i := Intent{Role: MemberRole(small()), Stage: Stage(small()), Fallback: Fallback(small()), Generation: Index(r.Uint()),
-		Disk: r.Uint(), Added: Index(r.Uint())}
+		Incarnation: r.Uint(), Added: Index(r.Uint())}
 	if fields > 6 {
 		i.LacksVote, fields = r.Bool(), fields-1
 	}

@@ -10,9 +10,9 @@ import (
 
 // JoinCall is the payload of a ForwardJoin.
 type JoinCall struct {
-	Member  Member // a Learner only if it returns from a repair
-	Disk    uint64
-	Cluster string // the node's Config.Cluster
+	Member      Member // a Learner only if it returns from a repair
+	Incarnation uint64
+	Cluster     string // the node's Config.Cluster
 
 	IsReturning bool  // it has a ticket
 	Generation  Index // of that ticket; without one, a configuration since which it has had a slot, or 0
@@ -32,7 +32,7 @@ func (r JoinCall) Marshal() []byte {
 		change.Kind = ChangeUpdate
 	}
 	invites := len(r.Invitation) > 0
-	b := MemberCall{Expected: Index(r.Disk), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(make([]byte, 0, 64+len(r.Invitation)), 9+int(BoolToUint(invites))))
+	b := MemberCall{Expected: Index(r.Incarnation), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(make([]byte, 0, 64+len(r.Invitation)), 9+int(BoolToUint(invites))))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
 	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
 	if invites {
@@ -66,7 +66,7 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	if r.Err() != nil {
 		return JoinCall{}, fmt.Errorf("%w: request to join: %w", ErrInvalidMessage, r.Err())
 	}
-	request.Member, request.Disk = c.Changes[0].Member, uint64(c.Expected)
+	request.Member, request.Incarnation = c.Changes[0].Member, uint64(c.Expected)
 	if c.Changes[0].Kind != ChangeUpdate || request.Member.Role != Learner {
 		request.Member.Role = Voter
 	}
@@ -77,7 +77,7 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 // the sender as a founder, states its disk. Any other lists the members.
 type JoinResponse struct {
 	Fingerprint [16]byte // of the cluster that it has founded, or would found
-	Disk        uint64
+	Incarnation uint64
 	Invited     []Contact
 	Members     []Contact
 	HasListened bool // its host has waited for a cluster to call, and none has
@@ -85,7 +85,7 @@ type JoinResponse struct {
 
 func (a *JoinResponse) fields(c *codec) {
 	c.fingerprint(&a.Fingerprint)
-	number(c, &a.Disk)
+	number(c, &a.Incarnation)
 	c.contacts(&a.Invited)
 	c.optionalFields()
 	c.contacts(&a.Members)
@@ -112,7 +112,7 @@ func DecodeJoinResponse(data []byte) (a JoinResponse) {
 
 // ShowsElection reports whether a request that a new node refuses comes from a cluster that has had a leader, and not from
 // another founder.
-func ShowsElection(h Header) bool { return h.Founding > 0 || h.Disk != AnyFounder }
+func ShowsElection(h Header) bool { return h.Founding > 0 || h.Disk != AnyInitialMember }
 
 // JoinRequest mirrors the type of that name in package raft, which documents it.
 type JoinRequest struct {

@@ -15,14 +15,14 @@ func TestJoinResponsesAreChecked(t *testing.T) {
 }
 
 func TestJoinCallCarriesAnInvitation(t *testing.T) {
-	call := JoinCall{Member: Member{ID: "a", Role: Voter}, Disk: 9, Invitation: JoinResponse{Disk: 9}.Marshal()}
+	call := JoinCall{Member: Member{ID: "a", Role: Voter}, Incarnation: 9, Invitation: JoinResponse{Incarnation: 9}.Marshal()}
 	got, err := DecodeJoinCall(call.Marshal())
 	require.NoError(t, err)
 	require.Equal(t, call, got)
 }
 
 func TestJoinCallsAreChecked(t *testing.T) {
-	call := JoinCall{Member: Member{"a", "a:1", Learner, 7, []byte("x")}, Disk: 9, Cluster: "prod", IsReturning: true, Generation: 7}
+	call := JoinCall{Member: Member{"a", "a:1", Learner, 7, []byte("x")}, Incarnation: 9, Cluster: "prod", IsReturning: true, Generation: 7}
 	got, err := DecodeJoinCall(call.Marshal())
 	require.NoError(t, err)
 	require.Equal(t, call, got)

@@ -35,8 +35,8 @@ func TestMemberCallsFitVersion020(t *testing.T) {
 
 func FuzzCallsAboutMembers(f *testing.F) {
 	f.Add(NewMemberCall(Member{ID: "a", Address: "a:1"}).Marshal())
-	f.Add(JoinResponse{Disk: 3, Invited: []Contact{{"a", 4}}}.Marshal())
-	f.Add(JoinCall{Member: Member{ID: "a"}, Disk: 3, IsReturning: true}.Marshal())
+	f.Add(JoinResponse{Incarnation: 3, Invited: []Contact{{"a", 4}}}.Marshal())
+	f.Add(JoinCall{Member: Member{ID: "a"}, Incarnation: 3, IsReturning: true}.Marshal())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c MemberCall
 		if c.unmarshal(data) == nil {

@@ -18,17 +18,17 @@ type Header struct {
 // Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
 // for a disk that does not count.
 const (
-	AnyFounder  uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
-	WhichDisk   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
-	AwaitedDisk uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
+	AnyInitialMember   uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
+	WhichIncarnation   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
+	AwaitedIncarnation uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
 )
 
 // NamesDiffer compares the names of two clusters. An empty name matches any.
 func NamesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
 
-// DisksDiffer reports whether a configuration names a disk for a member, and the node has another.
-func DisksDiffer(named, disk uint64) bool {
-	return named > 0 && named != AnyFounder && named != AwaitedDisk && named != disk
+// IncarnationsDiffer reports whether a configuration names a disk for a member, and the node has another.
+func IncarnationsDiffer(named, incarnation uint64) bool {
+	return named > 0 && named != AnyInitialMember && named != AwaitedIncarnation && named != incarnation
 }
 
 // VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted

@@ -44,8 +44,8 @@ type SleepNotice struct {
 	Sleeps bool   // the leader offers, or the follower agrees; otherwise the sender is awake
 
 	// Only in an offer.
-	Last                     Index
-	LeaderDisk, FollowerDisk uint64
+	Last                                   Index
+	LeaderIncarnation, FollowerIncarnation uint64
 }
 
 // MaxNotices bounds the notices in one message, so that it is small enough for the connection of urgent requests.
@@ -60,7 +60,7 @@ func (c *codec) notices(all *[]SleepNotice) {
 		c.dst = wire.AppendArrayLen(c.dst, len(*all))
 		for _, n := range *all {
 			c.dst = wire.AppendArrayLen(c.dst, fields)
-			for _, v := range [fields]uint64{uint64(n.Group), uint64(n.Term), n.Offer, BoolToUint(n.Sleeps), uint64(n.Last), n.LeaderDisk, n.FollowerDisk} {
+			for _, v := range [fields]uint64{uint64(n.Group), uint64(n.Term), n.Offer, BoolToUint(n.Sleeps), uint64(n.Last), n.LeaderIncarnation, n.FollowerIncarnation} {
 				c.dst = wire.AppendUint(c.dst, v)
 			}
 		}

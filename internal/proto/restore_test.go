@@ -11,7 +11,7 @@ import (
 func configurationWith(r Restore) Configuration {
 	return Configuration{
 		Index: 20, Members: []Member{{ID: "a", Address: "a:1", Role: Voter}}, Incoming: []NodeID{"a"},
-		Origins: map[NodeID]Origin{"a": {Disk: 11}}, Intents: map[NodeID]Intent{}, Founding: 77, Restore: r,
+		Origins: map[NodeID]Origin{"a": {Incarnation: 11}}, Intents: map[NodeID]Intent{}, Founding: 77, Restore: r,
 	}
 }
 

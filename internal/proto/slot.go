@@ -7,9 +7,9 @@ type Slot struct {
 	Member // no ID: it is neither
 	Intent Intent
 
-	IsVacant bool
-	Disk     uint64 // see [Configuration.Disk]
-	Added    Index  // the entry that added it; 0 for a founder
+	IsVacant    bool
+	Incarnation uint64 // see [Configuration.Disk]
+	Added       Index  // the entry that added it; 0 for a founder
 
 	// Generation rises whenever the id is added or removed, or gets another disk, role or intent. What was
 	// decided about the id holds for one generation. All ids that are neither share one.
@@ -18,7 +18,7 @@ type Slot struct {
 
 // Slot returns what the configuration says about an id.
 func (c Configuration) Slot(id NodeID) Slot {
-	s := Slot{Intent: c.Intents[id], Disk: c.Disk(id), Added: c.Origins[id].Added}
+	s := Slot{Intent: c.Intents[id], Incarnation: c.Incarnation(id), Added: c.Origins[id].Added}
 	if s.Member, _ = c.Member(id); s.ID == "" {
 		s.Member, s.Added = c.Vacancy(id), s.Intent.Added
 		s.IsVacant = s.ID != ""

@@ -140,7 +140,7 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 	last := state.HardState.Configurations[len(state.HardState.Configurations)-1]
 	alone, err := proto.DecodeConfiguration(last.Index, last.Data)
 	require.NoError(t, err)
-	require.Equal(t, map[raft.NodeID]proto.Origin{"b": {Disk: state.HardState.Incarnation}}, alone.Origins, "the log names no other member")
+	require.Equal(t, map[raft.NodeID]proto.Origin{"b": {Incarnation: state.HardState.Incarnation}}, alone.Origins, "the log names no other member")
 
 	runSurvivor(t, disk, func(t *testing.T, node *raft.Node, machine *transcript) {
 		status := node.Status()
@@ -321,7 +321,7 @@ func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
 	batch := core.Bootstrap("b", "", 0, map[raft.NodeID]string{"b": "b:1"}, 5)
 	named, err := proto.DecodeConfiguration(1, batch.HardState.Configurations[0].Data)
 	require.NoError(t, err)
-	named.Origins["b"], named.Founding = proto.Origin{Disk: 5}, 7
+	named.Origins["b"], named.Founding = proto.Origin{Incarnation: 5}, 7
 	entries := append(slices.Collect(batch.Entries.All()), raft.LogEntry{Term: 2, Index: 2, Kind: raft.EntryConfiguration, Data: named.Encode()},
 		raft.LogEntry{Term: 2, Index: 3, Kind: raft.EntryCommand, Data: []byte("x")})
 	batch.Entries, batch.Commit = raft.MakeEntries(entries...), 3

@@ -84,18 +84,18 @@ func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw fu
 // writeRestored writes a data directory with the state of a backup.
 func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir string, member proto.Member, draw func() uint64) error {
 	member.Role = proto.Voter
-	disk := draw() | 1
+	incarnation := draw() | 1
 	alone := proto.Configuration{
 		Members: []proto.Member{member}, Incoming: []proto.NodeID{member.ID},
-		Origins: map[proto.NodeID]proto.Origin{member.ID: {Disk: disk}}, Founding: draw() | 1,
+		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: draw() | 1,
 	}
 	if err := core.CheckMembers(alone); err != nil {
 		return err
 	}
 	configuration := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
 	state := &proto.HardState{
-		ID: member.ID, Term: proto.NextHistory(m.Term, draw()), VotedFor: member.ID, VotedDisk: disk,
-		Incarnation: disk, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
+		ID: member.ID, Term: proto.NextHistory(m.Term, draw()), VotedFor: member.ID, VotedDisk: incarnation,
+		Incarnation: incarnation, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
 	}
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
 		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", proto.ErrInvalidChange, m.Term)

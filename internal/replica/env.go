@@ -43,7 +43,7 @@ type Env interface {
 	CloseStreams()
 	// WatchLeader posts LeaderEnded if it finds that the process of a leader has ended. It replaces the
 	// watch before. A term of 0 only ends that.
-	WatchLeader(term proto.Term, leader proto.NodeID, disk uint64)
+	WatchLeader(term proto.Term, leader proto.NodeID, incarnation uint64)
 
 	// BeginDisk prepares for the work on a disk. It is called before the first turn that serves it.
 	BeginDisk()
@@ -106,7 +106,7 @@ const (
 	JobRead      JobKind = iota // reads entries, or a chunk of a snapshot, for a follower
 	JobWriteView                // writes a snapshot or a backup, or computes a checksum
 	JobReceive                  // stores a chunk of a snapshot, or removes a partial one
-	JobRoom                     // measures the room on the disk, or frees some
+	JobSpace                    // measures the room on the disk, or frees some
 	jobCloseFile                // may free the space of a snapshot
 	JobCloseView                // also comes between two disks, and after the stop
 	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited

@@ -80,9 +80,9 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	settings := Settings{
 		Core: core.Settings{ID: "a", Address: "a:1", Repairs: true, HeartbeatInterval: heartbeat,
 			ElectionTimeout: timeout},
-		Driver:     driver.Settings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
-		Procedures: procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
-		Founders:   peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
+		Driver:         driver.Settings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
+		Procedures:     procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
+		InitialMembers: peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
 	}
 	e, machine := new(manualEnv), new(journal)
 	r := New(settings, machine.Funcs(), e)
@@ -112,8 +112,8 @@ func mustTurn(t *testing.T, r *Replica) (alarm time.Duration) {
 
 // heartbeatOf returns a heartbeat that b, the leader of term 2, sends to a replica.
 func heartbeatOf(r *Replica) *proto.Heartbeat {
-	header := proto.Header{Fingerprint: r.fingerprint, From: "b", To: r.ID(), Incarnation: 9, Disk: proto.AnyFounder}
-	return &proto.Heartbeat{Header: header, Term: 2, LeaderAddress: "b:1", LeaderCommit: core.FoundingIndex}
+	header := proto.Header{Fingerprint: r.fingerprint, From: "b", To: r.ID(), Incarnation: 9, Disk: proto.AnyInitialMember}
+	return &proto.Heartbeat{Header: header, Term: 2, LeaderAddress: "b:1", LeaderCommit: core.BootstrapIndex}
 }
 
 func ignoreAnswer(proto.PeerResponse, error) {}

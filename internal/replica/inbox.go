@@ -157,7 +157,7 @@ func (in *dequeued) advance(d *driver.Driver, now time.Duration) driver.Work {
 // hasMoreFor reports whether the driver has a use for what dequeue left in the inbox. The loop must
 // then continue at once, because nothing else wakes it.
 func (in *dequeued) hasMoreFor(d *driver.Driver) bool {
-	return in.hasProposals && d.ProposalRoom() > 0 && in.nextBytes <= d.DiskRoom() || in.hasReads && d.WantsReads()
+	return in.hasProposals && d.ProposalCapacity() > 0 && in.nextBytes <= d.DiskSpace() || in.hasReads && d.WantsReads()
 }
 
 // dequeue returns all events, about room bytes of proposals, and the gathered reads if reads is
@@ -166,8 +166,8 @@ func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
 	return q.dequeueWithin(spare, room, math.MaxInt, reads)
 }
 
-// dequeueWithin is dequeue for proposals that take at most diskRoom bytes of the log.
-func (q *Inbox) dequeueWithin(spare reusable, room, diskRoom int, reads bool) dequeued {
+// dequeueWithin is dequeue for proposals that take at most diskSpace bytes of the log.
+func (q *Inbox) dequeueWithin(spare reusable, room, diskSpace int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
 	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
@@ -180,12 +180,12 @@ func (q *Inbox) dequeueWithin(spare reusable, room, diskRoom int, reads bool) de
 	if out.batches = spare.batches; q.isGathering.Load() {
 		return out
 	}
-	out.batches = q.dequeueBatches(out.batches, room, diskRoom)
+	out.batches = q.dequeueBatches(out.batches, room, diskSpace)
 	if out.hasProposals = len(q.batches) > 0; out.hasProposals {
 		out.nextBytes = q.batches[0].LogBytes()
 	}
 	if len(out.batches) > 0 {
-		q.grantRoom()
+		q.grantCapacity()
 	}
 	return out
 }
@@ -201,7 +201,7 @@ func (q *Inbox) close(err error) dequeued {
 	close(q.Ended)
 	q.proposed.End()
 	q.received.End()
-	q.grantRoom() // callers that wait for room find out that the inbox is closed
+	q.grantCapacity() // callers that wait for room find out that the inbox is closed
 	out := dequeued{statusRequests: q.statusRequests}
 	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt, math.MaxInt)
 	q.eventQueue, q.statusRequests = eventQueue{}, nil

@@ -260,7 +260,7 @@ func (r *Replica) fillStepContext(m *procedure.StepContext, now time.Duration, t
 		m.View, m.MembershipView = r.driver.View(), r.driver.MembershipView(now)
 	case t == r.replacement && last.IsDue:
 		m.LeaderContacts, r.leaderContacts = r.leaderContacts, nil
-		m.MayBeCalledSoon = r.share != nil && len(r.share.Host.Load().Unasked) > 0
+		m.MayGetHeartbeatSoon = r.share != nil && len(r.share.Host.Load().Unasked) > 0
 	}
 }
 

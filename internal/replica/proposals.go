@@ -17,11 +17,11 @@ import (
 type proposalQueue struct {
 	batches        []*batch // in order
 	pending        int      // bytes of batches, and of reserved room
-	waiting        []*RoomWaiter
-	cancelledWaits int           // how many of those waiting are cancelled
-	granted        []*RoomWaiter // to be woken once mu is unlocked
-	lastBytes      int           // of the last proposals dequeued, without large ones, as a guess for the next
-	lastCount      int           // how many these were
+	waiting        []*CapacityWaiter
+	cancelledWaits int               // how many of those waiting are cancelled
+	granted        []*CapacityWaiter // to be woken once mu is unlocked
+	lastBytes      int               // of the last proposals dequeued, without large ones, as a guess for the next
+	lastCount      int               // how many these were
 }
 
 // batch is a run of proposals that gathers in the inbox.
@@ -50,8 +50,8 @@ type Callback func(proto.Result, error)
 
 func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
 
-// RoomWaiter is a caller that waits for room in the queue of proposals.
-type RoomWaiter struct {
+// CapacityWaiter is a caller that waits for room in the queue of proposals.
+type CapacityWaiter struct {
 	bytes     int
 	granted   bool
 	cancelled bool
@@ -76,7 +76,7 @@ const LargeCommand = 128 << 10
 // Enqueue leaves a command for the loop if there is room.
 func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) error {
 	if len(command) >= LargeCommand {
-		if err := q.reserveRoom(ProposalSize(len(command))); err != nil {
+		if err := q.reserveCapacity(ProposalSize(len(command))); err != nil {
 			return err
 		}
 		return q.EnqueueReserved(kind, command, c)
@@ -90,8 +90,8 @@ func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) e
 	return nil
 }
 
-// reserveRoom reserves room for a command that is not encoded yet.
-func (q *Inbox) reserveRoom(size int) error {
+// reserveCapacity reserves room for a command that is not encoded yet.
+func (q *Inbox) reserveCapacity(size int) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.reserve(size)
@@ -103,15 +103,15 @@ func (q *Inbox) reserve(size int) error {
 	switch {
 	case q.closed != nil:
 		return q.closed
-	case len(q.waiting) > 0 || !q.hasRoom(size):
+	case len(q.waiting) > 0 || !q.hasCapacity(size):
 		return proto.ErrOverloaded
 	}
 	q.addPending(size)
 	return nil
 }
 
-// hasRoom reports whether the queue, and the host, have room for size more bytes. Called with mu held.
-func (q *Inbox) hasRoom(size int) bool {
+// hasCapacity reports whether the queue, and the host, have room for size more bytes. Called with mu held.
+func (q *Inbox) hasCapacity(size int) bool {
 	return q.pending+size <= q.maxPendingBytes && q.proposed.Fits(size)
 }
 
@@ -152,36 +152,36 @@ func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command [
 	if err := q.Enqueue(kind, command, c); err != proto.ErrOverloaded {
 		return err
 	}
-	if err := q.awaitRoom(ctx, ProposalSize(len(command))); err != nil {
+	if err := q.awaitCapacity(ctx, ProposalSize(len(command))); err != nil {
 		return err
 	}
 	return q.EnqueueReserved(kind, command, c)
 }
 
-// awaitRoom waits until size bytes are reserved for the caller.
-func (q *Inbox) awaitRoom(ctx context.Context, size int) error {
-	w := q.BeginWaitForRoom(size)
+// awaitCapacity waits until size bytes are reserved for the caller.
+func (q *Inbox) awaitCapacity(ctx context.Context, size int) error {
+	w := q.BeginWaitForCapacity(size)
 	select {
 	case <-w.Ready:
 		return nil
 	case <-ctx.Done():
-		q.EndWaitForRoom(w)
+		q.EndWaitForCapacity(w)
 		return CancelledInQueue(ctx)
 	}
 }
 
-// BeginWaitForRoom begins a wait for size bytes of room. They are reserved when Ready is closed.
-func (q *Inbox) BeginWaitForRoom(size int) *RoomWaiter {
-	w := &RoomWaiter{bytes: size, Ready: make(chan struct{})}
+// BeginWaitForCapacity begins a wait for size bytes of room. They are reserved when Ready is closed.
+func (q *Inbox) BeginWaitForCapacity(size int) *CapacityWaiter {
+	w := &CapacityWaiter{bytes: size, Ready: make(chan struct{})}
 	q.mu.Lock()
 	defer q.unlock()
 	q.waiting = append(q.waiting, w)
-	q.grantRoom()
+	q.grantCapacity()
 	return w
 }
 
-// EndWaitForRoom ends a wait for room, and gives back the room if it was granted meanwhile.
-func (q *Inbox) EndWaitForRoom(w *RoomWaiter) {
+// EndWaitForCapacity ends a wait for room, and gives back the room if it was granted meanwhile.
+func (q *Inbox) EndWaitForCapacity(w *CapacityWaiter) {
 	q.mu.Lock()
 	defer q.unlock()
 	if w.granted {
@@ -189,22 +189,22 @@ func (q *Inbox) EndWaitForRoom(w *RoomWaiter) {
 	} else {
 		q.cancelWait(w)
 	}
-	q.grantRoom()
+	q.grantCapacity()
 }
 
 // cancelWait cancels a wait for room. Cancelled waits are removed together, because many may be
 // cancelled at the same moment and the loop needs the lock. Called with mu held.
-func (q *Inbox) cancelWait(w *RoomWaiter) {
+func (q *Inbox) cancelWait(w *CapacityWaiter) {
 	w.cancelled = true
 	q.cancelledWaits++
 	if 2*q.cancelledWaits > len(q.waiting) {
-		q.waiting = slices.DeleteFunc(q.waiting, func(w *RoomWaiter) bool { return w.cancelled })
+		q.waiting = slices.DeleteFunc(q.waiting, func(w *CapacityWaiter) bool { return w.cancelled })
 		q.cancelledWaits = 0
 	}
 }
 
-// grantRoom reserves room for waiting callers, in order. Called with mu held.
-func (q *Inbox) grantRoom() {
+// grantCapacity reserves room for waiting callers, in order. Called with mu held.
+func (q *Inbox) grantCapacity() {
 	q.proposed.Set(q.pending + q.unfinished)
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]
@@ -304,17 +304,17 @@ func (q *Inbox) cancel(w *Waiter) bool {
 		before := b.Size()
 		b.compact()
 		q.pending -= before - b.Size()
-		q.grantRoom()
+		q.grantCapacity()
 	}
 	return true
 }
 
 // dequeueBatches appends batches to dst until they fill the room. Called with mu held.
-func (q *Inbox) dequeueBatches(dst []*batch, room, diskRoom int) []*batch {
+func (q *Inbox) dequeueBatches(dst []*batch, room, diskSpace int) []*batch {
 	n, small, count := 0, 0, 0
-	for n < len(q.batches) && room > 0 && q.batches[n].LogBytes() <= diskRoom {
+	for n < len(q.batches) && room > 0 && q.batches[n].LogBytes() <= diskSpace {
 		b := q.batches[n]
-		diskRoom -= b.LogBytes()
+		diskSpace -= b.LogBytes()
 		room -= b.Size()
 		if q.pending -= b.Size(); q.proposed.Pool != nil {
 			q.unfinished += b.Size()

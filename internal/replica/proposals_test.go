@@ -130,7 +130,7 @@ func TestLargeCommandIsCancelledOrRefused(t *testing.T) {
 		require.Empty(t, b.Body)
 	}
 
-	require.NoError(t, q.reserveRoom(ProposalSize(LargeCommand)))
+	require.NoError(t, q.reserveCapacity(ProposalSize(LargeCommand)))
 	require.Empty(t, q.close(proto.ErrStopped).batches)
 	require.Equal(t, proto.ErrStopped, q.EnqueueReserved(proto.EntryCommand, make([]byte, LargeCommand), w))
 	require.Empty(t, q.batches)
@@ -286,7 +286,7 @@ func TestRoomOfACancelledCallerIsFreed(t *testing.T) {
 		q.mu.Lock()
 		cancel() // the room is granted before the caller can end its wait
 		q.pending = 0
-		q.grantRoom()
+		q.grantCapacity()
 		require.Equal(t, ProposalSize(100), q.pending)
 		q.mu.Unlock()
 		synctest.Wait()

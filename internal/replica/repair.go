@@ -45,7 +45,7 @@ func (r *Replica) beginMaintenance() {
 // renewClusterRecord writes the cluster record once the founding is committed, and whenever it changes.
 func (r *Replica) renewClusterRecord(v *driver.View) {
 	c, last := r.core, r.recording
-	if v.Commit <= core.FoundingIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
+	if v.Commit <= core.BootstrapIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
 		return
 	}
 	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{
@@ -220,9 +220,9 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 	if proto.UnmarshalHardState(&was, d.salvageState()) == nil && was.ID != r.ID() {
 		return fmt.Errorf("this is the storage of node %s", was.ID)
 	}
-	*found = procedure.DamagedDisk{Disk: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
+	*found = procedure.DamagedDisk{Incarnation: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
 	if earlier != nil || unreadable != nil {
-		found.Disk = 0 // the leader may still call the disk before
+		found.Incarnation = 0 // the leader may still call the disk before
 	}
 	if found.Applied == 0 && r.machine.isDurable() {
 		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {

@@ -80,7 +80,7 @@ type Settings struct {
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
-	Founders        map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.Join is set
+	InitialMembers  map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.Join is set
 	RequireExisting bool
 	MaxPendingBytes int
 	MaxBatchBytes   int       // of the commands that gather in the inbox

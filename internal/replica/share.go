@@ -17,13 +17,13 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	room      atomic.Int64 // the sum of [driver.Demand.Room]
+	capacity  atomic.Int64 // the sum of [driver.Demand.Room]
 	unwritten atomic.Int64 // the sum of [driver.Demand.Unwritten]
-	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksRoom]
+	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksSpace]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
 
 	Writes, Sends, Receives budget.Slots // of snapshots
-	Elections, Foundings    budget.Slots
+	Elections, Bootstraps   budget.Slots
 
 	Host atomic.Pointer[HostState] // never nil
 
@@ -48,7 +48,7 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b := &Budgets{snapshotRate: snapshotRate}
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
-	b.Elections.Size, b.Foundings.Size = MaxElections, maxFoundings
+	b.Elections.Size, b.Bootstraps.Size = MaxElections, maxBootstraps
 	b.Elections.Parts = 4 // idle groups keep their places long, and those with callers and no majority campaign for ever
 	b.Host.Store(new(HostState))
 	return b
@@ -62,13 +62,13 @@ func (b *Budgets) MemoryBytes() int64 {
 // share is what the turns of a replica hold of the budgets. The inbox holds the rest.
 type share struct {
 	*Budgets
-	cache                  budget.Loan
-	write, send, receive   budget.Claim
-	election               budget.Claim
-	ownRoom, ownUnwritten  int64
-	ownLacking, ownFeeding int64
-	writesLater            bool          // see [driver.Demand]
-	lastChunk              time.Duration // when it arrived
+	cache                     budget.Loan
+	write, send, receive      budget.Claim
+	election                  budget.Claim
+	ownCapacity, ownUnwritten int64
+	ownLacking, ownFeeding    int64
+	writesLater               bool          // see [driver.Demand]
+	lastChunk                 time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
@@ -101,22 +101,22 @@ func (r *Replica) allowance() driver.Allowance {
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
-		OthersRoom:    s.room.Load() - s.ownRoom,
+		OthersSpace:   s.capacity.Load() - s.ownCapacity,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
 		Lacking:       int(s.Lacking.Load()),
 		MayWrite:      s.write.IsHeld(), MaySend: s.send.IsHeld(), IsBusy: s.IsBusy.Load(),
-		LacksPlace:      !s.election.IsHeld(),
-		MayKeepNeedless: s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
+		LacksElectionSlot: !s.election.IsHeld(),
+		MayKeepNeedless:   s.Caches.Used() < min(cheapCacheBytes, s.Caches.Size/8),
 	}
 }
 
 // hold borrows what a replica demands, and returns the rest.
 func (s *share) hold(demand driver.Demand) {
 	s.cache.Set(demand.CachedBytes)
-	setPart(&s.room, &s.ownRoom, demand.Room)
+	setPart(&s.capacity, &s.ownCapacity, demand.Space)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
-	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksRoom)))
+	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksSpace)))
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
@@ -205,7 +205,7 @@ func (q *Inbox) holdBeyondQueues(unfinished, unsaved int) {
 	defer q.unlock()
 	q.unfinished, q.unsaved = unfinished, unsaved
 	q.received.Set(q.arrived + q.unsaved)
-	q.grantRoom()
+	q.grantCapacity()
 }
 
 // admitEntries borrows the memory for a leader's entries, and reports whether the host has it.

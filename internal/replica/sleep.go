@@ -33,8 +33,8 @@ func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func())
 // GroupSeen tells a new replica that a peer has a replica of its group.
 func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: peer}) }
 
-// RoomChanged has the replica measure its room.
-func (r *Replica) RoomChanged() { r.Post(driver.RoomChanged{}) }
+// SpaceChanged has the replica measure its room.
+func (r *Replica) SpaceChanged() { r.Post(driver.SpaceChanged{}) }
 
 // publishSleep hands the notices of a step to the host. Only a turn calls it.
 func (r *Replica) publishSleep(w *driver.Work, isAsleep bool) {

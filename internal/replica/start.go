@@ -26,7 +26,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	settings := r.settings.withTicket(returning)
 	if returning != nil && r.keepsState() {
-		settings.Driver.StateFromDisk = returning.Disk(r.ID())
+		settings.Driver.StateFromDisk = returning.Incarnation(r.ID())
 	}
 	settings.Core.Fingerprint, settings.Core.Incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
 	settings.Core.DurableMachine = r.machine.isDurable()
@@ -34,8 +34,8 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err != nil {
 		return nil, err
 	}
-	if disk := c.AbandonedDisk(); disk > 0 {
-		r.lastDisk = disk
+	if incarnation := c.AbandonedIncarnation(); incarnation > 0 {
+		r.lastDisk = incarnation
 		return nil, fmt.Errorf("%w: node %s has given its disk up: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
 	}
 	if err := r.resumeDivergence(c); err != nil {
@@ -52,7 +52,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err := r.resumeState(storage, d); err != nil {
 		return nil, err
 	}
-	r.limitRoom(d, store.MeasureRoom(storage, false))
+	r.limitSpace(d, store.MeasureSpace(storage, false))
 	r.diskState = diskState{
 		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
 		applier:        newApplier(r.machine, r.sessions, storage, settings.Driver.MaxApplyBytes, r.env.Now, r),
@@ -129,8 +129,8 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 			return state, fmt.Errorf("raft: node %s cannot begin with an empty log: %w", r.ID(), err)
 		}
 	}
-	disk := r.env.Random()
-	batch := proto.SaveBatch{HardState: &proto.HardState{ID: r.ID(), Incarnation: disk, Joined: true}}
+	incarnation := r.env.Random()
+	batch := proto.SaveBatch{HardState: &proto.HardState{ID: r.ID(), Incarnation: incarnation, Joined: true}}
 	switch {
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
@@ -142,7 +142,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
 		batch.HardState.Learned = known.Marshal()
 	case !r.settings.Core.Join:
-		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.Founders, disk)
+		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.InitialMembers, incarnation)
 	}
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
@@ -224,7 +224,7 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 		}
 	}
 	err := fmt.Errorf("raft: the state machine of node %s has applied entry %d, and its log ends at %d: %w", id, applied, last, errAheadOfLog)
-	if last > core.FoundingIndex { // its last write may be damaged, which looks like a torn one
+	if last > core.BootstrapIndex { // its last write may be damaged, which looks like a torn one
 		return proto.WithSentinel(err, proto.ErrOlderCopy)
 	}
 	return err

@@ -71,7 +71,7 @@ func (r *Replica) leaveDisk(damage error) {
 	r.state = stateBetweenDisks
 	if wasServing {
 		r.stopApplier, r.savesState = r.applier.stop, r.mustSaveState(damage)
-		if v, s := r.driver.View(), r.driver.MembershipView(r.env.Now()); v.Commit > core.FoundingIndex {
+		if v, s := r.driver.View(), r.driver.MembershipView(r.env.Now()); v.Commit > core.BootstrapIndex {
 			r.lastCluster = proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: s.Committed.Founding}
 		}
 		r.endWork(proto.ErrRepairing)
@@ -150,7 +150,7 @@ func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
 	case *proto.Heartbeat:
 		return &procedure.LeaderContact{Header: m.Header, Address: m.LeaderAddress, Commit: m.LeaderCommit}
 	case *proto.VoteRequest:
-		if m.Disk == proto.WhichDisk { // this node has a vacancy
+		if m.Disk == proto.WhichIncarnation { // this node has a vacancy
 			return &procedure.LeaderContact{Header: m.Header, Address: m.Address}
 		}
 	}

@@ -38,7 +38,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	if r.share != nil {
 		d.Allow(r.allowance())
 	}
-	in := r.Inbox.dequeueWithin(r.spare, d.ProposalRoom(), d.DiskRoom(), d.WantsReads())
+	in := r.Inbox.dequeueWithin(r.spare, d.ProposalCapacity(), d.DiskSpace(), d.WantsReads())
 	if in.deferral.report(d); r.share != nil {
 		d.SeeHost(*r.share.Host.Load())
 	}
@@ -124,7 +124,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	}
 	r.executeSnapshotWork(w)
 	r.executeRestoreWork(w)
-	r.executeRoomWork(w.Room)
+	r.executeSpaceWork(w.Space)
 	r.endWaits(w)
 	driver.SendReplies(w.Replies)
 	if w.Apply != nil {
@@ -143,7 +143,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	}
 	if v.WatchedTerm != r.watched {
 		r.watched = v.WatchedTerm
-		r.env.WatchLeader(v.WatchedTerm, v.Leader, v.LeaderDisk)
+		r.env.WatchLeader(v.WatchedTerm, v.Leader, v.LeaderIncarnation)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ type spoolFile struct {
 
 // WriteAt leaves the room that the log and the next snapshot need, so that a slow backup stops no commands.
 func (f spoolFile) WriteAt(p []byte, offset int64) (int, error) {
-	if err := f.store.checkSpareRoom(int64(len(p))); err != nil {
+	if err := f.store.checkSpareSpace(int64(len(p))); err != nil {
 		return 0, err
 	}
 	return f.File.WriteAt(p, offset)

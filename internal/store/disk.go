@@ -73,7 +73,7 @@ func (s *DiskStorage) Entries(first, last proto.Index, maxBytes int) (proto.Entr
 func (s *DiskStorage) files() LogFiles { return s.log }
 
 func (s *DiskStorage) measureLog(release bool) (wal.Room, proto.LogShare) {
-	return s.log.MeasureRoom(release), proto.LogShare{}
+	return s.log.MeasureSpace(release), proto.LogShare{}
 }
 
 // Close marks the log as complete and releases the directory.

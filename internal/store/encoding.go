@@ -46,7 +46,7 @@ func (e *BatchEncoder) End(batch proto.SaveBatch, err error) error {
 	clear(e.runs) // do not keep the bodies, which the log in memory may drop
 	clear(e.few[:])
 	e.runs = e.runs[:0]
-	if errors.Is(err, wal.ErrNoRoom) {
+	if errors.Is(err, wal.ErrNoSpace) {
 		return &UnsavedError{proto.WithSentinel(err, proto.ErrDiskFull), batch}
 	}
 	return DiskError(err)

@@ -71,7 +71,7 @@ type sparingWriter struct {
 }
 
 func (w sparingWriter) Write(p []byte) (int, error) {
-	if err := w.store.checkSpareRoom(int64(len(p))); err != nil {
+	if err := w.store.checkSpareSpace(int64(len(p))); err != nil {
 		return 0, fmt.Errorf("%w: a copy of the state does not fit: %w", proto.ErrDiskFull, err)
 	}
 	return w.file.Write(p)

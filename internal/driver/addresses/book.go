@@ -13,7 +13,7 @@ import (
 // Book is what a node knows about where other nodes listen.
 type Book struct {
 	configured     map[proto.NodeID]string // Config.Peers of this start
-	founders       map[proto.NodeID]string // as calls of Node.Found have listed them
+	initialMembers map[proto.NodeID]string // as calls of Node.Found have listed them
 	lastAdvertised map[proto.NodeID]string // what each node last said about itself
 	advertised     map[proto.NodeID]string // the same, until the log has a newer address
 	logged         map[proto.NodeID]string // the addresses in the current configuration
@@ -141,14 +141,14 @@ func (a *Book) RecordInUse(node proto.NodeID, at string) {
 	a.inUse, a.changed = inUse, true
 }
 
-// RecordFounders records the nodes that a call of Node.Found asks.
-func (a *Book) RecordFounders(members []proto.Member) {
-	if len(a.founders) > 2*proto.MaxContacts || a.founders == nil {
-		a.founders = map[proto.NodeID]string{}
+// RecordInitialMembers records the nodes that a call of Node.Found asks.
+func (a *Book) RecordInitialMembers(members []proto.Member) {
+	if len(a.initialMembers) > 2*proto.MaxContacts || a.initialMembers == nil {
+		a.initialMembers = map[proto.NodeID]string{}
 	}
 	for _, m := range members {
-		a.changed = a.changed || a.founders[m.ID] != m.Address
-		a.founders[m.ID] = m.Address
+		a.changed = a.changed || a.initialMembers[m.ID] != m.Address
+		a.initialMembers[m.ID] = m.Address
 	}
 }
 

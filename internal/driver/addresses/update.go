@@ -59,7 +59,7 @@ func (a *Book) Update(v View) map[proto.NodeID]string {
 func (a *Book) outsideTheLog(v View, hasNoLog bool) map[proto.NodeID]string {
 	book := map[proto.NodeID]string{}
 	if hasNoLog {
-		maps.Copy(book, a.founders)
+		maps.Copy(book, a.initialMembers)
 	}
 	for _, id := range v.Surveyed {
 		if address := a.configured[id]; address != "" {

@@ -22,7 +22,7 @@ const (
 type View struct {
 	News
 	Group         proto.GroupID
-	Disk          uint64 // of the leader
+	Incarnation   uint64 // of the leader
 	Round         uint64 // of heartbeats, the last that has begun
 	IsNewsWhole   bool   // its heartbeats say all that there is to say about the configuration
 	Configuration proto.Configuration
@@ -41,17 +41,17 @@ type News struct {
 
 // Peer is a follower, as its leader sees it.
 type Peer struct {
-	ID        proto.NodeID
-	Disk      uint64
-	IsRemoved bool
+	ID          proto.NodeID
+	Incarnation uint64
+	IsRemoved   bool
 
 	IsFit     bool // it has the whole log, and no trouble
 	IsFailing bool // the last message to it has failed
 	AwaitsAck bool
 	IsFed     bool // it gets a snapshot
 
-	Asked, Answered   uint64 // rounds of heartbeats
-	CalledAt, Contact time.Duration
+	Asked, Answered          uint64 // rounds of heartbeats
+	HeartbeatSentAt, Contact time.Duration
 
 	HasOneAddress, MayHaveMoved bool
 }
@@ -156,11 +156,11 @@ func (g *Group) advanceOffer(now time.Duration, v *View, p *Peer, r *rest) {
 	case r.state == called && p.IsFit && p.Answered > r.round && !p.AwaitsAck && link.ID != 0:
 		g.offers++
 		r.state, r.since, r.link, r.offer = offered, now, link.ID, g.offers
-		g.notify(r, proto.SleepNotice{Sleeps: true, Last: v.Last, LeaderDisk: v.Disk, FollowerDisk: p.Disk})
+		g.notify(r, proto.SleepNotice{Sleeps: true, Last: v.Last, LeaderIncarnation: v.Incarnation, FollowerIncarnation: p.Incarnation})
 	case r.state == offered && now >= r.since+searchTimeouts*v.ElectionTimeout: // no replica was there to answer
-		g.callAgain(now, v.Round, r)
+		g.resumeHeartbeats(now, v.Round, r)
 	case r.state == agreed && !p.IsFit:
-		g.callAgain(now, v.Round, r)
+		g.resumeHeartbeats(now, v.Round, r)
 	}
 }
 
@@ -173,7 +173,7 @@ func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, 
 	mayRest := hasMajority && r.state == called && isSilent && !p.IsFed
 	switch {
 	case r.state == leftOut && !hasMajority:
-		g.callAgain(now, v.Round, r)
+		g.resumeHeartbeats(now, v.Round, r)
 	case mayRest && link.IsAbsent && (hasSearched && !p.MayHaveMoved || p.HasOneAddress):
 		r.state = leftOut
 	}
@@ -181,26 +181,26 @@ func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, 
 	case r.state >= agreed:
 		r.until = core.Never
 	case mayRest && hasSearched && (link.ID != 0 || link.IsAbsent) && p.IsFailing && p.Contact <= r.since:
-		r.until = p.CalledAt + v.ElectionTimeout
+		r.until = p.HeartbeatSentAt + v.ElectionTimeout
 	default:
 		r.until = 0
 	}
 }
 
-// NextRareCall returns until when an idle leader on a busy host omits heartbeats, because a sleeping one would send no pulse
+// NextRareHeartbeat returns until when an idle leader on a busy host omits heartbeats, because a sleeping one would send no pulse
 // either, or 0. It does if the follower has the last news, or its host has just stopped answering. Otherwise thousands of groups
 // on their way to sleep take half of the host from those that have work.
-func (g *Group) NextRareCall(p Peer, links *proto.Links, interval time.Duration) time.Duration {
+func (g *Group) NextRareHeartbeat(p Peer, links *proto.Links, interval time.Duration) time.Duration {
 	if g.leading.news.Term == 0 || links.Period <= interval || p.IsRemoved {
 		return 0
 	}
 	link := links.To(p.ID)
 	isInformed := p.IsFit && p.Answered >= max(p.Asked, g.leading.round+1)
-	isDown := p.IsFailing && link.HeardAt < p.CalledAt
+	isDown := p.IsFailing && link.HeardAt < p.HeartbeatSentAt
 	if link.ID == 0 || !isInformed && !isDown {
 		return 0
 	}
-	return p.CalledAt - p.CalledAt%interval + links.Period
+	return p.HeartbeatSentAt - p.HeartbeatSentAt%interval + links.Period
 }
 
 // Pulses is what the link to a follower's host has shown in place of heartbeats.
@@ -219,11 +219,11 @@ func (g *Group) CatchUp(now time.Duration, round uint64, id proto.NodeID, links 
 	}
 	switch link := links.To(id); {
 	case r.state == offered && link.ID != r.link:
-		g.callAgain(now, round, r)
+		g.resumeHeartbeats(now, round, r)
 	case r.state == agreed && link.ID == r.link:
 		return Pulses{HasAgreed: true, HeardAt: link.HeardAt}
 	case r.state == agreed:
-		g.callAgain(now, round, r)
+		g.resumeHeartbeats(now, round, r)
 		if link.Peer != "" {
 			r.state, r.until = leftOut, core.Never
 		}
@@ -242,7 +242,7 @@ func (g *Group) HandleAnswer(now time.Duration, round uint64, n proto.RoutedNoti
 		r.state = agreed
 	default:
 		hasWoken = r.state == agreed
-		g.callAgain(now, round, r)
+		g.resumeHeartbeats(now, round, r)
 	}
 	return hasWoken
 }
@@ -250,19 +250,19 @@ func (g *Group) HandleAnswer(now time.Duration, round uint64, n proto.RoutedNoti
 // Call has a follower called that shows that it runs, or that it misses its leader.
 func (g *Group) Call(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil {
-		g.callAgain(now, round, r)
+		g.resumeHeartbeats(now, round, r)
 	}
 }
 
 // CallReturned has a follower called whose host has returned, unless it has got an offer since.
 func (g *Group) CallReturned(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil && r.link == 0 {
-		g.callAgain(now, round, r)
+		g.resumeHeartbeats(now, round, r)
 	}
 }
 
-// callAgain withdraws the offer to a follower, which gets heartbeats again.
-func (g *Group) callAgain(now time.Duration, round uint64, r *rest) {
+// resumeHeartbeats withdraws the offer to a follower, which gets heartbeats again.
+func (g *Group) resumeHeartbeats(now time.Duration, round uint64, r *rest) {
 	if r.link != 0 {
 		g.notify(r, proto.SleepNotice{})
 	}
@@ -280,7 +280,7 @@ func (g *Group) WakeLeader() {
 		return
 	}
 	for i := range g.leading.rests {
-		g.callAgain(0, 0, &g.leading.rests[i])
+		g.resumeHeartbeats(0, 0, &g.leading.rests[i])
 	}
 	g.leading = leading{}
 }

@@ -13,12 +13,12 @@ import (
 
 // Account is what a node knows about its disk. The zero value sets no limit.
 type Account struct {
-	room
-	disk   proto.DiskRoom // the last measurement; zero if the size is unknown
-	plan   plan           // what followed from it
-	others int64          // see facts
-	fullAt time.Duration  // when the disk became full, or the node last found some room
-	lacked int64          // the size at which the last snapshot failed for lack of room; 0 if it did not
+	budget
+	disk   proto.DiskSpace // the last measurement; zero if the size is unknown
+	plan   plan            // what followed from it
+	others int64           // see facts
+	fullAt time.Duration   // when the disk became full, or the node last found some room
+	lacked int64           // the size at which the last snapshot failed for lack of room; 0 if it did not
 
 	measuring bool
 	dueAt     time.Duration // of the next measurement
@@ -34,7 +34,7 @@ type Account struct {
 
 // Measured sets the limits of the log. It reports false if the measurement says nothing. The last limits then stay,
 // because the system may fail to answer for a moment.
-func (a *Account) Measured(now time.Duration, disk proto.DiskRoom, u Usage) bool {
+func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) bool {
 	a.measuring, a.changes = false, max(0, a.changes-1)
 	if disk.Total == 0 && disk.Share.Step == 0 {
 		return false
@@ -89,7 +89,7 @@ func (a *Account) SeeHost(h Host) int64 {
 func (a *Account) Claim(grown uint64) int64 { return a.growth + int64(grown-a.grown) }
 
 // Disk returns the last measurement.
-func (a *Account) Disk() proto.DiskRoom { return a.disk }
+func (a *Account) Disk() proto.DiskSpace { return a.disk }
 
 // Share returns what that says about this replica's part of a shared log. A compaction outdates it.
 func (a *Account) Share(compacted proto.Index) proto.LogShare {
@@ -127,11 +127,11 @@ func (a *Account) IsTight() bool { return a.plan.isTight }
 // IsShort reports whether the log has used half of its room, so that a snapshot is due.
 func (a *Account) IsShort() bool { return a.plan.isShort }
 
-// FullSince returns when the disk became full, or FoundRoom was last called.
+// FullSince returns when the disk became full, or FoundSpace was last called.
 func (a *Account) FullSince() time.Duration { return a.fullAt }
 
-// FoundRoom records that commands have fitted, or that files are about to be freed.
-func (a *Account) FoundRoom(now time.Duration) { a.fullAt = now }
+// FoundSpace records that commands have fitted, or that files are about to be freed.
+func (a *Account) FoundSpace(now time.Duration) { a.fullAt = now }
 
 // SnapshotEnded records the size at which a snapshot has found no room, or 0.
 func (a *Account) SnapshotEnded(lacked int64) {
@@ -139,8 +139,8 @@ func (a *Account) SnapshotEnded(lacked int64) {
 	a.FilesChanged()
 }
 
-// SnapshotLacksRoom reports whether the last one has found no room, and there is none since.
-func (a *Account) SnapshotLacksRoom() bool { return a.lacked > 0 }
+// SnapshotLacksSpace reports whether the last one has found no room, and there is none since.
+func (a *Account) SnapshotLacksSpace() bool { return a.lacked > 0 }
 
 // RetrySnapshot reports once that a snapshot which has lacked room would fit now.
 func (a *Account) RetrySnapshot() bool {

@@ -29,7 +29,7 @@ type Log struct {
 // facts are all that the division of a disk depends on.
 type facts struct {
 	Usage
-	disk         proto.DiskRoom
+	disk         proto.DiskSpace
 	others       int64 // what the other replicas of a host will still take
 	spent        int64 // what the measurement may not include
 	wanted       int64 // the size of what did not fit
@@ -86,7 +86,7 @@ func divide(f facts) (p plan) {
 
 // writableBytes returns how many bytes of commands the log can write. A node that accepts more cannot even vote
 // until there is room, because its writes stay in order.
-func writableBytes(disk proto.DiskRoom) int64 {
+func writableBytes(disk proto.DiskSpace) int64 {
 	// Free space counts by half, because other programs may take it before the log does.
 	unsecured := (disk.Free - disk.Margin) / 2
 	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps room for cleaning, and more with each file

@@ -27,7 +27,7 @@ func TestDivide(t *testing.T) {
 		"a durable state needs none":   {func(f *facts) { f.CompactsBySync, f.Applied = true, m }, 33 * m, false, false},
 		"unless one is being received": {func(f *facts) { f.CompactsBySync, f.IsReceiving = true, true }, 30 * m, false, false},
 	} {
-		f := facts{disk: proto.DiskRoom{Total: 1000 * m, Free: 103 * m, Margin: m, Segment: m, Reserve: 4096}, nextSnapshot: 10 * m, most: math.MaxInt64}
+		f := facts{disk: proto.DiskSpace{Total: 1000 * m, Free: 103 * m, Margin: m, Segment: m, Reserve: 4096}, nextSnapshot: 10 * m, most: math.MaxInt64}
 		c.change(&f)
 		p := divide(f)
 		require.Equal(t, c.commands, p.commands, name)

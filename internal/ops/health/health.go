@@ -83,7 +83,7 @@ func (t tally) withQuorum() Report {
 		r.AllServe, r.Advice = true, "Files of "+list(t.damaged)+" are damaged. Repair them, and check the hardware."
 	case len(full) > 0:
 		r.Headline += ", and disks are full"
-		r.AllServe, r.Advice = true, fmt.Sprintf(roomAdvice, list(full))
+		r.AllServe, r.Advice = true, fmt.Sprintf(spaceAdvice, list(full))
 	case len(failing) > 0:
 		r.Headline += ", and snapshots fail"
 		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
@@ -104,7 +104,7 @@ const KeepOneCluster = "Keep one cluster. For each node of the other, " + proto.
 
 const (
 	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
-	roomAdvice     = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
+	spaceAdvice    = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
 	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
 	stopNoOther    = " Stop no other member meanwhile."
 )
@@ -115,7 +115,7 @@ var remedies = []struct {
 	advice string
 }{
 	{raft.CauseDiskStalled, diskAdvice},
-	{raft.CauseDiskFull, roomAdvice},
+	{raft.CauseDiskFull, spaceAdvice},
 	{raft.CauseSnapshotFailed, snapshotAdvice},
 	{raft.CauseApplyStalled, "Apply does not return on %s. Find out why from a goroutine dump, then restart the process."},
 	{raft.CauseNotAdmitted, "The last request to join has failed on %s. If it lasts, read the reason and check Config.Admit."},

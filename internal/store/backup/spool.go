@@ -108,7 +108,7 @@ func (s *Spool) wake() {
 func (s *Spool) writePart(p []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.awaitRoom(len(p))
+	s.awaitCapacity(len(p))
 	switch {
 	case s.abandoned:
 		return 0, errAbandoned
@@ -125,8 +125,8 @@ func (s *Spool) writePart(p []byte) (n int, err error) {
 	return n, err
 }
 
-// awaitRoom waits until there is room in memory, as far as the writer may.
-func (s *Spool) awaitRoom(size int) {
+// awaitCapacity waits until there is room in memory, as far as the writer may.
+func (s *Spool) awaitCapacity(size int) {
 	for s.file == nil && s.bytes > 0 && s.bytes+size > s.limit && s.waitLeft > 0 && s.end == nil && !s.abandoned {
 		began := time.Now()
 		alarm := time.AfterFunc(s.waitLeft, s.wake)

@@ -21,7 +21,7 @@ var (
 
 const seeds = 60
 
-// newDisk returns a disk with an empty directory "data" that is durable.
+// newIncarnation returns a disk with an empty directory "data" that is durable.
 func newDisk(t *testing.T) *Memory {
 	t.Helper()
 	disk := NewMemory()

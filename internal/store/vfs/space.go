@@ -21,17 +21,17 @@ func (m *Memory) Space(string) Space {
 	return Space{Free: m.room(new(node)), Total: m.capacity}
 }
 
-// NoRoomError says that a file of [LeavingFree] cannot grow. It matches ErrNoSpace.
-type NoRoomError struct {
+// NoSpaceError says that a file of [LeavingFree] cannot grow. It matches ErrNoSpace.
+type NoSpaceError struct {
 	Size int64 // that the file was to have
 	Free int64
 }
 
-func (e *NoRoomError) Error() string {
+func (e *NoSpaceError) Error() string {
 	return fmt.Sprintf("a file cannot grow to %d bytes, with %d free and some of them kept for the log: %v", e.Size, e.Free, errNoSpace)
 }
 
-func (e *NoRoomError) Unwrap() error { return errNoSpace }
+func (e *NoSpaceError) Unwrap() error { return errNoSpace }
 
 // LeavingFree returns a file system whose new files never take the last margin(total) bytes of the volume of dir.
 func LeavingFree(fs FS, dir string, margin func(total int64) int64) FS {
@@ -48,7 +48,7 @@ type boundedFS struct {
 func (f *boundedFS) grow(from, to int64, operation func() error) error {
 	check := func() error {
 		if s := f.Space(f.dir); to > from && s.IsKnown() && to-from > s.Free-f.margin(s.Total) {
-			return &NoRoomError{Size: to, Free: s.Free}
+			return &NoSpaceError{Size: to, Free: s.Free}
 		}
 		return nil
 	}

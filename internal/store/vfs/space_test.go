@@ -46,9 +46,9 @@ func TestFilesLeaveTheMarginFree(t *testing.T) {
 			file, err := bounded.Create("a")
 			require.NoError(t, err)
 			require.NoError(t, grow(file, 80))
-			var noRoom *NoRoomError
+			var noRoom *NoSpaceError
 			require.ErrorAs(t, grow(file, 81), &noRoom)
-			require.Equal(t, &NoRoomError{Size: 81, Free: 20}, noRoom)
+			require.Equal(t, &NoSpaceError{Size: 81, Free: 20}, noRoom)
 			require.ErrorIs(t, noRoom, ErrNoSpace)
 			_, err = bounded.Create("b")
 			require.ErrorAs(t, err, &noRoom)
@@ -67,6 +67,6 @@ func TestSpaceThatIsTakenDuringAWriteIsNoRoom(t *testing.T) {
 	file, err := LeavingFree(disk, ".", func(int64) int64 { return 0 }).Create("a")
 	require.NoError(t, err)
 	disk.Inject(func(Op) error { disk.SetCapacity(10); return nil })
-	var noRoom *NoRoomError
+	var noRoom *NoSpaceError
 	require.ErrorAs(t, file.Allocate(50), &noRoom)
 }

@@ -43,7 +43,7 @@
 // a segment holds zeros, or the old contents of its file.
 //
 // With Options.KeepsReserve, files are smaller on a small or nearly full volume, and a batch enters the last
-// part of a segment only if no further file can be created. room.go has the sizes.
+// part of a segment only if no further file can be created. free_space.go has the sizes.
 //
 // All numbers are big endian. Checksums are CRC-32C.
 //
@@ -183,7 +183,7 @@
 //
 // With Options.KeepsReserve, entries are refused while less than three and a half segments of the volume would
 // stay available, or more if bodies are large. A segment is at most a 32nd of a volume, unless that is tiny.
-// What MeasureRoom has reported as secured is accepted all the same. shared_room.go has the rules.
+// What MeasureSpace has reported as secured is accepted all the same. shared_free_space.go has the rules.
 //
 // # Damage in the shared log
 //

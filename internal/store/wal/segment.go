@@ -42,12 +42,12 @@ func (j *journal) createMarker() error {
 	return j.fs.SyncDir(j.dir)
 }
 
-// makeRoom switches to a new segment unless size bytes fit into the active one. The next file is chosen
+// freeSpace switches to a new segment unless size bytes fit into the active one. The next file is chosen
 // once the active one is half full, because a file to recycle may have become free by then.
-func (j *journal) makeRoom(size int64) error {
+func (j *journal) freeSpace(size int64) error {
 	if old, end := j.active(), j.position; end+size+sealBytes+j.reserve+j.elections > old.size {
 		err := j.switchSegment(size)
-		if errors.Is(err, ErrNoRoom) && end+size+sealBytes <= old.size {
+		if errors.Is(err, ErrNoSpace) && end+size+sealBytes <= old.size {
 			return nil // the batch uses the reserve
 		}
 		if err != nil {

@@ -15,7 +15,7 @@ type Change struct {
 	// IsVital lets a few small entries use the room of changes without entries.
 	IsVital bool
 	// Err is set by Append if this change alone was not written. It does not fit its log, repeats a key,
-	// or matches ErrNoRoom.
+	// or matches ErrNoSpace.
 	Err error
 }
 
@@ -59,7 +59,7 @@ func (s *Shared) Append(changes []Change) error {
 		u := s.measure()
 		s.elections = u.elections
 		n, err := s.appendBatch(changes, u, u.withNewFile())
-		if errors.Is(err, ErrNoRoom) {
+		if errors.Is(err, ErrNoSpace) {
 			s.stalled = len(changes) == 0
 			n, err = s.appendBatch(changes, u, u.withoutNewFile())
 		}
@@ -125,7 +125,7 @@ func (s *Shared) writeAndApply() error {
 }
 
 // SetOwner durably records up to 4 KiB about the whole log. An empty owner removes the record. After an
-// error that matches ErrNoRoom the log stays usable.
+// error that matches ErrNoSpace the log stays usable.
 func (s *Shared) SetOwner(owner []byte) error {
 	if err := s.appendError(); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 		}
 		hasCommands := len(r.runs) > 0 && !c.IsVital
 		if total := framingBytes + d.bytes + bytes; total > allowed.all || hasCommands && total > allowed.entries {
-			c.Err = ErrNoRoom
+			c.Err = ErrNoSpace
 			continue
 		}
 		if k == &noLog {

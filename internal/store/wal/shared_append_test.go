@@ -34,7 +34,7 @@ func TestSharedRefusesChangesOneByOne(t *testing.T) {
 	log := openShared(t, disk, inline(1<<20))
 	mustAppend(t, log, entryOf(1, 1, 10))
 	changes := []Change{
-		entryOf(1, 2, 10), entryOf(2, 1, 10), {Key: 3}, {Key: 4, Label: []byte{}, Err: ErrNoRoom},
+		entryOf(1, 2, 10), entryOf(2, 1, 10), {Key: 3}, {Key: 4, Label: []byte{}, Err: ErrNoSpace},
 		entryOf(1, 2, 11), entryOf(2, 1, 11), // twice
 		{Key: 5, Label: []byte("lost"), Batch: batchOf(2, 10).batch}, // a gap
 		{Key: 6, Label: make([]byte, maxLabelBytes+1)},

@@ -47,7 +47,7 @@ func (u usage) shouldClean(oldest *sharedSegment, batch int64) bool {
 		return true
 	}
 	isDue := u.files > 2*u.live+4*u.segment || u.isShort(batch) || oldest.kept <= oldest.size/nearlyDead
-	return isDue && u.dead >= u.segment/2 && roomToClean(oldest.kept) <= u.available+u.awaited-batch
+	return isDue && u.dead >= u.segment/2 && spaceToClean(oldest.kept) <= u.available+u.awaited-batch
 }
 
 // removeCleaned removes the segments before the first one that a durable record names.
@@ -135,7 +135,7 @@ func (u usage) cleaningBudget(changes int64) int64 {
 		step = soleStep
 	}
 	if u.isShort(changes) {
-		if u.entryRoom() <= changes {
+		if u.entrySpace() <= changes {
 			owed = changes * (2 * u.files / u.segment) // all files are cleaned before half a segment is appended
 		}
 		owed, step = 0, max(step, owed) // a large batch would need a large file

@@ -84,8 +84,8 @@ func TestSharedManyRuns(t *testing.T) {
 		for _, s := range log.index.segments {
 			largest = max(largest, s.kept)
 		}
-		disk.SetCapacity(max(log.FileBytes()+roomToClean(largest)+segment, 32*segment))
-		require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free-roomToClean(largest)-segment)))
+		disk.SetCapacity(max(log.FileBytes()+spaceToClean(largest)+segment, 32*segment))
+		require.NoError(t, disk.Put("other", make([]byte, disk.Space("").Free-spaceToClean(largest)-segment)))
 		cleanAll(t, log)
 		require.Greater(t, log.index.first, uint64(2))
 		requireSums(t, log)
@@ -143,7 +143,7 @@ func TestSharedReadsDuringCleaning(t *testing.T) {
 		},
 		func(key uint64) error { return errors.Join(log.Verify(key, noPause), log.Verify(keys, noPause)) },
 		func(key uint64) error {
-			_, _, _ = log.Keys(), log.FileBytes(), log.MeasureRoom(key == 0)
+			_, _, _ = log.Keys(), log.FileBytes(), log.MeasureSpace(key == 0)
 			return errors.Join(log.Scrub(noPause), log.Damage(key), log.CheckName())
 		},
 	} {

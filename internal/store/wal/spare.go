@@ -107,7 +107,7 @@ func (j *journal) claimSpare(number uint64, size int64) (s spare, err error) {
 		s = <-j.spare
 		j.spare = nil
 	}
-	j.spareBytes.Store(preparing)                      // until the segment is added, so that MeasureRoom makes no second one
+	j.spareBytes.Store(preparing)                      // until the segment is added, so that MeasureSpace makes no second one
 	for s.file == nil || s.file.Lost(s.name, s.size) { // a spare holds nothing, so another one will do
 		if err := j.dropSpare(s); err != nil {
 			return spare{}, err

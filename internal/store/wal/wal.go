@@ -60,7 +60,7 @@ type Options struct {
 	Prewrite bool
 
 	// KeepsReserve makes the log fit its files to the volume, and keep a reserve in the active one. A batch
-	// that finds no room fails with ErrNoRoom, and the log stays usable.
+	// that finds no room fails with ErrNoSpace, and the log stays usable.
 	KeepsReserve bool
 
 	// ReadOnly reads and checks a log without changing it. The leftovers of a crash
@@ -151,7 +151,7 @@ func (l *Log) leaveDamagedSegment() error {
 	if err == nil {
 		l.removeCompacted()
 	}
-	if errors.Is(err, ErrNoRoom) {
+	if errors.Is(err, ErrNoSpace) {
 		return nil
 	}
 	return err

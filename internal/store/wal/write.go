@@ -23,7 +23,7 @@ func (j *journal) writeBatch() (int64, error) {
 		return 0, fmt.Errorf("a batch of %d runs with %d bytes is too large for a log", len(j.pieces)-1, bodies)
 	}
 	h := j.nextHead(j.buffer[headBytes:], bodies)
-	if err := j.makeRoom(h.length()); errors.Is(err, ErrNoRoom) {
+	if err := j.freeSpace(h.length()); errors.Is(err, ErrNoSpace) {
 		return 0, err
 	} else if err != nil {
 		return 0, j.fail(err)

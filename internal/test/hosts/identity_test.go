@@ -398,9 +398,9 @@ func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
 		refused := []proto.PeerRequest{
 			vote(func(*raft.VoteRequest) {}),
 			vote(func(r *raft.VoteRequest) { r.PreVote = true }),
-			vote(func(r *raft.VoteRequest) { r.Disk = proto.AnyFounder }),
-			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.To = true, proto.WhichDisk, "c" }),
-			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.From = true, proto.WhichDisk, "a" }),
+			vote(func(r *raft.VoteRequest) { r.Disk = proto.AnyInitialMember }),
+			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.To = true, proto.WhichIncarnation, "c" }),
+			vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.From = true, proto.WhichIncarnation, "a" }),
 			beat(func(r *raft.Heartbeat) { r.Members = nil }),
 			beat(func(r *raft.Heartbeat) { r.Members = members[1:] }),
 			beat(func(r *raft.Heartbeat) { r.Disk = 9 }),
@@ -419,7 +419,7 @@ func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {
 		require.Empty(t, f.opened("a"))
 
 		require.ErrorIs(t, f.deliver("a", beat(func(*raft.Heartbeat) {})), raft.ErrOtherDisk)
-		require.NoError(t, f.deliver("a", vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.Group = true, proto.WhichDisk, 2 })))
+		require.NoError(t, f.deliver("a", vote(func(r *raft.VoteRequest) { r.PreVote, r.Disk, r.Group = true, proto.WhichIncarnation, 2 })))
 		require.Equal(t, []opening{{1, false}, {2, false}}, f.opened("a"), "neither request admits the replica")
 	})
 }

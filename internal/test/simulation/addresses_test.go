@@ -65,7 +65,7 @@ func (m injector) MoveAll() {
 	m.world.Count("clusters that moved")
 }
 
-// isFounded reports whether no founder still depends on its Peers to find the others.
+// isBootstrapped reports whether no founder still depends on its Peers to find the others.
 func (s *simulation) isFounded() bool {
 	return !s.settings.allJoin || !slices.ContainsFunc(s.nodes, func(n *node) bool { return s.peers[n.id] != "" && n.last == 0 && !n.emptied })
 }

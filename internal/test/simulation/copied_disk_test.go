@@ -17,7 +17,7 @@ import (
 // cluster. With only its cluster name or only its address changed, it must stay a member.
 func (n *node) checkCopy() {
 	own := n.durable.Fingerprint
-	if n.isDamaged() || n.snapshotCorrupted || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.FoundingTerm {
+	if n.isDamaged() || n.snapshotCorrupted || own == [16]byte{} || !n.driver.Counts(n.driver.Configuration()) || n.durable.Term <= core.BootstrapTerm {
 		return
 	}
 	disk := n.disk.CrashClone(vfs.CrashKill, 0)

@@ -60,20 +60,20 @@ func (s *simulation) mayForget(n *node, joins bool) bool {
 // this founding member.
 func (n *node) isNamelessAt(other *node) bool {
 	entries := other.durable.Configurations
-	if other == n || len(entries) == 0 || other.last <= 1 && other.durable.Term <= core.FoundingTerm {
+	if other == n || len(entries) == 0 || other.last <= 1 && other.durable.Term <= core.BootstrapTerm {
 		return false
 	}
 	last, err := proto.DecodeConfiguration(0, entries[len(entries)-1].Data)
 	if err != nil {
 		panic(err)
 	}
-	return last.Disk(n.id) == proto.AnyFounder
+	return last.Incarnation(n.id) == proto.AnyInitialMember
 }
 
 // isNamed reports whether a configuration that is committed names the disk of a machine.
 func (s *simulation) isNamed(n *node) bool {
 	return slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool {
-		return n.durable.Incarnation > 0 && one.Index <= s.committed() && one.Origins[n.id].Disk == n.durable.Incarnation
+		return n.durable.Incarnation > 0 && one.Index <= s.committed() && one.Origins[n.id].Incarnation == n.durable.Incarnation
 	})
 }
 
@@ -105,7 +105,7 @@ func (n *node) recordOtherDisk(from *node, request proto.PeerRequest) {
 	}
 }
 
-// foundsAgain reports whether a node has just founded a second cluster, in the one case that cannot be prevented.
+// bootstrapsAgain reports whether a node has just founded a second cluster, in the one case that cannot be prevented.
 // A founding member has lost its disk, and was not informed within three heartbeats of its start, or later. It
 // then finds enough others that have no entry of the first cluster.
 func (n *node) foundsAgain() bool {

@@ -62,7 +62,7 @@ func (n *node) checkFounding() {
 	if n.members.heardFromCluster[n] {
 		n.judge.Failf("a node that has heard from its cluster founds no other", "%s does", n.id)
 	}
-	if n.members.heardFromCluster != nil || n.committed() > core.FoundingIndex && len(n.members.recovered) > 0 { // it could not know
+	if n.members.heardFromCluster != nil || n.committed() > core.BootstrapIndex && len(n.members.recovered) > 0 { // it could not know
 		n.members.foundedTwice = true
 	}
 }

@@ -54,7 +54,7 @@ func (n *node) checkDiscard() {
 // isCountedAs reports whether the node is a member with an incarnation, in all configurations that are in force.
 func (n *node) isCountedAs(disk uint64) bool {
 	return !slices.ContainsFunc(append(n.inForce(), n.members.committed), func(one proto.Configuration) bool {
-		return !one.Slot(n.id).IsMember() || one.Slot(n.id).Disk != disk
+		return !one.Slot(n.id).IsMember() || one.Slot(n.id).Incarnation != disk
 	})
 }
 

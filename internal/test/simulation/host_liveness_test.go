@@ -157,7 +157,7 @@ func (s *simulation) awaitReturns(stop func() bool) error {
 			return true
 		}
 		slot := leader.driver.Configuration().Slot(n.id)
-		return slot.IsMember() && (n.driver == nil || n.isOutdated || slot.Disk != n.durable.Incarnation)
+		return slot.IsMember() && (n.driver == nil || n.isOutdated || slot.Incarnation != n.durable.Incarnation)
 	}
 	for began := s.world.Now(); !stop() && slices.ContainsFunc(s.nodes, isMissing); {
 		if s.world.Now() > began+100*electionTimeout {

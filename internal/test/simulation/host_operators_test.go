@@ -16,7 +16,7 @@ import (
 
 // hasBegun reports whether a leader of the group has committed an entry.
 func (s *simulation) hasBegun() bool {
-	return s.committed() > core.FoundingIndex || len(s.members.recovered) > 0
+	return s.committed() > core.BootstrapIndex || len(s.members.recovered) > 0
 }
 
 // tend looks after all replicas, again and again.
@@ -66,13 +66,13 @@ func (n *node) tend() {
 // isNeeded reports whether the group keeps a place for the host, which is vacant or names another incarnation.
 func (n *node) isNeeded() bool {
 	slot := n.members.committed.Slot(n.id)
-	return slot.ID != "" && (slot.IsVacant || slot.Disk != n.durable.Incarnation) && n.mayBelong(n)
+	return slot.ID != "" && (slot.IsVacant || slot.Incarnation != n.durable.Incarnation) && n.mayBelong(n)
 }
 
 // usualPeers returns the other members, or the founders while the group or this founder has not begun. A founder with
 // other Peers would decline its invitation.
 func (n *node) usualPeers() map[proto.NodeID]string {
-	if !n.hasBegun() || n.simulation.peers[n.id] != "" && n.last == 0 && !n.lost && n.members.committed.Disk(n.id) == proto.AnyFounder {
+	if !n.hasBegun() || n.simulation.peers[n.id] != "" && n.last == 0 && !n.lost && n.members.committed.Incarnation(n.id) == proto.AnyInitialMember {
 		return n.simulation.peers
 	}
 	peers := map[proto.NodeID]string{}

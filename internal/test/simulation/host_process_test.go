@@ -217,7 +217,7 @@ func (m *hostMachine) stop(cause error) {
 
 // isFaultOfDisk reports whether an error comes from an injected fault of the disk.
 func (m *hostMachine) isFaultOfDisk(err error) bool {
-	return m.disk.Crashed() || errors.Is(err, vfs.ErrIO) || m.settings.volumeBytes > 0 && (errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, wal.ErrNoRoom))
+	return m.disk.Crashed() || errors.Is(err, vfs.ErrIO) || m.settings.volumeBytes > 0 && (errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, wal.ErrNoSpace))
 }
 
 // hostEnv is the [host.Env] of a simulated machine.

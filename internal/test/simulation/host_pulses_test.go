@@ -43,8 +43,8 @@ func (m *hostMachine) pulseAfter(wait time.Duration) {
 }
 
 func (m *hostMachine) watchRoom() {
-	m.shared.WatchRoom()
-	m.later(host.RoomTimeouts*electionTimeout, m.watchRoom)
+	m.shared.WatchSpace()
+	m.later(host.SpaceTimeouts*electionTimeout, m.watchRoom)
 }
 
 func (e hostEnv) ReportPeer(peer proto.NodeID, isLinked bool) {

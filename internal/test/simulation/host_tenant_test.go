@@ -41,7 +41,7 @@ type tenancy struct {
 
 var errNotOpened = errors.New("the application refuses")
 
-// askFounders makes the calls that precede Open, and then opens the tenant.
+// askInitialMembers makes the calls that precede Open, and then opens the tenant.
 func (n *node) askFounders(t *host.Tenant) {
 	m, process, questions := n.host, n.host.process, t.Questions()
 	if n.tenant != t || len(questions) == 0 {
@@ -95,7 +95,7 @@ func (n *node) runTenant() {
 	}
 	s, peers := n.replicaSettings(), t.Peers()
 	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
-	s.Founders, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
+	s.InitialMembers, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
 	t.Configure(&s)
 	e := tenantEnv{env{n}}
 	n.run(replica.New(s, machine, e), e)
@@ -276,7 +276,7 @@ func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 		m.largestBatch = max(m.largestBatch, entries.Entries.Size())
 	}
 	question, _ := request.(*proto.VoteRequest)
-	isQuestion := question != nil && question.Disk == proto.WhichDisk
+	isQuestion := question != nil && question.Disk == proto.WhichIncarnation
 	m.isInvited = isQuestion && question.Added == 0
 	m.shared.Receive(request, func(response proto.PeerResponse, err error) {
 		if errors.Is(err, proto.ErrOverloaded) {

@@ -67,12 +67,12 @@ func (s *simulation) pendingIntent() *node {
 		}
 		disk := n.driver.Settings().Incarnation
 		switch {
-		case slot.Disk == proto.AwaitedDisk && !n.driver.IsLoneFounder(), slot.IsVacant && slot.Intent.Disk == disk && slot.Address == n.address:
+		case slot.Incarnation == proto.AwaitedIncarnation && !n.driver.IsLoneInitialMember(), slot.IsVacant && slot.Intent.Incarnation == disk && slot.Address == n.address:
 			return n
 		case slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged(): // it cannot say that it keeps its disk
-		case slot.Disk == disk && slot.Intent.IsPending() && s.mayVote(n):
+		case slot.Incarnation == disk && slot.Intent.IsPending() && s.mayVote(n):
 			return n
-		case s.settings.allJoin && slot.Disk != disk && n.driver.IsNew(): // it heals by itself
+		case s.settings.allJoin && slot.Incarnation != disk && n.driver.IsNew(): // it heals by itself
 			return n
 		}
 	}

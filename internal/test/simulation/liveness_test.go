@@ -84,7 +84,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 			end += time.Duration(s.floodDone-before) * floodCommandTime
 		}
 	}
-	if s.settings.allJoin && (s.committed() <= core.FoundingIndex || !s.isFounded()) {
+	if s.settings.allJoin && (s.committed() <= core.BootstrapIndex || !s.isFounded()) {
 		try(time.Duration(s.settings.nodes+1) * 11 * electionTimeout) // a founder waits ten timeouts for each silent node
 	}
 	tryAfterStart := func() {
@@ -202,7 +202,7 @@ func (s *simulation) canElect(is func(*node) bool) bool {
 		c := n.driver
 		refuses := func(other *node) bool {
 			return other.driver != nil && is(other) && other.driver.MayLead() && other.driver.Configuration().Votes(n.id) &&
-				other.driver.Configuration().Disk(n.id) == n.durable.Incarnation && c.IsAheadOf(*other.driver)
+				other.driver.Configuration().Incarnation(n.id) == n.durable.Incarnation && c.IsAheadOf(*other.driver)
 		}
 		return (c.MayLead() || slices.ContainsFunc(s.nodes, refuses)) && s.isQuorum(c.Configuration(), func(other *node) bool {
 			return other.driver != nil && is(other) && !other.driver.IsAheadOf(*c)
@@ -217,7 +217,7 @@ func (s *simulation) healthyMembers() (healthy []*node) {
 		return nil
 	}
 	for _, m := range leader.driver.Configuration().Members {
-		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.Configuration().Disk(m.ID) != proto.AwaitedDisk {
+		if n := s.nodes[leader.numberOf(m.ID)]; !n.lost && !n.keptAway && leader.driver.Configuration().Incarnation(m.ID) != proto.AwaitedIncarnation {
 			healthy = append(healthy, n)
 		}
 	}

@@ -75,8 +75,8 @@ func (n *node) recordMembers() {
 			Begins: slices.Contains(n.members.recovered, one.Index),
 		})
 		for _, m := range one.Members {
-			n.recordReturn(m.ID, one.Origins[m.ID].Disk)
-			if disk := one.Origins[m.ID].Disk; disk > 0 && disk != proto.AwaitedDisk && !slices.Contains(n.members.named[m.ID], disk) {
+			n.recordReturn(m.ID, one.Origins[m.ID].Incarnation)
+			if disk := one.Origins[m.ID].Incarnation; disk > 0 && disk != proto.AwaitedIncarnation && !slices.Contains(n.members.named[m.ID], disk) {
 				n.members.named[m.ID] = append(n.members.named[m.ID], disk)
 			}
 			if _, stays := before.Member(m.ID); !stays && before.Index > 0 {
@@ -109,7 +109,7 @@ func (n *node) recordCommittedMembers(c *driver.Probe) {
 		}
 		n.checkAcked(one)
 		for _, other := range n.nodes {
-			if _, member := one.Member(other.id); other.lost && (!member || one.Disk(other.id) == proto.AwaitedDisk) && one.Index > other.lostAt {
+			if _, member := one.Member(other.id); other.lost && (!member || one.Incarnation(other.id) == proto.AwaitedIncarnation) && one.Index > other.lostAt {
 				other.lost = false
 				n.judge.Exclude(other.number, false)
 				n.world.Count("members without their disk removed")

@@ -116,7 +116,7 @@ func (o operator) newcomers(most int) (ids []proto.NodeID) {
 // second cluster with it.
 func (o operator) mayFoundAgain(n *node) bool {
 	isNameless := func(other *node) bool {
-		return other != n && (n.isNamelessAt(other) || !other.joins && other.last <= core.FoundingIndex)
+		return other != n && (n.isNamelessAt(other) || !other.joins && other.last <= core.BootstrapIndex)
 	}
 	return !o.settings.allJoin && o.twin == nil && len(o.members.recovered) == 0 && !slices.ContainsFunc(o.nodes, isNameless)
 }

@@ -70,8 +70,8 @@ func (n *node) replicaSettings() replica.Settings {
 			Self: proto.Member{ID: n.id, Address: n.address}, Cluster: n.settings.cluster, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
-		Admit:    n.admit,
-		Founders: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes,
+		Admit:          n.admit,
+		InitialMembers: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes,
 	}
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)

@@ -92,16 +92,16 @@ func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term
 	q, w := &n.replica.Inbox, n.replica.Inbox.NewWaiter()
 	hasLeftParty := false
 	w.Term = term
-	var room *replica.RoomWaiter
+	var room *replica.CapacityWaiter
 	err := q.Enqueue(kind, data, w)
 	if err == proto.ErrOverloaded {
-		room, err = q.BeginWaitForRoom(replica.ProposalSize(len(data))), nil
+		room, err = q.BeginWaitForCapacity(replica.ProposalSize(len(data))), nil
 	}
 	n.block(timeout, func(expired bool) bool {
 		if room != nil {
 			switch granted := isReady(room.Ready); {
 			case expired || granted && n.random.IntN(16) == 0: // the context may end at that very moment
-				q.EndWaitForRoom(room)
+				q.EndWaitForCapacity(room)
 				err = replica.CancelledInQueue(endedContext)
 				n.world.Count("waits for room given up")
 			case granted:

@@ -215,7 +215,7 @@ func (n *node) leaveDamagedDisk(cause error) {
 }
 
 func (n *node) checkRelease(what string) {
-	if one := n.members.committed; one.Votes(n.id) && one.Origins[n.id].Disk == n.durable.Incarnation {
+	if one := n.members.committed; one.Votes(n.id) && one.Origins[n.id].Incarnation == n.durable.Incarnation {
 		n.judge.Failf("repair never costs a working majority", "%s %s, and is a voter in entry %d: %v", n.id, what, one.Index, one)
 	}
 }
@@ -276,7 +276,7 @@ func (s *simulation) mayBeRepaired(damaged *node) bool {
 func (s *simulation) undoHopelessDamage() {
 	for _, n := range s.nodes {
 		isNameless := n.refusal != nil && strings.Contains(n.refusal.Error(), "its state machine")
-		isNeeded := s.mayBelong(n) || s.committed() <= core.FoundingIndex // a founding needs all of Peers
+		isNeeded := s.mayBelong(n) || s.committed() <= core.BootstrapIndex // a founding needs all of Peers
 		if n.damage != nil && n.driver == nil && n.refusal != nil && isNeeded && (isNameless || n.isSilenced() && !s.mayBeRepaired(n)) {
 			n.undoFlip()
 			n.start()

@@ -57,7 +57,7 @@ func (n *node) checkUnderstood(before, next proto.Configuration) {
 		return
 	}
 	for _, m := range before.Members {
-		if other := n.nodes[n.numberOf(m.ID)]; other != n && other.awaitsUpdate && before.Disk(m.ID) != proto.AwaitedDisk {
+		if other := n.nodes[n.numberOf(m.ID)]; other != n && other.awaitsUpdate && before.Incarnation(m.ID) != proto.AwaitedIncarnation {
 			n.judge.Failf("members understand the log", "%s appends %v, and %s awaits its update", n.id, next, m.ID)
 		}
 	}

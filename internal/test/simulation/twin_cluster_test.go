@@ -27,7 +27,7 @@ func (m injector) Misdirect(i int, is bool) {
 		switch {
 		case !is:
 			cluster.listeners[own.address] = own
-		case other.driver != nil && other.driver.Commit() > 1 && !other.driver.IsLoneFounder():
+		case other.driver != nil && other.driver.Commit() > 1 && !other.driver.IsLoneInitialMember():
 			cluster.listeners[own.address] = other
 			m.world.Count("addresses that led to another cluster")
 		}

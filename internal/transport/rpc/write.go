@@ -203,7 +203,7 @@ func (w *frameWriter) add(out *outgoing) {
 	isStreamed := out.call != nil && out.call.stream != nil // once the call counts as sent, its stream may reuse it
 	if call := out.call; call != nil {
 		if call.stream != w.stream {
-			w.freeStreamRoom()
+			w.freeStreamCapacity()
 			w.stream = call.stream
 		}
 		if isStreamed {
@@ -290,7 +290,7 @@ func (w *frameWriter) flushNow() {
 	w.conn.transport.stats.bytesSent.Add(uint64(n))
 	w.buffer = w.buffer[:copy(w.buffer, w.buffer[n:])]
 	if len(w.buffer) == 0 {
-		w.freeRoom()
+		w.freeCapacity()
 	}
 }
 
@@ -306,7 +306,7 @@ func (w *frameWriter) flush() {
 	if w.err == nil && w.direct != nil {
 		w.err = c.socket.SetWriteDeadline(time.Time{}) // otherwise it ends a later direct write
 	}
-	w.freeRoom()
+	w.freeCapacity()
 	clear(w.pieces) // also frees the unwritten ones after an error
 	clear(w.external)
 	w.external = w.external[:0]
@@ -359,19 +359,19 @@ func (w *frameWriter) writeSome() (n int64, err error) {
 	return n, err
 }
 
-// freeRoom frees the room of written frames in the queues.
-func (w *frameWriter) freeRoom() {
+// freeCapacity frees the room of written frames in the queues.
+func (w *frameWriter) freeCapacity() {
 	c := w.conn
 	c.transport.stats.framesSent.Add(w.frames)
 	c.mu.Lock()
 	c.queued -= w.size
 	c.mu.Unlock()
-	w.freeStreamRoom()
+	w.freeStreamCapacity()
 	w.frames, w.size = 0, 0
 }
 
-// freeStreamRoom frees the room of written frames in the queue of their stream.
-func (w *frameWriter) freeStreamRoom() {
+// freeStreamCapacity frees the room of written frames in the queue of their stream.
+func (w *frameWriter) freeStreamCapacity() {
 	if w.stream != nil {
 		w.stream.written(w.streamBytes)
 	}

@@ -125,7 +125,7 @@ func (c *volumeCluster) isFull(id raft.NodeID) bool {
 	return slices.Contains(c.Status(id).Causes, raft.CauseDiskFull)
 }
 
-// awaitRoom waits until no node reports a full disk.
+// awaitCapacity waits until no node reports a full disk.
 func (c *volumeCluster) awaitRoom() {
 	c.T.Helper()
 	c.Eventually(convergeTime, "room on all disks", func() bool { return !slices.ContainsFunc(c.Running(), c.isFull) })

@@ -23,11 +23,11 @@ func TestFoundersMustAnswerTwice(t *testing.T) {
 		"b1 c1 b- c1 b1":       false, // b did not answer, or knows a cluster
 		"b1 c1 b- c1 b1 c1 b1": true,
 	} {
-		f := newFounders(&Settings{Self: proto.Member{ID: "a"}, Peers: peers})
+		f := newInitialMembers(&Settings{Self: proto.Member{ID: "a"}, Peers: peers})
 		for _, word := range strings.Fields(script) {
 			response := proto.JoinResponse{}
 			if word[1] != '-' {
-				response = proto.JoinResponse{Fingerprint: own, Disk: uint64(word[1])}
+				response = proto.JoinResponse{Fingerprint: own, Incarnation: uint64(word[1])}
 			}
 			require.NoError(t, f.record(proto.Contact{ID: "a", Incarnation: 9}, proto.NodeID(word[:1]), proto.DecodeJoinResponse(response.Marshal())))
 		}

@@ -27,7 +27,7 @@ func appendNext(log *Log, size int) error {
 func appendUntilFull(t *testing.T, log *Log, size int) (bytes int64) {
 	for {
 		if err := appendNext(log, size); err != nil {
-			require.ErrorIs(t, err, ErrNoRoom)
+			require.ErrorIs(t, err, ErrNoSpace)
 			require.ErrorIs(t, err, vfs.ErrNoSpace)
 			return bytes
 		}
@@ -47,7 +47,7 @@ func TestFilesAndReserveFitTheVolume(t *testing.T) {
 		{1 << 40, 128 << 10, 32 << 20},
 	} {
 		log, _ := openOnVolume(t, c.volume, keepingReserve)
-		room := log.MeasureRoom(false)
+		room := log.MeasureSpace(false)
 		require.Equal(t, []int64{c.volume, c.reserve, c.segment}, []int64{room.Total, room.Reserve, room.Segment})
 		require.Equal(t, min(c.segment, firstSegmentBytes), room.Files)
 		require.Equal(t, c.volume-room.Files, room.Free)
@@ -58,7 +58,7 @@ func TestFilesAndReserveFitTheVolume(t *testing.T) {
 func TestRoomIsUnknownWithoutASizeOrAReserve(t *testing.T) {
 	for size, options := range map[int64]Options{0: keepingReserve, 1 << 20: {Inline: true}} {
 		log, _ := openOnVolume(t, size, options)
-		require.Zero(t, log.MeasureRoom(true))
+		require.Zero(t, log.MeasureSpace(true))
 		require.NoError(t, log.Close())
 	}
 }
@@ -76,7 +76,7 @@ func TestReserveOutlastsAFullVolume(t *testing.T) {
 		fillVolume(t, disk)
 		log, _, err := Open(disk, "log", keepingReserve)
 		require.NoError(t, err)
-		room := log.MeasureRoom(false)
+		room := log.MeasureSpace(false)
 		require.GreaterOrEqual(t, room.Secured, room.Reserve)
 		require.NoError(t, appendNext(log, int(room.Secured)-200), "after %d entries", entries)
 	}
@@ -89,7 +89,7 @@ func TestBatchWithoutRoomChangesNothing(t *testing.T) {
 		log, disk := openOnVolume(t, 256<<10, options)
 		require.Greater(t, appendUntilFull(t, log, 1000), int64(128<<10))
 		before := log.Contents()
-		require.ErrorIs(t, log.Append(Batch{State: []byte("vote"), Runs: batchOf(before.Last.Index+1, 64<<10).batch.Runs}), ErrNoRoom)
+		require.ErrorIs(t, log.Append(Batch{State: []byte("vote"), Runs: batchOf(before.Last.Index+1, 64<<10).batch.Runs}), ErrNoSpace)
 		require.Equal(t, before, log.Contents())
 		_, found, err := Open(disk.CrashClone(vfs.CrashKeep, 0), "log", keepingReserve)
 		require.NoError(t, err)
@@ -111,18 +111,18 @@ func TestCompactionFreesAFullVolume(t *testing.T) {
 	}
 	fillVolume(t, disk)
 	require.NoError(t, log.Append(compactionTo(100, 1).batch))
-	require.Greater(t, log.MeasureRoom(false).Free, int64(100_000))
+	require.Greater(t, log.MeasureSpace(false).Free, int64(100_000))
 }
 
 func TestMeasuringMakesAMissingSpare(t *testing.T) {
 	log, disk := openOnVolume(t, 256<<10, keepingReserve)
 	fillVolume(t, disk)
 	appendUntilFull(t, log, 1000)
-	require.Less(t, log.MeasureRoom(false).Secured, int64(1200))
+	require.Less(t, log.MeasureSpace(false).Secured, int64(1200))
 	require.NoError(t, disk.Remove("filler"))
-	room := log.MeasureRoom(false)
+	room := log.MeasureSpace(false)
 	require.Greater(t, room.Secured, 3*room.Reserve)
-	require.Equal(t, room, log.MeasureRoom(true), "it makes one, and keeps it")
+	require.Equal(t, room, log.MeasureSpace(true), "it makes one, and keeps it")
 
 	_, found, err := Open(disk.CrashClone(vfs.CrashKeep, 0), "log", keepingReserve)
 	require.NoError(t, err)
@@ -139,9 +139,9 @@ func TestMeasuringReleasesRecycledFiles(t *testing.T) {
 		require.NoError(t, appendNext(log, 1000))
 	}
 	require.NoError(t, log.Append(compactionTo(100, 1).batch))
-	kept := log.MeasureRoom(false)
+	kept := log.MeasureSpace(false)
 	require.Equal(t, options.SegmentBytes, kept.Recycled)
-	released := log.MeasureRoom(true)
+	released := log.MeasureSpace(true)
 	require.Equal(t, []int64{0, kept.Free + kept.Recycled, kept.Secured}, []int64{released.Recycled, released.Free, released.Secured})
 }
 

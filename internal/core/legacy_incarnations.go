@@ -27,30 +27,30 @@ func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
 	return names
 }
 
-// fillLegacyDisks gives disks to the latest additions of their ids, where these have none. It reports whether
+// fillLegacyIncarnations gives disks to the latest additions of their ids, where these have none. It reports whether
 // legacyOrigins has changed.
-func (c *Core) fillLegacyDisks(contacts []proto.Contact) bool {
+func (c *Core) fillLegacyIncarnations(contacts []proto.Contact) bool {
 	before, known := c.legacyOrigins(), map[proto.NodeID]proto.Origin{}
 	for _, contact := range contacts {
-		known[contact.ID] = proto.Origin{Added: before[contact.ID].Added, Disk: contact.Incarnation}
+		known[contact.ID] = proto.Origin{Added: before[contact.ID].Added, Incarnation: contact.Incarnation}
 	}
 	c.earlier = slices.Clone(c.earlier)
 	for i, one := range c.earlier {
-		c.earlier[i] = withLegacyDisks(one, known)
+		c.earlier[i] = withLegacyIncarnations(one, known)
 	}
-	c.configuration = withLegacyDisks(c.configuration, known)
+	c.configuration = withLegacyIncarnations(c.configuration, known)
 	return !maps.Equal(before, c.legacyOrigins())
 }
 
-// withLegacyDisks returns c with the known disks of the members whose disks it does not name. A disk
+// withLegacyIncarnations returns c with the known disks of the members whose disks it does not name. A disk
 // belongs to one addition of its id.
-func withLegacyDisks(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
+func withLegacyIncarnations(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
 	if c.Founding != 0 {
 		return c
 	}
 	c.Origins = maps.Clone(c.Origins)
 	for id, from := range c.Origins {
-		if name := known[id]; from.Disk == 0 && name.Added == from.Added && name.Disk != proto.AwaitedDisk {
+		if name := known[id]; from.Incarnation == 0 && name.Added == from.Added && name.Incarnation != proto.AwaitedIncarnation {
 			c.Origins[id] = name
 		}
 	}
@@ -71,18 +71,18 @@ func (c *Core) savedContacts() []proto.Contact {
 	return contacts[:min(len(contacts), proto.MaxContacts)]
 }
 
-// recordLegacyDisks records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
+// recordLegacyIncarnations records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
 // They belong to its configuration, in which an id may have been added again.
-func (c *Core) recordLegacyDisks(r *proto.Heartbeat) {
+func (c *Core) recordLegacyIncarnations(r *proto.Heartbeat) {
 	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
-	if isOld && c.fillLegacyDisks(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
+	if isOld && c.fillLegacyIncarnations(append(slices.Clip(r.Contacts), proto.Contact{ID: r.From, Incarnation: r.Incarnation})) {
 		c.NoteChange()
 	}
 }
 
-// legacyDiskIn returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
+// legacyIncarnationIn returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
 // Leaders of version 0.1.0 name disks nowhere else.
-func legacyDiskIn(r *proto.Heartbeat, id proto.NodeID) uint64 {
-	disk, _ := proto.FindDisk(r.Contacts, id)
-	return disk
+func legacyIncarnationIn(r *proto.Heartbeat, id proto.NodeID) uint64 {
+	incarnation, _ := proto.FindIncarnation(r.Contacts, id)
+	return incarnation
 }

@@ -1,7 +1,7 @@
 package raft
 
-// DiskRoom is a measurement of the volume of a data directory, in bytes. It is zero if the size is unknown.
-type DiskRoom struct {
+// DiskSpace is a measurement of the volume of a data directory, in bytes. It is zero if the size is unknown.
+type DiskSpace struct {
 	Free, Total int64
 
 	Log      int64 // all files of the log

@@ -9,71 +9,71 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// diskSearch asks for the disk of a member that awaits its first one, or of a vacancy, until the log names it.
-type diskSearch struct {
-	id         proto.NodeID
-	generation proto.Index
-	number     proto.Index   // of the query, see [diskQuery]
-	since      time.Duration // when this leader began to ask
-	askAt      time.Duration
-	disk       uint64 // the last answer; 0: there is none
-	lastError  string
+// incarnationSearch asks for the disk of a member that awaits its first one, or of a vacancy, until the log names it.
+type incarnationSearch struct {
+	id          proto.NodeID
+	generation  proto.Index
+	number      proto.Index   // of the query, see [incarnationQuery]
+	since       time.Duration // when this leader began to ask
+	askAt       time.Duration
+	incarnation uint64 // the last answer; 0: there is none
+	lastError   string
 }
 
 // searchFor returns the search for a slot: one that is under way, or a new one.
-func (d *Driver) searchFor(now time.Duration, s proto.Slot, known []diskSearch) diskSearch {
+func (d *Driver) searchFor(now time.Duration, s proto.Slot, known []incarnationSearch) incarnationSearch {
 	for _, q := range known {
 		if q.id == s.ID && q.generation == s.Generation {
 			return q
 		}
 	}
 	d.reconfiguration.asked++
-	return diskSearch{id: s.ID, generation: s.Generation, number: d.reconfiguration.asked, since: now, askAt: now}
+	return incarnationSearch{id: s.ID, generation: s.Generation, number: d.reconfiguration.asked, since: now, askAt: now}
 }
 
 // searchOf returns the search for an id, or the zero value.
-func (d *Driver) searchOf(id proto.NodeID) diskSearch {
+func (d *Driver) searchOf(id proto.NodeID) incarnationSearch {
 	for _, q := range d.reconciler.searches {
 		if q.id == id {
 			return q
 		}
 	}
-	return diskSearch{}
+	return incarnationSearch{}
 }
 
 func (d *Driver) handleSearchAnswer(question proto.Index, e *core.ResponseReceived) {
-	i := slices.IndexFunc(d.reconciler.searches, func(q diskSearch) bool { return q.number == question })
+	i := slices.IndexFunc(d.reconciler.searches, func(q incarnationSearch) bool { return q.number == question })
 	if i < 0 {
 		return
 	}
 	q := &d.reconciler.searches[i]
 	d.addresses.RecordResult(q.id, e.Err, addresses.TriesPerAddress)
 	var err error
-	if q.disk, err = d.diskInAnswer(e); err != nil {
+	if q.incarnation, err = d.incarnationInAnswer(e); err != nil {
 		q.lastError = proto.ErrorText(err)
 	}
 }
 
 // advanceSearch appends the disk that was found to the log, or asks again. A vacancy takes only the disk that was
 // admitted.
-func (d *Driver) advanceSearch(now time.Duration, q *diskSearch) {
+func (d *Driver) advanceSearch(now time.Duration, q *incarnationSearch) {
 	c := d.core
-	s, found := c.Configuration().Slot(q.id), map[proto.NodeID]uint64{q.id: q.disk}
+	s, found := c.Configuration().Slot(q.id), map[proto.NodeID]uint64{q.id: q.incarnation}
 	switch {
-	case q.disk == 0 || s.Generation != q.generation || c.ContradictsState():
+	case q.incarnation == 0 || s.Generation != q.generation || c.ContradictsState():
 	case !s.IsVacant:
 		_ = d.tryChange(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found)
-	case q.disk != s.Intent.Disk:
+	case q.incarnation != s.Intent.Incarnation:
 		q.lastError = "it has another disk than the one that was admitted"
 	default:
 		if err := d.tryChange(now, Addition(c.Configuration(), s.Member, c.ID(), c.Settings().Address), found); err != nil {
 			d.endIntentWaits(q.id, err)
-			q.disk, q.lastError = 0, proto.ErrorText(err)
+			q.incarnation, q.lastError = 0, proto.ErrorText(err)
 		}
 	}
 	if now >= q.askAt && c.Configuration().Slot(q.id).Generation == q.generation {
 		q.askAt = now + c.HeartbeatInterval()
-		d.askForDisk(q.id, q.number)
+		d.askForIncarnation(q.id, q.number)
 	}
 }
 

@@ -30,10 +30,10 @@ func writeView(t *testing.T, s Storage, last proto.Index, view proto.SnapshotVie
 }
 
 func TestOnlyADataDirectoryHasAKnownRoom(t *testing.T) {
-	require.Zero(t, MeasureRoom(NewMemoryStorage(), true))
+	require.Zero(t, MeasureSpace(NewMemoryStorage(), true))
 	s, _ := openOnSmallVolume(t)
 	older, newest := writeView(t, s, 1, make(StateView, 1000)), writeView(t, s, 2, make(StateView, 2000))
-	room := MeasureRoom(s, false)
+	room := MeasureSpace(s, false)
 	require.EqualValues(t, []int64{int64(older.Size), int64(newest.Size)}, []int64{room.Older, room.Newest})
 	require.EqualValues(t, smallVolume, room.Free+room.Log+room.Older+room.Newest)
 }
@@ -68,11 +68,11 @@ func (v endlessView) WriteTo(_ context.Context, w io.Writer) error {
 func TestSnapshotLeavesTheLogAFile(t *testing.T) {
 	s, disk := openOnSmallVolume(t)
 	disk.SetCapacity(3*(256<<10) + 48<<10) // three chunks fit only with the margin
-	before := MeasureRoom(s, false)
+	before := MeasureSpace(s, false)
 	result := writeView(t, s, 1, endlessView{wrote: func() { require.GreaterOrEqual(t, disk.Space("data").Free, before.Margin) }})
 	require.Error(t, result.Err)
 	require.Greater(t, result.Lacked, before.Free-before.Margin)
-	require.Equal(t, before, MeasureRoom(s, false))
+	require.Equal(t, before, MeasureSpace(s, false))
 }
 
 func TestSpoolLeavesRoomForTheLogAndTheNextSnapshot(t *testing.T) {
@@ -86,7 +86,7 @@ func TestSpoolLeavesRoomForTheLogAndTheNextSnapshot(t *testing.T) {
 	}
 	require.ErrorIs(t, err, vfs.ErrNoSpace)
 	require.Greater(t, size, int64(smallVolume/4), "the state fits")
-	room := MeasureRoom(s, false)
+	room := MeasureSpace(s, false)
 	require.GreaterOrEqual(t, room.Free, room.Newest+room.Margin+3*room.Segment)
 	require.NoError(t, file.Close())
 }

@@ -14,14 +14,14 @@ import (
 const rigReserve = 4 << 10
 
 // volumeWith returns the measurement of a volume of 1 MiB whose log has only its reserve allocated.
-func volumeWith(free int64) proto.DiskRoom {
-	return proto.DiskRoom{Free: free, Total: 1 << 20, Secured: rigReserve, Reserve: rigReserve, Segment: 16 << 10, Margin: 16 << 10}
+func volumeWith(free int64) proto.DiskSpace {
+	return proto.DiskSpace{Free: free, Total: 1 << 20, Secured: rigReserve, Reserve: rigReserve, Segment: 16 << 10, Margin: 16 << 10}
 }
 
 // measure reports the free space to nodes. They hear nothing of their disks until the next call.
 func (r *rig) measure(free int64, ids ...proto.NodeID) {
 	for _, id := range ids {
-		r.do(id, RoomMeasured(volumeWith(free)))
+		r.do(id, SpaceMeasured(volumeWith(free)))
 	}
 }
 
@@ -60,7 +60,7 @@ func TestFollowerAcceptsOnlyWhatASharedLogTakes(t *testing.T) {
 	r.start("b")
 	disk := volumeWith(512 << 10)
 	disk.Share.Step, disk.Entries, disk.Secured = 1<<10, 4000, rigReserve+4000
-	r.do("b", RoomMeasured(disk))
+	r.do("b", SpaceMeasured(disk))
 	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000))
 	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
 	require.True(t, response.DiskFull)
@@ -110,8 +110,8 @@ func TestLeaderSpendsItsRoomBetweenMeasurements(t *testing.T) {
 		require.Less(t, accepted, 100)
 	}
 	require.Equal(t, 9, accepted, "each byte counts three times")
-	require.ErrorIs(t, r.node("a").driver.refusalForRoom(r.now, 1000), proto.ErrDiskFull)
-	require.NoError(t, r.node("a").driver.refusalForRoom(r.now, 100))
+	require.ErrorIs(t, r.node("a").driver.refusalForSpace(r.now, 1000), proto.ErrDiskFull)
+	require.NoError(t, r.node("a").driver.refusalForSpace(r.now, 100))
 }
 
 func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
@@ -199,8 +199,8 @@ func TestRoomIsMeasuredRarelyWhileThereIsPlenty(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	measured, isAsked := 0, false
-	r.watch = func(_ *rigNode, _ step, w Work) { isAsked = isAsked || w.Room.Measure }
-	plenty := RoomMeasured{Free: 1 << 39, Total: 1 << 40, Secured: 32 << 20, Reserve: 128 << 10, Segment: 32 << 20, Margin: 512 << 10}
+	r.watch = func(_ *rigNode, _ step, w Work) { isAsked = isAsked || w.Space.Measure }
+	plenty := SpaceMeasured{Free: 1 << 39, Total: 1 << 40, Secured: 32 << 20, Reserve: 128 << 10, Segment: 32 << 20, Margin: 512 << 10}
 	r.do("a", plenty)
 	for range 500 {
 		r.propose("a", strings.Repeat("x", 1000))
@@ -220,9 +220,9 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	require.True(t, *inside.Field[bool](&d.space, "measuring"))
 	d.space.FilesChanged()
 	r.measure(512<<10, "a")
-	require.Error(t, d.refusalForRoom(r.now, 1))
+	require.Error(t, d.refusalForSpace(r.now, 1))
 	r.measure(512<<10, "a")
-	require.NoError(t, d.refusalForRoom(r.now, 1))
+	require.NoError(t, d.refusalForSpace(r.now, 1))
 }
 
 // A leader that waits for a slow follower compacts a few entries at a time, and each compaction outdates a measurement.
@@ -234,8 +234,8 @@ func TestCompactionGrantsAnOverdrawnLogNoRoomUntilItIsMeasured(t *testing.T) {
 	r.core("a").CompactLog(r.now, 1, 1)
 	refusalAfter := func(share proto.LogShare) error {
 		d := r.node("a").driver
-		d.handleRoomMeasured(r.now, proto.DiskRoom{Share: share})
-		return d.refusalForRoom(r.now, 1)
+		d.handleSpaceMeasured(r.now, proto.DiskSpace{Share: share})
+		return d.refusalForSpace(r.now, 1)
 	}
 	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true}))
 	require.ErrorIs(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true, IsOverdrawn: true}), proto.ErrDiskFull)

@@ -11,28 +11,28 @@ import (
 
 // Every founding member starts with this entry. The one after it has the number of the founding.
 const (
-	FoundingIndex proto.Index = 1
-	FoundingTerm  proto.Term  = 1
+	BootstrapIndex proto.Index = 1
+	BootstrapTerm  proto.Term  = 1
 )
 
 // Bootstrap returns the state with which every founding member starts: entry 1 of term 1,
 // committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
 // of the cluster is a hash of the cluster's name, its group and these bytes, so nodes that were founded with
 // other peers belong to another cluster.
-func Bootstrap(self proto.NodeID, cluster string, group proto.GroupID, founders map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
-	first := proto.Configuration{Members: FirstMembers(founders)}
+func Bootstrap(self proto.NodeID, cluster string, group proto.GroupID, initialMembers map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
+	first := proto.Configuration{Members: FirstMembers(initialMembers)}
 	state := &proto.HardState{
 		ID: self, Term: 1, Incarnation: incarnation, Fingerprint: Fingerprint(cluster, group, first.Members),
 		Configurations: []proto.ConfigurationEntry{{Index: 1, Data: first.Encode()}},
 	}
-	return proto.SaveBatch{HardState: state, Commit: 1, Entries: foundingEntries(first)}
+	return proto.SaveBatch{HardState: state, Commit: 1, Entries: bootstrapEntries(first)}
 }
 
 // FirstMembers returns the members in entry 1.
-func FirstMembers(founders map[proto.NodeID]string) []proto.Member {
-	members := make([]proto.Member, 0, len(founders))
-	for _, id := range proto.SortedKeys(founders) {
-		members = append(members, proto.Member{ID: id, Address: founders[id], Role: proto.Voter})
+func FirstMembers(initialMembers map[proto.NodeID]string) []proto.Member {
+	members := make([]proto.Member, 0, len(initialMembers))
+	for _, id := range proto.SortedKeys(initialMembers) {
+		members = append(members, proto.Member{ID: id, Address: initialMembers[id], Role: proto.Voter})
 	}
 	return members
 }
@@ -47,12 +47,12 @@ func Fingerprint(cluster string, group proto.GroupID, members []proto.Member) [1
 	return [16]byte(sum[:16])
 }
 
-func foundingEntries(first proto.Configuration) proto.Entries {
-	return proto.MakeEntries(proto.LogEntry{Term: FoundingTerm, Index: FoundingIndex, Kind: first.Kind(), Data: first.Encode()})
+func bootstrapEntries(first proto.Configuration) proto.Entries {
+	return proto.MakeEntries(proto.LogEntry{Term: BootstrapTerm, Index: BootstrapIndex, Kind: first.Kind(), Data: first.Encode()})
 }
 
-// FoundingRequested makes a node that waits to be added found a cluster, because the other founders wait too.
-type FoundingRequested struct {
+// BootstrapRequested makes a node that waits to be added found a cluster, because the other founders wait too.
+type BootstrapRequested struct {
 	First   proto.SaveBatch // the result of Bootstrap
 	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
 
@@ -65,10 +65,10 @@ func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// handleFoundingRequested makes a new node a founding member. Like any founder it first waits for a live leader,
+// handleBootstrapRequested makes a new node a founding member. Like any founder it first waits for a live leader,
 // unless that has been done.
-func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
-	if !c.IsNew() || c.settings.NeverFounds {
+func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested) {
+	if !c.IsNew() || c.settings.NeverBootstraps {
 		return
 	}
 	c.learned.Invited, c.joined = e.Invited, false
@@ -83,7 +83,7 @@ func (c *Core) handleFoundingRequested(now time.Duration, e FoundingRequested) {
 	c.Info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
-// FirstTurnGiven follows a FoundingRequested on the founder that is to campaign before the others.
+// FirstTurnGiven follows a BootstrapRequested on the founder that is to campaign before the others.
 type FirstTurnGiven struct{ HasListened bool }
 
 // handleFirstTurnGiven lets this founder campaign as soon as the others may vote, if they have begun within a heartbeat
@@ -99,9 +99,9 @@ func (c *Core) handleFirstTurnGiven(now time.Duration, e FirstTurnGiven) {
 	}
 }
 
-// hasPreVotesOfFounders reports whether all other founders have just said that they know no leader.
-func (c *Core) hasPreVotesOfFounders(now time.Duration) bool {
-	return now < c.unanimousUntil && c.currentTerm == FoundingTerm
+// hasPreVotesOfInitialMembers reports whether all other founders have just said that they know no leader.
+func (c *Core) hasPreVotesOfInitialMembers(now time.Duration) bool {
+	return now < c.unanimousUntil && c.currentTerm == BootstrapTerm
 }
 
 // awaitsAllVotes reports whether a founder with a majority waits a moment for the other votes. Its first entry then
@@ -123,52 +123,52 @@ func (c *Core) endUnanimity(now time.Duration) {
 // enterCluster gives a new node the fingerprint of its cluster.
 func (c *Core) enterCluster(fingerprint [16]byte) {
 	c.settings.Fingerprint, c.learned.Consent = fingerprint, proto.Consent{}
-	c.founded = c.NoteChange()
+	c.bootstrapped = c.NoteChange()
 }
 
 // MayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a founding, the
 // replacement of an abandoned one, or the return of a stopped founder. Meanwhile this node applies no entry and stores
 // no snapshot, because those could outlast the crash.
-func (c *Core) MayForgetCluster() bool { return c.founded > c.durableChange }
+func (c *Core) MayForgetCluster() bool { return c.bootstrapped > c.durableChange }
 
 // beginLog gives a new node its cluster and its first entry.
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
 	c.enterCluster(fingerprint)
-	c.becomeFollower(now, FoundingTerm, "")
+	c.becomeFollower(now, BootstrapTerm, "")
 	if c.log.ReplaceFrom(first) != nil || c.adoptFrom(first) != nil {
 		panic("raft: the first entry does not fit into an empty log")
 	}
-	c.commitTo(FoundingIndex)
+	c.commitTo(BootstrapIndex)
 	c.beginQuietPeriod(now)
 }
 
 // noteBeginning records that this node is about to found a cluster of one, if it is.
 func (c *Core) noteBeginning() {
-	if c.SoleVoter() && !c.joined && c.log.Last() == FoundingIndex && proto.HistoryOf(c.currentTerm) == 0 {
+	if c.SoleVoter() && !c.joined && c.log.Last() == BootstrapIndex && proto.HistoryOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
 	}
 }
 
-// namesOtherDisk reports whether the configuration names a disk other than this node's.
-func (c *Core) namesOtherDisk() bool {
+// namesOtherIncarnation reports whether the configuration names a disk other than this node's.
+func (c *Core) namesOtherIncarnation() bool {
 	for id, from := range c.configuration.Origins {
-		if from.Disk > 0 && from.Disk != proto.AwaitedDisk && (id != c.settings.ID || from.Disk != c.settings.Incarnation) {
+		if from.Incarnation > 0 && from.Incarnation != proto.AwaitedIncarnation && (id != c.settings.ID || from.Incarnation != c.settings.Incarnation) {
 			return true
 		}
 	}
 	return false
 }
 
-// nameFounder names the disk of a founding member that has answered this leader. From then on this disk counts, and no
+// nameInitialMember names the disk of a founding member that has answered this leader. From then on this disk counts, and no
 // other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
 // may depend on it.
-func (c *Core) nameFounder(now time.Duration, id proto.NodeID, disk uint64) {
+func (c *Core) nameInitialMember(now time.Duration, id proto.NodeID, incarnation uint64) {
 	if c.HasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
 		return // the founder answers the next leader too
 	}
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
-	next.Origins[id] = proto.Origin{Disk: disk}
+	next.Origins[id] = proto.Origin{Incarnation: incarnation}
 	size := len(next.Encode())
 	for _, entry := range c.configurationEntries() {
 		size += len(entry.Data)
@@ -186,16 +186,16 @@ func (c *Core) namedByVoters() proto.Configuration {
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
 	for id, from := range next.Origins {
-		if from.Disk == 0 && from.Added > 0 && !next.Votes(id) {
-			next.Origins[id] = proto.Origin{Added: from.Added, Disk: proto.AwaitedDisk}
+		if from.Incarnation == 0 && from.Added > 0 && !next.Votes(id) {
+			next.Origins[id] = proto.Origin{Added: from.Added, Incarnation: proto.AwaitedIncarnation}
 		}
-		disk := c.ballots[id].disk
+		incarnation := c.ballots[id].incarnation
 		if id == c.settings.ID {
-			disk = c.settings.Incarnation
+			incarnation = c.settings.Incarnation
 		}
-		if from.Disk == 0 && from.Added == 0 && disk > 0 && (id == c.settings.ID || c.ballots[id].granted) {
-			next.Origins[id] = proto.Origin{Disk: disk}
-			if id == c.settings.ID && c.log.Last() == FoundingIndex {
+		if from.Incarnation == 0 && from.Added == 0 && incarnation > 0 && (id == c.settings.ID || c.ballots[id].granted) {
+			next.Origins[id] = proto.Origin{Incarnation: incarnation}
+			if id == c.settings.ID && c.log.Last() == BootstrapIndex {
 				next.Founding = c.random.Uint64() | 1
 			}
 		}
@@ -206,27 +206,27 @@ func (c *Core) namedByVoters() proto.Configuration {
 // mayWaitToBeAdded reports whether this founder can become a node that waits to be added. That is safe as long
 // as it has no entries: from then on its disk counts only where a configuration names it.
 func (c *Core) mayWaitToBeAdded() bool {
-	return (!c.joined || c.isUndecided) && c.IsLoneFounder() && c.log.Last() == FoundingIndex && c.role != proto.Candidate
+	return (!c.joined || c.isUndecided) && c.IsLoneInitialMember() && c.log.Last() == BootstrapIndex && c.role != proto.Candidate
 }
 
 // AwaitsFirstElection reports whether this node is a founder that has met no candidate yet.
 func (c *Core) AwaitsFirstElection() bool {
-	return c.IsLoneFounder() && !c.isUndecided && c.currentTerm == FoundingTerm
+	return c.IsLoneInitialMember() && !c.isUndecided && c.currentTerm == BootstrapTerm
 }
 
-// suspendFounding keeps a founder from voting and campaigning, because a leader has sent entries to another disk of
+// suspendBootstrap keeps a founder from voting and campaigning, because a leader has sent entries to another disk of
 // its id. So the cluster exists. The next list of its members decides whether this node stops or waits to be added.
-func (c *Core) suspendFounding() {
+func (c *Core) suspendBootstrap() {
 	if !c.isUndecided {
 		c.joined, c.isUndecided = true, true
 		c.NoteChange()
 	}
 }
 
-// abandonFounding makes a founder wait to be added, because its cluster exists and has removed it.
-func (c *Core) abandonFounding(h proto.Header, members []proto.Contact) {
-	disk, isListed := proto.FindDisk(members, c.settings.ID)
-	isOut := len(members) > 0 && (!isListed || disk == proto.AwaitedDisk)
+// abandonBootstrap makes a founder wait to be added, because its cluster exists and has removed it.
+func (c *Core) abandonBootstrap(h proto.Header, members []proto.Contact) {
+	incarnation, isListed := proto.FindIncarnation(members, c.settings.ID)
+	isOut := len(members) > 0 && (!isListed || incarnation == proto.AwaitedIncarnation)
 	if isOut && h.Fingerprint == c.settings.Fingerprint && c.mayWaitToBeAdded() {
 		c.joined, c.isUndecided = true, false
 		c.NoteChange()

@@ -10,8 +10,8 @@ import (
 // entries leave room to clean any segment, and two more segments for changes without entries. Those changes
 // wait for cleaning rather than take its room. Cleaning proceeds only if it has the room to finish a segment.
 //
-// Another program may take the free space at any moment. A caller has accepted entries on the word of MeasureRoom by
-// then, and needs the reserve to elect leaders. So the room that MeasureRoom has reported as secured stays open to entries.
+// Another program may take the free space at any moment. A caller has accepted entries on the word of MeasureSpace by
+// then, and needs the reserve to elect leaders. So the room that MeasureSpace has reported as secured stays open to entries.
 // The reserve grows with the keys, because each has an election of its own.
 
 // usage describes the files and the room of a Shared, in bytes.
@@ -38,8 +38,8 @@ const vitalSegments = 2
 // electionBytes is the room for a key's vote and for the first entry of its leader, each in a batch of its own.
 const electionBytes = 1 << 10
 
-// electionRoom returns what the keys need beyond half of the reserve. Both together take a quarter of a segment at most.
-func (s *Shared) electionRoom() int64 {
+// electionSpace returns what the keys need beyond half of the reserve. Both together take a quarter of a segment at most.
+func (s *Shared) electionSpace() int64 {
 	return max(0, min(int64(len(s.index.order))*electionBytes-s.reserve/2, s.maxReserve-s.reserve))
 }
 
@@ -63,7 +63,7 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 	s.mu.RLock()
 	x, active, spare := &s.index, s.active(), s.spareBytes.Load()
 	u = usage{live: x.entryBytes + x.keyBytes, left: active.size - active.filled - sealBytes, reserve: s.reserve, promised: s.promised.Load()}
-	u.elections = s.electionRoom()
+	u.elections = s.electionSpace()
 	for _, segment := range x.segments {
 		u.files += segment.size
 		u.dead += segment.dead
@@ -96,27 +96,27 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 	return u, isRemoving
 }
 
-// roomToClean returns the room for the relocation of kept bytes. The excess covers heads and the unused
+// spaceToClean returns the room for the relocation of kept bytes. The excess covers heads and the unused
 // ends of segments.
-func roomToClean(kept int64) int64 { return kept + kept/2 }
+func spaceToClean(kept int64) int64 { return kept + kept/2 }
 
-// entryRoom returns the size of the largest batch with entries. Such a batch may become a segment that
+// entrySpace returns the size of the largest batch with entries. Such a batch may become a segment that
 // must be cleaned. If it does not fit the active segment, it wastes the rest of that.
-func (u usage) entryRoom() int64 {
+func (u usage) entrySpace() int64 {
 	within := func(available int64) int64 {
 		available -= vitalSegments*u.segment + max(0, u.loosening)
-		return min(available-roomToClean(u.largest), available/5*2)
+		return min(available-spaceToClean(u.largest), available/5*2)
 	}
 	return max(0, min(u.left, within(u.available)), within(u.available-u.left))
 }
 
 // isShort reports whether entries will be refused soon after a batch of that size.
-func (u usage) isShort(batch int64) bool { return u.entryRoom() < u.segment+(1+cleaningRate)*batch }
+func (u usage) isShort(batch int64) bool { return u.entrySpace() < u.segment+(1+cleaningRate)*batch }
 
 // blocksCleaning reports whether a batch of that size would leave too little room to clean some segment.
 // The batch may waste as much again at the end of the active segment.
 func (u usage) blocksCleaning(batch int64) bool {
-	return u.available-2*batch < roomToClean(u.largest)+max(0, u.loosening)
+	return u.available-2*batch < spaceToClean(u.largest)+max(0, u.loosening)
 }
 
 // allowance bounds the size of a batch.
@@ -128,7 +128,7 @@ type allowance struct {
 
 // withNewFile returns the allowance of a batch that may begin a segment.
 func (u usage) withNewFile() allowance {
-	return allowance{entries: max(u.entryRoom(), u.promisedOf(u.available)), all: maxBatchBytes}
+	return allowance{entries: max(u.entrySpace(), u.promisedOf(u.available)), all: maxBatchBytes}
 }
 
 // promisedOf returns how much of some room is promised to entries. Cleaning may have used a part since the promise.
@@ -136,7 +136,7 @@ func (u usage) promisedOf(room int64) int64 { return min(u.promised, room-u.elec
 
 // promiseUsedBy returns how much of the promised room a batch with commands takes. The reserve is last.
 func (u usage) promiseUsedBy(batch int64) int64 {
-	if batch <= u.entryRoom() {
+	if batch <= u.entrySpace() {
 		return min(batch, max(0, u.promised-u.reserve))
 	}
 	return min(batch, u.promised)
@@ -144,7 +144,7 @@ func (u usage) promiseUsedBy(batch int64) int64 {
 
 // withoutNewFile returns the allowance of a batch that must fit the active segment.
 func (u usage) withoutNewFile() allowance {
-	entries := max(min(u.entryRoom(), u.left-u.elections-u.reserve), u.promisedOf(u.left))
+	entries := max(min(u.entrySpace(), u.left-u.elections-u.reserve), u.promisedOf(u.left))
 	return allowance{entries: entries, all: u.left, cramped: true}
 }
 
@@ -152,16 +152,16 @@ func (u usage) withoutNewFile() allowance {
 // segment and remove it.
 func (s *Shared) SmallestSegment(total int64) int64 {
 	segment := s.SegmentLimit(vfs.Space{Total: total})
-	return roomToClean(segment) + vitalSegments*segment
+	return spaceToClean(segment) + vitalSegments*segment
 }
 
-// MeasureRoom returns the room of the log, as Log.MeasureRoom does. Secured includes only what entries
+// MeasureSpace returns the room of the log, as Log.MeasureSpace does. Secured includes only what entries
 // may use.
-func (s *Shared) MeasureRoom(release bool) Room {
-	r := s.journal.MeasureRoom(release)
+func (s *Shared) MeasureSpace(release bool) Room {
+	r := s.journal.MeasureSpace(release)
 	if r.IsKnown() {
 		u, _ := s.usage()
-		r.Entries, r.Dead = u.entryRoom(), u.dead
+		r.Entries, r.Dead = u.entrySpace(), u.dead
 		r.Secured = max(r.Secured-u.elections, min(r.Secured, r.Reserve))
 		if r.Entries > 0 {
 			u.promised = s.promised.Add(max(0, min(r.Secured, r.Entries+r.Reserve)-u.promised))

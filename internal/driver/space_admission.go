@@ -17,9 +17,9 @@ import (
 const fullFollowerBatch = 4 << 10
 
 // noteAck takes back what a follower has no room for. It is offered again with the next heartbeat.
-func (d *Driver) noteAck(now time.Duration, p *follower, lacksRoom bool) {
+func (d *Driver) noteAck(now time.Duration, p *follower, lacksSpace bool) {
 	p.pausedUntil = 0
-	if lacksRoom {
+	if lacksSpace {
 		d.recordFullness(now, p, true)
 		p.pausedUntil = now + d.core.HeartbeatInterval()
 		d.step(now, core.EntriesDeclined{By: p.ID()})
@@ -41,12 +41,12 @@ func (d *Driver) recordFullness(now time.Duration, p *follower, isFull bool) {
 // all those leaders would fill the logs as fast as the hosts compact them.
 func (d *Driver) sharesShortage(now time.Duration) bool {
 	c := d.core
-	return c.Role() == proto.Leader && d.allowance.Lacking > fewLacking && d.isMakingRoom(now) &&
+	return c.Role() == proto.Leader && d.allowance.Lacking > fewLacking && d.isFreeingSpace(now) &&
 		!d.isMajority(now, false, func(p *follower) bool { return now >= p.shortUntil })
 }
 
-// majorityHasRoom reports whether full voters leave a majority in contact, with or without this leader.
-func (d *Driver) majorityHasRoom(now time.Duration, withLeader bool) bool {
+// majorityHasSpace reports whether full voters leave a majority in contact, with or without this leader.
+func (d *Driver) majorityHasSpace(now time.Duration, withLeader bool) bool {
 	c := d.core
 	if withLeader && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.isFull && c.Configuration().Votes(p.ID()) }) {
 		return true
@@ -78,8 +78,8 @@ type admission struct {
 // NoteWaiting tells the driver the LogBytes of the first batch that stays in the inbox, or 0.
 func (d *Driver) NoteWaiting(bytes int) { d.admission.next = int64(bytes) }
 
-// DiskRoom returns how many LogBytes of batches the loop may dequeue. Unlike ProposalRoom, it must not be exceeded.
-func (d *Driver) DiskRoom() int {
+// DiskSpace returns how many LogBytes of batches the loop may dequeue. Unlike ProposalCapacity, it must not be exceeded.
+func (d *Driver) DiskSpace() int {
 	switch a := &d.admission; {
 	case d.core.Role() != proto.Leader, a.refuses && a.granted == 0:
 		return math.MaxInt
@@ -90,33 +90,33 @@ func (d *Driver) DiskRoom() int {
 	}
 }
 
-// commandRoom returns how many bytes of commands this node may append as a leader.
-func (d *Driver) commandRoom(now time.Duration) int64 {
-	return min(d.measuredRoom(now), d.space.BelowCeiling())
+// commandSpace returns how many bytes of commands this node may append as a leader.
+func (d *Driver) commandSpace(now time.Duration) int64 {
+	return min(d.measuredSpace(now), d.space.BelowCeiling())
 }
 
-// measuredRoom is commandRoom without the ceiling of a host's logs.
-func (d *Driver) measuredRoom(now time.Duration) int64 {
-	if d.core.Role() == proto.Leader && !d.majorityHasRoom(now, true) {
+// measuredSpace is commandSpace without the ceiling of a host's logs.
+func (d *Driver) measuredSpace(now time.Duration) int64 {
+	if d.core.Role() == proto.Leader && !d.majorityHasSpace(now, true) {
 		return 0
 	}
 	return d.space.Commands()
 }
 
-// refusalForRoom returns nil if this leader may append that many bytes, and otherwise an error that matches ErrDiskFull.
-func (d *Driver) refusalForRoom(now time.Duration, bytes int) error {
-	if int64(bytes) <= d.commandRoom(now) {
+// refusalForSpace returns nil if this leader may append that many bytes, and otherwise an error that matches ErrDiskFull.
+func (d *Driver) refusalForSpace(now time.Duration, bytes int) error {
+	if int64(bytes) <= d.commandSpace(now) {
 		return nil
 	}
 	return d.diskFullError(now)
 }
 
 func (d *Driver) diskFullError(now time.Duration) error {
-	if c := d.core; !d.majorityHasRoom(now, true) {
+	if c := d.core; !d.majorityHasSpace(now, true) {
 		return fmt.Errorf("%w: no majority of the voters has room, says leader %s", proto.ErrDiskFull, c.ID())
 	}
 	if d.exceedsLogShare() {
-		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.ID(), d.describeRoom())
+		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.ID(), d.describeSpace())
 	}
 	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.space.Disk().Free)
 }
@@ -129,7 +129,7 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 		return false
 	}
 	a.granted, a.isBlocked = a.granted-bytes, false
-	d.space.FoundRoom(now)
+	d.space.FoundSpace(now)
 	return true
 }
 
@@ -139,7 +139,7 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
-	a.granted = d.commandRoom(now)
+	a.granted = d.commandSpace(now)
 	a.isBlocked, a.refuses, a.isStuck = c.Role() == proto.Leader && a.granted < max(1, a.next), false, false
 	if !a.isBlocked {
 		a.wasStuck = a.wasStuck && d.space.IsFull()
@@ -153,17 +153,17 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	}
 	d.space.Want(a.next)
 	wait := timeout / 2
-	mayHandOver := d.othersHaveRoom(now) && (d.space.IsExhausted() || !d.pausesHandover(now, forLargeCommand))
-	if mayHandOver || d.isMakingRoom(now) {
+	mayHandOver := d.othersHaveSpace(now) && (d.space.IsExhausted() || !d.pausesHandover(now, forLargeCommand))
+	if mayHandOver || d.isFreeingSpace(now) {
 		wait = 4 * timeout
 	}
 	a.refuses = now >= a.blockedAt+wait
 	d.checkStuck(now)
 }
 
-// othersHaveRoom reports whether commands wait because this leader is full, and a majority of the others is not.
-func (d *Driver) othersHaveRoom(now time.Duration) bool {
-	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasRoom(now, false) && !d.sharesShortage(now)
+// othersHaveSpace reports whether commands wait because this leader is full, and a majority of the others is not.
+func (d *Driver) othersHaveSpace(now time.Duration) bool {
+	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasSpace(now, false) && !d.sharesShortage(now)
 }
 
 // stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.
@@ -180,7 +180,7 @@ func (d *Driver) checkStuck(now time.Duration) {
 	if c.CommittedInTerm() && !c.ConfigurationAt(c.Commit()).Restore.IsUnderWay() {
 		wait = stuckCommandTimeouts * timeout
 	}
-	if a.wasStuck || !isStuck || now < a.blockedAt+wait || d.majorityHasRoom(now, true) ||
+	if a.wasStuck || !isStuck || now < a.blockedAt+wait || d.majorityHasSpace(now, true) ||
 		!d.isMajority(now, false, func(*follower) bool { return true }) {
 		return
 	}

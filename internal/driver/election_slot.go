@@ -12,8 +12,8 @@ import (
 // An idle group keeps its place until it sleeps. Its heartbeats until then cost more than its election, so a host that
 // elected as fast as it can would soon fail to serve its new leaders, and lose them again.
 
-// electionPlace is a replica's use of such a place.
-type electionPlace struct {
+// electionSlot is a replica's use of such a place.
+type electionSlot struct {
 	isWanted    bool          // by the last tick
 	since       time.Duration // when it was last wanted, or began to be used
 	isUsed      bool
@@ -21,36 +21,36 @@ type electionPlace struct {
 	urgentUntil time.Duration // a caller has lately found no leader here
 }
 
-// takePlace reports whether an election may begin. Otherwise the replica turns again once it has a place.
-func (d *Driver) takePlace(now time.Duration) bool {
-	p := &d.place
-	p.isWanted, p.isUsed, p.isDecided, p.since = d.allowance.LacksPlace, d.isHosted && !d.allowance.LacksPlace, false, now
+// takeSlot reports whether an election may begin. Otherwise the replica turns again once it has a place.
+func (d *Driver) takeSlot(now time.Duration) bool {
+	p := &d.slot
+	p.isWanted, p.isUsed, p.isDecided, p.since = d.allowance.LacksElectionSlot, d.isHosted && !d.allowance.LacksElectionSlot, false, now
 	return !p.isWanted
 }
 
-// placeEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
+// slotEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
 // moment, which bounds the rate of hopeless ones.
-func (d *Driver) placeEnd() time.Duration {
+func (d *Driver) slotEnd() time.Duration {
 	c := d.core
-	if d.place.isDecided {
-		return d.place.since + drowsyTimeouts*c.ElectionTimeout()
+	if d.slot.isDecided {
+		return d.slot.since + drowsyTimeouts*c.ElectionTimeout()
 	}
 	if c.Role() == proto.Follower || c.Role() == proto.PreCandidate && c.HasAllBallots() {
-		return d.place.since + 2*c.HeartbeatInterval()
+		return d.slot.since + 2*c.HeartbeatInterval()
 	}
-	return d.place.since + c.ElectionTimeout()
+	return d.slot.since + c.ElectionTimeout()
 }
 
 // drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its place.
 const drowsyTimeouts = 3
 
-func (d *Driver) releasePlace(now time.Duration) {
-	c, p := d.core, &d.place
+func (d *Driver) releaseSlot(now time.Duration) {
+	c, p := d.core, &d.slot
 	if !p.isUsed {
 		return
 	}
 	p.isDecided = p.isDecided || c.Leader() != "" && (c.Role() != proto.Leader || c.Handover() == nil && c.CommittedInTerm())
-	p.isUsed = now < d.placeEnd() && !(p.isDecided && (d.isAsleep || d.hasWorked() || c.Leader() == ""))
+	p.isUsed = now < d.slotEnd() && !(p.isDecided && (d.isAsleep || d.hasWorked() || c.Leader() == ""))
 }
 
 // hasWorked reports whether the present term has seen commands, changes or reads.
@@ -67,17 +67,17 @@ func (d *Driver) hasWorked() bool {
 func (d *Driver) noteCallerWithoutLeader(now time.Duration) {
 	c := d.core
 	if d.isHosted {
-		d.place.urgentUntil = now + 2*c.ElectionTimeout()
+		d.slot.urgentUntil = now + 2*c.ElectionTimeout()
 	}
 }
 
-// addPlaceNeed has a node that does not lead look after its place.
-func (d *Driver) addPlaceNeed(n *need) {
+// addSlotNeed has a node that does not lead look after its place.
+func (d *Driver) addSlotNeed(n *need) {
 	switch c := d.core; {
 	case c.Role() == proto.Leader:
-	case d.place.isWanted: // the driver's waits have bounds too
-		n.wakeAt(d.place.since + 2*c.ElectionTimeout())
-	case d.place.isUsed:
-		n.wakeAt(d.placeEnd())
+	case d.slot.isWanted: // the driver's waits have bounds too
+		n.wakeAt(d.slot.since + 2*c.ElectionTimeout())
+	case d.slot.isUsed:
+		n.wakeAt(d.slotEnd())
 	}
 }

@@ -37,7 +37,7 @@ func (f *filler) append(c Change) bool {
 	s := sharedStep{changes: []Change{c}}
 	require.NoError(f.t, f.log.Append(s.changes))
 	if err := s.changes[0].Err; err != nil {
-		require.ErrorIs(f.t, err, ErrNoRoom)
+		require.ErrorIs(f.t, err, ErrNoSpace)
 	}
 	f.want = f.want.after(s)
 	return s.changes[0].Err == nil
@@ -86,7 +86,7 @@ func TestSharedFullLogRecovers(t *testing.T) {
 		f := newFiller(t, seed, capacity, []int{2000, 9000, 600, 20_000}[seed%4])
 		filled, refilled := f.fill(0, fillerKeys), int64(0)
 		require.Greater(t, filled, int64(capacity/4), seed)
-		room := f.log.MeasureRoom(false)
+		room := f.log.MeasureSpace(false)
 		require.Less(t, room.Entries, int64(f.size+200), seed)
 		require.LessOrEqual(t, room.Secured-room.Reserve, room.Entries, seed)
 		for i := range testenv.Size(200, 2000) {
@@ -139,9 +139,9 @@ func TestSharedDiskFillsDuringCleaning(t *testing.T) {
 // Another program takes all free space after a caller has measured the room.
 func TestSharedKeepsTheRoomThatItHasSecured(t *testing.T) {
 	f := newFiller(t, 0, 1<<20, 1500)
-	room := f.log.MeasureRoom(false)
+	room := f.log.MeasureSpace(false)
 	require.NoError(t, f.disk.Put("other", make([]byte, room.Free)))
-	require.Equal(t, room.Secured, f.log.MeasureRoom(false).Secured)
+	require.Equal(t, room.Secured, f.log.MeasureSpace(false).Secured)
 	require.True(t, f.append(entryOf(0, 1, int(room.Secured-room.Reserve)-200)))
 	for key := range uint64(3) {
 		require.True(t, f.beginTerm(key+1), "the first entry of a term uses the reserve")
@@ -168,10 +168,10 @@ func TestSharedWithoutNewFiles(t *testing.T) {
 
 	s := sharedStep{changes: []Change{{Key: 2, Label: make([]byte, 64<<10)}, {Key: 3, Batch: Batch{State: []byte("a vote")}}}}
 	require.NoError(t, f.log.Append(s.changes))
-	require.ErrorIs(t, s.changes[0].Err, ErrNoRoom)
+	require.ErrorIs(t, s.changes[0].Err, ErrNoSpace)
 	require.NoError(t, s.changes[1].Err)
 	f.want = f.want.after(s)
-	require.ErrorIs(t, f.log.SetOwner(make([]byte, maxOwnerBytes)), ErrNoRoom)
+	require.ErrorIs(t, f.log.SetOwner(make([]byte, maxOwnerBytes)), ErrNoSpace)
 
 	f.disk.Inject(nil)
 	require.Greater(t, f.fill(0, 2), int64(100<<10))
@@ -193,7 +193,7 @@ func TestReserveOfASharedLogTakesAnElectionOfEachKey(t *testing.T) {
 		for i := range entries {
 			require.True(t, f.append(entryOf(0, i+1, entryBytes)))
 		}
-		f.log.MeasureRoom(false)
+		f.log.MeasureSpace(false)
 		require.NoError(t, f.disk.Put("other", make([]byte, f.disk.Space("").Free)))
 		f.fill(0, 1)
 		for key := range uint64(keys) {

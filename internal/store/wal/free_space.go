@@ -12,15 +12,15 @@ import (
 // enters it only if no further file can be had. That space is allocated, so it outlasts a restart and
 // whatever other programs write.
 
-// ErrNoRoom is returned by Append, with Options.KeepsReserve, if the volume has no room for a batch. Nothing was
+// ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no room for a batch. Nothing was
 // written, and the call may be repeated.
-var ErrNoRoom = errors.New("the log has no room")
+var ErrNoSpace = errors.New("the log has no room")
 
 // Room describes the space of a log, in bytes. It is zero if the size of the volume is unknown.
 type Room struct {
 	vfs.Space
 	Files    int64 // all files of the log
-	Recycled int64 // those that MeasureRoom can release
+	Recycled int64 // those that MeasureSpace can release
 	Secured  int64 // batches of this size in all fit into allocated files
 	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
 	Segment  int64 // the size to which files grow at present
@@ -62,20 +62,20 @@ func (j *journal) space() vfs.Space {
 // refusal returns the error of a batch for which no segment could be added.
 func (j *journal) refusal(err error) error {
 	if j.options.KeepsReserve && errors.Is(err, vfs.ErrNoSpace) {
-		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return err
 }
 
-// extraSpare is the number in the name of the spare that MeasureRoom makes. No segment has it.
+// extraSpare is the number in the name of the spare that MeasureSpace makes. No segment has it.
 const extraSpare = math.MaxUint64
 
 // preparing is the value of journal.spareBytes while the spare is being made.
 const preparing = -1
 
-// MeasureRoom returns the room of the log. It first makes a spare if one is due and missing, because an earlier
+// MeasureSpace returns the room of the log. It first makes a spare if one is due and missing, because an earlier
 // attempt has found no space. With release it removes recycled files. It may be called from any goroutine, one at a time.
-func (j *journal) MeasureRoom(release bool) Room {
+func (j *journal) MeasureSpace(release bool) Room {
 	for release && j.room(vfs.Space{}).Recycled > 0 {
 		s, _ := j.claimRecycled()
 		_ = j.dropSpare(s) // the next Open removes what is left

@@ -18,18 +18,18 @@ import (
 //
 // A node that has founded the cluster invites the disks that it saw at that moment. They have
 // promised nothing since, so they may follow at any time, also when there is a leader.
-type founders struct {
-	others    []proto.NodeID
-	first     proto.SaveBatch // the state to begin with; no HardState: the node cannot be a founder
-	disks     []proto.Contact // of the founders that know no cluster
-	agreed    int             // consecutive answers that repeat an earlier one
-	listening []proto.NodeID  // whose last answer lacks HasListened
-	isInvited bool
-	round     []proto.NodeID // the nodes that are still to be asked in this round
+type initialMembers struct {
+	others       []proto.NodeID
+	first        proto.SaveBatch // the state to begin with; no HardState: the node cannot be a founder
+	incarnations []proto.Contact // of the founders that know no cluster
+	agreed       int             // consecutive answers that repeat an earlier one
+	listening    []proto.NodeID  // whose last answer lacks HasListened
+	isInvited    bool
+	round        []proto.NodeID // the nodes that are still to be asked in this round
 }
 
-func newFounders(s *Settings) founders {
-	f := founders{others: driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
+func newInitialMembers(s *Settings) initialMembers {
+	f := initialMembers{others: driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
 	if len(f.others) < len(s.Peers) {
 		f.first = core.Bootstrap(s.Self.ID, s.Cluster, s.Group, s.Peers, 0)
 	}
@@ -37,7 +37,7 @@ func newFounders(s *Settings) founders {
 }
 
 // next returns the node to ask. Each round asks the founders in the same order, then further contacts.
-func (f *founders) next(contacts []proto.NodeID) proto.NodeID {
+func (f *initialMembers) next(contacts []proto.NodeID) proto.NodeID {
 	if len(f.round) == 0 {
 		further := slices.DeleteFunc(contacts, func(id proto.NodeID) bool { return slices.Contains(f.others, id) })
 		f.round = slices.Concat(f.others, further)
@@ -49,36 +49,36 @@ func (f *founders) next(contacts []proto.NodeID) proto.NodeID {
 
 // record records a node's answer to self. The answer's disk is 0 if the node knows a cluster or did not answer.
 // record returns an error if the two cannot found a cluster together.
-func (f *founders) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
-	contact := proto.Contact{ID: id, Incarnation: response.Disk}
+func (f *initialMembers) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
+	contact := proto.Contact{ID: id, Incarnation: response.Incarnation}
 	if f.listening = driver.Without(f.listening, id); !response.HasListened {
 		f.listening = append(f.listening, id)
 	}
 	switch h := f.first.HardState; {
-	case h == nil && response.Disk > 0:
+	case h == nil && response.Incarnation > 0:
 		return fmt.Errorf("%s knows no cluster either: wait for one, or have Peers include this node, too", id)
 	case h == nil || !slices.Contains(f.others, id):
-	case response.Disk == 0 || !f.wouldFound(response.Fingerprint):
-		f.disks, f.agreed = nil, 0
-		if response.Disk > 0 {
+	case response.Incarnation == 0 || !f.wouldBootstrap(response.Fingerprint):
+		f.incarnations, f.agreed = nil, 0
+		if response.Incarnation > 0 {
 			return fmt.Errorf("%s knows no cluster either, and cannot found one with this node: its Peers, its addresses or its Cluster differ", id)
 		}
 	case slices.Contains(response.Invited, self):
-		f.disks, f.isInvited = withContact(response.Invited, contact), true
-	case !slices.Contains(f.disks, contact):
-		f.disks, f.agreed = withContact(f.disks, contact), 0
+		f.incarnations, f.isInvited = withContact(response.Invited, contact), true
+	case !slices.Contains(f.incarnations, contact):
+		f.incarnations, f.agreed = withContact(f.incarnations, contact), 0
 	default:
 		f.agreed++
 	}
 	return nil
 }
 
-func (f *founders) wouldFound(fingerprint [16]byte) bool {
+func (f *initialMembers) wouldBootstrap(fingerprint [16]byte) bool {
 	return f.first.HardState != nil && f.first.HardState.Fingerprint == fingerprint
 }
 
 // agree reports whether none of the founders knew a cluster at some moment.
-func (f *founders) agree() bool {
+func (f *initialMembers) agree() bool {
 	return f.first.HardState != nil && f.agreed >= len(f.others)
 }
 

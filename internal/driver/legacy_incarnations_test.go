@@ -112,7 +112,7 @@ func (r *rig) appendRemoval(id, removed proto.NodeID) {
 //
 // Scenario V1.
 func TestUnnamedLearnerAwaitsADisk(t *testing.T) {
-	for role, want := range map[proto.MemberRole]uint64{proto.Learner: proto.AwaitedDisk, proto.Voter: 0} {
+	for role, want := range map[proto.MemberRole]uint64{proto.Learner: proto.AwaitedIncarnation, proto.Voter: 0} {
 		r := withUnnamedMember(t, "b", role)
 		r.appoint("b")
 		require.Equal(t, want, r.namedDisks("b")["d"])

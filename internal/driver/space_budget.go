@@ -19,36 +19,36 @@ type shortage struct {
 	refusedWrite
 }
 
-// RoomWork is the part of [Work] that concerns the room on the disk.
-type RoomWork struct {
-	Measure         bool          // RoomMeasured must follow
+// SpaceWork is the part of [Work] that concerns the room on the disk.
+type SpaceWork struct {
+	Measure         bool          // SpaceMeasured must follow
 	ReleaseRecycled bool          // before that, the log removes the files that it keeps for reuse
 	DropOlderThan   proto.EntryID // if not zero, OlderDropped must follow
 }
 
 type (
-	// RoomMeasured reports the room on the disk.
-	RoomMeasured proto.DiskRoom
+	// SpaceMeasured reports the room on the disk.
+	SpaceMeasured proto.DiskSpace
 	// OlderDropped reports that the snapshots before one were removed, or why not.
 	OlderDropped struct {
 		Than proto.EntryID
 		Err  error
 	}
-	// RoomChanged reports that the last measurement is outdated.
-	RoomChanged struct{}
+	// SpaceChanged reports that the last measurement is outdated.
+	SpaceChanged struct{}
 	// SaveRefused reports that the disk had no room for the write under way. Nothing was written.
 	SaveRefused struct{ Batch proto.SaveBatch }
 )
 
-func (RoomMeasured) IsEvent() {}
-func (OlderDropped) IsEvent() {}
-func (RoomChanged) IsEvent()  {}
-func (SaveRefused) IsEvent()  {}
+func (SpaceMeasured) IsEvent() {}
+func (OlderDropped) IsEvent()  {}
+func (SpaceChanged) IsEvent()  {}
+func (SaveRefused) IsEvent()   {}
 
-// LimitRoom gives a new driver the first measurement of its disk. Without one, it knows no limit.
-func (d *Driver) LimitRoom(disk proto.DiskRoom) {
-	d.handleRoomMeasured(0, disk)
-	d.admission.granted = d.commandRoom(0)
+// LimitSpace gives a new driver the first measurement of its disk. Without one, it knows no limit.
+func (d *Driver) LimitSpace(disk proto.DiskSpace) {
+	d.handleSpaceMeasured(0, disk)
+	d.admission.granted = d.commandSpace(0)
 }
 
 // sinceSnapshot returns how many bytes of entries were applied after the last compaction.
@@ -89,11 +89,11 @@ func (d *Driver) logShare() proto.LogShare { return d.space.Share(d.core.Log().C
 
 func (d *Driver) exceedsLogShare() bool { return d.space.ExceedsShare(d.logUsage()) }
 
-func (d *Driver) handleRoomMeasured(now time.Duration, disk proto.DiskRoom) {
+func (d *Driver) handleSpaceMeasured(now time.Duration, disk proto.DiskSpace) {
 	d.repeatWrite()
 	if d.space.Measured(now, disk, d.usage()) {
 		d.logFullness(now)
-		d.makeRoom(now)
+		d.freeSpace(now)
 	}
 }
 
@@ -103,17 +103,17 @@ func (d *Driver) logFullness(now time.Duration) {
 	switch {
 	case d.isLongFull(now) && !s.isLogged:
 		s.isLogged = true
-		c.Warn("disk is full", "", "%s", d.describeRoom())
+		c.Warn("disk is full", "", "%s", d.describeSpace())
 	case !d.space.IsFull() && s.isLogged:
 		s.isLogged = false
-		c.Info("disk has room", "", "%s", d.describeRoom())
-		if !d.space.SnapshotLacksRoom() {
+		c.Info("disk has room", "", "%s", d.describeSpace())
+		if !d.space.SnapshotLacksSpace() {
 			d.compaction.retryAt = 0 // a state machine on the same volume may have failed too
 		}
 	}
 }
 
-func (d *Driver) describeRoom() string {
+func (d *Driver) describeSpace() string {
 	disk := d.space.Disk()
 	if d.exceedsLogShare() {
 		return "the group's log has more than its part of the host's LogBytes, and is not compacted yet"
@@ -121,8 +121,8 @@ func (d *Driver) describeRoom() string {
 	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.space.NextSnapshot(d.usage()))
 }
 
-// makeRoom removes what the node can do without, and lets a snapshot that lacked room be tried again.
-func (d *Driver) makeRoom(now time.Duration) {
+// freeSpace removes what the node can do without, and lets a snapshot that lacked room be tried again.
+func (d *Driver) freeSpace(now time.Duration) {
 	c, p := d.core, &d.compaction
 	if d.space.RetrySnapshot() {
 		p.retryAt, p.wanted = 0, true
@@ -131,14 +131,14 @@ func (d *Driver) makeRoom(now time.Duration) {
 		return
 	}
 	if d.space.DropOlder(now) {
-		d.work.Room.DropOlderThan = c.Snapshot()
+		d.work.Space.DropOlderThan = c.Snapshot()
 	}
 	before := c.Log().Compacted()
 	if covered := min(max(p.covered, c.Snapshot().Index), d.applied, c.Log().Durable()); covered > before.Index && !d.isAhead() {
 		d.trimLog(now, p.markAt(covered))
 	}
 	if c.Log().Compacted() != before {
-		d.space.FoundRoom(now) // files are freed after the next write
+		d.space.FoundSpace(now) // files are freed after the next write
 	}
 }
 
@@ -168,11 +168,11 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 	}
 }
 
-// isMakingRoom reports whether work is under way that frees room.
-func (d *Driver) isMakingRoom(now time.Duration) bool {
+// isFreeingSpace reports whether work is under way that frees room.
+func (d *Driver) isFreeingSpace(now time.Duration) bool {
 	c, p := d.core, &d.compaction
 	awaitsCommit := c.Role() == proto.Leader && d.applied < c.Log().Last() // a snapshot follows
-	return d.space.IsFull() && !d.space.SnapshotLacksRoom() && (d.space.IsChanging() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
+	return d.space.IsFull() && !d.space.SnapshotLacksSpace() && (d.space.IsChanging() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
 }
 
 // isCompactionUrgent reports whether the log must be compacted before its usual time.
@@ -182,14 +182,14 @@ func (d *Driver) isCompactionUrgent() bool {
 	return (d.space.IsShort() || d.logShare().IsLong) && !isReplaced && d.applied > d.compaction.last.index
 }
 
-// syncsForRoom reports whether the log can be compacted without a snapshot that has found no room. A full node
+// syncsForSpace reports whether the log can be compacted without a snapshot that has found no room. A full node
 // also asks again after a sync that did not cover everything, because no further command would make it do so.
-func (d *Driver) syncsForRoom(now time.Duration) bool {
+func (d *Driver) syncsForSpace(now time.Duration) bool {
 	b, p := &d.shortage, &d.compaction
 	if !d.compactsBySync() || now < b.syncAt {
 		return false
 	}
-	return d.space.SnapshotLacksRoom() && d.sinceSnapshot() >= d.space.Disk().Margin || d.space.IsFull() && p.covered < p.last.index && now >= b.resyncAt
+	return d.space.SnapshotLacksSpace() && d.sinceSnapshot() >= d.space.Disk().Margin || d.space.IsFull() && p.covered < p.last.index && now >= b.resyncAt
 }
 
 // noteSync sets the pauses after a sync of the state machine.
@@ -201,18 +201,18 @@ func (d *Driver) noteSync(now time.Duration, err error) {
 	}
 }
 
-// advanceRoom asks for a measurement if one is due. The host of a sleeper watches the volume.
-func (d *Driver) advanceRoom(now time.Duration) {
-	pace := space.Pace{Usual: d.core.ElectionTimeout(), Eager: d.roomPollInterval(), IsWatched: d.isAsleep, WriteWaits: d.shortage.unsaved != nil}
+// advanceSpace asks for a measurement if one is due. The host of a sleeper watches the volume.
+func (d *Driver) advanceSpace(now time.Duration) {
+	pace := space.Pace{Usual: d.core.ElectionTimeout(), Eager: d.spacePollInterval(), IsWatched: d.isAsleep, WriteWaits: d.shortage.unsaved != nil}
 	if log := d.core.Log(); d.space.IsMeasurementDue(now, pace) {
 		d.space.BeginMeasurement(now, pace, log.BytesAfter(log.Durable()))
-		d.work.Room.Measure, d.work.Room.ReleaseRecycled = true, d.space.IsTight()
+		d.work.Space.Measure, d.work.Space.ReleaseRecycled = true, d.space.IsTight()
 	}
 }
 
-func (d *Driver) lacksRoom() bool { return d.space.Lacks() || d.shortage.unsaved != nil }
+func (d *Driver) lacksSpace() bool { return d.space.Lacks() || d.shortage.unsaved != nil }
 
-func (d *Driver) addRoomNeed(n *need) {
+func (d *Driver) addSpaceNeed(n *need) {
 	n.wakeAt(d.space.Deadline(d.shortage.unsaved != nil))
 	n.isUnsettled = n.isUnsettled || d.space.IsFull()
 	n.needsFollowers = n.needsFollowers || d.admission.isBlocked

@@ -17,15 +17,15 @@ func (b *CommandBatch) LogBytes() int { return len(b.Body) + raftlog.RunOverhead
 // isLongFull reports whether the disk has been full for longer than a passing shortage lasts.
 func (d *Driver) isLongFull(now time.Duration) bool {
 	passing := d.core.ElectionTimeout() / 2
-	if d.isMakingRoom(now) {
+	if d.isFreeingSpace(now) {
 		passing *= 4
 	}
 	return d.space.IsFull() && now >= d.space.FullSince()+passing
 }
 
-// endReadsWithoutRoom ends the waits for entries that this follower has no room for. A forwarded command has
+// endReadsWithoutSpace ends the waits for entries that this follower has no room for. A forwarded command has
 // its outcome from the leader, and only waits to be applied here.
-func (d *Driver) endReadsWithoutRoom(now time.Duration) {
+func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 	c, r := d.core, &d.reads
 	if !d.isLongFull(now) {
 		return
@@ -47,14 +47,14 @@ func (d *Driver) endReadsWithoutRoom(now time.Duration) {
 	})
 }
 
-// explainRoom adds the room of the disk to a status.
-func (d *Driver) explainRoom(now time.Duration, s *proto.Status) {
+// explainSpace adds the room of the disk to a status.
+func (d *Driver) explainSpace(now time.Duration, s *proto.Status) {
 	c, disk := d.core, d.space.Disk()
 	s.DiskFreeBytes, s.DiskBytes = uint64(disk.Free), uint64(disk.Total)
 	if d.space.IsFull() || d.shortage.unsaved != nil {
-		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeRoom())
+		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeSpace())
 	}
-	if c.Role() == proto.Leader && !d.majorityHasRoom(now, true) {
+	if c.Role() == proto.Leader && !d.majorityHasSpace(now, true) {
 		s.Addf(proto.CauseDiskFull, "no majority of the voters has room for commands")
 	}
 }

@@ -10,21 +10,21 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// MeasureRoom returns the room of a storage whose snapshots are open. It is zero unless the storage is a data
+// MeasureSpace returns the room of a storage whose snapshots are open. It is zero unless the storage is a data
 // directory on a volume of known size. With release the log first removes its recycled files.
-func MeasureRoom(storage Storage, release bool) proto.DiskRoom {
+func MeasureSpace(storage Storage, release bool) proto.DiskSpace {
 	disk, ok := storage.(onDisk)
 	if !ok {
-		return proto.DiskRoom{}
+		return proto.DiskSpace{}
 	}
 	var log wal.Room
 	var share proto.LogShare
 	snapshots := SnapshotsOf(storage)
 	files := snapshots.Files.Usage(func() { log, share = disk.measureLog(release) })
 	if !log.IsKnown() {
-		return proto.DiskRoom{Share: share}
+		return proto.DiskSpace{Share: share}
 	}
-	return proto.DiskRoom{
+	return proto.DiskSpace{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
 		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total), Entries: log.Entries,
 		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
@@ -37,8 +37,8 @@ type logSizes interface {
 	SegmentLimit(vfs.Space) int64
 }
 
-// checkSpareRoom returns an error unless that many bytes fit beside the next snapshot and a few files of the log.
-func (s *Snapshots) checkSpareRoom(bytes int64) error {
+// checkSpareSpace returns an error unless that many bytes fit beside the next snapshot and a few files of the log.
+func (s *Snapshots) checkSpareSpace(bytes int64) error {
 	if s.log == nil {
 		return nil
 	}
@@ -66,8 +66,8 @@ func lackedBytes(w *snapshot.Writer, err error) int64 {
 		_, ended := w.Write(nil)
 		err = errors.Join(err, ended)
 	}
-	if noRoom := (*vfs.NoRoomError)(nil); errors.As(err, &noRoom) {
-		return noRoom.Size
+	if noSpace := (*vfs.NoSpaceError)(nil); errors.As(err, &noSpace) {
+		return noSpace.Size
 	}
 	return 0
 }

@@ -16,7 +16,7 @@ import (
 func (r *rig) namedDisks(id proto.NodeID) map[proto.NodeID]uint64 {
 	disks := map[proto.NodeID]uint64{}
 	for other, from := range r.core(id).Configuration().Origins {
-		disks[other] = from.Disk
+		disks[other] = from.Incarnation
 	}
 	return disks
 }
@@ -87,9 +87,9 @@ func TestJoinerIsNoFounder(t *testing.T) {
 	r.node("c").joins = true
 	r.start("c")
 	for _, request := range []proto.PeerRequest{
-		&proto.VoteRequest{Header: proto.Header{Disk: proto.AnyFounder}, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
-		&proto.Heartbeat{Header: proto.Header{Disk: proto.AnyFounder}, Term: 5},
-		&proto.AppendEntries{Header: proto.Header{Disk: proto.AnyFounder}, Term: 5},
+		&proto.VoteRequest{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
+		&proto.Heartbeat{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5},
+		&proto.AppendEntries{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5},
 	} {
 		require.ErrorIs(t, r.ask("a", "c", request).err, proto.ErrOtherDisk)
 	}
@@ -102,7 +102,7 @@ func TestJoinerIsNoFounder(t *testing.T) {
 // foundingEntry returns entry 2 of a founding with a number. It names all disks.
 func foundingEntry(r *rig, number uint64) proto.LogEntry {
 	c := r.core("b").ConfigurationAt(1)
-	c.Origins = map[proto.NodeID]proto.Origin{"a": {Disk: 0xa0}, "b": {Disk: 0xa1}, "c": {Disk: 0xa2}}
+	c.Origins = map[proto.NodeID]proto.Origin{"a": {Incarnation: 0xa0}, "b": {Incarnation: 0xa1}, "c": {Incarnation: 0xa2}}
 	c.Founding = number
 	return proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryConfiguration, Data: c.Encode()}
 }
@@ -214,7 +214,7 @@ func TestVoteRequestStopsAWipedFounder(t *testing.T) {
 	r.restart("b")
 	r.pass(4 * electionTimeout)
 	require.Equal(t, proto.Follower, r.core("b").Role())
-	nonMember := &proto.VoteRequest{Header: proto.Header{Disk: proto.AnyFounder}, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
+	nonMember := &proto.VoteRequest{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
 	require.ErrorIs(t, r.ask("c", "b", nonMember).err, proto.ErrOtherDisk)
 	require.True(t, r.up("b"))
 }
@@ -238,10 +238,10 @@ func TestEntriesKeepAWipedFounderFromFounding(t *testing.T) {
 		}
 		r.start("c")
 		r.pass(10 * electionTimeout)
-		require.Equal(t, core.FoundingTerm, r.core("c").Term(), "restarts: %v", restarts)
+		require.Equal(t, core.BootstrapTerm, r.core("c").Term(), "restarts: %v", restarts)
 
 		if !restarts {
-			beat := &proto.Heartbeat{Header: proto.Header{Disk: 0xa1}, Term: 2, Members: r.core("a").MemberDisks()}
+			beat := &proto.Heartbeat{Header: proto.Header{Disk: 0xa1}, Term: 2, Members: r.core("a").MemberIncarnations()}
 			require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk)
 			require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk, "the heartbeat shows that it is a member")
 		}
@@ -278,7 +278,7 @@ func TestFounderIsNotAdded(t *testing.T) {
 	r.pass(11 * electionTimeout)
 	r.wipe("c")
 	r.start("c")
-	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichDisk}, Term: 9, PreVote: true}
+	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: 9, PreVote: true}
 	err := r.ask("a", "c", question).err
 	require.ErrorIs(t, err, proto.ErrOtherDisk)
 	require.ErrorContains(t, err, "start it with Join")

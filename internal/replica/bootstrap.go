@@ -6,9 +6,9 @@ import (
 	"github.com/raft/raft/internal/replica/budget"
 )
 
-// maxFoundings is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups
+// maxBootstraps is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups
 // are founded no faster than they get their leaders. Fewer would share too few syncs and packets.
-const maxFoundings = 32
+const maxBootstraps = 32
 
 // beginAwait carries out [procedure.Await].
 func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.ActionResult)) {
@@ -21,7 +21,7 @@ func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.A
 	case r.share == nil:
 		report(procedure.ActionResult{})
 	default:
-		t.place = &budget.Claim{Slots: &r.share.Foundings, Wake: func() { report(procedure.ActionResult{}) }}
+		t.place = &budget.Claim{Slots: &r.share.Bootstraps, Wake: func() { report(procedure.ActionResult{}) }}
 		if t.place.Want(true); a.First {
 			t.place.Hurry()
 		}
