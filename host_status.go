@@ -99,7 +99,8 @@ func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 		s.Groups++
 		switch hasEnded, err := t.Ended(); {
 		case hasEnded:
-			if s.Stopped++; err != nil {
+			s.Stopped++
+			if err != nil {
 				failed = append(failed, GroupTrouble{t.Group, "it has stopped: " + proto.ErrorText(err)})
 				continue
 			}

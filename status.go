@@ -268,7 +268,8 @@ func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &j); err != nil {
 		return err
 	}
-	if *m = (MemberStatus{Member: j.Member, Status: j.Status}); j.Error != "" {
+	*m = (MemberStatus{Member: j.Member, Status: j.Status})
+	if j.Error != "" {
 		m.Err = errors.New(j.Error)
 	}
 	return nil
@@ -285,7 +286,8 @@ func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 	all := make([]MemberStatus, len(own.Members))
 	var group sync.WaitGroup
 	for i, m := range own.Members {
-		if all[i].Member = m; m.ID == own.ID {
+		all[i].Member = m
+		if m.ID == own.ID {
 			all[i].Status = own
 		} else {
 			group.Go(func() { all[i].Status, all[i].Err = n.statusOf(ctx, m.ID) })
@@ -297,7 +299,8 @@ func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 
 func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
 	header := n.replica.Header()
-	if header.To, header.Disk = id, 0; header.From == "" {
+	header.To, header.Disk = id, 0
+	if header.From == "" {
 		return s, proto.StoppedError(n.config.ID, proto.ErrRepairing)
 	}
 	answer, err := n.transport.Call(ctx, id, &ForwardRequest{Header: header, Kind: ForwardStatus})

@@ -76,7 +76,8 @@ type tcpOptions = transport.TCPOptions
 // calls fail, so that a request for TLS never results in plain text.
 func WithTLS(config *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
-		if o.TLS = func() *tls.Config { return config }; config == nil {
+		o.TLS = func() *tls.Config { return config }
+		if config == nil {
 			o.Misuse = rpc.ErrNoTLSConfig
 		}
 	}
@@ -87,7 +88,8 @@ func WithTLS(config *tls.Config) TCPOption {
 // be called from several goroutines at once, and must not change a config after returning it.
 func WithCurrentTLS(current func() *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
-		if o.TLS = current; current == nil {
+		o.TLS = current
+		if current == nil {
 			o.Misuse = rpc.ErrNoTLSConfig
 		}
 	}

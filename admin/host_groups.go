@@ -69,7 +69,8 @@ func (g *groupHistories) of(node *raft.Node, group string, ofHost *eventHistory)
 	events := newEventHistory()
 	earlier, _, _ := ofHost.after(0)
 	for _, e := range earlier {
-		if e.Missed = 0; e.Fields["group"] == group {
+		e.Missed = 0
+		if e.Fields["group"] == group {
 			events.add(e)
 		}
 	}

@@ -49,7 +49,8 @@ func (e *exposition) findings(groups []raft.GroupStatus) {
 		for _, cause := range g.Causes {
 			causes[cause] = true
 		}
-		if isDamaged = isDamaged || g.Damaged; g.LastRepair.After(lastRepair) {
+		isDamaged = isDamaged || g.Damaged
+		if g.LastRepair.After(lastRepair) {
 			lastRepair = g.LastRepair
 		}
 	}

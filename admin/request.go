@@ -74,7 +74,8 @@ func parseBody(r *http.Request) (url.Values, error) {
 	}
 	fields, _ := url.ParseQuery(string(bytes.TrimSpace(data))) // it keeps the fields that parse
 	r.Body = io.NopCloser(bytes.NewReader(data))
-	if _ = r.ParseMultipartForm(maxBodyBytes); len(r.PostForm) > 0 { // multipart, or a form that middleware has read
+	_ = r.ParseMultipartForm(maxBodyBytes)
+	if len(r.PostForm) > 0 { // multipart, or a form that middleware has read
 		maps.Copy(fields, r.PostForm)
 	}
 	return fields, nil

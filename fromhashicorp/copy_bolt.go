@@ -70,7 +70,8 @@ func (c *copied) checkBolt(db *bbolt.DB) error {
 		if _, err := file.ReadAt(record, int64(page*db.Info().PageSize+boltRecordOffset)); err != nil {
 			return err
 		}
-		if hash.Write(record[:boltRecordBytes]); hash.Sum64() != binary.NativeEndian.Uint64(record[boltRecordBytes:]) {
+		hash.Write(record[:boltRecordBytes])
+		if hash.Sum64() != binary.NativeEndian.Uint64(record[boltRecordBytes:]) {
 			c.doubtf("page %d of %s is damaged", page, db.Path())
 		}
 	}

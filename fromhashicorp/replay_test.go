@@ -19,7 +19,8 @@ type chunking struct {
 }
 
 func (c *chunking) Apply(entry *hashicorp.Log) any {
-	if c.parts = append(c.parts, entry.Data...); len(entry.Extensions) > 0 {
+	c.parts = append(c.parts, entry.Data...)
+	if len(entry.Extensions) > 0 {
 		return nil
 	}
 	whole := *entry

@@ -42,7 +42,8 @@ func source(t *testing.T, line string) fromhashicorp.Source {
 		}
 		state, err := json.Marshal(records)
 		require.NoError(t, err)
-		if m.Size = int64(len(state)); !strings.Contains(word, "!") {
+		m.Size = int64(len(state))
+		if !strings.Contains(word, "!") {
 			snapshots.states[m.ID] = state
 		}
 		snapshots.listed = append(snapshots.listed, m)

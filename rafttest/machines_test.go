@@ -179,7 +179,8 @@ func (m *journalTable) ApplyBatch(commands []raft.Command, results []raft.ApplyR
 }
 
 func (m *journalTable) Restore(snapshot []byte) error {
-	if m.file.Snapshot = snapshot; m.bug != "keeps its journal" {
+	m.file.Snapshot = snapshot
+	if m.bug != "keeps its journal" {
 		m.file.Commands = nil
 	}
 	return m.table.Restore(snapshot)
@@ -191,7 +192,8 @@ func (m *journalTable) AppliedIndex() (raft.Index, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	if err = errors.Join(err, json.Unmarshal(data, &m.file)); m.file.Snapshot != nil {
+	err = errors.Join(err, json.Unmarshal(data, &m.file))
+	if m.file.Snapshot != nil {
 		err = errors.Join(err, m.table.Restore(m.file.Snapshot))
 	}
 	fileTable{m.table}.ApplyBatch(m.file.Commands, make([]raft.ApplyResult, len(m.file.Commands)))

@@ -119,7 +119,8 @@ func (r *run) awaitAll(holds func(leader, member proto.Status) bool) {
 		leader, status := r.leader()
 		all, states := leader != nil && r.replacing == nil, ""
 		for _, h := range r.hosts {
-			if h.start(); h.process != nil {
+			h.start()
+			if h.process != nil {
 				s := h.process.node.Status()
 				all, states = all && holds(status, s), states+"\n"+describe(raft.Status(s))
 			}

@@ -51,7 +51,8 @@ func (t *tool) backup(ctx context.Context) error {
 		return err
 	}
 	d := r.received
-	if t.warnOfBackup(d); isStdout {
+	t.warnOfBackup(d)
+	if isStdout {
 		return nil
 	}
 	verdict := "has every acknowledged write"

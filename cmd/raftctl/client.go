@@ -92,7 +92,8 @@ func isUnavailable(err error) bool {
 func joinFailures(failures []error) error {
 	all, code := failures[0], exitCode(failures[0])
 	for _, err := range failures[1:] {
-		if all = fmt.Errorf("%w; %w", all, err); code == exitUnreachable {
+		all = fmt.Errorf("%w; %w", all, err)
+		if code == exitUnreachable {
 			code = exitCode(err)
 		}
 	}

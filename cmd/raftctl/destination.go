@@ -57,7 +57,8 @@ func followLinks(name string) (string, error) {
 		if err != nil {
 			return name, nil
 		}
-		if name = target; !filepath.IsAbs(target) {
+		name = target
+		if !filepath.IsAbs(target) {
 			name = dir + string(filepath.Separator) + target // Join would drop a ".." that follows a link
 		}
 	}

@@ -113,7 +113,8 @@ func (t *tool) awaitSlow(ctx context.Context) bool {
 	for len(hosts) > 0 && ctx.Err() == nil {
 		second, cancel := context.WithTimeout(ctx, time.Second)
 		hasEnded := t.receiveProbe(second)
-		if cancel(); hasEnded || t.detectNewLeader(ctx) {
+		cancel()
+		if hasEnded || t.detectNewLeader(ctx) {
 			return true
 		}
 	}
@@ -223,7 +224,8 @@ func (t *tool) baseURLs() ([]string, error) {
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(base, "?#") || strings.ContainsAny(u.Host, "=;") {
 			return nil, fmt.Errorf("address %d is malformed: want [http[s]://]HOST:PORT[/PATH], several with commas", i+1) // it may hold a password
 		}
-		if bases[i] = strings.TrimRight(base, "/"); t.given["group"] {
+		bases[i] = strings.TrimRight(base, "/")
+		if t.given["group"] {
 			bases[i] += fmt.Sprint("/groups/", t.group)
 		}
 	}

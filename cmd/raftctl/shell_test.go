@@ -85,7 +85,8 @@ func (s *shell) run(line string, code int, want string) string {
 	var out strings.Builder
 	t := &tool{stdin: strings.NewReader(s.stdin), stdout: &out, stderr: &out, untilSignal: context.WithCancel}
 	t.getenv = func(name string) string { return s.env[name] }
-	if t.connect = connectTCP; s.pipes != nil {
+	t.connect = connectTCP
+	if s.pipes != nil {
 		t.connect = s.pipes.Dialer("tool")
 		synctest.Wait()
 	}

@@ -31,7 +31,8 @@ func (t *tool) status(ctx context.Context) error {
 	}
 	rows = slices.Concat(rows, memberRows(s.Members), progressRows("Receiving", s.Receiving), progressRows("Backup", s.Backup))
 	for _, p := range s.Peers {
-		if rows = append(rows, progressRows("Sending to "+string(p.ID), p.Snapshot)...); p.Trouble != "" {
+		rows = append(rows, progressRows("Sending to "+string(p.ID), p.Snapshot)...)
+		if p.Trouble != "" {
 			rows = append(rows, row{"Trouble", string(p.ID) + ": " + p.Trouble})
 		}
 	}

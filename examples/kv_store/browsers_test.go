@@ -27,7 +27,8 @@ func TestBrowsersMakeChangesUnderKnownNamesOnly(t *testing.T) {
 	send := func(method, path, host, origin string) int {
 		r, err := http.NewRequest(method, "http://"+address+path, nil)
 		require.NoError(t, err)
-		if r.Host = withHost(host, address); origin != "" {
+		r.Host = withHost(host, address)
+		if origin != "" {
 			r.Header.Set("Origin", "http://"+withHost(origin, address))
 		}
 		response, err := curl.Do(r)

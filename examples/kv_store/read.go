@@ -53,7 +53,8 @@ func readOptions(r *http.Request) (o raft.ReadOptions, err error) {
 		return o, err
 	}
 	level, known := levels[cmp.Or(query.Get("consistency"), "linearizable")]
-	if o.Level = level; !known {
+	o.Level = level
+	if !known {
 		err = errors.New("parameter consistency: want linearizable, lease or stale")
 	}
 	if query.Has("min-index") {

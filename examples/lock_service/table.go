@@ -100,7 +100,8 @@ func (t *table) advance(now time.Duration) {
 	t.state.Now = now
 	for name, l := range t.state.Locks {
 		l.Expires, l.Pending = max(l.Expires, now+l.Pending), 0
-		if t.state.Locks[name] = l; l.Expires <= now {
+		t.state.Locks[name] = l
+		if l.Expires <= now {
 			delete(t.state.Locks, name)
 			t.wake()
 		}

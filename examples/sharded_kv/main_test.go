@@ -164,7 +164,8 @@ func startProcess(t *testing.T, program string, args ...string) (end func(os.Sig
 		return process.Wait()
 	}
 	t.Cleanup(func() {
-		if _ = end(os.Kill); t.Failed() || strings.Contains(log.String(), "DATA RACE") {
+		_ = end(os.Kill)
+		if t.Failed() || strings.Contains(log.String(), "DATA RACE") {
 			t.Error(args, log.String())
 		}
 	})

@@ -115,7 +115,8 @@ func (c *Core) endUnanimity(now time.Duration) {
 	if c.unanimousUntil == 0 || now < c.unanimousUntil {
 		return
 	}
-	if c.unanimousUntil = 0; c.role == proto.Candidate {
+	c.unanimousUntil = 0
+	if c.role == proto.Candidate {
 		c.countVotes(now)
 	}
 }

@@ -33,7 +33,8 @@ func AfterFoundCall(f proto.InitialMember, call proto.FoundCall, isFirst bool, d
 		f.Consent = proto.Consent{}
 	case f.IsBound && asked.Fingerprint != held.Fingerprint:
 	case call.Step == proto.FoundConsent && (held.Attempt == 0 || held.Attempt == call.Replaces):
-		if f.Consent, f.IsBound = asked, f.IsBound || call.Binds && held.Attempt != 0; isFirst {
+		f.Consent, f.IsBound = asked, f.IsBound || call.Binds && held.Attempt != 0
+		if isFirst {
 			f.Consent.Attempt = drawn
 		}
 	}

@@ -191,7 +191,8 @@ func (c *Core) updatePeers(now time.Duration) {
 		}
 		c.peers = slices.DeleteFunc(c.peers, func(other *Progress) bool { return other == p })
 		next := newProgress(m.ID, c.log.Last()+1, now)
-		if next.incarnation = before.Incarnation(m.ID); p != nil {
+		next.incarnation = before.Incarnation(m.ID)
+		if p != nil {
 			next.since = now
 		}
 		c.peers = append(c.peers, next)

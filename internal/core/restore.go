@@ -50,7 +50,8 @@ func (c *Core) resumeLeading(now time.Duration) {
 	if !c.resumption.isDue || c.IsInstalling() {
 		return
 	}
-	if c.resumption.isDue = false; c.leader == "" && c.currentTerm == c.log.LastTerm() && c.MayLead() {
+	c.resumption.isDue = false
+	if c.leader == "" && c.currentTerm == c.log.LastTerm() && c.MayLead() {
 		c.Info("start election", "", "it has led the restore")
 		c.becomeCandidate(now)
 		c.namedIn = c.currentTerm

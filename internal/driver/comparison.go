@@ -118,7 +118,8 @@ func (d *Driver) scheduleChecksum(now time.Duration) bool {
 	}
 	var members proto.Configuration
 	if d.applied == d.core.Marked() && d.applied > p.passed {
-		if p.passed = d.applied; !d.core.WasMemberAt(d.applied) {
+		p.passed = d.applied
+		if !d.core.WasMemberAt(d.applied) {
 			return false
 		}
 		members = d.core.ConfigurationAt(d.applied)

@@ -574,7 +574,8 @@ func ClaimWaiting(waiting *[]WaitingRun, index proto.Index) []WaitingRun {
 		whole++
 	}
 	claimed := all[:whole:whole]
-	if *waiting = all[whole:]; whole < len(all) && all[whole].First <= index {
+	*waiting = all[whole:]
+	if whole < len(all) && all[whole].First <= index {
 		w := &all[whole]
 		n := int(index-w.First) + 1
 		claimed = append(claimed, WaitingRun{w.First, w.Term, w.Proposals[:n:n]})

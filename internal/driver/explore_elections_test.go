@@ -138,7 +138,8 @@ func (e *electionTrials) elect(t trial) *violation {
 				continue
 			}
 			r := e.x.react(nodes[s.node], s.choice)
-			if nodes[s.node] = r.member; r.broken != nil {
+			nodes[s.node] = r.member
+			if r.broken != nil {
 				return violationOf(r.broken.property, "%s, in an election among\n%s", r.broken.why, t)
 			}
 			if c := r.member.core(); c.Role() == proto.Leader {

@@ -183,7 +183,8 @@ func (x *explorer) explore(states int, logf func(format string, args ...any)) {
 	for depth := 1; len(x.next) > 0 && !x.full && x.found == nil; depth++ {
 		x.frontier, x.next = x.next, x.frontier[:0]
 		for i := range x.frontier {
-			if x.expand(&x.frontier[i]); x.found != nil || len(x.seen) >= states {
+			x.expand(&x.frontier[i])
+			if x.found != nil || len(x.seen) >= states {
 				x.full = true
 				break
 			}
@@ -494,7 +495,8 @@ func (x *explorer) settle(w world, ids string) world {
 		}
 		l := x.messages[w.messages[0]]
 		w.messages = w.messages[1:]
-		if w.sums.replace(&l.sums, &sums{}); strings.Contains(ids, string(exploredIDs[l.to])) {
+		w.sums.replace(&l.sums, &sums{})
+		if strings.Contains(ids, string(exploredIDs[l.to])) {
 			take(l.to, choice{delivered, l.number})
 		}
 	}

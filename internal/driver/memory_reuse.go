@@ -22,7 +22,8 @@ func cleared[T any](s []T) []T {
 // placed returns a pointer to a copy of value. It uses up spare, or allocates if that is nil.
 func placed[T any](spare **T, value T) *T {
 	p := *spare
-	if *spare = nil; p == nil {
+	*spare = nil
+	if p == nil {
 		p = new(T)
 	}
 	*p = value
@@ -40,7 +41,8 @@ func put[K comparable, V any](m *map[K]V, key K, value V) {
 }
 
 func drop[K comparable, V any](m *map[K]V, key K) {
-	if delete(*m, key); len(*m) == 0 {
+	delete(*m, key)
+	if len(*m) == 0 {
 		*m = nil
 	}
 }

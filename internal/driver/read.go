@@ -339,7 +339,8 @@ func (d *Driver) confirm(b readBatch, index proto.Index) {
 func (d *Driver) awaitApplied(w *ReadWait, index proto.Index) {
 	r := &d.reads
 	promised := index
-	if index = max(index, w.Options.MinIndex); w.Forwarded {
+	index = max(index, w.Options.MinIndex)
+	if w.Forwarded {
 		promised = index
 	}
 	if w.remote {
@@ -394,7 +395,8 @@ func (v *delivery) update(now time.Duration, c *core.Core) {
 func (d *Driver) endStrandedReads(now time.Duration) {
 	c, r := d.core, &d.reads
 	var err error
-	switch r.delivery.update(now, c); {
+	r.delivery.update(now, c)
+	switch {
 	case c.Commit() >= r.delivery.promised:
 		return
 	case c.Leader() == "" && now >= c.LeaderHeardAt()+10*c.ElectionTimeout():

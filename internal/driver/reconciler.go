@@ -69,7 +69,8 @@ func (d *Driver) catchUpFor(now time.Duration, s proto.Slot, known []catchUp) ca
 		}
 	}
 	u := catchUp{id: s.ID, generation: s.Generation}
-	if u.restart(now, c, 0); s.Intent.Stage == proto.StageMayRepair {
+	u.restart(now, c, 0)
+	if s.Intent.Stage == proto.StageMayRepair {
 		u.notBefore += repairConsentTimeouts * c.ElectionTimeout()
 	} else {
 		d.step(now, core.HeartbeatsRequested{}) // so that its first round need not wait for the next ones

@@ -51,7 +51,8 @@ func TestWipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 		r.pass(2 * electionTimeout)
 		require.NoError(t, removed.err)
 		require.Empty(t, r.reason(leader), "it is no member any more")
-		if r.node("d").joins = true; !joins {
+		r.node("d").joins = true
+		if !joins {
 			r.wipe("d")
 			r.start("d")
 		}

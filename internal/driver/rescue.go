@@ -159,7 +159,8 @@ func (d *Driver) isRescueDue(now time.Duration) bool {
 // handleRescued drops the log up to a snapshot that is known to be good, whatever followers need.
 func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	c, r := d.core, &d.rescue
-	if r.isSaved = true; !r.hasBegun {
+	r.isSaved = true
+	if !r.hasBegun {
 		return
 	}
 	c.CompactLog(now, at, at)
@@ -167,7 +168,8 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	for _, read := range r.reads {
 		c.AbandonRead(read)
 	}
-	if r.reads = nil; at >= min(r.upTo, c.Log().Last()) {
+	r.reads = nil
+	if at >= min(r.upTo, c.Log().Last()) {
 		d.rescue, d.damage = rescue{droppedBy: change}, nil
 	}
 }

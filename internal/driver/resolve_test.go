@@ -29,7 +29,8 @@ func TestResolveFollowsTheLog(t *testing.T) {
 		ended, at := open, proto.Index(0)
 		wait := &Resolution{EntryID: id, Done: func(index proto.Index, err error) {
 			require.Equal(t, open, ended, "it ends once")
-			switch at = index; {
+			at = index
+			switch {
 			case err != nil:
 				require.ErrorIs(t, err, proto.ErrCompacted)
 				ended = forgotten

@@ -357,7 +357,8 @@ func (n *rigNode) boot(restarted bool) {
 	c, err := core.New(settings, state, n.rig.seed*1000+uint64(n.run), n.rig.now)
 	require.NoError(n.rig.t, err)
 	if !restarted { // its start is long ago
-		if *inside.Field[time.Duration](c, "quietUntil") = 0; c.SoleVoter() {
+		*inside.Field[time.Duration](c, "quietUntil") = 0
+		if c.SoleVoter() {
 			inside.Set(c, "timer.deadline", n.rig.now)
 		}
 	}
@@ -633,7 +634,8 @@ func (r *rig) timeOut(id proto.NodeID) {
 	letsOthersCampaign := c.Role() == proto.Follower && c.Leader() != "" && r.driver(id).penalty > fitness.None && c.MayLead() && !c.IsInstalling() &&
 		!r.driver(id).diskHangs(r.now, electionTimeout)
 	inside.Set(c, "timer.deadline", r.now)
-	if r.do(id); letsOthersCampaign && r.up(id) && c.Role() == proto.Follower {
+	r.do(id)
+	if letsOthersCampaign && r.up(id) && c.Role() == proto.Follower {
 		inside.Set(c, "timer.deadline", r.now)
 		r.do(id)
 	}

@@ -575,7 +575,8 @@ func lineDiff(before, now []string) string {
 	}
 	for i := len(before) - 1; i >= 0; i-- {
 		for j := len(now) - 1; j >= 0; j-- {
-			if common[i][j] = max(common[i+1][j], common[i][j+1]); before[i] == now[j] {
+			common[i][j] = max(common[i+1][j], common[i][j+1])
+			if before[i] == now[j] {
 				common[i][j] = common[i+1][j+1] + 1
 			}
 		}

@@ -30,7 +30,8 @@ func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 	if !d.isLongFull(now) {
 		return
 	}
-	if r.delivery.update(now, c); now < r.delivery.movedAt+c.ElectionTimeout()/2 {
+	r.delivery.update(now, c)
+	if now < r.delivery.movedAt+c.ElectionTimeout()/2 {
 		return
 	}
 	refusal := fmt.Errorf("%w: node %s has no room for committed entries: ask another member", proto.ErrDiskFull, c.ID())
@@ -38,7 +39,8 @@ func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 		if a.promised <= c.Commit() {
 			return false
 		}
-		if r.count -= 1 + a.wait.Others; a.wait.Forwarded {
+		r.count -= 1 + a.wait.Others
+		if a.wait.Forwarded {
 			d.endWait(a.wait.Done, a.index, nil)
 		} else {
 			d.endWait(a.wait.Done, 0, refusal)

@@ -31,7 +31,8 @@ const shortageTimeouts = 10
 
 func (d *Driver) recordFullness(now time.Duration, p *follower, isFull bool) {
 	c := d.core
-	if p.isFull = isFull; isFull {
+	p.isFull = isFull
+	if isFull {
 		p.shortUntil = now + shortageTimeouts*c.ElectionTimeout()
 	}
 }

@@ -204,7 +204,8 @@ func TestRoomIsMeasuredRarelyWhileThereIsPlenty(t *testing.T) {
 	r.do("a", plenty)
 	for range 500 {
 		r.propose("a", strings.Repeat("x", 1000))
-		if r.pass(electionTimeout / 100); isAsked {
+		r.pass(electionTimeout / 100)
+		if isAsked {
 			measured, isAsked = measured+1, false
 			r.do("a", plenty)
 		}

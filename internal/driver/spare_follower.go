@@ -71,7 +71,8 @@ func (d *Driver) prefersSomeFollower() bool {
 		if !proto.Votes(m.Role) {
 			continue
 		}
-		if lowest = min(lowest, m.Priority); m.ID != d.core.ID() {
+		lowest = min(lowest, m.Priority)
+		if m.ID != d.core.ID() {
 			highest = max(highest, m.Priority)
 		}
 	}

@@ -44,7 +44,8 @@ func (c *callbacks) add(f func()) {
 		}()
 		return
 	}
-	if c.queue = append(c.queue, f); !c.running {
+	c.queue = append(c.queue, f)
+	if !c.running {
 		c.running = true
 		c.group.Go(c.run)
 	}

@@ -269,7 +269,8 @@ func (h *hostedHome) scrubSnapshots(ctx context.Context, reads chan<- int) {
 			return ctx.Err()
 		})
 	}
-	if pass.Ended = time.Now(); ctx.Err() == nil {
+	pass.Ended = time.Now()
+	if ctx.Err() == nil {
 		h.node.reportFinding(pass.Err)
 		h.node.Scrubber.Publish(pass)
 	}

@@ -50,7 +50,8 @@ func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err e
 // closeStorage closes the data directory. A storage in raft.Config.Storage is the user's to close.
 func (h *ownHome) closeStorage(isAbandoned bool) error {
 	dataDir := h.dataDir
-	switch h.dataDir = nil; {
+	h.dataDir = nil
+	switch {
 	case dataDir == nil:
 		return nil
 	case isAbandoned:

@@ -197,7 +197,8 @@ func (h *Host) Stop(ctx context.Context) error {
 	select {
 	case <-h.stopped:
 	default:
-		if close(h.stopped); !h.ran {
+		close(h.stopped)
+		if !h.ran {
 			go func() { h.finish(h.transport.Close()) }()
 		}
 	}

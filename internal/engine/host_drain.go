@@ -20,7 +20,8 @@ func (h *Host) Drain(ctx context.Context, on bool) error {
 	if h.isStopping() {
 		return proto.StoppedError(h.settings.ID, h.Err())
 	}
-	if h.shared.SetDraining(on); !on {
+	h.shared.SetDraining(on)
+	if !on {
 		return nil
 	}
 	ticker := time.NewTicker(h.settings.HeartbeatInterval)

@@ -90,7 +90,8 @@ func (h *HostHandler) BeginAppend(request *proto.AppendEntries, respond func(*pr
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		a.response, _ = response.(*proto.AppendResponse)
-		if a.err, a.isReady = err, true; !q.isAnswering {
+		a.err, a.isReady = err, true
+		if !q.isAnswering {
 			h.answer(from, q)
 		}
 	})
@@ -105,7 +106,8 @@ func (h *HostHandler) answer(to proto.NodeID, q *appendAnswers) {
 		a.respond(a.response, a.err)
 		h.mu.Lock()
 	}
-	if q.isAnswering = false; len(q.waiting) == 0 {
+	q.isAnswering = false
+	if len(q.waiting) == 0 {
 		delete(h.senders, to)
 	}
 }

@@ -151,7 +151,8 @@ func (w *leaderWatches) add(ctx context.Context, tcp *transport.TCP, leader prot
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(watch.followers, follower); len(watch.followers) == 0 {
+		delete(watch.followers, follower)
+		if len(watch.followers) == 0 {
 			watch.cancel()
 			delete(w.byHost, leader)
 		}

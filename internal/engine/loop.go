@@ -123,7 +123,8 @@ func (l *loop) turn() (goesOn bool) {
 }
 
 func (l *loop) setTimer(at time.Duration) {
-	if l.timerAt = at; at == replica.NoAlarm {
+	l.timerAt = at
+	if at == replica.NoAlarm {
 		l.timer.Stop()
 		return
 	}

@@ -117,7 +117,8 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 	if p.choices[from]--; p.choices[from] <= 0 {
 		delete(p.choices, from)
 	}
-	if delete(p.choosers, t); to != "" {
+	delete(p.choosers, t)
+	if to != "" {
 		p.choices[to]++
 		p.choosers[t] = struct{}{}
 	}
@@ -125,7 +126,8 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 		p.soughtUntil = h.env.Now() + patientTimeouts*h.settings.ElectionTimeout
 	}
 	was, configured := p.current, h.settings.Peers[peer]
-	switch p.isAnnounced = false; {
+	p.isAnnounced = false
+	switch {
 	case len(p.choices) == 0:
 		p.current, p.stated, configured = "", "", ""
 		delete(b.peers, peer)

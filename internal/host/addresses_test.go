@@ -61,7 +61,8 @@ func TestHostStaysAtAnAddressLongEnoughForANewCall(t *testing.T) {
 	for since := env.now; env.now < since+2*time.Second; env.now += 100 * time.Millisecond {
 		require.Less(t, env.now, time.Minute, "no address has lasted for two election timeouts")
 		was := env.peers["b"]
-		if h.NoteResult("b", errors.New("no answer")); env.peers["b"] != was {
+		h.NoteResult("b", errors.New("no answer"))
+		if env.peers["b"] != was {
 			since = env.now
 		}
 	}

@@ -19,7 +19,8 @@ type stallWatch struct {
 // sample adds at most longest to the wait, because the whole process may have been paused.
 func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration) {
 	phase := w.phase.Load()
-	if s.wait += min(now-s.sampledAt, longest); !s.isWaiting || phase != s.phase {
+	s.wait += min(now-s.sampledAt, longest)
+	if !s.isWaiting || phase != s.phase {
 		s.wait = 0
 	}
 	saves, _ := w.queued()

@@ -184,7 +184,8 @@ func (j *judge) checkStart(m *machine, isNew bool) {
 	} else if r.kept != (promises{}) && r.kept != promisesOf(d) {
 		j.failf("the replica of %s starts with %+v, and had %+v", m.id, promisesOf(d), r.kept)
 	}
-	if r.isCalled, r.checked, r.kept = false, 0, promisesOf(d); isNew && d.Last() > 0 {
+	r.isCalled, r.checked, r.kept = false, 0, promisesOf(d)
+	if isNew && d.Last() > 0 {
 		j.checkFounder(m)
 	}
 }

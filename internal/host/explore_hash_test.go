@@ -37,7 +37,8 @@ func flags(values ...bool) (word uint64) {
 func (w *world) hash() uint64 {
 	h := hash(w.history, w.judge.history, w.round)
 	for _, m := range w.machines {
-		if h = hash(h, m.hash()); w.scope.sleeps {
+		h = hash(h, m.hash())
+		if w.scope.sleeps {
 			h = hash(h, m.hashOfSleep())
 		}
 	}

@@ -109,7 +109,8 @@ func (m *machine) delete() {
 // startReplica calls the methods of the opening tenant in the order of a raft.Host.
 func (m *machine) startReplica() {
 	t, isNew := m.opening, m.opening.IsNew()
-	if m.opening = nil; isNew {
+	m.opening = nil
+	if isNew {
 		m.lives, m.draws = m.lives+1, 0
 	}
 	config := raft.Config{

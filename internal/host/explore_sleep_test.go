@@ -136,7 +136,8 @@ func (j *judge) checkLeases() {
 }
 
 func (j *judge) checkRead(m *machine, index, committed proto.Index, kind outcomes) {
-	if j.reached |= kind; index < committed {
+	j.reached |= kind
+	if index < committed {
 		j.failf("%s reads at entry %d, and entry %d was committed before", m.id, index, committed)
 	}
 }

@@ -204,7 +204,8 @@ func (m *machine) found() {
 // variant, or 0 if the work has ended before.
 func (m *machine) crashIn(work func(), variant int) (next int) {
 	m.disk.FailAfter(m.disk.Operations() + variant/2)
-	if work(); m.disk.Crashed() || variant%2 == 0 {
+	work()
+	if m.disk.Crashed() || variant%2 == 0 {
 		next = variant + 1
 	}
 	m.crash([]vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep}[variant%2])
@@ -220,7 +221,8 @@ func (w *world) replayFrom(first int) (next int) {
 			late.to.receive(withoutName(late.request), func(proto.PeerResponse, error) {})
 		}
 		w.deliver(&late)
-		if w.work(); w.hash() != before {
+		w.work()
+		if w.hash() != before {
 			if w.trace != nil {
 				w.trace("    %v", &late)
 			}

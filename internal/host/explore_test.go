@@ -226,7 +226,8 @@ func (x *explorer) try(q sequence) (next int) {
 		if left, ok := x.seen[key]; ok && left.steps >= q.left.steps && left.hasty >= q.left.hasty {
 			return next
 		}
-		if x.seen[key] = q.left; q.left.steps > 0 {
+		x.seen[key] = q.left
+		if q.left.steps > 0 {
 			steps = w.steps(x.scope.kinds)
 		}
 	}

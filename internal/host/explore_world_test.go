@@ -100,7 +100,8 @@ func (w *world) send(from *machine, request proto.PeerRequest, repetition int, t
 
 func (w *world) launch(f *flight, class uint64) {
 	class += w.round
-	if f.at = w.now; f.class != 0 && !w.classes[class] {
+	f.at = w.now
+	if f.class != 0 && !w.classes[class] {
 		w.classes[class], f.novelty = true, class
 		w.history += class
 	}
@@ -205,7 +206,8 @@ func (w *world) changes() iter.Seq[uint64] {
 		had := map[uint64]bool{}
 		for end := w.now + quietTime; w.now < end; w.advance() {
 			if key := w.hash(); !had[key] {
-				if had[key], end = true, w.now+quietTime; !yield(key) {
+				had[key], end = true, w.now+quietTime
+				if !yield(key) {
 					return
 				}
 			}
@@ -245,7 +247,8 @@ func (c *call) String() string {
 	what := fmt.Sprintf("%T", c.request)
 	switch r := c.request.(type) {
 	case *proto.VoteRequest:
-		if what = fmt.Sprintf("vote request of term %d, pre-vote %t,", r.Term, r.PreVote); isQuestion(r) {
+		what = fmt.Sprintf("vote request of term %d, pre-vote %t,", r.Term, r.PreVote)
+		if isQuestion(r) {
 			what = "question"
 		}
 	case *proto.Heartbeat:

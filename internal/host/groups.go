@@ -95,7 +95,8 @@ func (h *Host) Delete(group proto.GroupID) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if t.state = stopped; isDeleted {
+	t.state = stopped
+	if isDeleted {
 		delete(h.tenants, group)
 		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to call
 			h.noteMissed(group)

@@ -89,7 +89,8 @@ func decodeLabel(data []byte) (l label, err error) {
 			r.Fail("its fingerprint is too short")
 		}
 	}
-	switch r.Skip(fields - labelFields); {
+	r.Skip(fields - labelFields)
+	switch {
 	case r.Err() != nil:
 		return label{}, r.Err()
 	case state < uint64(labelLive) || state > uint64(labelAdopting):

@@ -99,7 +99,8 @@ func (h *Host) nextLabel(group proto.GroupID, change *labelWrite) (l label, isDu
 	} else {
 		l, _ = h.label(group) // Open has checked the labels
 	}
-	if l.outdated = (identity{}); !change.discardsLog {
+	l.outdated = (identity{})
+	if !change.discardsLog {
 		h.mu.RLock()
 		l.outdated = h.markOf(group)
 		h.mu.RUnlock()

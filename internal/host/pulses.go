@@ -119,12 +119,14 @@ func (h *Host) sendPulse(c pulse.Call) {
 		}
 		h.withLinks(func(p *pulses, now time.Duration) {
 			if isRefused := err != nil && takesNoPulses(err); err != nil {
-				if p.exchange.Failed(now, c, isRefused); !isRefused {
+				p.exchange.Failed(now, c, isRefused)
+				if !isRefused {
 					h.NoteResult(c.To, err)
 				}
 				return
 			}
-			if p.exchange.Answered(now, c, answer); p.exchange.HasLeadersOn(c.To) { // otherwise it may be any host with that ID
+			p.exchange.Answered(now, c, answer)
+			if p.exchange.HasLeadersOn(c.To) { // otherwise it may be any host with that ID
 				h.NoteResult(c.To, nil)
 			}
 			if r := p.rolls[c.To]; r != nil {
@@ -166,7 +168,8 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 	h.withLinks(func(p *pulses, now time.Duration) {
 		answer = p.exchange.Receive(now, from, received)
 		answer.IsOneWay = p.shared[from] == 0
-		if answer.IsDraining = p.isDraining || p.isStopping; p.exchange.HasFollowersOn(from, received.Link) {
+		answer.IsDraining = p.isDraining || p.isStopping
+		if p.exchange.HasFollowersOn(from, received.Link) {
 			h.noteLeaderAt(from, received.Address)
 		}
 	})
@@ -239,7 +242,8 @@ func (t *Tenant) pulseTo(members []proto.NodeID) {
 	if hasPeers := len(p.shared) > 0; hasPeers != hadPeers {
 		h.setHasPeers(hasPeers)
 	}
-	if t.members = members; p.hasOtherPeers {
+	t.members = members
+	if p.hasOtherPeers {
 		h.env.WakePulser()
 	}
 }

@@ -37,7 +37,8 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	}
 	isNew := err == nil && t.state == opening
 	if isNew {
-		if t.held = (heldRequest{request, respond}); addsNewcomer(request) {
+		t.held = (heldRequest{request, respond})
+		if addsNewcomer(request) {
 			t.origin = byAddition
 		}
 	}

@@ -181,7 +181,8 @@ func (t *Tenant) Listen(r *replica.Replica) {
 	h := t.host
 	h.mu.Lock()
 	held := t.held
-	if t.held = (heldRequest{}); t.state == opening {
+	t.held = (heldRequest{})
+	if t.state == opening {
 		t.state, t.replica = serving, r
 		t.abortIfOutdated() // since OpenStorage
 		t.passOnHolders()
@@ -247,7 +248,8 @@ func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 		h.mu.Lock()
 		var err error
 		t, err = h.openFor(group, invitation{}, false) // a forwarded call opens nothing
-		if h.mu.Unlock(); err != nil {
+		h.mu.Unlock()
+		if err != nil {
 			return nil, err
 		}
 	}

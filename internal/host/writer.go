@@ -92,7 +92,8 @@ func (t *Tenant) enqueue(batch proto.SaveBatch, change wal.Change, done func(err
 // Save is BeginSave for a replica that is starting, and waits for the result.
 func (t *Tenant) Save(batch proto.SaveBatch) (err error) {
 	t.BeginSave(batch, func(result error) { err = result })
-	if t.AwaitSave(); err == nil {
+	t.AwaitSave()
+	if err == nil {
 		t.unsavedLabel = nil
 	}
 	return err
@@ -218,7 +219,8 @@ const (
 
 func (h *Host) noteSaves(saves int) {
 	w := &h.writer
-	if w.crowd = max(0, w.crowd-1); saves >= busySaves {
+	w.crowd = max(0, w.crowd-1)
+	if saves >= busySaves {
 		w.crowd = busyWrites
 	}
 	if isBusy := w.crowd > 0; isBusy != h.IsBusy() {

@@ -51,7 +51,8 @@ func (f *initialMembers) next(contacts []proto.NodeID) proto.NodeID {
 // record returns an error if the two cannot found a cluster together.
 func (f *initialMembers) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
 	contact := proto.Contact{ID: id, Incarnation: response.Incarnation}
-	if f.listening = driver.Without(f.listening, id); !response.HasListened {
+	f.listening = driver.Without(f.listening, id)
+	if !response.HasListened {
 		f.listening = append(f.listening, id)
 	}
 	switch h := f.first.HardState; {

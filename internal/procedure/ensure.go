@@ -94,7 +94,8 @@ func (p *ensureMember) next(m *StepContext) Action {
 	case ensureAskingNewAddress, ensureAskingNewIncarnation:
 		return p.afterIncarnation(m)
 	case ensureUpdating:
-		if p.hasChanged = true; p.member.Address != "" && p.member.Address != p.original.Address { // it may have stored the entry at its old address
+		p.hasChanged = true
+		if p.member.Address != "" && p.member.Address != p.original.Address { // it may have stored the entry at its old address
 			return p.check(m, 0)
 		}
 		return p.check(m, m.Result.Index)

@@ -112,7 +112,8 @@ func (p *forwardCall) afterCall(m *StepContext) Action {
 	if r := m.Result.Response; r.Code == proto.CodeApply {
 		p.err = &proto.ApplyError{Index: r.Index, Err: m.ApplyErrors.Rebuild(r.Message, r.Wrapped)}
 	}
-	if p.state = forwardAwaitingApply; p.isLong() {
+	p.state = forwardAwaitingApply
+	if p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}
 	return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: p.result.Index}, Forwarded: true})

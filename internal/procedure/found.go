@@ -146,7 +146,8 @@ func (p *bootstrapCluster) check(m *StepContext) error {
 		if _, isListed := first.Origins[member.ID]; isListed {
 			return fmt.Errorf("%w: %q is listed twice", proto.ErrInvalidChange, member.ID)
 		}
-		if first.Origins[member.ID] = (proto.Origin{Incarnation: proto.AnyInitialMember}); proto.Votes(member.Role) {
+		first.Origins[member.ID] = (proto.Origin{Incarnation: proto.AnyInitialMember})
+		if proto.Votes(member.Role) {
 			first.Incoming = append(first.Incoming, member.ID)
 		}
 		additions = append(additions, proto.MemberChange{Kind: proto.ChangeAdd, Member: member})

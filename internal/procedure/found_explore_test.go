@@ -83,12 +83,14 @@ func (w *foundWorld) deliver(to proto.NodeID, call proto.FoundCall) proto.Initia
 	n, isFirst := &w.nodes[to[0]-'a'], false
 	if call.Step == proto.FoundConsent {
 		first, _ := call.Consent.Configuration()
-		if isFirst = first.Members[0].ID == to; first.Origins[to].Incarnation != n.Incarnation {
+		isFirst = first.Members[0].ID == to
+		if first.Origins[to].Incarnation != n.Incarnation {
 			return *n
 		}
 	}
 	before := *n
-	if *n = core.AfterFoundCall(before, call, isFirst, w.drawn+1); n.Consent.Attempt > w.drawn {
+	*n = core.AfterFoundCall(before, call, isFirst, w.drawn+1)
+	if n.Consent.Attempt > w.drawn {
 		w.drawn++
 	}
 	if n.Cluster != before.Cluster && !slices.Contains(w.committed, before.Consent) {
@@ -106,7 +108,8 @@ func (c *foundCaller) take(answer proto.InitialMember, err error) {
 func (w foundWorld) successors(scope foundScope) (all []foundWorld) {
 	add := func(change func(*foundWorld)) {
 		next := w.clone()
-		if change(&next); next.drawn <= scope.attempts {
+		change(&next)
+		if next.drawn <= scope.attempts {
 			all = append(all, next)
 		}
 	}
@@ -142,7 +145,8 @@ func (w foundWorld) alone(list string) error {
 	c := newFoundCaller(list)
 	for range 100 {
 		to, call := c.next()
-		if c.take(w.deliver(to.ID, call), nil); c.hasEnded {
+		c.take(w.deliver(to.ID, call), nil)
+		if c.hasEnded {
 			return c.err
 		}
 	}

@@ -58,13 +58,15 @@ func (p *grantRepair) Step(m *StepContext) Action {
 		if refusal := m.refuseIfStale(p.request, id); refusal != nil {
 			return refusal
 		}
-		if p.generation = s.Generation; s.Intent.Stage != proto.StageMayRepair {
+		p.generation = s.Generation
+		if s.Intent.Stage != proto.StageMayRepair {
 			member := s.Intended()
 			return AskAdmit{proto.JoinRequest{Member: member, Current: &member, NewDisk: true}}
 		}
 		return p.Step(m)
 	case grantPrecheckingQuorum, grantCheckingQuorum:
-		if p.basis = m.Configuration.Index; s.IsVacant {
+		p.basis = m.Configuration.Index
+		if s.IsVacant {
 			return p.Step(m)
 		}
 		return observe(id, driver.QuorumWithout)

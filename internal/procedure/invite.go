@@ -29,7 +29,8 @@ func (p *joinCluster) inviteNext(m *StepContext) Action {
 		return p.rest(m, m.ElectionTimeout)
 	}
 	id := p.uninvited[last]
-	if p.uninvited = p.uninvited[:last]; id == m.Self.ID {
+	p.uninvited = p.uninvited[:last]
+	if id == m.Self.ID {
 		m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations, HasListened: true, HasPreVotes: p.accepted == len(f.others)})
 		return p.inviteNext(m)
 	}

@@ -96,7 +96,8 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
 	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
-		if f.isInvited = false; m.KnowsNone && p.isPrompt(m) {
+		f.isInvited = false
+		if m.KnowsNone && p.isPrompt(m) {
 			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true
 			return p.inviteNext(m)
 		}

@@ -164,7 +164,8 @@ func (p *ensureOnAnyMember) Step(m *StepContext) Action {
 			return p.giveUp(m)
 		}
 		call := proto.NewMemberCall(p.member)
-		if call.Basis = m.Commit; p.hadSlot || p.hasChanged {
+		call.Basis = m.Commit
+		if p.hadSlot || p.hasChanged {
 			call.Expected = p.confirmed
 		}
 		p.attempt = &memberCallOnLeader{kind: proto.ForwardEnsureMember, call: call, deadline: p.deadline, mayForward: true}

@@ -206,7 +206,8 @@ func (m *StepContext) checkAddresses(changes []proto.MemberChange) error {
 		after[member.ID] = member.Address
 	}
 	for _, change := range changes {
-		if after[change.Member.ID] = change.Member.Address; change.Kind == proto.ChangeRemove {
+		after[change.Member.ID] = change.Member.Address
+		if change.Kind == proto.ChangeRemove {
 			delete(after, change.Member.ID)
 		}
 	}

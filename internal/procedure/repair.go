@@ -290,7 +290,8 @@ func (r DamagedDisk) check(c LeaderContact) error {
 func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 	granted, err := m.ticket(p.leader)
 	if err != nil {
-		if p.state, p.refusal = replaceAwaitingLeader, err; errors.Is(err, proto.ErrOverloaded) {
+		p.state, p.refusal = replaceAwaitingLeader, err
+		if errors.Is(err, proto.ErrOverloaded) {
 			p.giveUpAt = m.Now + 20*m.ElectionTimeout
 		}
 		return m.pause(m.ElectionTimeout)

@@ -32,7 +32,8 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	if fields > 3 {
 		m.Sessions, fields = slices.Concat(m.Sessions, r.Bytes()), fields-1
 	}
-	if r.Skip(fields - 3); r.Err() == nil && (m.Index == 0 || m.Term == 0 || m.Term > MaxTerm) {
+	r.Skip(fields - 3)
+	if r.Err() == nil && (m.Index == 0 || m.Term == 0 || m.Term > MaxTerm) {
 		r.Fail("not the place of an entry")
 	}
 	return r.Err()

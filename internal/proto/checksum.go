@@ -60,7 +60,8 @@ func (m SummedAppend) AppendSummed(dst []byte, mayLeaveOut bool) ([]byte, wire.P
 	c.leaveOut = part.Apart
 	m.fields(&c)
 	dst, err := c.finishEncoding()
-	if part.At = c.entriesEnd; !part.Apart {
+	part.At = c.entriesEnd
+	if !part.Apart {
 		part.At -= part.Size
 	}
 	return dst, part, err

@@ -72,7 +72,8 @@ func (c *codec) finishEncoding() ([]byte, error) {
 // finishDecoding skips fields that a later version added, and refuses any bytes after them.
 func (c *codec) finishDecoding() error {
 	c.r.Skip(c.left)
-	if c.fail(c.r.Err()); c.err == nil && len(c.r.Rest()) > 0 {
+	c.fail(c.r.Err())
+	if c.err == nil && len(c.r.Rest()) > 0 {
 		c.fail(errors.New("bytes behind the message"))
 	}
 	if c.err != nil {
@@ -98,7 +99,8 @@ func (c *codec) optionalFields() { c.optional = true }
 
 // next begins a field. It returns false after an error, or if the field is missing.
 func (c *codec) next() bool {
-	if c.fail(c.r.Err()); c.err != nil {
+	c.fail(c.r.Err())
+	if c.err != nil {
 		return false
 	}
 	if c.reading && c.optional && c.left == 0 {
@@ -206,7 +208,8 @@ func (c *codec) flag(f *bool) {
 
 // lastFlag handles a flag at the end of a message, which is written only if it is set.
 func (c *codec) lastFlag(f *bool) {
-	if c.optionalFields(); c.reading {
+	c.optionalFields()
+	if c.reading {
 		*f = false
 	}
 	if c.reading || *f {

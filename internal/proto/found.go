@@ -89,7 +89,8 @@ func (f *InitialMember) fields(c *codec) {
 	c.flag(&f.IsBound)
 	c.fingerprint(&f.Cluster.Fingerprint)
 	number(c, &f.Cluster.Founding)
-	if c.optionalFields(); c.reading || f.FirstName != "" {
+	c.optionalFields()
+	if c.reading || f.FirstName != "" {
 		c.text(&f.FirstName, math.MaxInt)
 	}
 }

@@ -85,7 +85,8 @@ func decodeIntent(r *wire.Reader) Intent {
 	if fields > 6 {
 		i.LacksVote, fields = r.Bool(), fields-1
 	}
-	if r.Skip(fields - 6); fields < 6 || i.Role > Learner {
+	r.Skip(fields - 6)
+	if fields < 6 || i.Role > Learner {
 		r.Fail("not an intent")
 	}
 	return i

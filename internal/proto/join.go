@@ -60,7 +60,8 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	if left > 0 {
 		request.Invitation, left = r.Bytes(), left-1
 	}
-	if r.Skip(left); len(c.Changes) == 0 {
+	r.Skip(left)
+	if len(c.Changes) == 0 {
 		r.Fail("it names no member")
 	}
 	if r.Err() != nil {
@@ -104,7 +105,8 @@ func (a JoinResponse) Marshal() []byte {
 // up to 0.2.0 send none if they know a cluster.
 func DecodeJoinResponse(data []byte) (a JoinResponse) {
 	c := newDecoder(data, "joinAnswer")
-	if a.fields(&c); c.finishDecoding() != nil {
+	a.fields(&c)
+	if c.finishDecoding() != nil {
 		return JoinResponse{}
 	}
 	return a

@@ -77,7 +77,8 @@ func (c *MemberCall) unmarshal(data []byte) error {
 		r.Skip(1)
 		c.Basis, left = Index(r.Uint()), left-2
 	}
-	if r.Skip(left); r.Err() != nil {
+	r.Skip(left)
+	if r.Err() != nil {
 		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
 	}
 	return nil
@@ -100,7 +101,8 @@ func (c *MemberCall) readFields(r *wire.Reader) (left int) {
 		if metadata := r.Bytes(); len(metadata) > 0 {
 			m.Metadata = metadata
 		}
-		if r.Skip(fields - 7); fields < 7 || max(kind, role, priority) > math.MaxUint8 {
+		r.Skip(fields - 7)
+		if fields < 7 || max(kind, role, priority) > math.MaxUint8 {
 			r.Fail("not a change of a member")
 		}
 		c.Changes = append(c.Changes, MemberChange{Kind: ChangeKind(kind), Member: m, Force: force})

@@ -78,7 +78,8 @@ func (m *VoteRequest) fields(c *codec) {
 	c.headerTail(&m.Header)
 	c.flag(&m.Early)
 	members := ListedMembers(m)
-	if c.contacts(&members); c.reading && len(members) > 0 {
+	c.contacts(&members)
+	if c.reading && len(members) > 0 {
 		read := members // only this one escapes
 		m.Members = &read
 	} else if c.reading {
@@ -575,7 +576,8 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.address(&m.Address)
 	c.text(&m.Message, math.MaxInt)
 	c.bytes(&m.Payload)
-	if c.optionalFields(); c.reading || len(m.Wrapped) > 0 || m.DiskFull {
+	c.optionalFields()
+	if c.reading || len(m.Wrapped) > 0 || m.DiskFull {
 		c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
 	}
 	c.lastFlag(&m.DiskFull)

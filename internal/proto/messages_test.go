@@ -87,7 +87,8 @@ func fillStruct(random *rand.Rand, v reflect.Value) {
 				p[i] = byte(random.Uint32())
 			}
 		case *NodeID:
-			if *p = ""; random.IntN(3) > 0 {
+			*p = ""
+			if random.IntN(3) > 0 {
 				*p = randomID(random)
 			}
 		case *bool:
@@ -95,7 +96,8 @@ func fillStruct(random *rand.Rand, v reflect.Value) {
 		case *string:
 			*p = strings.Repeat("s", randomLength(random))
 		case *[]byte:
-			if *p = nil; random.IntN(3) > 0 {
+			*p = nil
+			if random.IntN(3) > 0 {
 				*p = bytes.Repeat([]byte{byte(random.Uint32())}, 1+randomLength(random))
 			}
 		case *[]string:

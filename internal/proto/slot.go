@@ -19,11 +19,13 @@ type Slot struct {
 // Slot returns what the configuration says about an id.
 func (c Configuration) Slot(id NodeID) Slot {
 	s := Slot{Intent: c.Intents[id], Incarnation: c.Incarnation(id), Added: c.Origins[id].Added}
-	if s.Member, _ = c.Member(id); s.ID == "" {
+	s.Member, _ = c.Member(id)
+	if s.ID == "" {
 		s.Member, s.Added = c.Vacancy(id), s.Intent.Added
 		s.IsVacant = s.ID != ""
 	}
-	if s.Generation = max(s.Added, s.Intent.Generation); s.ID == "" {
+	s.Generation = max(s.Added, s.Intent.Generation)
+	if s.ID == "" {
 		s.Generation = c.LastRemoval
 	}
 	return s

@@ -54,7 +54,8 @@ func (m *SnapshotMetadata) fields(c *codec) {
 	}
 	table, details := session.Split(m.Sessions)
 	c.bytes(&table)
-	if c.optionalFields(); c.reading || len(details) > 0 {
+	c.optionalFields()
+	if c.reading || len(details) > 0 {
 		c.bytes(&details)
 	}
 	if c.reading {

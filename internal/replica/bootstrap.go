@@ -22,7 +22,8 @@ func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.A
 		report(procedure.ActionResult{})
 	default:
 		t.place = &budget.Claim{Slots: &r.share.Bootstraps, Wake: func() { report(procedure.ActionResult{}) }}
-		if t.place.Want(true); a.First {
+		t.place.Want(true)
+		if a.First {
 			t.place.Hurry()
 		}
 	}

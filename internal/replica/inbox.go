@@ -177,7 +177,8 @@ func (q *Inbox) dequeueWithin(spare reusable, room, diskSpace int, reads bool) d
 		out.events = q.dequeueReads(out.events)
 	}
 	out.hasReads = len(q.reads) > 0
-	if out.batches = spare.batches; q.isGathering.Load() {
+	out.batches = spare.batches
+	if q.isGathering.Load() {
 		return out
 	}
 	out.batches = q.dequeueBatches(out.batches, room, diskSpace)

@@ -148,7 +148,8 @@ func (o *turnMeter) observeLeader(now time.Duration, v *driver.View) {
 	case o.campaign > 0 && (o.campaign < v.Term || v.Role != proto.Candidate):
 		o.Lost.Add(1)
 	}
-	if o.campaign = 0; v.Role == proto.Candidate {
+	o.campaign = 0
+	if v.Role == proto.Candidate {
 		o.campaign = v.Term
 	}
 	hasLeader := v.Leader != ""

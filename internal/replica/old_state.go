@@ -55,7 +55,8 @@ func (r *Replica) ReplaceMachine(m MachineFuncs) error {
 		return errors.New("its state machines differ in their extensions")
 	}
 	m.Errors = r.machine.Errors // they are among the settings
-	if r.machine = m.guarded(); r.applier != nil {
+	r.machine = m.guarded()
+	if r.applier != nil {
 		r.applier.machine = r.machine
 	}
 	return nil

@@ -131,7 +131,8 @@ func (r *Replica) stepTasks(now time.Duration) {
 	}
 	q.alarm = NoAlarm
 	for _, t := range slices.Clone(q.running) {
-		if r.stepIfEnded(now, t); !t.isOver && t.alarm > 0 && now >= t.alarm {
+		r.stepIfEnded(now, t)
+		if !t.isOver && t.alarm > 0 && now >= t.alarm {
 			r.stepTask(now, t, procedure.ActionResult{IsDue: true})
 		}
 		q.schedule(now, t)
@@ -214,7 +215,8 @@ func (r *Replica) mustEnd(t *Task, m *procedure.StepContext) bool {
 // failAction abandons the action under way, if there is one, and returns its outcome.
 func (r *Replica) failAction(t *Task, m *procedure.StepContext) procedure.ActionResult {
 	mayTakeEffect := t.abandon != nil && t.isAChange
-	if r.abandonAction(t); mayTakeEffect {
+	r.abandonAction(t)
+	if mayTakeEffect {
 		return procedure.ActionResult{Err: &proto.OutcomeUnknownError{Cause: m.Ended}, IsAbandoned: true}
 	}
 	return procedure.ActionResult{Err: m.Refusal()}
@@ -290,7 +292,8 @@ func (r *Replica) postToDriver(event core.Event) {
 }
 
 func (r *Replica) abandonAction(t *Task) {
-	if t.serial++; t.abandon != nil {
+	t.serial++
+	if t.abandon != nil {
 		t.abandon()
 		t.abandon = nil
 	}

@@ -276,7 +276,8 @@ func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 	b := &batch{arrived: q.scheduler.Now()}
 	b.Term = term
 	b.Body = make([]byte, 0, max(size, min(room, q.maxBatchBytes)/size*size))
-	if b.Proposals = b.only[:0]; places > 1 {
+	b.Proposals = b.only[:0]
+	if places > 1 {
 		b.Proposals = make([]driver.Proposal, 0, min(places, maxPreallocatedProposals))
 	}
 	q.batches = append(q.batches, b)
@@ -316,7 +317,8 @@ func (q *Inbox) dequeueBatches(dst []*batch, room, diskSpace int) []*batch {
 		b := q.batches[n]
 		diskSpace -= b.LogBytes()
 		room -= b.Size()
-		if q.pending -= b.Size(); q.proposed.Pool != nil {
+		q.pending -= b.Size()
+		if q.proposed.Pool != nil {
 			q.unfinished += b.Size()
 		}
 		if !b.large {

@@ -186,7 +186,8 @@ func (q *Inbox) dequeueReads(events []core.Event) []core.Event {
 		}
 	}
 	for _, w := range q.reads {
-		if w.Dequeued = true; !w.Cancelled {
+		w.Dequeued = true
+		if !w.Cancelled {
 			events = append(events, w)
 		}
 	}

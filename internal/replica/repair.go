@@ -110,7 +110,8 @@ func (r *Replica) resignDamaged(reads []core.Event) {
 // beginReplacement begins the way from a damaged disk to a new one.
 func (r *Replica) beginReplacement(damage error) {
 	r.replacement = r.Begin(context.Background(), &procedure.ReplaceDisk{Damage: damage}, func(_ proto.Result, err error) {
-		switch r.replacement = nil; {
+		r.replacement = nil
+		switch {
 		case r.state == stateStopped:
 		case err != nil:
 			r.Stop(err)
@@ -256,7 +257,8 @@ func (r *Replica) quarantineFiles(d Directory, a procedure.QuarantineFiles) erro
 	if err == nil {
 		err = quarantine.Move(d.FS, d.Path, a.Ticket.Marshal(), a.Reason, d.DiscardLog)
 	}
-	if r.UnlockDirectory(); err == nil {
+	r.UnlockDirectory()
+	if err == nil {
 		r.repairedAt.Store(int64(r.env.Now()))
 		r.repairs.Add(1)
 	}

@@ -120,7 +120,8 @@ func (s *share) hold(demand driver.Demand) {
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
-	if s.election.Want(demand.Elects); demand.IsUrgent {
+	s.election.Want(demand.Elects)
+	if demand.IsUrgent {
 		s.election.Hurry()
 	}
 	s.writesLater = demand.WritesLater
@@ -141,7 +142,8 @@ func (r *Replica) updateShare(now time.Duration) {
 	if s.write.IsHeld() && r.isWriteStuck(now) {
 		demand.Writes = false
 	}
-	if s.hold(demand); !s.write.IsHeld() {
+	s.hold(demand)
+	if !s.write.IsHeld() {
 		s.writeMovedAt = 0
 	}
 	r.Inbox.holdBeyondQueues(demand.ProposedBytes, demand.ReceivedBytes)

@@ -45,7 +45,8 @@ func (r *Replica) publishSleep(w *driver.Work, isAsleep bool) {
 		r.sleepingTurns.Add(1)
 	}
 	if isAsleep != r.isAsleep.Load() {
-		if r.isAsleep.Store(isAsleep); isAsleep {
+		r.isAsleep.Store(isAsleep)
+		if isAsleep {
 			r.shed(w)
 		}
 	}

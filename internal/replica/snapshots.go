@@ -55,7 +55,8 @@ func (r *Replica) writeView(captured proto.SnapshotJob) {
 	r.cancelView = cancel
 	r.env.Run(Job{JobWriteView, func() (written core.Event) {
 		defer func() {
-			if cancel(nil); written == nil {
+			cancel(nil)
+			if written == nil {
 				r.Post(driver.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
 			}
 		}()

@@ -10,7 +10,8 @@ import (
 // limitSpace passes on the first measurement of a disk. A batch of commands is accepted or refused as a whole, so a
 // small volume gets small batches.
 func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
-	if d.LimitSpace(disk); disk.Total > 0 {
+	d.LimitSpace(disk)
+	if disk.Total > 0 {
 		r.Inbox.mu.Lock()
 		defer r.Inbox.mu.Unlock()
 		r.Inbox.maxBatchBytes = int(min(int64(r.settings.MaxBatchBytes), disk.Total/128))

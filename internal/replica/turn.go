@@ -39,11 +39,13 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		d.Allow(r.allowance())
 	}
 	in := r.Inbox.dequeueWithin(r.spare, d.ProposalCapacity(), d.DiskSpace(), d.WantsReads())
-	if in.deferral.report(d); r.share != nil {
+	in.deferral.report(d)
+	if r.share != nil {
 		d.SeeHost(*r.share.Host.Load())
 	}
 	now := r.env.Now() // after dequeue, so that no event is later than the time at which it is handled
-	if r.stepTasks(now); len(r.tasks.events) > 0 {
+	r.stepTasks(now)
+	if len(r.tasks.events) > 0 {
 		in.events, r.tasks.events = slices.Insert(in.events, 0, r.tasks.events...), nil
 	}
 	if late := now - r.alarm; late > r.settings.Core.HeartbeatInterval/2 {
@@ -67,12 +69,14 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	for _, answer := range in.statusRequests { // after the leadership is published
 		answer <- r.Status(now)
 	}
-	if d.Reuse(&w); r.share != nil {
+	d.Reuse(&w)
+	if r.share != nil {
 		r.updateShare(now)
 		r.Inbox.offerAck(d.ReadyAck()) // after the earlier replies have left
 	}
 	r.stepTasks(now)
-	if r.setAlarm(now); r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
+	r.setAlarm(now)
+	if r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
 		r.env.Wake()
 	}
 	return min(r.alarm, r.tasks.alarm), nil
@@ -138,7 +142,8 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
-	if r.resignDamaged(w.DamagedReads); v.Damage != nil {
+	r.resignDamaged(w.DamagedReads)
+	if v.Damage != nil {
 		r.requestRepair()
 	}
 	if v.WatchedTerm != r.watched {
@@ -223,7 +228,8 @@ func (r *Replica) Apply(task driver.ApplyTask) {
 		r.Abort(fmt.Errorf("raft: node %s: %s %s", r.ID(), callee, fault))
 	}()
 	err := r.applier.run(&task)
-	if returned = true; err != nil {
+	returned = true
+	if err != nil {
 		r.Post(driver.NodeFailed{Err: fmt.Errorf("raft: node %s: %w", r.ID(), err)})
 	}
 }

@@ -115,7 +115,8 @@ func (w *ValueWatch) End(index proto.Index) (value any) {
 
 func (l *valueLog) forget(k *keptValues) {
 	k.watches, k.values = nil, nil
-	if delete(l.watched, k.key); len(l.watched) == 0 {
+	delete(l.watched, k.key)
+	if len(l.watched) == 0 {
 		l.watched = nil // a map never shrinks
 		l.isWatched.Store(false)
 	}

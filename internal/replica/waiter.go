@@ -111,7 +111,8 @@ func (w *Waiter) TakeOutcome() (proto.Result, error) {
 // Abandon stops waiting for a result because ctx has ended. If the result has already arrived, it returns nil.
 func (w *Waiter) Abandon(ctx context.Context) error {
 	isCancelled := w.inbox.cancel(w)
-	if w.heads.wake(); isCancelled {
+	w.heads.wake()
+	if isCancelled {
 		return CancelledInQueue(ctx)
 	}
 	if state := w.state.Load(); state == waitCompleted || !w.state.CompareAndSwap(state, waitAbandoned) {

@@ -100,7 +100,8 @@ func TestEndOfTheContextReachesTheWholeParty(t *testing.T) {
 		c, want := newCallers(t), proto.ErrNotAccepted
 		ctx, cancel := context.WithCancel(t.Context())
 		head, member := c.propose(ctx), c.propose(ctx)
-		if cancel(); isDequeued {
+		cancel()
+		if isDequeued {
 			c.turn()
 			want = proto.ErrOutcomeUnknown
 		}

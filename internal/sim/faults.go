@@ -440,7 +440,8 @@ func flap(w *World, f Fault, net *Network, random *rand.Rand) (end func()) {
 	}
 	turn()
 	return func() {
-		if over = true; mend != nil {
+		over = true
+		if mend != nil {
 			mend()
 		}
 	}

@@ -46,7 +46,8 @@ func (w *World) NewNetwork(n int, base Quality) *Network {
 func (n *Network) Cut(from, to int) (mend func()) {
 	l := n.links[from][to]
 	add := func(cuts int) {
-		if l.cuts += cuts; l == n.links[from][to] {
+		l.cuts += cuts
+		if l == n.links[from][to] {
 			n.trace.link(from, to, n.IsCut(from, to))
 		}
 	}

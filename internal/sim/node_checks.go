@@ -193,7 +193,8 @@ func (j *Judge) checkLogMatching(o Observation, k *nodeRecord) {
 		}
 		before = term
 	}
-	if k.checked, k.term = o.Last, o.CompactedTerm; o.Last >= o.First && o.Last > 0 {
+	k.checked, k.term = o.Last, o.CompactedTerm
+	if o.Last >= o.First && o.Last > 0 {
 		k.term, _ = o.Entry(o.Last)
 	}
 }

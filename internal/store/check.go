@@ -20,7 +20,8 @@ func CheckStorage(open func() (Storage, error)) error {
 		c.checkEmpty, c.checkSaving, c.checkReplacing, c.checkRefusing, c.checkSizes,
 		c.checkConcurrentReads, c.checkCompacting, c.checkReplacingTheLog, c.checkRefusingToCompact,
 	} {
-		if part(); c.ended {
+		part()
+		if c.ended {
 			break
 		}
 	}

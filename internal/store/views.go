@@ -40,7 +40,8 @@ func (c countingWriter) Write(p []byte) (written int, err error) {
 	for piece := range slices.Chunk(p, 1<<20) {
 		n, err := c.w.Write(piece)
 		c.bytes.Add(int64(n))
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

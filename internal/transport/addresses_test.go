@@ -55,7 +55,7 @@ func TestAddressesThatCannotBeDialed(t *testing.T) {
 	tcp := raft.NewTCPTransport(nil, 0)
 	defer tcp.Close()
 	n, _, _ := startAt(t, "db1:7000", map[raft.NodeID]string{"a": "db1:7000"})
-	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	for _, address := range []string{
 		"db2", "db2:", "http://db2:7000", "http://db2", "db2:7000/", "db2:7000 ", "db2:70000", "db2:-1", "db2:0", "2001:db8::1", "[2001:db8::1]",
 		" h:7000", "a b:7000", "//h:7000", "user@h:7000", "h/x:7000", "b=h:7000", "h1,h2:7000", "*:7000", "a..b:7000", "10.0.0.256:7000", "10.0.0.1.2:7000", "[2001:db8:::1]:7000",
@@ -97,7 +97,7 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, listening, logs := startAt(t, test.address, map[raft.NodeID]string{"a": test.address, "b": test.other})
-			eventually(t, func() bool { return n.Status().Term > 0 }, "the start")
+			testenv.Eventually(t, func() bool { return n.Status().Term > 0 }, "the start")
 			require.NoError(t, n.Stop(t.Context()))
 			lines := logs.FilterMessage("listen where not every peer looks").All()
 			if test.because == "" {
@@ -114,7 +114,7 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 // A node that waits to be added knows no other member, so it must warn by its own address.
 func TestNewcomerWarnsAboutItsListenAddress(t *testing.T) {
 	n, listening, logs := startAt(t, "db1:7000", nil)
-	eventually(t, func() bool { return strings.Contains(n.Status().Reason, "it waits until a leader adds it") }, "the start")
+	testenv.Eventually(t, func() bool { return strings.Contains(n.Status().Reason, "it waits until a leader adds it") }, "the start")
 	require.NoError(t, n.Stop(t.Context()))
 	lines := logs.FilterMessage("listen where not every peer looks").All()
 	require.Len(t, lines, 1)
@@ -124,13 +124,13 @@ func TestNewcomerWarnsAboutItsListenAddress(t *testing.T) {
 func TestLoopbackFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
 	n, listening, logs := startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
-	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	require.Empty(t, logs.All())
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go n.AddVoter(ctx, raft.Member{ID: "b", Address: "db2:7000"})
 	warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
-	eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
+	testenv.Eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
 	require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
 }
 
@@ -139,11 +139,11 @@ func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"127.0.0.1:0", ":0", "*:7000"} {
 		n, listening, logs := startAt(t, address, map[raft.NodeID]string{"a": address})
-		eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+		testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 		logs.TakeAll()
 		go n.AddVoter(t.Context(), raft.Member{ID: "b", Address: "127.0.0.1:7001"})
 		warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
-		eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
+		testenv.Eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
 		require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
 		require.Contains(t, warnings().All()[0].ContextMap()["because"], "other members cannot dial")
 	}
@@ -152,11 +152,11 @@ func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 func TestMemberWithoutAHostBesideOthers(t *testing.T) {
 	t.Parallel()
 	n, _, _ := startAt(t, "db1:7000", map[raft.NodeID]string{"a": "db1:7000"})
-	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	require.ErrorIs(t, n.AddVoter(t.Context(), raft.Member{ID: "b", Address: ":7000"}), raft.ErrInvalidChange)
 
 	n, _, _ = startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
-	eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
+	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
 	_, err := n.ChangeMembers(t.Context(), 0,
 		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "b", Address: ":7001", Role: raft.Voter}},
 		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "c", Address: "db3:7000", Role: raft.Voter}})

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -33,14 +32,6 @@ func (m *countingMachine) Apply(command []byte) ([]byte, error) {
 func (m *countingMachine) Snapshot() ([]byte, error) { return nil, nil }
 
 func (m *countingMachine) Restore([]byte) error { return nil }
-
-// eventually waits for a condition that another goroutine makes true.
-func eventually(t *testing.T, condition func() bool, what string) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting for "+what)
-	}
-}
 
 // runNode runs a node until the test ends.
 func runNode(t *testing.T, config raft.Config, sm raft.StateMachine, transport raft.Transport) *raft.Node {

@@ -41,7 +41,8 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 			if err == nil {
 				n, err = leader.conn.Read(answer)
 			}
-			if last = answer[:n]; err != nil {
+			last = answer[:n]
+			if err != nil {
 				t.Error(err)
 			}
 		}
@@ -124,7 +125,8 @@ func (l *scriptedLeader) frame(t *testing.T, count int) []byte {
 		Header: raft.Header{Fingerprint: l.fingerprint, From: "a", To: "b", Incarnation: 5},
 		Term:   1, PrevLogIndex: l.last, Entries: raft.MakeEntries(entries...),
 	}
-	if m.PrevLogTerm = 1; l.last == 0 {
+	m.PrevLogTerm = 1
+	if l.last == 0 {
 		m.PrevLogTerm = 0
 	}
 	l.last += raft.Index(count)

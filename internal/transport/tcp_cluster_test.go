@@ -57,7 +57,7 @@ var pipePeers = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 // awaitPipeLeader waits for a leader.
 func awaitPipeLeader(t *testing.T, nodes map[raft.NodeID]*pipeNode) *pipeNode {
 	var leader *pipeNode
-	eventually(t, func() bool {
+	testenv.Eventually(t, func() bool {
 		for _, n := range nodes {
 			if n.Status().Role == raft.Leader {
 				leader = n
@@ -116,7 +116,7 @@ func TestTCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 
 		vanishes.Store(false)
 		began := time.Now()
-		eventually(t, func() bool { return nodes["c"].Status().AppliedIndex == leader.Status().AppliedIndex }, "c to be back")
+		testenv.Eventually(t, func() bool { return nodes["c"].Status().AppliedIndex == leader.Status().AppliedIndex }, "c to be back")
 		assert.LessOrEqual(t, time.Since(began), time.Second+250*time.Millisecond)
 		assert.Equal(t, term, leader.Status().Term)
 	})
@@ -250,7 +250,7 @@ func TestTCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 		for round := range 2 {
 			index := propose()
 			for id := range nodes {
-				eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
+				testenv.Eventually(t, has(id, index), fmt.Sprintf("%s to have what was proposed", id))
 			}
 			follower := slices.DeleteFunc(proto.SortedKeys(pipePeers), func(id raft.NodeID) bool { return id == leader.Status().ID })[round]
 			mu.Lock()
@@ -261,7 +261,7 @@ func TestTCPHalfOpenConnectionsOfAFollower(t *testing.T) {
 			mu.Unlock()
 			began := time.Now()
 			index = propose()
-			eventually(t, has(follower, index), "replication to go on")
+			testenv.Eventually(t, has(follower, index), "replication to go on")
 			t.Logf("replication to %s went on after %v", follower, time.Since(began))
 			assert.Less(t, time.Since(began), 3*pipeTimeout)
 		}
@@ -332,7 +332,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 				failed++
 			}
 			<-broken
-			eventually(t, func() bool {
+			testenv.Eventually(t, func() bool {
 				_, err := follower.ReadIndex(testenv.Context(t))
 				return err == nil
 			}, "reads to go on")
@@ -357,7 +357,7 @@ func TestTCPFollowersAskTheirLeader(t *testing.T) {
 		if err := testenv.Await(t, ended, "the read that is open when the leader ends"); err != nil {
 			require.ErrorIs(t, err, raft.ErrNotAccepted)
 		}
-		eventually(t, func() bool {
+		testenv.Eventually(t, func() bool {
 			_, err := follower.ReadIndex(context.Background())
 			return err == nil
 		}, "reads to go on with a new leader")

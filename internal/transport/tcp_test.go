@@ -224,10 +224,10 @@ func TestTCPRequestsThatBreakTheConnection(t *testing.T) {
 			require.NoError(t, err)
 			_, err = io.Copy(io.Discard, conn)
 			require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection was not closed")
-			eventually(t, func() bool { return b.tcp.Stats().MalformedFrames == before+1 }, "the connection to be broken")
+			testenv.Eventually(t, func() bool { return b.tcp.Stats().MalformedFrames == before+1 }, "the connection to be broken")
 		}
 	}
-	eventually(t, func() bool { return b.logs.Len() > 0 }, "a line in the log")
+	testenv.Eventually(t, func() bool { return b.logs.Len() > 0 }, "a line in the log")
 	assert.Contains(t, b.logs.All()[0].ContextMap()["error"], "raft: invalid message: ")
 }
 

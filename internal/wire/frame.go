@@ -105,7 +105,8 @@ func EndFrame(dst []byte, start int, known Part) error {
 	sum, rest := uint32(0), frame[headerBytes:]
 	if known.Size > 0 {
 		sum = crc32c.Join(crc32c.Checksum(dst[start+headerBytes:known.At]), known.Sum, known.Size)
-		if rest = dst[known.At:]; !known.Apart {
+		rest = dst[known.At:]
+		if !known.Apart {
 			rest = rest[known.Size:]
 		}
 	}

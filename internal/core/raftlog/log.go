@@ -51,7 +51,8 @@ func New(state proto.StorageState) Log {
 }
 
 func (l *Log) setTerms(terms proto.TermStarts) {
-	if l.terms, l.newest = terms, (proto.TermStart{}); len(terms) > 0 {
+	l.terms, l.newest = terms, (proto.TermStart{})
+	if len(terms) > 0 {
 		l.newest = terms[len(terms)-1]
 	}
 }
@@ -287,7 +288,8 @@ func runWeight(r proto.EntryRun) int { return len(r.Body) + RunBytes }
 // weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
 // they cannot be read back.
 func (l *Log) Evict(maxBytes int, applied proto.Index) {
-	if l.EvictUpTo(applied, maxBytes); l.cachedBytes/UnappliedCaches > maxBytes {
+	l.EvictUpTo(applied, maxBytes)
+	if l.cachedBytes/UnappliedCaches > maxBytes {
 		l.EvictUpTo(l.end, maxBytes*UnappliedCaches)
 	}
 }

@@ -74,7 +74,8 @@ func (p *Pool) queueIfDue(t *Task, u Urgency) {
 	if !t.isDue || !t.isFree {
 		return
 	}
-	switch t.isFree = false; {
+	t.isFree = false
+	switch {
 	case p.first == nil:
 		p.first, p.last = t, t
 	case u == Next:

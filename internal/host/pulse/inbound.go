@@ -41,7 +41,8 @@ func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) 
 	if i == nil || p.Number != i.number && p.Number != i.number+1 {
 		return proto.PulseAnswer{}
 	}
-	if i.HeardAt, i.unasked = now, p.Unasked; p.Number > i.number {
+	i.HeardAt, i.unasked = now, p.Unasked
+	if p.Number > i.number {
 		i.number = p.Number
 		i.answer.Notices, i.answer.HasMore = i.mail.take()
 		x.deliver(i.Link, true, p.Notices)

@@ -19,7 +19,8 @@ func (m *mail) add(n proto.SleepNotice) {
 	if _, isQueued := m.latest[n.Group]; !isQueued {
 		m.order = append(m.order, n.Group)
 	}
-	if m.latest[n.Group] = n; n.Sleeps {
+	m.latest[n.Group] = n
+	if n.Sleeps {
 		m.sleepers[n.Group] = true
 	} else {
 		delete(m.sleepers, n.Group)

@@ -101,7 +101,8 @@ func (x *Exchange) endCall(c Call) *outbound {
 	if o == nil || o.call != c.serial {
 		return nil
 	}
-	if o.call = 0; x.isStalled || c.Link != o.ID {
+	o.call = 0
+	if x.isStalled || c.Link != o.ID {
 		return nil
 	}
 	return o
@@ -113,7 +114,8 @@ func (x *Exchange) Answered(now time.Duration, c Call, a proto.PulseAnswer) {
 	if o == nil {
 		return
 	}
-	switch o.isRefusing = false; {
+	o.isRefusing = false
+	switch {
 	case o.ID == 0 && a.Link == 0:
 		o.IsAbsent = true
 		return
@@ -146,7 +148,8 @@ func (x *Exchange) Failed(now time.Duration, c Call, isRefused bool) {
 		}
 		o.IsAbsent = !isRefused
 	}
-	if o.isRefusing = o.ID == 0 && isRefused; now >= o.dueAt {
+	o.isRefusing = o.ID == 0 && isRefused
+	if now >= o.dueAt {
 		x.call(now, o)
 	}
 }

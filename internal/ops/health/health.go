@@ -72,7 +72,8 @@ func (t tally) withQuorum() Report {
 		r.Headline += ", and their states differ"
 		r.Advice = "No majority agrees. Find out why the state machine is not deterministic."
 	case len(t.reasons) > 0:
-		if r.Advice = t.adviceForUnready(); t.ready == t.voters {
+		r.Advice = t.adviceForUnready()
+		if t.ready == t.voters {
 			r.Headline += ", but not " + list(slices.Collect(maps.Keys(t.reasons)))
 		}
 		if t.ready < t.voters || len(t.byCause[raft.CauseNotVoting]) > 0 {

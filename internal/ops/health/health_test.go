@@ -36,7 +36,8 @@ func each(members string, change func(*raft.MemberStatus)) fault {
 
 func has(members string, cause raft.Cause) fault {
 	return each(members, func(m *raft.MemberStatus) {
-		if m.Status.Causes = append(m.Status.Causes, cause); cause == raft.CauseNoLeader {
+		m.Status.Causes = append(m.Status.Causes, cause)
+		if cause == raft.CauseNoLeader {
 			m.Status.Role, m.Status.Leader = raft.PreCandidate, ""
 		}
 	})

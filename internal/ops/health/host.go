@@ -64,7 +64,8 @@ func OfHost(o raft.HostOverview) Report {
 	if len(absent) > 0 {
 		r.Advice = "Start or reconnect " + list(absent) + "."
 	}
-	if r.Advice += " Stop no other host meanwhile."; len(o.Groups) > 0 && !slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return g.Leader != "" }) {
+	r.Advice += " Stop no other host meanwhile."
+	if len(o.Groups) > 0 && !slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return g.Leader != "" }) {
 		r.State = Down
 	}
 	return r

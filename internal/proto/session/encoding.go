@@ -48,7 +48,8 @@ func Split(encoded []byte) (table, details []byte) {
 	if r.ArrayLen() != 3 {
 		return encoded, nil
 	}
-	if r.Skip(3); r.Err() != nil {
+	r.Skip(3)
+	if r.Err() != nil {
 		return encoded, nil
 	}
 	return encoded[:len(encoded)-len(r.Rest())], r.Rest()

@@ -54,7 +54,8 @@ func (c *Claim) Want(isWanted bool) {
 	case isWanted:
 		c.place = s.others.PushBack(c)
 	case c.isHeld.Swap(false):
-		if s.taken--; wasUrgent {
+		s.taken--
+		if wasUrgent {
 			s.hurried--
 		}
 	default:
@@ -71,12 +72,14 @@ func (s *Slots) serveAndUnlock() {
 		return
 	}
 	next := first.Value.(*Claim)
-	if s.passed++; !next.isUrgent || s.others.Len() == 0 {
+	s.passed++
+	if !next.isUrgent || s.others.Len() == 0 {
 		s.passed = 0
 	}
 	next.leaveLine()
 	next.isHeld.Store(true)
-	if s.taken++; next.isUrgent {
+	s.taken++
+	if next.isUrgent {
 		s.hurried++
 	}
 	s.mu.Unlock()

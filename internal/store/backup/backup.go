@@ -174,7 +174,8 @@ func (b *Reader) next(limit uint32) (kind uint32, content []byte, err error) {
 
 // Read reads the state. It returns only what was checked, and io.EOF only if the backup is whole.
 func (b *Reader) Read(p []byte) (int, error) {
-	if b.fill(); len(b.rest) == 0 {
+	b.fill()
+	if len(b.rest) == 0 {
 		return 0, b.err
 	}
 	n := copy(p, b.rest)
@@ -218,7 +219,8 @@ func (b *Reader) WriteTo(w io.Writer) (written int64, err error) {
 		defer close(free)
 		for part := range full {
 			n, err := w.Write(part)
-			if written += int64(n); err != nil {
+			written += int64(n)
+			if err != nil {
 				ended <- err
 				return
 			}
@@ -226,7 +228,8 @@ func (b *Reader) WriteTo(w io.Writer) (written int64, err error) {
 		}
 	}()
 	for spare := range free {
-		if b.fill(); len(b.rest) == 0 {
+		b.fill()
+		if len(b.rest) == 0 {
 			break
 		}
 		full <- b.rest

@@ -63,7 +63,8 @@ func (s *Spool) Write(p []byte) (written int, err error) {
 		for errors.Is(err, ErrBusy) && s.extendWait() {
 			n, err = s.writePart(part)
 		}
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			s.fail(err)
 			return written, err
 		}
@@ -166,7 +167,8 @@ func (s *Spool) newPiece() []byte {
 func (s *Spool) spill(p []byte) (n int, err error) {
 	file, offset := s.file, s.written
 	if file == nil {
-		if s.unlocked(func() { file, err = s.create() }); err != nil {
+		s.unlocked(func() { file, err = s.create() })
+		if err != nil {
 			return 0, err
 		}
 		if s.abandoned {
@@ -185,7 +187,8 @@ func (s *Spool) spill(p []byte) (n int, err error) {
 func (s *Spool) unspill(p []byte) (n int, err error) {
 	file, offset := s.file, s.taken
 	p = p[:min(int64(len(p)), s.written-offset)]
-	if s.unlocked(func() { n, err = file.ReadAt(p, offset) }); n < len(p) {
+	s.unlocked(func() { n, err = file.ReadAt(p, offset) })
+	if n < len(p) {
 		return 0, cmp.Or(s.failure, fmt.Errorf("its temporary file cannot be read: %v", err)) // io.EOF would end the state
 	}
 	s.taken, s.sums[1] = offset+int64(n), crc32c.Extend(s.sums[1], p)

@@ -65,7 +65,8 @@ func (s *Scrubber) Run(ctx context.Context, check func(vfs.Pace) error) {
 func (s *Scrubber) pass(ctx context.Context, check func(vfs.Pace) error, hurried bool) Pass {
 	var read uint64
 	err := check(func(bytes int) error {
-		if read += uint64(bytes); hurried {
+		read += uint64(bytes)
+		if hurried {
 			return ctx.Err()
 		}
 		return s.wait(ctx, time.Duration(bytes)*time.Second/time.Duration(s.rate.Load()))

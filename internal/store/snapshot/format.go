@@ -76,7 +76,8 @@ func decodeHeader(b []byte) (header, error) {
 		return header{}, errors.New("it has format version 0, which there never was")
 	case v != version:
 		newer, known := vfs.NewerError{Have: v, Known: version}, bytes.Clone(b)
-		if get.PutUint32(known[8:], version); headerChecksum(known) == get.Uint32(b[12:]) {
+		get.PutUint32(known[8:], version)
+		if headerChecksum(known) == get.Uint32(b[12:]) {
 			return header{}, newer.Corrupt()
 		}
 		return header{}, newer

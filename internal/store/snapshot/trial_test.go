@@ -63,7 +63,8 @@ func TestFailedTrialSaysIfItsFileMayRemain(t *testing.T) {
 				return nil
 			})
 			_, err := s.BeginTrial(writing([]byte("own"), nil))
-			if hasFailed = err != nil; errors.Is(err, ErrTrialRemains) {
+			hasFailed = err != nil
+			if errors.Is(err, ErrTrialRemains) {
 				require.Greater(t, failures, 1)
 				remained++
 				continue

@@ -115,7 +115,8 @@ func (j *journal) room(space vfs.Space) Room {
 	}
 	for i := len(j.recycled) - 1; i >= 0; i-- { // in the order in which they are claimed
 		size := j.recycled[i].size
-		if r.Files += size; next == 0 {
+		r.Files += size
+		if next == 0 {
 			next = size
 		} else {
 			r.Recycled += size

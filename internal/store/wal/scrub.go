@@ -29,7 +29,8 @@ func (j *journal) scrub(r *batchReader, pace vfs.Pace) error {
 		if still, _ := j.extent(s); still == 0 && errors.As(err, new(*CorruptError)) {
 			continue // it was removed meanwhile, and another segment may have its file
 		}
-		if first = cmp.Or(first, s.noteDamage(err)); err != nil && !s.isDamaged.Load() {
+		first = cmp.Or(first, s.noteDamage(err))
+		if err != nil && !s.isDamaged.Load() {
 			break
 		}
 	}

@@ -147,7 +147,8 @@ func (d *draft) fill(x *sharedIndex, changes []Change, allowed allowance) int {
 		c := &changes[i]
 		k := x.log(c.Key)
 		r, bytes, err := d.prepare(k, c)
-		if c.Err = err; bytes == 0 {
+		c.Err = err
+		if bytes == 0 {
 			continue
 		}
 		if d.bytes > 0 && (len(d.records)+r.size() > maxDraftRecords || d.bytes+bytes > maxDraftBytes) {

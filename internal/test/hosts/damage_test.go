@@ -199,7 +199,8 @@ func TestIdleHostNoticesDamagedRecordsAndLostFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := options{configure: func(c *raft.HostConfig) {
-				if repairs(c); name == "file" {
+				repairs(c)
+				if name == "file" {
 					c.ScrubInterval = -1
 				}
 			}}

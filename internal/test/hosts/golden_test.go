@@ -115,7 +115,8 @@ func writeGoldenHosts(t *testing.T, s *site) {
 		s.remove(id, goldenDeleted)
 	}
 	for i := range 100 {
-		if s.propose(goldenCompacted, fmt.Sprintf("%-12000d", i)); i%5 == 4 {
+		s.propose(goldenCompacted, fmt.Sprintf("%-12000d", i))
+		if i%5 == 4 {
 			snapshot(goldenCompacted)
 		}
 	}

@@ -328,7 +328,8 @@ func TestAnotherClusterNameOpensNothing(t *testing.T) {
 			var isRenamed bool
 			name := func(c *raft.HostConfig) {
 				admitAll(c)
-				if c.Cluster = names[0]; c.ID == "d" || isRenamed {
+				c.Cluster = names[0]
+				if c.ID == "d" || isRenamed {
 					c.Cluster = names[1]
 				}
 			}
@@ -353,7 +354,8 @@ func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
 	t.Parallel()
 	var isWiped atomic.Bool
 	configure := func(c *raft.HostConfig) {
-		if admitAll(c); isWiped.Load() {
+		admitAll(c)
+		if isWiped.Load() {
 			c.MaxGroups = 2
 		}
 	}

@@ -58,7 +58,8 @@ func TestLeadersStayWithoutBalanceLeaders(t *testing.T) {
 func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
 	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
-		if balanced(c); c.ID == "a" {
+		balanced(c)
+		if c.ID == "a" {
 			c.Priority = 1
 		}
 	}}

@@ -50,7 +50,8 @@ func TestPanicInTheCallbackOfAnAppliedCommandStopsOnlyItsReplica(t *testing.T) {
 		n, called := f.node("a", 1), make(chan struct{}, 8)
 		for i := range cap(called) {
 			n.ProposeAsync(nil, func(raft.Result, error) {
-				if called <- struct{}{}; i > 0 { // the first is applied alone
+				called <- struct{}{}
+				if i > 0 { // the first is applied alone
 					panic("a bug")
 				}
 			})

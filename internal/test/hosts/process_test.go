@@ -68,7 +68,8 @@ func startProcess(t *testing.T, settings processSettings) *process {
 	go func() {
 		defer close(p.ended)
 		err := p.command.Wait()
-		if stdout.Close(); !p.isKilled.Load() || p.stderr.Len() > 0 {
+		stdout.Close()
+		if !p.isKilled.Load() || p.stderr.Len() > 0 {
 			t.Errorf("the process of host %s has failed: %v\n%s", settings.ID, err, &p.stderr)
 		}
 	}()
@@ -195,7 +196,8 @@ type Health struct {
 
 func (s *Service) Health(_ int, h *Health) error {
 	o := s.host.Overview(raft.ReadyOptions{})
-	if h.Asleep = o.Status.Asleep; o.Readiness.Err() != nil {
+	h.Asleep = o.Status.Asleep
+	if o.Readiness.Err() != nil {
 		h.Unready = o.Readiness.Err().Error()
 		return nil
 	}

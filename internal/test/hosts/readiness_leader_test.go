@@ -69,7 +69,8 @@ func TestLeaderIsNotReadyWhileAHostWithAShorterTimeoutRefusesItsVoter(t *testing
 	t.Parallel()
 	var isUpdated, refuses atomic.Bool
 	o := options{configure: func(c *raft.HostConfig) {
-		if admitAll(c); !isUpdated.Load() {
+		admitAll(c)
+		if !isUpdated.Load() {
 			c.ElectionTimeout = 4 * electionTimeout
 		}
 	}, open: func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
@@ -135,7 +136,8 @@ func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
 	testenv.FullOnly(t, "writes five times the budget")
 	t.Parallel()
 	littleMemory := func(c *raft.HostConfig) {
-		if c.SegmentBytes = 4 << 20; c.ID == "c" {
+		c.SegmentBytes = 4 << 20
+		if c.ID == "c" {
 			c.MemoryBytes = 4 << 20
 		}
 	}
@@ -174,7 +176,8 @@ func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	firstPeers := func(c *raft.HostConfig) {
-		if admitAll(c); c.ID == "a" {
+		admitAll(c)
+		if c.ID == "a" {
 			c.Peers = peers(abc...)
 		}
 	}

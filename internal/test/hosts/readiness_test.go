@@ -456,7 +456,8 @@ func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
 	testenv.FullOnly(t, "needs minutes of heartbeats")
 	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
-		if admitAll(c); c.ID < "c" {
+		admitAll(c)
+		if c.ID < "c" {
 			c.ElectionTimeout *= 20
 		}
 	}}

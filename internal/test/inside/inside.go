@@ -213,7 +213,8 @@ func write(w io.Writer, v reflect.Value) {
 		slices.SortFunc(pairs, func(a, b [2]uint64) int { return slices.Compare(a[:], b[:]) })
 		fmt.Fprintln(w, pairs)
 	case reflect.Pointer, reflect.Interface:
-		if fmt.Fprintln(w, v.IsNil()); !v.IsNil() {
+		fmt.Fprintln(w, v.IsNil())
+		if !v.IsNil() {
 			fmt.Fprintln(w, v.Elem().Type())
 			write(w, v.Elem())
 		}

@@ -134,7 +134,8 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	}
 
 	for i := range replicas {
-		if p.stop(i); i > 0 {
+		p.stop(i)
+		if i > 0 {
 			p.newVolume(i)
 		}
 		p.start(i)

@@ -82,7 +82,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 		for _, name := range snapshots {
 			err = errors.Join(err, m.disk.Remove(name))
 		}
-		if m.refusal = "a snapshot is missing"; p == 0 {
+		m.refusal = "a snapshot is missing"
+		if p == 0 {
 			hasApplied(state.Compacted.Index-1, nil)
 			known := new(proto.Learned)
 			if known.Unmarshal(state.HardState.Learned) == nil && !known.KeepsSessions { // so it may never have had a snapshot

@@ -185,7 +185,8 @@ func (c *client) write(n *node, burst int) {
 func (c *client) command() string {
 	c.sent++
 	words := c.again
-	if c.again = ""; words == "" {
+	c.again = ""
+	if words == "" {
 		words = c.drawOperation()
 	} else {
 		c.world.Count("operations tried again")

@@ -65,7 +65,8 @@ func (m injector) FailDependency(f sim.Fault) (end func()) {
 			m.Start(f.Node)
 		}
 	case sim.NoFiles:
-		if n.noFiles = true; random.IntN(4) == 0 {
+		n.noFiles = true
+		if random.IntN(4) == 0 {
 			restart()
 		}
 		return func() { n.noFiles = false }

@@ -283,7 +283,8 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	}
 	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(2) == 0 { // few faults last long enough
 		n := healthy[s.random.IntN(len(healthy))]
-		if n.diverge(); n.host != nil && isWrong(n) {
+		n.diverge()
+		if n.host != nil && isWrong(n) {
 			s.commitsSoon(stop) // a sleeping group compares only after an entry
 		}
 	}

@@ -63,7 +63,8 @@ func (e env) Save(batch proto.SaveBatch) {
 
 func (e env) Apply(task driver.ApplyTask) {
 	n := e.n
-	if n.task = &task; task.Restore != (proto.EntryID{}) {
+	n.task = &task
+	if task.Restore != (proto.EntryID{}) {
 		n.restores++
 	}
 	n.later(n.upTo(time.Millisecond)+time.Duration(n.slowApply*float64(n.upTo(3*time.Second))), n.runTask)
@@ -86,7 +87,8 @@ func (e env) Run(j replica.Job) {
 
 func (e env) Log(note core.LogLine, _ error) {
 	n := e.n
-	switch n.world.Count(note.Action); note.Action {
+	n.world.Count(note.Action)
+	switch note.Action {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
 	case "found cluster":
@@ -138,7 +140,8 @@ func (n *node) runInProcess(j replica.Job) {
 	n.laterInProcess(n.upTo(most), func() {
 		moves := j.Kind == replica.JobBetweenDisks && procedure.StepOf(n.replica.Probe().Replacement()) == procedure.StepMovesFiles
 		fails := moves && n.beforeSettingAside()
-		if j.Do(); fails {
+		j.Do()
+		if fails {
 			n.crash(vfs.CrashScatter, n.random.Uint64())
 			n.start()
 		}
@@ -190,7 +193,8 @@ func (n *node) applyFunc() func(driver.ApplyTask) {
 // runTask runs the applier's task until it ends or pauses.
 func (n *node) runTask() {
 	defer n.beginWork()()
-	if n.running = n.task; n.takesSteps(n.task) {
+	n.running = n.task
+	if n.takesSteps(n.task) {
 		n.stepTask()
 	} else {
 		n.task = nil

@@ -85,7 +85,8 @@ func (f *foundingRun) run() error {
 	f.faultsOver = true
 	f.network.Heal()
 	for _, n := range f.nodes {
-		if n.heal(); n.hasFlip() && (f.leader() == nil || !f.mayBelong(n)) { // only a leader can repair it
+		n.heal()
+		if n.hasFlip() && (f.leader() == nil || !f.mayBelong(n)) { // only a leader can repair it
 			n.undoFlip()
 		}
 		n.start()

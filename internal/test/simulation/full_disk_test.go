@@ -88,7 +88,8 @@ func (n *node) countRefusal(err error, kind string) {
 	if !errors.Is(err, proto.ErrDiskFull) {
 		return
 	}
-	if n.world.Count(kind); n.settings.volumeBytes == 0 && (n.host == nil || n.host.sizes.logBytes == amplyBytes) {
+	n.world.Count(kind)
+	if n.settings.volumeBytes == 0 && (n.host == nil || n.host.sizes.logBytes == amplyBytes) {
 		n.judge.Failf("only full disks refuse calls", "%s: %v", n.id, err)
 	}
 }

@@ -71,7 +71,8 @@ func (m *hostMachine) image() directoryImage {
 	image := directoryImage{disk: m.disk.CrashClone(vfs.CrashKill, 0), offlineFiles: slices.Clone(m.offlineFiles)}
 	for _, n := range m.replicas {
 		was := *n
-		if was.lastWriteUnknown = n.lastWriteUnknown || n.saving != nil; n.replica != nil && n.settings.durable {
+		was.lastWriteUnknown = n.lastWriteUnknown || n.saving != nil
+		if n.replica != nil && n.settings.durable {
 			was.kept = n.machine.state()
 		}
 		image.replicas, image.findings = append(image.replicas, was), append(image.findings, *n.finding())
@@ -109,7 +110,8 @@ func (m *hostMachine) startWithoutDirectory(lasts time.Duration, random *rand.Ra
 	m.wipe()
 	m.lacksDirectory = true
 	for _, n := range m.replicas {
-		if n.wasAdmitted = false; random.IntN(4) > 0 {
+		n.wasAdmitted = false
+		if random.IntN(4) > 0 {
 			n.refusedUntil = m.settings.faultPhase
 		}
 	}
@@ -140,7 +142,8 @@ func (m *hostMachine) returnDirectory(own directoryImage) {
 		}
 		n.lost, n.refusedUntil = false, m.world.Now()+slowAdmitTime+electionTimeout // a request may still be under way
 		n.judge.Exclude(n.number, false)
-		if m.world.Count("replicas that got their directory back"); n.kept != nil {
+		m.world.Count("replicas that got their directory back")
+		if n.kept != nil {
 			m.world.Count("durable states that outlasted a start without the directory")
 		}
 	}

@@ -41,7 +41,8 @@ func (n *node) keepsDirectory() bool { return n.host == nil || n.host.olderCopy 
 func (m *hostMachine) wipe() {
 	m.crash(vfs.CrashKill, 0)
 	for _, n := range m.replicas {
-		if n.giveUp(); n.durable.Incarnation > 0 {
+		n.giveUp()
+		if n.durable.Incarnation > 0 {
 			n.formerDisks = append(n.formerDisks, n.durable.Incarnation)
 		}
 		n.repairState, n.tenancy = repairState{}, tenancy{host: m, group: n.group}

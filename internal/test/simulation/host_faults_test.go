@@ -152,7 +152,8 @@ func (h hostInjector) Operate(f sim.Fault) {
 		m.refusesOpen = true
 		h.world.After(f.For, func() { m.refusesOpen = false })
 	case sim.SlowOpen:
-		if m.opensFrom = h.world.Now() + f.For; random.IntN(2) == 0 {
+		m.opensFrom = h.world.Now() + f.For
+		if random.IntN(2) == 0 {
 			h.Kill(f.Node)
 			h.Start(f.Node)
 		}

@@ -32,7 +32,8 @@ func (r *hostRun) loseSoleFounder() {
 	r.sizes.hasPeers = true
 	opensFrom := r.world.Now() + founder.upTo(12*electionTimeout)
 	for _, m := range r.machines {
-		if m.crash(vfs.CrashKill, 0); m != founder.host {
+		m.crash(vfs.CrashKill, 0)
+		if m != founder.host {
 			m.opensFrom = opensFrom
 		}
 		m.start()

@@ -112,7 +112,8 @@ func (r *hostRun) endFaults() {
 		g.faultsOver = true
 		for _, n := range g.nodes {
 			n.isBlocked = false
-			if n.heal(); n.host == nil {
+			n.heal()
+			if n.host == nil {
 				n.start()
 			}
 		}
@@ -122,7 +123,8 @@ func (r *hostRun) endFaults() {
 		if m.shared != nil && m.maxGroups < len(r.groups) {
 			m.stop(nil)
 		}
-		if m.start(); m.shared != nil && m.shared.IsDraining() {
+		m.start()
+		if m.shared != nil && m.shared.IsDraining() {
 			m.shared.SetDraining(false)
 		}
 	}

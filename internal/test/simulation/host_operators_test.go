@@ -101,7 +101,8 @@ func (n *node) create(peers map[proto.NodeID]string) {
 	}
 	m.isInvited = true
 	t, err := m.shared.Create(n.group, peers)
-	switch m.isInvited = false; {
+	m.isInvited = false
+	switch {
 	case err == nil && t == n.tenant && before == nil:
 		m.note("replicas created", fmt.Sprint(n.name, peers))
 	case err == nil && t == before:
@@ -221,7 +222,8 @@ func (n *node) recreate(random *rand.Rand) {
 	if err := n.host.shared.Delete(n.group); !errors.Is(err, proto.ErrDataDirInUse) {
 		n.judge.Failf("documented errors", "the replica on %s runs, and Delete returns %v", n.id, err)
 	}
-	if n.stop(); n.mayDelete() {
+	n.stop()
+	if n.mayDelete() {
 		n.delete()
 	}
 	n.world.After(n.upTo(electionTimeout), func() {
@@ -253,7 +255,8 @@ func (o operator) addReplica(then func()) bool {
 	m := o.member(pick(o.random, others...).id, proto.Voter)
 	p := procedure.NewLeaderCall(proto.ForwardAddVoter, proto.NewMemberCall(m), 0)
 	o.call(o.leader, p, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, func(index proto.Index, err error) {
-		if o.counting("voters added")(index, err); err == nil {
+		o.counting("voters added")(index, err)
+		if err == nil {
 			o.world.After(0, then)
 		}
 	})

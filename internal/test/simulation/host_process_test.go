@@ -235,7 +235,8 @@ func (e hostEnv) Start(t *host.Tenant) {
 	m, most := e.m, 2*time.Millisecond
 	n := m.groups[slices.Index(groupIDs, t.Group)].nodes[m.number]
 	n.checkNewTenant(t)
-	if n.tenant = t; !m.faultsOver && m.random.IntN(8) == 0 {
+	n.tenant = t
+	if !m.faultsOver && m.random.IntN(8) == 0 {
 		most = electionTimeout
 	}
 	m.later(m.upTo(most), func() { n.askFounders(t) })
@@ -244,7 +245,8 @@ func (e hostEnv) Start(t *host.Tenant) {
 // Fail stops the host before any replica turns again.
 func (e hostEnv) Fail(err error) {
 	m := e.m
-	if m.failure = err; m.disk.Crashed() {
+	m.failure = err
+	if m.disk.Crashed() {
 		return // the crash ends the process
 	}
 	if !errors.Is(err, vfs.ErrIO) {
@@ -268,7 +270,8 @@ func (e hostEnv) WakeWriter() {
 func (m *hostMachine) write() {
 	if happen := m.inWrite; happen != nil {
 		m.inWrite = nil
-		if happen(); m.shared == nil {
+		happen()
+		if m.shared == nil {
 			return
 		}
 	}

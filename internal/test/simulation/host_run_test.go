@@ -181,7 +181,8 @@ func (r *hostRun) run() error {
 		}
 	})
 	r.world.Inject(r.plan, r.network, hostInjector{hostRun: r})
-	if r.world.RunUntil(r.settings.faultPhase, r.hasFailed); !r.hasFailed() {
+	r.world.RunUntil(r.settings.faultPhase, r.hasFailed)
+	if !r.hasFailed() {
 		if err := r.checkHostLiveness(); err != nil && !r.hasFailed() {
 			return err
 		}

@@ -179,12 +179,14 @@ func (e tenantEnv) OpenDisk(ctx context.Context) error {
 	n := e.n
 	n.epoch++
 	storage, returning, err := n.tenant.OpenStorage()
-	if n.reload(); err != nil {
+	n.reload()
+	if err != nil {
 		return err
 	}
 	n.ticket, n.lastWriteUnknown = returning, true
 	addresses, err := n.replica.Start(ctx, storage, returning)
-	if n.reload(); err != nil {
+	n.reload()
+	if err != nil {
 		return err
 	}
 	n.storage, n.ticket = storage, n.replica.Probe().Ticket()
@@ -220,7 +222,8 @@ func (e tenantEnv) applyAfter(blocked time.Duration, task driver.ApplyTask) {
 }
 
 func (e tenantEnv) Log(line core.LogLine, shortage error) {
-	switch e.env.Log(line, shortage); {
+	e.env.Log(line, shortage)
+	switch {
 	case line.Action == "found cluster":
 		e.n.checkHostFounding()
 	case line.Action == "join cluster" && e.n.isHealing:

@@ -93,7 +93,8 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 		}
 		try(10 * electionTimeout)
 	}
-	if tryAfterStart(); !done() && s.restartWithAddresses() {
+	tryAfterStart()
+	if !done() && s.restartWithAddresses() {
 		tryAfterStart() // a start may find damage that the running node had not met
 	}
 	if !done() {

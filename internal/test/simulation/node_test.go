@@ -127,7 +127,8 @@ func (s *simulation) drawCrashMode() vfs.CrashMode {
 
 // setDisk replaces the disk of the machine.
 func (n *node) setDisk(disk *vfs.Memory) {
-	if n.disk = disk; n.host != nil {
+	n.disk = disk
+	if n.host != nil {
 		n.host.setDisk(disk)
 	}
 }
@@ -162,7 +163,8 @@ func (n *node) heal() {
 }
 
 func (n *node) freeze(frozen bool) {
-	if n.frozen = frozen; !frozen {
+	n.frozen = frozen
+	if !frozen {
 		n.wake()
 	}
 	n.traceState()

@@ -186,7 +186,8 @@ func (o operator) call(n *node, p procedure.Procedure, changes []proto.MemberCha
 	}
 	m.changes = append(m.changes, n.runProcedure(p, timeout, func(result proto.Result, err error) {
 		outcome, until := outcomeOf(err), o.world.Now()
-		if o.world.Count("changes " + outcome); outcome == "of another kind" {
+		o.world.Count("changes " + outcome)
+		if outcome == "of another kind" {
 			o.judge.Failf("documented errors", "a change of members ends with %v", err)
 		}
 		if outcome == "of unknown outcome" {

@@ -29,7 +29,8 @@ func (n *node) runProcedure(p procedure.Procedure, timeout time.Duration, done f
 	r, call := n.replica, &procedureCall{node: n, process: n.process, what: fmt.Sprintf("%T", p), isForwarded: procedure.IsForward(p)}
 	ctx, cancel := context.WithCancel(context.Background())
 	end := func(result proto.Result, err error) {
-		if cancel(); call.ended {
+		cancel()
+		if call.ended {
 			n.judge.Failf("every call ends once", "%s on %s ends again, with %v", call.what, n.id, err)
 		}
 		call.ended = true
@@ -39,7 +40,8 @@ func (n *node) runProcedure(p procedure.Procedure, timeout time.Duration, done f
 	t := r.Begin(ctx, p, end)
 	if timeout > 0 {
 		n.world.After(timeout, func() {
-			if cancel(); !call.ended && !call.isLost() && !r.Interrupt(t) {
+			cancel()
+			if !call.ended && !call.isLost() && !r.Interrupt(t) {
 				end(proto.Result{}, replica.CancelledInQueue(ctx))
 			}
 		})

@@ -45,7 +45,8 @@ func (n *node) run(r *replica.Replica, e replica.Env) {
 		r.Serve()
 		return
 	}
-	if r.Fail(err); r.Probe().IsBetweenDisks() {
+	r.Fail(err)
+	if r.Probe().IsBetweenDisks() {
 		n.world.Count("damage found at a start")
 	}
 	n.fail(err)
@@ -105,7 +106,8 @@ func (e env) OpenDisk(ctx context.Context) error {
 		return err
 	}
 	state, _ := storage.Load()
-	if n.ticket = returning; returning != nil && state.HardState.Incarnation == 0 && n.durable.Incarnation > 0 {
+	n.ticket = returning
+	if returning != nil && state.HardState.Incarnation == 0 && n.durable.Incarnation > 0 {
 		n.recordSetAside()
 	}
 	snapshots := store.SnapshotsOf(storage)
@@ -165,7 +167,8 @@ func (e env) CloseDisk() bool { return !e.n.isInterrupted }
 
 // releaseDisk finishes the work that was handed out, and closes the storage.
 func (n *node) releaseDisk() {
-	if n.isInterrupted = false; n.driver == nil {
+	n.isInterrupted = false
+	if n.driver == nil {
 		return
 	}
 	if n.host != nil {
@@ -254,7 +257,8 @@ func (n *node) fail(cause error) {
 		n.judge.Failf("no node has to stop", "%v", cause)
 	}
 	n.world.Count("nodes that stopped by themselves")
-	if n.exit(); isRestarted {
+	n.exit()
+	if isRestarted {
 		n.world.After(electionTimeout/10, n.start)
 	}
 }

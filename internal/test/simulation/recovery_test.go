@@ -92,7 +92,8 @@ func (n *node) recoverDir(dir string) bool {
 	}
 	err := attempt()
 	isCutShort := n.disk.Crashed()
-	if n.setDisk(n.disk.CrashClone(n.drawCrashMode(), n.random.Uint64())); isCutShort {
+	n.setDisk(n.disk.CrashClone(n.drawCrashMode(), n.random.Uint64()))
+	if isCutShort {
 		n.world.Count("recoveries cut short")
 		var after recovery.Survivor
 		if after, err = recovery.InspectDir(n.disk, dir); err == nil && after.Fingerprint == before.Fingerprint {

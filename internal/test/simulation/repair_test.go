@@ -289,7 +289,8 @@ func (s *simulation) undoHopelessDamage() {
 
 // undoFlip ends the process, and flips the damaged bit back if its file is still there.
 func (n *node) undoFlip() {
-	if n.kill(); n.hasFlip() {
+	n.kill()
+	if n.hasFlip() {
 		n.toggle()
 		n.damage, n.refusal = nil, nil
 		n.world.Count("corruption that no repair could have mended")

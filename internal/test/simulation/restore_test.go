@@ -138,7 +138,8 @@ func (n *node) awaitRestore(timeout time.Duration, begin func(done func(proto.In
 // recordRestore records the outcome of a restore.
 func (n *node) recordRestore(op *sim.Operation, foreign *foreignState, atLeast, index proto.Index, err error) {
 	var unknown *proto.OutcomeUnknownError
-	switch op.Return = n.world.Now(); {
+	op.Return = n.world.Now()
+	switch {
 	case err == nil && (index <= atLeast || foreign.IsRefused):
 		n.judge.Failf("exact outcomes", "%+v is restored at %d, and the log or the backup ended at %d", foreign, index, atLeast)
 	case err == nil:

@@ -128,7 +128,8 @@ func (m *stateMachine) resume() replica.MachineFuncs {
 // countResumed counts the kind of state that a durable machine finds at its start.
 func (m *stateMachine) countResumed() {
 	w := m.node.world
-	switch w.Count("state machines resumed"); {
+	w.Count("state machines resumed")
+	switch {
 	case m.tried != nil:
 		w.Count("durable states that a crash left in a trial")
 	case m.isPartial && m.index == 0:

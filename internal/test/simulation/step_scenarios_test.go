@@ -105,7 +105,10 @@ func (o operator) mistakeAddress(n *node) {
 		}
 		if procedure.StepOf(p) != procedure.StepUpdatesMember {
 			o.world.After(time.Millisecond, watch)
-		} else if (injector{o.simulation}).Wipe(n.number, 1); n.replica == nil {
+			return
+		}
+		injector{o.simulation}.Wipe(n.number, 1)
+		if n.replica == nil {
 			n.move()
 			n.start()
 		}

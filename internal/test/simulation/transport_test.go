@@ -84,7 +84,8 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 	self := n.id // the node may be renamed before the answer
 	end := func(response []byte, err error) {
 		if !ended {
-			if ended = true; n.host != nil && n.listener() == listener {
+			ended = true
+			if n.host != nil && n.listener() == listener {
 				n.host.shared.NoteResult(proto.HeaderOf(message).To, err)
 			}
 			answer(response, err)

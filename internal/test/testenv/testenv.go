@@ -118,3 +118,13 @@ func Await[T any](t testing.TB, c <-chan T, what string) (value T) {
 	}
 	return value
 }
+
+// Eventually polls a condition in real time, or fails the test after a timeout.
+func Eventually(t testing.TB, condition func() bool, what string) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}

@@ -33,7 +33,7 @@ func TestAwaitEndOnSockets(t *testing.T) {
 	b.SetIncarnation(7)
 	ended := make(chan bool, 1)
 	go func() { ended <- a.AwaitEnd(testenv.Context(t), "b", 7) }()
-	eventually(t, func() bool { return a.Stats().FramesReceived > 0 }, "b answers")
+	testenv.Eventually(t, func() bool { return a.Stats().FramesReceived > 0 }, "b answers")
 	b.connectBoth(t, a)
 	require.NoError(t, b.Close())
 	require.True(t, <-ended)

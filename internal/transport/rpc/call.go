@@ -176,7 +176,8 @@ func (c *conn) receiveResponse(f *Frame) error {
 	}
 	c.mu.Lock()
 	call := c.calls[f.ID]
-	if delete(c.calls, f.ID); len(c.calls) == 0 && !c.expiresAt.IsZero() && c.transport.isCrowded.Load() { // the timer would wake an idle host
+	delete(c.calls, f.ID)
+	if len(c.calls) == 0 && !c.expiresAt.IsZero() && c.transport.isCrowded.Load() { // the timer would wake an idle host
 		c.expiry.Stop()
 		c.expiresAt = time.Time{}
 	}
@@ -218,7 +219,8 @@ func (c *conn) decodeResponse(call *pendingCall, kind uint64, message []byte) (a
 		if fields < 2 {
 			r.Fail("an error has too few fields")
 		}
-		if r.Skip(fields - 2); r.Err() != nil {
+		r.Skip(fields - 2)
+		if r.Err() != nil {
 			return nil, fmt.Errorf("%w: error of a peer: %w", c.transport.errs.InvalidMessage, r.Err())
 		}
 		return c.transport.errs.Refused(c.peer, code, text), nil

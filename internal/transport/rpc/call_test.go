@@ -66,7 +66,7 @@ func TestHandlersAreBounded(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, func() bool { return running.Load() == maxForwardCalls && overloaded.Load() == 10 }, "the bound")
+	testenv.Eventually(t, func() bool { return running.Load() == maxForwardCalls && overloaded.Load() == 10 }, "the bound")
 	assert.NoError(t, a.heartbeat(t, b))
 	close(release)
 	calls.Wait()
@@ -94,7 +94,7 @@ func TestNothingIsResent(t *testing.T) {
 	for i := range uint64(5) {
 		require.True(t, stream.send(10+i, 1))
 	}
-	eventually(t, func() bool { return a.Stats().FramesSent >= 6 }, "the frames to be held")
+	testenv.Eventually(t, func() bool { return a.Stats().FramesSent >= 6 }, "the frames to be held")
 	proxy.cut()
 	assert.NotErrorIs(t, testenv.Await(t, stream.closed, "the end of the stream"), errNotSent)
 	a.sendUntilAnswered(t, b, 20)
@@ -125,13 +125,13 @@ func TestNotSentOnlyIfNeverWritten(t *testing.T) {
 		defer c.mu.Unlock()
 		return len(c.queue), c.queued
 	}
-	eventually(t, func() bool { _, bytes := queue(); return bytes == 0 }, "the writer to become idle")
+	testenv.Eventually(t, func() bool { _, bytes := queue(); return bytes == 0 }, "the writer to become idle")
 
 	sent := make(chan error, 1)
 	go func() { // more than the socket buffers hold, so the writer blocks
 		sent <- a.upload(t, b, testMessage{Data: make([]byte, 32<<20)})
 	}()
-	eventually(t, func() bool { frames, bytes := queue(); return frames == 0 && bytes > 1<<20 }, "the writer to take it")
+	testenv.Eventually(t, func() bool { frames, bytes := queue(); return frames == 0 && bytes > 1<<20 }, "the writer to take it")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	_, err := a.call(ctx, b.local.ID, kindUpload, testMessage{})
@@ -139,7 +139,7 @@ func TestNotSentOnlyIfNeverWritten(t *testing.T) {
 	stream := a.open(b.local.ID)
 	require.True(t, stream.send(1, 1<<20), "one always fits")
 	assert.False(t, stream.send(2, 1), "the stream's queue is full")
-	eventually(t, func() bool { frames, _ := queue(); return frames > 0 }, "the stream to have this connection")
+	testenv.Eventually(t, func() bool { frames, _ := queue(); return frames > 0 }, "the stream to have this connection")
 
 	proxy.cut()
 	err = testenv.Await(t, sent, "the call that was being written")
@@ -344,7 +344,7 @@ func TestLargeResponsesReleaseTheBudget(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, response.Data, 2*smallFrame)
 	}
-	eventually(t, func() bool { return a.budget.Used() == 0 }, "all to be given back")
+	testenv.Eventually(t, func() bool { return a.budget.Used() == 0 }, "all to be given back")
 }
 
 // The queued requests of a closed stream free their room in the queue of the connection.
@@ -361,7 +361,7 @@ func TestClosedStreamsLeaveTheQueue(t *testing.T) {
 	}
 	stream.Close()
 	proxy.each(func(link *proxyLink) { link.stalled.Store(false) })
-	eventually(t, func() bool {
+	testenv.Eventually(t, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.queued == 0

@@ -125,7 +125,7 @@ func TestMalformedFrames(t *testing.T) {
 		peer := dialRawPeer(t, b, helloFor(b, wire.PurposeBulk))
 		peer.Write(bytes)
 		peer.awaitClose(t)
-		eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, name)
+		testenv.Eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, name)
 	}
 	for name, bytes := range map[string][]byte{"random": random, "zeros": make([]byte, 100), "text": []byte("GET / HTTP/1.1\r\n\r\n")} {
 		before := b.Stats().HandshakesRefused
@@ -133,7 +133,7 @@ func TestMalformedFrames(t *testing.T) {
 		peer.Write(bytes)
 		peer.awaitClose(t)
 		peer.Close() // otherwise the node lingers until its timeout
-		eventually(t, func() bool { return b.Stats().HandshakesRefused == before+1 }, name)
+		testenv.Eventually(t, func() bool { return b.Stats().HandshakesRefused == before+1 }, name)
 	}
 	assert.Zero(t, b.Stats().ReceivedBytes)
 	assert.LessOrEqual(t, b.logs.Len(), 2, "one line a minute, for the peer with a name and for those without")
@@ -165,7 +165,7 @@ func TestClaimedLengthsTakeLittleMemory(t *testing.T) {
 		closed.Wait()
 		runtime.ReadMemStats(&after)
 		assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
-		eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
+		testenv.Eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
 	})
 }
 

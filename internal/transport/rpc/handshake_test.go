@@ -29,12 +29,12 @@ func TestClustersRefuseEachOther(t *testing.T) {
 		stream.Close()
 	}
 	for _, n := range []*node{a, b} {
-		eventually(t, func() bool { return n.Stats().HandshakesRefused > 1 && n.logs.Len() > 0 }, "refusals, and a line about them")
+		testenv.Eventually(t, func() bool { return n.Stats().HandshakesRefused > 1 && n.logs.Len() > 0 }, "refusals, and a line about them")
 		require.Equal(t, 1, n.logs.Len(), "lines in a minute: %v", n.logs.All())
 		assert.Contains(t, n.logs.All()[0].ContextMap()["error"], "fingerprint")
 	}
 	assert.Zero(t, a.Stats().Accepted+b.Stats().Accepted)
-	eventually(t, func() bool { return a.Stats().Connections+b.Stats().Connections == 0 }, "the end of all connections")
+	testenv.Eventually(t, func() bool { return a.Stats().Connections+b.Stats().Connections == 0 }, "the end of all connections")
 
 	// A node at another node's address, and a peer that uses this node's id.
 	a.UpdatePeers(map[string]string{"c": b.local.Address})
@@ -114,10 +114,10 @@ func TestRequestsUnderAnotherName(t *testing.T) {
 		require.NoError(t, err)
 		peer.Write(rawFrame(t, kind, 1, data))
 		peer.awaitClose(t)
-		eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, "the connection to be broken")
+		testenv.Eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, "the connection to be broken")
 	}
 	assert.Zero(t, reached.Load())
-	eventually(t, func() bool { return b.logs.Len() > 0 }, "a line of the log")
+	testenv.Eventually(t, func() bool { return b.logs.Len() > 0 }, "a line of the log")
 	assert.Contains(t, b.logs.All()[0].ContextMap()["error"], `it says that it is from "a", on a connection of "raw"`)
 }
 

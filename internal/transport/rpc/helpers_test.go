@@ -51,7 +51,8 @@ func (n *testMessage) UnmarshalBinary(data []byte) error {
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
 	n.From, n.Number, n.Data = r.String(100), r.Uint(), r.Bytes()
-	if r.Skip(fields - 3); fields < 3 || r.Err() != nil {
+	r.Skip(fields - 3)
+	if fields < 3 || r.Err() != nil {
 		return fmt.Errorf("%w: a message of %d fields: %v", errInvalid, fields, r.Err())
 	}
 	return nil
@@ -292,7 +293,7 @@ func (s *testStream) send(number uint64, size int) bool {
 
 // sendUntilAnswered gets one request answered, on as many streams as it takes.
 func (n *node) sendUntilAnswered(t *testing.T, to *node, number uint64) {
-	eventually(t, func() bool {
+	testenv.Eventually(t, func() bool {
 		stream := n.open(to.local.ID)
 		defer stream.Close()
 		stream.send(number, 1)
@@ -303,14 +304,6 @@ func (n *node) sendUntilAnswered(t *testing.T, to *node, number uint64) {
 			return false
 		}
 	}, "an answer on a stream")
-}
-
-// eventually polls until a condition holds.
-func eventually(t *testing.T, condition func() bool, what string) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timed out waiting for "+what)
-	}
 }
 
 // helloFor is a handshake that n accepts.

@@ -140,7 +140,8 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 
 	l.mu.Lock()
 	l.conn = nil
-	if l.recordFailure(err); conn.hasReceived.Load() {
+	l.recordFailure(err)
+	if conn.hasReceived.Load() {
 		l.pause, l.retryAt = 0, time.Time{}
 	}
 	l.mu.Unlock()

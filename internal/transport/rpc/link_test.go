@@ -27,14 +27,14 @@ func TestHalfOpenConnectionIsReplaced(t *testing.T) {
 	stream := a.open(b.local.ID)
 	require.True(t, stream.send(1, 1))
 	testenv.Await(t, stream.responses, "a response")
-	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+	testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 
 	start := time.Now()
 	proxy.each(func(link *proxyLink) { link.dropping.Store(true) })
 	stream.send(2, 1)
 	err := testenv.Await(t, stream.closed, "the end of the stream")
 	assert.NotErrorIs(t, err, errNotSent, "it was written")
-	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact on a new connection")
+	testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact on a new connection")
 	a.sendUntilAnswered(t, b, 3)
 	assert.Less(t, time.Since(start), 3*time.Second)
 }
@@ -54,17 +54,17 @@ func TestContactSoonAfterHealing(t *testing.T) {
 		assert.ErrorIs(t, err, errNotSent)
 		assert.Less(t, time.Since(start), time.Second)
 	}
-	eventually(t, func() bool { return a.heartbeat(t, b) != nil && a.Stats().DialsFailed >= 2 }, "failed attempts")
+	testenv.Eventually(t, func() bool { return a.heartbeat(t, b) != nil && a.Stats().DialsFailed >= 2 }, "failed attempts")
 	proxy.silent.Store(false)
 	start := time.Now()
-	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+	testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 	assert.Less(t, time.Since(start), time.Second+timeout+maxBackOff)
 
 	// The back-off is forgotten: after the connection breaks, the next call connects.
 	proxy.cut()
 	link, err := a.link(b.local.ID, wire.PurposeControl)
 	require.NoError(t, err)
-	eventually(t, func() bool {
+	testenv.Eventually(t, func() bool {
 		link.mu.Lock()
 		defer link.mu.Unlock()
 		return link.conn == nil
@@ -102,16 +102,16 @@ func TestFlappingLeavesNothingBehind(t *testing.T) {
 		proxy := throughProxy(t, a, b)
 		flaps := testenv.Size(30, 300)
 		for range flaps {
-			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+			testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			stream.send(1, 1)
 			proxy.cut()
 			stream.Close()
 		}
 		assert.GreaterOrEqual(t, a.Stats().Dialed, uint64(flaps))
-		eventually(t, func() bool { return b.Stats().Connections <= 4 }, "old connections to end")
+		testenv.Eventually(t, func() bool { return b.Stats().Connections <= 4 }, "old connections to end")
 	})
-	eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines }, "goroutines to end")
+	testenv.Eventually(t, func() bool { return runtime.NumGoroutine() <= goroutines }, "goroutines to end")
 	assert.LessOrEqual(t, openFiles(t), files)
 }
 
@@ -148,7 +148,7 @@ func TestFlappingInVirtualTime(t *testing.T) {
 		goroutines := runtime.NumGoroutine()
 		flaps := testenv.Size(50, 1000)
 		for range flaps {
-			eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+			testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 			stream := a.open(b.local.ID)
 			require.True(t, stream.send(1, 1))
 			testenv.Await(t, stream.responses, "a response")

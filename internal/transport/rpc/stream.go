@@ -218,7 +218,8 @@ func (c *conn) attach(stream *Stream) error {
 func (c *conn) detach(stream *Stream, hasCalls bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if delete(c.streams, stream); !hasCalls {
+	delete(c.streams, stream)
+	if !hasCalls {
 		return
 	}
 	for id, call := range c.calls {

@@ -98,14 +98,14 @@ func TestImpersonationIsRefused(t *testing.T) {
 		assert.ErrorIs(t, err, errWrongNode)
 		assert.ErrorContains(t, err, wantText)
 		assert.ErrorIs(t, impostor.upload(t, a, testMessage{}), errNotSent)
-		eventually(t, func() bool { return a.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
+		testenv.Eventually(t, func() bool { return a.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
 		assert.Contains(t, a.logs.All()[0].ContextMap()["error"], wantText)
 
 		err = a.heartbeat(t, impostor)
 		assert.ErrorIs(t, err, errNotSent)
 		assert.ErrorIs(t, err, errWrongNode)
 		assert.ErrorContains(t, err, wantText)
-		eventually(t, func() bool { return impostor.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
+		testenv.Eventually(t, func() bool { return impostor.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
 		assert.Contains(t, impostor.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], "look at the certificates of both")
 		stream := a.open("b")
 		defer stream.Close()
@@ -287,13 +287,13 @@ func TestTLSAgainstPlain(t *testing.T) {
 	err := plain.heartbeat(t, secure)
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "speaks TLS")
-	eventually(t, func() bool { return secure.logs.Len() == 1 }, "a line in the log")
+	testenv.Eventually(t, func() bool { return secure.logs.Len() == 1 }, "a line in the log")
 	assert.Contains(t, secure.logs.All()[0].ContextMap()["error"], "peer does not speak TLS, this node does")
 
 	err = secure.heartbeat(t, plain)
 	assert.ErrorIs(t, err, errNotSent)
 	assert.ErrorContains(t, err, "this node speaks TLS, the peer does not")
-	eventually(t, func() bool {
+	testenv.Eventually(t, func() bool {
 		for _, line := range plain.logs.All() {
 			if text, _ := line.ContextMap()["error"].(string); strings.Contains(text, "peer speaks TLS, this node does not") {
 				return true
@@ -340,7 +340,7 @@ func TestTLSRefusesUntrustedPeers(t *testing.T) {
 				err := test.from.heartbeat(t, test.to)
 				assert.ErrorIs(t, err, errNotSent)
 				assert.ErrorContains(t, err, test.dialer)
-				eventually(t, func() bool { return test.to.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
+				testenv.Eventually(t, func() bool { return test.to.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
 				assert.Contains(t, test.to.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], test.accepts)
 			}
 			assert.Zero(t, a.Stats().Accepted+b.Stats().Accepted)

@@ -96,7 +96,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	peers := map[string]string{"b": listener.Addr().String()}
 	a := start(t, peers, Node{ID: "a"}, testOptions(time.Second, withListener(listen(t))))
 	b := start(t, nil, Node{ID: "b"}, testOptions(time.Second, withListener(listener)))
-	eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
+	testenv.Eventually(t, func() bool { return a.heartbeat(t, b) == nil }, "contact")
 	assert.Equal(t, 1, b.logs.FilterMessageSnippet("cannot accept").Len())
 }
 
@@ -127,12 +127,12 @@ func TestReceiveBudget(t *testing.T) {
 		defer mu.Unlock()
 		return len(waiting)
 	}
-	eventually(t, func() bool { return count() == 2 }, "two of them, with their headers")
+	testenv.Eventually(t, func() bool { return count() == 2 }, "two of them, with their headers")
 	require.NoError(t, a.heartbeat(t, b), "urgent requests pass")
 	assert.Equal(t, 2, count())
 	assert.LessOrEqual(t, b.Stats().ReceivedBytes, 3<<20)
 	for i := range uint64(6) {
-		eventually(t, func() bool { return count() > 0 }, "the next")
+		testenv.Eventually(t, func() bool { return count() > 0 }, "the next")
 		mu.Lock()
 		respond := waiting[0]
 		waiting = waiting[1:]
@@ -140,5 +140,5 @@ func TestReceiveBudget(t *testing.T) {
 		respond()
 		require.Equal(t, i+1, testenv.Await(t, stream.responses, "a response").Number)
 	}
-	eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
+	testenv.Eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
 }

@@ -152,7 +152,8 @@ func (w *frameWriter) claim(mayWait bool) bool {
 		return false
 	}
 	c.writing, c.quiet = true, false
-	if w.batch, c.queue = c.queue, w.batch[:0]; len(c.streams) > 1 && c.queued > streamTurn {
+	w.batch, c.queue = c.queue, w.batch[:0]
+	if len(c.streams) > 1 && c.queued > streamTurn {
 		w.deferLongStreams()
 	}
 	c.mu.Unlock()

@@ -113,7 +113,8 @@ func (d Dialer) race(ctx context.Context, addresses []string) (net.Conn, error) 
 			if a.err == nil {
 				return a.conn, nil
 			}
-			if failed++; failure == nil {
+			failed++
+			if failure == nil {
 				failure = a.err
 			}
 			next.Reset(0)

@@ -39,7 +39,8 @@ func TestTuneWorksWithAnyDynamicType(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		odd := newOddFields()
 		c := fixture.StartCluster(t, 1, fixture.Options{Configure: func(config *raft.Config) {
-			if config.ApplyErrors = []error{fixture.ErrHeld, oddError{odd}}; !fixture.IsHosted() {
+			config.ApplyErrors = []error{fixture.ErrHeld, oddError{odd}}
+			if !fixture.IsHosted() {
 				config.Storage = oddStorage{config.Storage, odd}
 			}
 		}})

@@ -226,7 +226,8 @@ func TestCopyTakesNoNamedNewcomerOfTheOriginal(t *testing.T) {
 
 		root := t.TempDir()
 		c.Options.Each = func(id raft.NodeID, config *raft.Config) {
-			if options.Each(id, config); id != "d" {
+			options.Each(id, config)
+			if id != "d" {
 				require.NoError(t, os.CopyFS(filepath.Join(root, string(id)), os.DirFS(config.DataDir)))
 				config.DataDir, config.Cluster, config.Address = filepath.Join(root, string(id)), "staging", "staging "+string(id)
 				config.Peers = map[raft.NodeID]string{"a": "staging a", "b": "staging b", "c": "staging c"}

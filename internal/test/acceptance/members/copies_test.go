@@ -184,7 +184,8 @@ func laterCopyDoesNotPass(t *testing.T, compacts bool) {
 		copyOf("a", "b")
 		production.MakeLeader("b")
 		lost := production.Propose("b", "production")
-		if production.ProposeMany("b", 100, 30); compacts {
+		production.ProposeMany("b", 100, 30)
+		if compacts {
 			production.AwaitEqual()
 			production.TakeSnapshot("c")
 		}

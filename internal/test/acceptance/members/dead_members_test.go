@@ -279,7 +279,8 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) {
-					if config.RemoveDeadAfter = testenv.Size(20*time.Second, time.Minute); config.Join {
+					config.RemoveDeadAfter = testenv.Size(20*time.Second, time.Minute)
+					if config.Join {
 						config.Peers = map[raft.NodeID]string{"a": fixture.AddressOf("a")}
 					}
 				}))
@@ -300,7 +301,8 @@ func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, testenv.NewPipeNetwork(), "production", "")
 		s.configure = func(config *raft.Config) {
-			if config.Admit, config.RemoveDeadAfter = fixture.AdmitAll, deadAfter; config.ID == "d" {
+			config.Admit, config.RemoveDeadAfter = fixture.AdmitAll, deadAfter
+			if config.ID == "d" {
 				config.Join, config.Peers = true, map[raft.NodeID]string{"a": s.address("a")}
 			}
 		}

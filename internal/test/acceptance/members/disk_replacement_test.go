@@ -164,7 +164,8 @@ func TestAdmitSeesThatTheDiskIsNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Each: func(id raft.NodeID, config *raft.Config) {
 			config.Admit = func(_ context.Context, r raft.JoinRequest) error {
-				if time.Sleep(100 * time.Millisecond); r.Current != nil || r.NewDisk { // it asks an inventory
+				time.Sleep(100 * time.Millisecond)
+				if r.Current != nil || r.NewDisk { // it asks an inventory
 					return errors.New("an operator looks at members that lost their disks")
 				}
 				return nil

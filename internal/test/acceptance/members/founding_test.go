@@ -302,7 +302,8 @@ func foundWithRandomFaults(t *testing.T, seed uint64) {
 			acknowledged = append(acknowledged, command)
 		}
 		cancel()
-		if time.Sleep(upTo(100 * time.Millisecond)); random.IntN(20) == 0 {
+		time.Sleep(upTo(100 * time.Millisecond))
+		if random.IntN(20) == 0 {
 			c.Wipe(c.IDs[random.IntN(n)])
 			lost++
 		}

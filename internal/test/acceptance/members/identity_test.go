@@ -40,7 +40,8 @@ func TestFoundersDisagree(t *testing.T) {
 			options := fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
 				core, observed := observer.New(zapcore.InfoLevel)
 				config.Logger, logs[id] = zap.New(core), observed
-				if config.Peers = maps.Clone(config.Peers); id == "c" {
+				config.Peers = maps.Clone(config.Peers)
+				if id == "c" {
 					differs(config)
 				}
 			}}

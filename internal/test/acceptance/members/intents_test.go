@@ -77,7 +77,8 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
 				c.MakeLeader("a")
-				if c.Join("d"); before != fixture.ThreeVoters {
+				c.Join("d")
+				if before != fixture.ThreeVoters {
 					require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
 				}
 				c.DelayAll(10 * time.Millisecond)
@@ -85,7 +86,8 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 				defer cancel()
 				err := c.Node("a").AddVoter(ctx, fixture.Member("d"))
 				want := fixture.ThreeVoters + " d:voter"
-				if outcomes[err == nil]++; err != nil {
+				outcomes[err == nil]++
+				if err != nil {
 					require.ErrorIs(t, err, context.DeadlineExceeded, limit)
 					want = before
 				}
@@ -208,7 +210,8 @@ func TestAdmissionOutlastsItsLeader(t *testing.T) {
 				}
 				return nil
 			})
-			if c.DropEntriesTo(id); id == "c" {
+			c.DropEntriesTo(id)
+			if id == "c" {
 				c.Wipe(id)
 			} else {
 				c.Join(id)

@@ -214,7 +214,8 @@ func TestPausedProcessReadsHeartbeatsBeforeItCampaigns(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.Options{
 			Transport: func(transport raft.Transport) raft.Transport { return pausable{transport, &until} },
 			Each: func(id raft.NodeID, config *raft.Config) {
-				if config.Logger = zap.New(core); id == "c" {
+				config.Logger = zap.New(core)
+				if id == "c" {
 					config.ElectionTimeout = 2 * electionTimeout // it does not lead
 				}
 			},

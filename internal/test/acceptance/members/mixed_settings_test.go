@@ -78,7 +78,8 @@ func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.WarnLevel)
 		c := fixture.NewCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			if config.Logger = zap.New(core); id == "c" {
+			config.Logger = zap.New(core)
+			if id == "c" {
 				config.HeartbeatInterval, config.ElectionTimeout = 4*heartbeat, 4*electionTimeout
 			}
 		}})

@@ -54,7 +54,8 @@ func (v summingView) WriteTo(_ context.Context, w io.Writer) error {
 }
 
 func (v summingView) Checksum(context.Context) (uint64, error) {
-	if time.Sleep(2 * time.Second); v.of.fails {
+	time.Sleep(2 * time.Second)
+	if v.of.fails {
 		return 0, fixture.ErrMachine
 	}
 	return fixture.SumOf(v.commands), nil

@@ -166,7 +166,8 @@ func TestRequireExisting(t *testing.T) {
 			each, required := options.Each, true
 			kept := storage()
 			options.Each = func(id raft.NodeID, config *raft.Config) {
-				if each(id, config); kept != nil {
+				each(id, config)
+				if kept != nil {
 					config.DataDir, config.Storage = "", kept
 				}
 				config.RequireExisting = required

@@ -178,7 +178,8 @@ func (c *flipping) runClient(ctx context.Context, client int) {
 		attempt, cancel := context.WithTimeout(ctx, 2*flipTimeout)
 		command := binary.BigEndian.AppendUint64([]byte{byte(client)}, last.Load()+1)
 		_, err := c.Member(c.IDs[rand.IntN(3)]).Propose(attempt, append(command, strings.Repeat("x", rand.IntN(200))...))
-		if assert.NotErrorAs(c.T, err, new(*raft.ApplyError)); err == nil {
+		assert.NotErrorAs(c.T, err, new(*raft.ApplyError))
+		if err == nil {
 			last.Add(1)
 			c.writes.Add(1)
 		}
@@ -275,7 +276,8 @@ func (c *flipping) flip(id raft.NodeID, stopped, anywhere bool) flipped {
 		if isChosen {
 			_, err = file.WriteAt([]byte{content[f.offset] ^ byte(1+rand.IntN(255))}, int64(f.offset))
 		}
-		if require.NoError(c.T, errors.Join(err, file.Close())); isChosen {
+		require.NoError(c.T, errors.Join(err, file.Close()))
+		if isChosen {
 			return f
 		}
 	}

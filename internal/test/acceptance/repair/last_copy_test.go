@@ -40,11 +40,13 @@ func lastCopies(scrubs bool, voters ...int) (all []lastCopy) {
 // successor has the same name.
 func (k lastCopy) start(t *testing.T) (*fixture.Cluster, []string) {
 	options := fixture.Repairing(t, fixture.Forwarding, func(config *raft.Config) {
-		if config.Repair, config.TrailingEntries = k.repairs, 1; !k.scrubs {
+		config.Repair, config.TrailingEntries = k.repairs, 1
+		if !k.scrubs {
 			withoutScrubbing(config)
 		}
 	})
-	if options.Ended = fixture.AnyExit; k.isDurable {
+	options.Ended = fixture.AnyExit
+	if k.isDurable {
 		options.Machine = fixture.DurableMachines(nil).Machine
 	}
 	c := fixture.StartFilled(t, k.voters, options)

@@ -229,7 +229,8 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 				if damage == nil {
 					c.StartRepair("c")
 				}
-				if c.StopAll(); damage != nil {
+				c.StopAll()
+				if damage != nil {
 					damage(c)
 				}
 				c.Options.Machine = nil

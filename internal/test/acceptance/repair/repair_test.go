@@ -53,10 +53,12 @@ func TestDamageIsRepaired(t *testing.T) {
 					c := fixture.StartFilled(t, 3, fixture.Repairing(t, fixture.FrequentSnapshots, func(config *raft.Config) { config.RequireExisting = hasRun }))
 					had, own := c.Applied(id), filepath.Join(c.Config(id).DataDir, "application.db")
 					require.NoError(t, os.WriteFile(own, nil, 0o600))
-					if hasRun = true; id == "c" {
+					hasRun = true
+					if id == "c" {
 						c.Stop(id)
 					}
-					if damage(c, id); id == "c" {
+					damage(c, id)
+					if id == "c" {
 						c.Start(id)
 					}
 					c.AwaitRepair(had, id)

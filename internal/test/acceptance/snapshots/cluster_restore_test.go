@@ -330,7 +330,8 @@ func (c *restorable) pauseRestore(stage restoreStage) pausedRestore {
 	ctx, cancel := context.WithCancel(c.T.Context())
 	p := pausedRestore{cancel: cancel, resume: sync.OnceFunc(func() {
 		c.Network.Intercept(nil)
-		if close(resumed); stage == buildingSnapshot && isReached.Load() {
+		close(resumed)
+		if stage == buildingSnapshot && isReached.Load() {
 			disk.ResumeReads()
 		}
 	})}

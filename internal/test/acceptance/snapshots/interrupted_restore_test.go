@@ -60,7 +60,8 @@ func (m *piecemeal) RestoreFrom(ctx context.Context, r io.Reader) error {
 	}
 	var half fixture.DurableState
 	err = json.Unmarshal(state, &half)
-	if half.Commands = half.Commands[:len(half.Commands)/2]; m.indexLast {
+	half.Commands = half.Commands[:len(half.Commands)/2]
+	if m.indexLast {
 		half.Applied = 0
 	}
 	m.With(func(m *fixture.DurableMachine) { m.Current, m.Durable = half, half })

@@ -24,7 +24,8 @@ import (
 
 func TestRestoreEndsWithItsContext(t *testing.T) {
 	atEachStage(t, fixture.Options{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
-		if p.cancel(); stage == readingBackup {
+		p.cancel()
+		if stage == readingBackup {
 			p.resume()
 		}
 		o := fixture.Receive(t, p.ended, "the outcome")

@@ -91,7 +91,8 @@ func TestJobOutlastsItsOwnRefusedRestore(t *testing.T) {
 			node, backup := c.Node("a"), c.backupOf(0, backupCommand)
 			begun, ended := make(chan context.Context, 2), make(chan error, 2)
 			c.Lead(t.Context(), "a", func(ctx context.Context) {
-				if begun <- ctx; !usesItsContext {
+				begun <- ctx
+				if !usesItsContext {
 					ctx = t.Context()
 				}
 				_, err := node.Restore(ctx, bytes.NewReader(backup))

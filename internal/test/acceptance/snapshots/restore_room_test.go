@@ -38,7 +38,8 @@ func (c *volumeCluster) restoreRows(percent int) bool {
 	case err == nil:
 	case errors.As(err, &unknown):
 		isCommitted, err := c.Node("a").Resolve(ctx, unknown.Index, unknown.Term)
-		if require.NoError(c.T, err); !isCommitted {
+		require.NoError(c.T, err)
+		if !isCommitted {
 			return false
 		}
 	default:

@@ -61,7 +61,8 @@ func startOnVolumes(t *testing.T, n int, options fixture.Options) *volumeCluster
 			c.volumes[id] = vfs.NewMemory()
 			c.volumes[id].SetCapacity(volumeBytes)
 		}
-		if config.ForwardProposals = true; fixture.IsHosted() {
+		config.ForwardProposals = true
+		if fixture.IsHosted() {
 			config.Storage = hostVolume{files: c.volumes[id]}
 			config.SegmentBytes = volumeBytes / 8 // what the log keeps free does not grow when a test enlarges the volume
 			return
