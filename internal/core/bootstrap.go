@@ -9,15 +9,15 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Every founding member starts with this entry. The one after it has the number of the founding.
+// Every initial member starts with this entry. The one after it has the Founding number.
 const (
 	BootstrapIndex proto.Index = 1
 	BootstrapTerm  proto.Term  = 1
 )
 
-// Bootstrap returns the state with which every founding member starts: entry 1 of term 1,
+// Bootstrap returns the state with which every initial member starts: entry 1 of term 1,
 // committed, with all members sorted by ID. Its bytes are the same on all of them. The fingerprint
-// of the cluster is a hash of the cluster's name, its group and these bytes, so nodes that were founded with
+// of the cluster is a hash of the cluster's name, its group and these bytes, so nodes that were bootstrapped with
 // other peers belong to another cluster.
 func Bootstrap(self proto.NodeID, cluster string, group proto.GroupID, initialMembers map[proto.NodeID]string, incarnation uint64) proto.SaveBatch {
 	first := proto.Configuration{Members: FirstMembers(initialMembers)}
@@ -51,13 +51,13 @@ func bootstrapEntries(first proto.Configuration) proto.Entries {
 	return proto.MakeEntries(proto.LogEntry{Term: BootstrapTerm, Index: BootstrapIndex, Kind: first.Kind(), Data: first.Encode()})
 }
 
-// BootstrapRequested makes a node that waits to be added found a cluster, because the other founders wait too.
+// BootstrapRequested makes a node that waits to be added bootstrap a cluster, because the other initial members wait too.
 type BootstrapRequested struct {
 	First   proto.SaveBatch // the result of Bootstrap
-	Invited []proto.Contact // the disks of the founders at a moment when none of them knew a cluster
+	Invited []proto.Contact // the incarnations of the initial members at a moment when none of them knew a cluster
 
 	HasListened bool // its process has waited for a live leader already
-	HasPreVotes bool // all other founders have just accepted its invitation, so none of them knows a leader
+	HasPreVotes bool // all other initial members have just accepted its invitation, so none of them knows a leader
 }
 
 // IsNew reports whether this node waits to be added and has never been called by a cluster.
@@ -65,7 +65,7 @@ func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// handleBootstrapRequested makes a new node a founding member. Like any founder it first waits for a live leader,
+// handleBootstrapRequested makes a new node an initial member. Like the others it first waits for a live leader,
 // unless that has been done.
 func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested) {
 	if !c.IsNew() || c.settings.NeverBootstraps {
@@ -74,7 +74,7 @@ func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested)
 	c.learned.Invited, c.joined = e.Invited, false
 	c.beginLog(now, e.First.HardState.Fingerprint, e.First.Entries)
 	c.noteBeginning()
-	if e.HasListened { // a new disk has promised no leader to be quiet
+	if e.HasListened { // a new incarnation has promised no leader to be quiet
 		c.quietUntil = now
 	}
 	if e.HasPreVotes {
@@ -83,12 +83,12 @@ func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested)
 	c.Info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
 }
 
-// FirstTurnGiven follows a BootstrapRequested on the founder that is to campaign before the others.
+// FirstTurnGiven follows a BootstrapRequested on the initial member that is to campaign before the others.
 type FirstTurnGiven struct{ HasListened bool }
 
-// handleFirstTurnGiven lets this founder campaign as soon as the others may vote, if they have begun within a heartbeat
+// handleFirstTurnGiven lets this initial member campaign as soon as the others may vote, if they have begun within a heartbeat
 // interval of it. They keep their election waits, so they do not split the vote. The wait after its start still holds, unless
-// something has listened in its place. A sole founder keeps its wait, because no voter could tell it of a living leader.
+// something has listened in its place. A sole initial member keeps its wait, because no voter could tell it of a living leader.
 func (c *Core) handleFirstTurnGiven(now time.Duration, e FirstTurnGiven) {
 	switch {
 	case c.SoleVoter():
@@ -99,13 +99,13 @@ func (c *Core) handleFirstTurnGiven(now time.Duration, e FirstTurnGiven) {
 	}
 }
 
-// hasPreVotesOfInitialMembers reports whether all other founders have just said that they know no leader.
+// hasPreVotesOfInitialMembers reports whether all other initial members have just said that they know no leader.
 func (c *Core) hasPreVotesOfInitialMembers(now time.Duration) bool {
 	return now < c.unanimousUntil && c.currentTerm == BootstrapTerm
 }
 
-// awaitsAllVotes reports whether a founder with a majority waits a moment for the other votes. Its first entry then
-// names all disks, which saves an entry for each late one.
+// awaitsAllVotes reports whether an initial member with a majority waits a moment for the other votes. Its first entry then
+// names all incarnations, which saves an entry for each late one.
 func (c *Core) awaitsAllVotes(now time.Duration) bool {
 	return now < c.unanimousUntil && !c.HasAllBallots()
 }
@@ -127,8 +127,8 @@ func (c *Core) enterCluster(fingerprint [16]byte) {
 	c.bootstrapped = c.NoteChange()
 }
 
-// MayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a founding, the
-// replacement of an abandoned one, or the return of a stopped founder. Meanwhile this node applies no entry and stores
+// MayForgetCluster reports whether a crash could undo one of these: the fingerprint, the commit of a bootstrap, the
+// replacement of an abandoned one, or the return of a stopped initial member. Meanwhile this node applies no entry and stores
 // no snapshot, because those could outlast the crash.
 func (c *Core) MayForgetCluster() bool { return c.bootstrapped > c.durableChange }
 
@@ -143,14 +143,14 @@ func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Ent
 	c.beginQuietPeriod(now)
 }
 
-// noteBeginning records that this node is about to found a cluster of one, if it is.
+// noteBeginning records that this node is about to bootstrap a cluster of one, if it is.
 func (c *Core) noteBeginning() {
 	if c.SoleVoter() && !c.joined && c.log.Last() == BootstrapIndex && proto.HistoryOf(c.currentTerm) == 0 {
 		c.beganAlone, c.learned.IsAlone = true, true // it is written with the first vote
 	}
 }
 
-// namesOtherIncarnation reports whether the configuration names a disk other than this node's.
+// namesOtherIncarnation reports whether the configuration names an incarnation other than this node's.
 func (c *Core) namesOtherIncarnation() bool {
 	for id, from := range c.configuration.Origins {
 		if from.Incarnation > 0 && from.Incarnation != proto.AwaitedIncarnation && (id != c.settings.ID || from.Incarnation != c.settings.Incarnation) {
@@ -160,12 +160,12 @@ func (c *Core) namesOtherIncarnation() bool {
 	return false
 }
 
-// nameInitialMember names the disk of a founding member that has answered this leader. From then on this disk counts, and no
-// other. Such an entry changes no ID, so it does not wait for the end of other changes. A majority
-// may depend on it.
+// nameInitialMember names the incarnation of an initial member that has answered this leader. From then on
+// this incarnation counts, and no other. Such an entry changes no ID, so it does not wait for the end of
+// other changes. A majority may depend on it.
 func (c *Core) nameInitialMember(now time.Duration, id proto.NodeID, incarnation uint64) {
 	if c.HasAskedSuccessor() || c.configuration.Restore.IsUnderWay() {
-		return // the founder answers the next leader too
+		return // the member answers the next leader too
 	}
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
@@ -174,15 +174,15 @@ func (c *Core) nameInitialMember(now time.Duration, id proto.NodeID, incarnation
 	for _, entry := range c.configurationEntries() {
 		size += len(entry.Data)
 	}
-	if size <= proto.MaxConfigurations*proto.MaxConfigurationBytes { // otherwise it waits until commits have made room
+	if size <= proto.MaxConfigurations*proto.MaxConfigurationBytes { // otherwise it waits until commits have freed capacity
 		c.appendConfiguration(now, next)
 	}
 }
 
 // namedByVoters returns the configuration with which a leader begins. As long as the log does not
-// name the disks of all founding members, it adds the leader's own disk and those of its voters.
-// The first leader of the cluster also draws the number of the founding. A learner that version 0.1.0
-// has added, and whose disk this node does not know, awaits one.
+// name the incarnations of all initial members, it adds the leader's own incarnation and those of its voters.
+// The first leader of the cluster also draws the Founding number. A learner that version 0.1.0
+// has added, and whose incarnation this node does not know, awaits one.
 func (c *Core) namedByVoters() proto.Configuration {
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
@@ -204,19 +204,19 @@ func (c *Core) namedByVoters() proto.Configuration {
 	return next
 }
 
-// mayWaitToBeAdded reports whether this founder can become a node that waits to be added. That is safe as long
-// as it has no entries: from then on its disk counts only where a configuration names it.
+// mayWaitToBeAdded reports whether this initial member can become a node that waits to be added. That is safe as long
+// as it has no entries: from then on its incarnation counts only where a configuration names it.
 func (c *Core) mayWaitToBeAdded() bool {
 	return (!c.joined || c.isUndecided) && c.IsLoneInitialMember() && c.log.Last() == BootstrapIndex && c.role != proto.Candidate
 }
 
-// AwaitsFirstElection reports whether this node is a founder that has met no candidate yet.
+// AwaitsFirstElection reports whether this node is an initial member that has met no candidate yet.
 func (c *Core) AwaitsFirstElection() bool {
 	return c.IsLoneInitialMember() && !c.isUndecided && c.currentTerm == BootstrapTerm
 }
 
-// suspendBootstrap keeps a founder from voting and campaigning, because a leader has sent entries to another disk of
-// its id. So the cluster exists. The next list of its members decides whether this node stops or waits to be added.
+// suspendBootstrap keeps an initial member from voting and campaigning, because a leader has sent entries to another incarnation
+// of its id. So the cluster exists. The next list of its members decides whether this node stops or waits to be added.
 func (c *Core) suspendBootstrap() {
 	if !c.isUndecided {
 		c.joined, c.isUndecided = true, true
@@ -224,7 +224,7 @@ func (c *Core) suspendBootstrap() {
 	}
 }
 
-// abandonBootstrap makes a founder wait to be added, because its cluster exists and has removed it.
+// abandonBootstrap makes an initial member wait to be added, because its cluster exists and has removed it.
 func (c *Core) abandonBootstrap(h proto.Header, members []proto.Contact) {
 	incarnation, isListed := proto.FindIncarnation(members, c.settings.ID)
 	isOut := len(members) > 0 && (!isListed || incarnation == proto.AwaitedIncarnation)

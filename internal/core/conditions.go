@@ -19,8 +19,8 @@ type Conditions struct {
 	IsPostponed      bool           // an election that is due waits until this ends, see ImmediateEffects.Campaigns
 	Ahead            []proto.NodeID // the members that go before this node when nothing else decides
 
-	// Unheard are nodes that may belong to a cluster which knows this node, and have had no chance to call it.
-	// This is a fact and no preference: without it, a wiped node could consent to a second founding.
+	// Unheard are nodes that may belong to a cluster which knows this node, and have had no chance to contact it.
+	// This is a fact and no preference: without it, a wiped node could consent to a second bootstrap.
 	Unheard []proto.NodeID
 
 	HoldsHandover    bool        // a leader does not ask its successor to campaign yet

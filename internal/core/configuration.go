@@ -7,20 +7,20 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Counts reports whether a configuration names this node's disk. For a founding member it may name
-// none yet. The disk then counts unless it began by waiting to be added, because such a disk may
-// have replaced that of a founding member, whose promises are lost.
+// Counts reports whether a configuration names this node's incarnation. For an initial member it may name
+// none yet. The incarnation then counts unless it began by waiting to be added, because such an incarnation may
+// have replaced that of an initial member, whose promises are lost.
 func (c *Core) Counts(configuration proto.Configuration) bool {
 	own, member := configuration.Origins[c.settings.ID]
 	return member && (own.Incarnation == c.settings.Incarnation || own.Incarnation == 0 && own.Added == 0 && !c.joined)
 }
 
-// IsVoterOf reports whether this node, with its disk, is a voter of a configuration.
+// IsVoterOf reports whether this node, with its incarnation, is a voter of a configuration.
 func (c *Core) IsVoterOf(configuration proto.Configuration) bool {
 	return c.Counts(configuration) && configuration.Votes(c.settings.ID)
 }
 
-// mayLeadIn reports whether a configuration lets this node, with its disk, lead.
+// mayLeadIn reports whether a configuration lets this node, with its incarnation, lead.
 func (c *Core) mayLeadIn(configuration proto.Configuration) bool {
 	return c.Counts(configuration) && configuration.MayLead(c.settings.ID)
 }
@@ -45,8 +45,8 @@ func (c *Core) QuorumValue(own uint64, of func(*Progress) uint64) uint64 {
 }
 
 // CheckAnswer returns an error if a member's answer does not count, because it comes from another
-// disk than the one that the configuration names. Other implementations may send 0, which names no
-// disk and counts.
+// incarnation than the one that the configuration names. Other implementations may send 0, which names no
+// incarnation and counts.
 func (c *Core) CheckAnswer(from proto.NodeID, incarnation uint64) error {
 	named := c.configuration.Incarnation(from)
 	if incarnation == 0 || incarnation == named || named == proto.AnyInitialMember || c.settings.Incarnation == 0 {
@@ -203,7 +203,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	return nil
 }
 
-// MemberIncarnations lists the members for a request. It includes those whose removal is not committed, because a founder
+// MemberIncarnations lists the members for a request. It includes those whose removal is not committed, because an initial member
 // that is missing from the list gives up its slot for good.
 func (c *Core) MemberIncarnations() []proto.Contact {
 	roster := c.configuration.MemberIncarnations()
@@ -218,7 +218,7 @@ func (c *Core) MemberIncarnations() []proto.Contact {
 	return roster
 }
 
-// WasMemberAt reports whether this node is known to have been a member at an entry, with its present disk.
+// WasMemberAt reports whether this node is known to have been a member at an entry, with its present incarnation.
 func (c *Core) WasMemberAt(index proto.Index) bool {
 	return c.KnowsConfigurationAt(index) && c.Counts(c.ConfigurationAt(index))
 }

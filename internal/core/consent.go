@@ -17,7 +17,7 @@ import (
 const consentTimeouts = 2
 
 // listenTimeouts is for how many election timeouts after its start a node takes part in no attempt. It may have lost
-// the disk with which it has founded a cluster before. Within that time a leader or a candidate of that cluster calls.
+// the disk with which it has bootstrapped a cluster before. Within that time a leader or a candidate of that cluster contacts it.
 const listenTimeouts = 2
 
 // AfterFoundCall returns the state of a node after a call. The call is one that checkFoundCall has accepted. The
@@ -69,7 +69,7 @@ func (c *Core) initialMember() proto.InitialMember {
 }
 
 // checkFoundCall returns the call in a request, and whether this node is the first of its members. A consent
-// for another disk of this node becomes a question, whose answer tells the caller.
+// for another incarnation of this node becomes a question, whose answer tells the caller.
 func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
 	id := c.settings.ID
 	if r.To != id || proto.GroupID(r.Group) != c.settings.Group {
@@ -107,12 +107,13 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	return call, isFirst, nil
 }
 
-// MayGetHeartbeatSoon reports whether a node that is no founder may belong to a cluster that has not called this node yet.
+// MayGetHeartbeatSoon reports whether a node that is not an initial member may belong to a cluster that has
+// not contacted this node yet.
 func MayGetHeartbeatSoon(unheard []proto.NodeID, isInitialMember func(proto.NodeID) bool) bool {
 	return slices.ContainsFunc(unheard, func(id proto.NodeID) bool { return !isInitialMember(id) })
 }
 
-// bootstrapByConsent begins the log with the configuration that this node has consented to. That names the disks, so
+// bootstrapByConsent begins the log with the configuration that this node has consented to. That names the incarnations, so
 // the node counts although it has waited.
 func (c *Core) bootstrapByConsent(now time.Duration) {
 	consent := c.learned.Consent

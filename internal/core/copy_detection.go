@@ -8,7 +8,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A copy of a directory has the fingerprint and the disk of a member. Only the way it is started tells
+// A copy of a directory has the fingerprint and the incarnation of a member. Only the way it is started tells
 // the two apart. A member changes the name of its cluster or its own address, and a copy changes both.
 // The copy then gets another fingerprint, which all copies under that name share.
 
@@ -39,7 +39,7 @@ func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned)
 	return [16]byte(sum[:16]), next
 }
 
-// isCopy reports whether a disk is started as a copy. If its last name is unknown, it is a copy if mayBeCopy holds
+// isCopy reports whether a directory is started as a copy. If its last name is unknown, it is a copy if mayBeCopy holds
 // and Peers has a majority at other addresses than the log. Fewer copies elect no leader, and the original refuses
 // them by their name.
 func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
@@ -54,8 +54,8 @@ func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map
 	return namesOthers && c.mayBeCopy(fingerprint) && c.configuration.QuorumValue(isElsewhere) == 1
 }
 
-// mayBeCopy reports whether a disk whose last name is unknown has moved, and has a name that the
-// fingerprint does not confirm. The fingerprint can confirm it while a configuration still shows the founders.
+// mayBeCopy reports whether a directory whose last name is unknown has moved, and has a name that the
+// fingerprint does not confirm. The fingerprint can confirm it while a configuration still shows the initial members.
 func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
 	own, isMember := c.configuration.Member(c.settings.ID)
 	if c.settings.Cluster == "" || !isMember || own.Address == c.settings.Address {
@@ -73,7 +73,7 @@ func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
 }
 
 // recordName records how a node was started. A node that may be a copy waits until it has a leader.
-// The first record of a new disk, or of a cluster without a name, is written with the next term.
+// The first record of a new incarnation, or of a cluster without a name, is written with the next term.
 func (c *Core) recordName() {
 	isKnown := c.learned.LastUse.IsKnown()
 	if c.learned.LastUse == c.NameAndAddress() || !isKnown && c.leader == "" && c.mayBeCopy(c.settings.Fingerprint) {
@@ -121,8 +121,8 @@ func (c *Core) CheckName(request proto.PeerRequest) error {
 	return nil
 }
 
-// keepFirstName records the cluster name that a disk is about to give up, if that is the first. The fingerprint is a
-// hash of the name at the founding, so Node.Found needs it to recognize its list.
+// keepFirstName records the cluster name that this node is about to give up, if that is the first. The fingerprint is a
+// hash of the name at bootstrap, so Node.Found needs it to recognize its list.
 func (c *Core) keepFirstName() {
 	if l := &c.learned; l.FirstName == "" && l.LastUse.Cluster != c.settings.Cluster && !c.IsNew() {
 		l.FirstName = l.LastUse.Cluster // recordName has it saved

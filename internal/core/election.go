@@ -112,7 +112,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
 	request.Cluster = c.ClaimedName()
-	if c.joined && c.log.Last() == BootstrapIndex { // the receivers conclude that their attempt to found is committed
+	if c.joined && c.log.Last() == BootstrapIndex { // the receivers conclude that their attempt to bootstrap is committed
 		p.index = BootstrapIndex
 	}
 	if request.PreVote {
@@ -143,14 +143,14 @@ func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respon
 //   - RefusalInstalling: a snapshot is replacing this node's log.
 //   - RefusalHasLeader: this node leads, or has heard from a leader within an election timeout (§4.2.3).
 //   - RefusalRestarted: this node has just started, and may have heard from a leader right before.
-//   - RefusalVoted: this node has voted for another candidate, or another disk, in this term (§3.4).
+//   - RefusalVoted: this node has voted for another candidate, or another incarnation, in this term (§3.4).
 //   - RefusalLongerLog: this node's log is more up-to-date than the candidate's (§3.6.1). So this node has to
 //     campaign, see [Core.campaignInstead].
 //   - RefusalVoted also breaks a tie after the leader's process has ended, when both nodes campaign without
 //     waiting for a timeout and this one is the better candidate, see [Core.yieldToEarlyCandidate].
 //
 // [Core.earlyRefusal] checks the first four, which leave this node's term unchanged. A request for another
-// cluster, node or disk does not get here: [Core.checkRequest] answers it with an error.
+// cluster, node or incarnation does not get here: [Core.checkRequest] answers it with an error.
 //
 // The response leaves once the term and the vote are durable. A pre-vote changes neither.
 func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
@@ -281,13 +281,13 @@ func lostBallot(err error) ballot {
 	return ballot{lost: true, reason: proto.ErrorText(err)}
 }
 
-// IncarnationClaimed reports that a node with this id and disk has asked to join while no leader is known.
+// IncarnationClaimed reports that a node with this id and incarnation has asked to join while no leader is known.
 type IncarnationClaimed struct {
 	ID          proto.NodeID
 	Incarnation uint64
 }
 
-// handleIncarnationClaimed records a member that has returned with another disk. Vote requests do not find
+// handleIncarnationClaimed records a member that has returned with another incarnation. Vote requests do not find
 // that out if its address has changed too.
 func (c *Core) handleIncarnationClaimed(e IncarnationClaimed) {
 	if proto.IncarnationsDiffer(c.configuration.Incarnation(e.ID), e.Incarnation) && !slices.Contains(c.claimed, e.ID) {
@@ -300,7 +300,7 @@ func (c *Core) checkDeadlock() {
 	var lost []proto.NodeID
 	for _, id := range proto.SortedKeys(c.ballots) {
 		b := c.ballots[id]
-		isElsewhere := b.incarnation == 0 && slices.Contains(c.claimed, id) // and the named disk has not answered
+		isElsewhere := b.incarnation == 0 && slices.Contains(c.claimed, id) // and the named incarnation has not answered
 		if (b.isOther || isElsewhere) && c.configuration.Incarnation(id) != proto.AnyInitialMember {
 			lost = append(lost, id)
 		}

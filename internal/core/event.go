@@ -70,7 +70,7 @@ type (
 		Term proto.Term
 		Err  error
 	}
-	// AppendUnsent reports that the stream to the peer had no room for an AppendEntries.
+	// AppendUnsent reports that the stream to the peer had no capacity for an AppendEntries.
 	AppendUnsent struct {
 		To   proto.NodeID
 		Term proto.Term

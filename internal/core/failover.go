@@ -20,7 +20,7 @@ type failover struct {
 	heldUntil time.Duration
 }
 
-// LeaderEnded reports that the process of a term's leader has ended. Its disk answered at its address in that
+// LeaderEnded reports that the process of a term's leader has ended. Its incarnation answered at its address in that
 // term. Then it closed its connections, and a new one was refused.
 type LeaderEnded struct{ Term proto.Term }
 

@@ -53,7 +53,7 @@ func (c *Core) beginRound(now time.Duration) {
 
 // sendHeartbeat sends a heartbeat of the current round.
 func (c *Core) sendHeartbeat(now time.Duration, p *Progress) {
-	if p.incarnation == proto.AwaitedIncarnation { // the driver asks it for its disk instead
+	if p.incarnation == proto.AwaitedIncarnation { // the driver asks it for its incarnation instead
 		return
 	}
 	var members []proto.Contact
@@ -98,8 +98,8 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	c.reply(respond, response, c.promised(0))
 }
 
-// stopOlderCopy stops a node whose log ends before an entry that its disk has acknowledged to the
-// leader. The storage is an older copy of that disk.
+// stopOlderCopy stops a node whose log ends before an entry that its incarnation has acknowledged to the
+// leader. The storage is an older copy of that incarnation's directory.
 func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 	advice := "remove the member, " + proto.DiscardData + ", then add it with Join"
 	if c.settings.Repairs {
@@ -111,8 +111,8 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.Last(), proto.ErrOlderCopy, advice))
 }
 
-// abandonIncarnation stops a node whose disk does not count, after giving the disk a new incarnation. So no node ever
-// counts the disk again, even if no peer contacts the next process on it.
+// abandonIncarnation stops a node whose incarnation does not count, after giving its directory a new one. So no node ever
+// counts the old one again, even if no peer contacts the next process on that directory.
 func (c *Core) abandonIncarnation(err error) error {
 	if c.ending == nil {
 		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true

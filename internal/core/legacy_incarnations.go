@@ -8,12 +8,12 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Version 0.1.0 leaves the disks of founders, and of members that it adds, out of the log. It keeps them
-// beside the log, and its leaders list them in heartbeats. The configurations in memory name these disks,
+// Version 0.1.0 leaves the incarnations of initial members, and of members that it adds, out of the log. It keeps them
+// beside the log, and its leaders list them in heartbeats. The configurations in memory name these incarnations,
 // until a leader of a later release writes them into the log.
 
 // legacyOrigins returns the latest addition of each id in the configurations that are or may again be in force.
-// The result is empty if the cluster has a founding number.
+// The result is empty if the cluster has a Founding number.
 func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
 	if c.configuration.Founding != 0 {
 		return nil
@@ -27,7 +27,7 @@ func (c *Core) legacyOrigins() map[proto.NodeID]proto.Origin {
 	return names
 }
 
-// fillLegacyIncarnations gives disks to the latest additions of their ids, where these have none. It reports whether
+// fillLegacyIncarnations gives incarnations to the latest additions of their ids, where these have none. It reports whether
 // legacyOrigins has changed.
 func (c *Core) fillLegacyIncarnations(contacts []proto.Contact) bool {
 	before, known := c.legacyOrigins(), map[proto.NodeID]proto.Origin{}
@@ -42,7 +42,7 @@ func (c *Core) fillLegacyIncarnations(contacts []proto.Contact) bool {
 	return !maps.Equal(before, c.legacyOrigins())
 }
 
-// withLegacyIncarnations returns c with the known disks of the members whose disks it does not name. A disk
+// withLegacyIncarnations returns c with the known incarnations of the members for which it names none. An incarnation
 // belongs to one addition of its id.
 func withLegacyIncarnations(c proto.Configuration, known map[proto.NodeID]proto.Origin) proto.Configuration {
 	if c.Founding != 0 {
@@ -58,7 +58,7 @@ func withLegacyIncarnations(c proto.Configuration, known map[proto.NodeID]proto.
 }
 
 // savedContacts returns HardState.Contacts. They include a member whose removal may be rolled back to an entry
-// that does not name its disk.
+// that does not name its incarnation.
 func (c *Core) savedContacts() []proto.Contact {
 	all := c.configuration
 	if all.Founding == 0 && slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return !bytes.Equal(one.Encode(), one.Data) }) {
@@ -71,7 +71,7 @@ func (c *Core) savedContacts() []proto.Contact {
 	return contacts[:min(len(contacts), proto.MaxContacts)]
 }
 
-// recordLegacyIncarnations records the disks that a leader of version 0.1.0 counts: those that it lists, and its own.
+// recordLegacyIncarnations records the incarnations that a leader of version 0.1.0 counts: those that it lists, and its own.
 // They belong to its configuration, in which an id may have been added again.
 func (c *Core) recordLegacyIncarnations(r *proto.Heartbeat) {
 	isOld := r.Disk == 0 && r.Configuration == c.configuration.Index
@@ -80,8 +80,8 @@ func (c *Core) recordLegacyIncarnations(r *proto.Heartbeat) {
 	}
 }
 
-// legacyIncarnationIn returns the disk that a heartbeat names for a member in Contacts, or 0 if it names none.
-// Leaders of version 0.1.0 name disks nowhere else.
+// legacyIncarnationIn returns the incarnation that a heartbeat names for a member in Contacts, or 0 if it names none.
+// Leaders of version 0.1.0 name incarnations nowhere else.
 func legacyIncarnationIn(r *proto.Heartbeat, id proto.NodeID) uint64 {
 	incarnation, _ := proto.FindIncarnation(r.Contacts, id)
 	return incarnation

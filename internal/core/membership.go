@@ -54,7 +54,7 @@ func (c *Core) CheckMayChange(expected proto.Index) error {
 	case expected != 0 && expected != c.configuration.Index:
 		return &proto.ConfigurationMismatchError{Have: c.configuration.Index}
 	case c.configuration.Index > min(c.commitIndex, c.log.Durable()):
-		return ErrTooEarly // its last entry only names a disk or an intent, or is not on this node's disk yet
+		return ErrTooEarly // its last entry only names an incarnation or an intent, or is not on this node's disk yet
 	default:
 		return nil
 	}
@@ -122,7 +122,7 @@ func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
 }
 
 // haveSameMembers reports whether two configurations have the same members. They may still differ in
-// the disks that they name.
+// the incarnations that they name.
 func haveSameMembers(c proto.Configuration, other proto.Configuration) bool {
 	return slices.EqualFunc(c.Members, other.Members, proto.EqualMembers)
 }

@@ -10,11 +10,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Which messages a node accepts. A request names the disk and the founding that it is meant for,
-// and a response names the disk that sent it. The sender of a request need not be a member, because
+// Which messages a node accepts. A request names the incarnation and the bootstrap that it is meant for,
+// and a response names the incarnation that sent it. The sender of a request need not be a member, because
 // terms and logs decide what the request achieves (thesis §4.1).
 
-// ReceiveRequest handles a request if it is meant for this node and its disk. Otherwise it returns why not, and leaves the
+// ReceiveRequest handles a request if it is meant for this node and its incarnation. Otherwise it returns why not, and leaves the
 // answer to its caller. So it does with the forwarded calls that it accepts, except those of Node.Found.
 //
 // response is the answer to entries or to a heartbeat that waits in the outbox, or nil. The driver may add reports to it.
@@ -46,8 +46,8 @@ func (c *Core) HeaderOf(request proto.PeerRequest) proto.Header {
 	return h
 }
 
-// checkRequest returns an error unless a request is meant for this node and its disk. The node draws its conclusions if the
-// request shows that its cluster has gone on without this disk.
+// checkRequest returns an error unless a request is meant for this node and its incarnation. The node draws
+// its conclusions if the request shows that its cluster has gone on without this incarnation.
 func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	h, invalid := c.HeaderOf(e.Request), proto.CheckRequest(e.Request)
 	beat, isBeat := e.Request.(*proto.Heartbeat)
@@ -62,7 +62,7 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	if err == nil {
 		err = cmp.Or(invalid, c.CheckName(e.Request))
 	} else if errors.Is(err, proto.ErrOtherDisk) && c.IsLoneInitialMember() && h.Disk != proto.AwaitedIncarnation {
-		if (carriesLog(e.Request) || h.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded() { // a fellow founder knows no more
+		if (carriesLog(e.Request) || h.Disk == proto.AnyInitialMember) && c.mayWaitToBeAdded() { // other initial members know no more
 			c.suspendBootstrap()
 		} else {
 			err = c.abandonIncarnation(err)
@@ -100,7 +100,7 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 		c.recordCluster(h.From, proto.ListedMembers(r))
 		c.abandonBootstrap(r.Header, proto.ListedMembers(r))
 	}
-	if err == nil && c.IsLoneInitialMember() { // it may give its disk up at any time
+	if err == nil && c.IsLoneInitialMember() { // it may give its incarnation up at any time
 		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
@@ -133,7 +133,7 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 }
 
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
-// first leader or candidate that addresses this node's disk. The leader that adds the node may fail
+// first leader or candidate that addresses this node's incarnation. The leader that adds the node may fail
 // before it sends anything, and the node's vote may be needed.
 func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.PeerRequest) {
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
@@ -142,7 +142,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 	k := c.learned.Consent
 	hasConsented := k.Attempt != 0 && k.Attempt == h.Founding && k.Fingerprint == h.Fingerprint
 	if !hasConsented && c.learned.WasAskedByOthersOnly(h.Fingerprint) && h.Disk != 0 {
-		return // a copy of that cluster names the same disk
+		return // a copy of that cluster names the same incarnation
 	}
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat, *proto.AppendEntries:
@@ -155,13 +155,13 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 	}
 }
 
-// isFor reports whether disk, as a request names it, stands for the disk of this node.
+// isFor reports whether an incarnation, as a request names it, stands for that of this node.
 func (c *Core) isFor(incarnation uint64) bool {
 	return incarnation == c.settings.Incarnation || incarnation == 0 || incarnation == proto.AnyInitialMember && !c.joined
 }
 
 // checkHeader returns an error if a request is not for this node. A node that waits to be added has
-// no fingerprint yet. So if a request names another disk, the error is about the disk and not about
+// no fingerprint yet. So if a request names another incarnation, the error is about the incarnation and not about
 // the cluster.
 func (c *Core) checkHeader(h proto.Header) error {
 	founding := cmp.Or(c.ConfigurationAt(c.commitIndex).Founding, c.settings.Founding) // an uncommitted one may still be replaced
@@ -195,8 +195,8 @@ func (c *Core) checkHeader(h proto.Header) error {
 	}
 }
 
-// bootstrapsAgain reports whether this node has just founded a cluster of one, and a leader with the same name and another
-// fingerprint knows it with another disk. After a recovery, a restore or a new name, Config no longer
+// bootstrapsAgain reports whether this node has just bootstrapped a cluster of one, and a leader with the same name and another
+// fingerprint knows it with another incarnation. After a recovery, a restore or a new name, Config no longer
 // leads to the fingerprint of the cluster.
 func (c *Core) bootstrapsAgain(r *proto.Heartbeat) bool {
 	incarnation, isListed := proto.FindIncarnation(r.Members, c.settings.ID)
@@ -204,12 +204,12 @@ func (c *Core) bootstrapsAgain(r *proto.Heartbeat) bool {
 	return isMeant && isListed && incarnation == r.Disk && !c.isFor(incarnation) && c.IsLoneInitialMember() && c.beganAlone
 }
 
-// IsSameBootstrap compares the numbers of two foundings. Zero means unknown, and matches any number.
+// IsSameBootstrap compares two Founding numbers. Zero means unknown, and matches any number.
 func IsSameBootstrap(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 
-// IsLoneInitialMember reports whether this node was about to found a cluster, or has founded one as its
-// only member and has led it alone since. If another node then knows it with another disk, that
-// disk is lost and the cluster exists already. This node must neither vote nor lead.
+// IsLoneInitialMember reports whether this node was about to bootstrap a cluster, or has bootstrapped one as its
+// only member and has led it alone since. If another node then knows it with another incarnation, that
+// incarnation is lost and the cluster exists already. This node must neither vote nor lead.
 func (c *Core) IsLoneInitialMember() bool {
 	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.configuration.Index <= BootstrapIndex+1) // version 0.2.0 has no record
 	if c.commitIndex > BootstrapIndex && !isFirst {
@@ -219,8 +219,8 @@ func (c *Core) IsLoneInitialMember() bool {
 	return (!c.joined || c.isUndecided || isAloneByCall) && !c.namesOtherIncarnation()
 }
 
-// isReplaced reports whether a heartbeat for another disk proves that this node's disk has been
-// replaced. It does if the last configuration on this node names its own disk, and a later one
+// isReplaced reports whether a heartbeat for another incarnation proves that this node's incarnation has been
+// replaced. It does if the last configuration on this node names its own incarnation, and a later one
 // names the other. A node that waits to be added keeps waiting. So does a node that the leader
 // takes for a removed member, because the change that added it may have been lost.
 func (c *Core) isReplaced(r *proto.Heartbeat) bool {
@@ -232,14 +232,14 @@ func (c *Core) isReplaced(r *proto.Heartbeat) bool {
 
 // Receipt says what has become of a response.
 type Receipt struct {
-	IsOfMember bool  // a member has answered with the disk that the configuration names
+	IsOfMember bool  // a member has answered with the incarnation that the configuration names
 	Counts     bool  // the response was passed to its rule
 	Refusal    error // why a member does not count
 }
 
-// ReceiveResponse handles the result of a request. A member's response counts only if it comes from the disk that the
-// configuration names. When a founding member first responds to a leader, the leader enters its disk into the configuration
-// before the response counts.
+// ReceiveResponse handles the result of a request. A member's response counts only if it comes from the
+// incarnation that the configuration names. When an initial member first responds to a leader, the leader
+// enters its incarnation into the configuration before the response counts.
 func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	if e.Response == nil {
 		c.handleAnswer(now, e)
@@ -255,7 +255,7 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 		return Receipt{Counts: counts}
 	}
 	var err error
-	if p == nil || p.incarnation != incarnation { // which is the disk that the configuration names
+	if p == nil || p.incarnation != incarnation { // which is the incarnation that the configuration names
 		err = c.CheckAnswer(e.From, incarnation)
 	}
 	if term > proto.MaxTerm { // the core would adopt it
@@ -270,8 +270,8 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 	if err != nil {
 		return Receipt{Refusal: err}
 	}
-	// A response to a vote request does not name the disk, because it may come from a node of another
-	// cluster. That node cannot refuse the first candidate, which has no founding number yet.
+	// A response to a vote request does not name the incarnation, because it may come from a node of another
+	// cluster. That node cannot refuse the first candidate, which has no Founding number yet.
 	_, isVote := e.Response.(*proto.VoteResponse)
 	if p != nil && p.incarnation == proto.AnyInitialMember && !isVote && incarnation > 0 && e.Term == c.currentTerm && term == c.currentTerm {
 		c.nameInitialMember(now, e.From, incarnation)
@@ -279,15 +279,15 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
 				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
 			}
-			return Receipt{IsOfMember: true} // it does not count until the configuration names its disk
+			return Receipt{IsOfMember: true} // it does not count until the configuration names its incarnation
 		}
 	}
 	c.handleAnswer(now, e)
 	return Receipt{IsOfMember: true, Counts: true}
 }
 
-// NoteOtherIncarnation records it if a member refuses a leader's requests because it has another disk, and reports whether it does.
-// The member may stop after that, and not say so again.
+// NoteOtherIncarnation records it if a member refuses a leader's requests because it has another incarnation,
+// and reports whether it does. The member may stop after that, and not say so again.
 func (c *Core) NoteOtherIncarnation(now time.Duration, from proto.NodeID, err error) bool {
 	p := c.Peer(from)
 	if p == nil || !errors.Is(err, proto.ErrOtherDisk) || p.IsNewAt(now, c.settings.ElectionTimeout) {

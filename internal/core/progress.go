@@ -13,7 +13,7 @@ import (
 type Progress struct {
 	id          proto.NodeID
 	incarnation uint64          // Header.Disk of messages to it
-	contacts    []proto.Contact // the same in the form of version 0.1.0; nil if no disk is named
+	contacts    []proto.Contact // the same in the form of version 0.1.0; nil if no incarnation is named
 
 	match proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
 	next  proto.Index // the next entry to send; nextIndex in the thesis
@@ -21,7 +21,7 @@ type Progress struct {
 
 	contact          time.Duration // when it last answered
 	granted          bool          // it voted for this leader
-	otherIncarnation bool          // it answers from another disk, or with impossible terms, so it does not count
+	otherIncarnation bool          // it answers from another incarnation, or with impossible terms, so it does not count
 	lastError        string        // why the last message failed; empty once it answers
 	heartbeatTimes
 	removal
@@ -57,11 +57,11 @@ func newProgress(id proto.NodeID, next proto.Index, now time.Duration) *Progress
 }
 
 // HasResponded reports whether a member has answered this leader. A vote is not enough, because the
-// previous leader may have let the voter give its disk up since.
+// previous leader may have let the voter give its incarnation up since.
 func (p *Progress) HasResponded() bool { return p.answered > 0 || p.match > 0 }
 
 // IsNewAt reports whether a member was added again less than two election timeouts ago. Late
-// answers may then still come from the disk that it had before.
+// answers may then still come from the incarnation that it had before.
 func (p *Progress) IsNewAt(now, electionTimeout time.Duration) bool {
 	return p != nil && p.since > 0 && now < p.since+2*electionTimeout
 }

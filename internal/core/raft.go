@@ -26,9 +26,9 @@ type Core struct {
 	// Durable state, and how much of it is on disk. Methods that change it call NoteChange.
 	currentTerm      proto.Term
 	votedFor         proto.NodeID
-	votedIncarnation uint64 // the incarnation of the disk of votedFor
-	joined           bool   // this disk does not belong to a founding member
-	removed          bool   // the node has learned that this disk belongs to no member
+	votedIncarnation uint64 // the incarnation of votedFor
+	joined           bool   // this incarnation does not belong to an initial member
+	removed          bool   // the node has learned that this incarnation belongs to no member
 	learned          proto.Learned
 	lastChange       uint64 // counts the changes of these fields and of the configurations
 	durableChange    uint64 // the last change on disk
@@ -61,12 +61,12 @@ type Core struct {
 	ledUntil          time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil        time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt         time.Duration
-	unanimousUntil    time.Duration // a founder expects the votes of all others, see [BootstrapRequested]; 0: it does not
-	revocableAt       time.Duration // from when on its consent to found a cluster may be revoked
+	unanimousUntil    time.Duration // an initial member expects all votes, see [BootstrapRequested]; 0: it does not
+	revocableAt       time.Duration // from when on its consent to bootstrap a cluster may be revoked
 	failover          failover
 	resumption        resumption
 
-	beganAlone bool // since this start, as the only founder
+	beganAlone bool // since this start, as the only initial member
 
 	namedIn proto.Term // the last term in which it campaigned because a caller named it
 
@@ -74,7 +74,7 @@ type Core struct {
 	candidacy uint64 // the change that records a candidate's own vote
 	ballots   map[proto.NodeID]ballot
 	deadlock  string         // why no election can be won, until a leader is known; empty if one can
-	claimed   []proto.NodeID // members for which another disk has asked to join, until a leader is known
+	claimed   []proto.NodeID // members for which another incarnation has asked to join, until a leader is known
 
 	leadership // zero unless this node leads
 
@@ -112,7 +112,7 @@ type Settings struct {
 	MaxInflightBytes    int
 	MaxInflightMessages int
 	Join                bool // the node may start without a configuration and wait until it is added
-	AsksToJoin          bool // with a new disk it asks to be added
+	AsksToJoin          bool // with a new incarnation it asks to be added
 	NeverBootstraps     bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
@@ -124,14 +124,14 @@ type ballot struct {
 	granted     bool
 	incarnation uint64 // the incarnation that answered
 	lost        bool   // no answer arrived
-	isOther     bool   // the voter came back with another disk
+	isOther     bool   // the voter came back with another incarnation
 	reason      string // why the vote was refused, or why no answer arrived
 }
 
 // New returns a follower with the state that a storage has kept. For an election timeout it
 // neither campaigns nor grants votes, because it may have promised a leader to be quiet.
 //
-// A new disk has promised nothing, but may have replaced a lost one. It waits three heartbeat
+// A new incarnation has promised nothing, but may have replaced a lost one. It waits three heartbeat
 // intervals before it grants votes, so that a living leader can tell it so.
 func New(settings Settings, state proto.StorageState, seed uint64, now time.Duration) (*Core, error) {
 	c := &Core{

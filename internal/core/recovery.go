@@ -5,7 +5,7 @@ import (
 )
 
 // RecoverAs appends a configuration to the log and commits everything up to it. The entry has a new
-// term, in which no other node can lead, because this node votes for itself. The recorded disks of
+// term, in which no other node can lead, because this node votes for itself. The recorded incarnations of
 // other members are dropped, since none of them may return under its old identity.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random uint64) error {
 	c.settings.Fingerprint = fingerprint
@@ -95,7 +95,7 @@ func (c *Core) Resume(partial, applied proto.Index) {
 	}
 }
 
-// AbandonedIncarnation returns the disk that the log names for this node, if the node gave that up as an older
+// AbandonedIncarnation returns the incarnation that the log names for this node, if the node gave that up as an older
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
 func (c *Core) AbandonedIncarnation() uint64 {
 	named := c.configuration.Origins[c.settings.ID].Incarnation
@@ -105,7 +105,7 @@ func (c *Core) AbandonedIncarnation() uint64 {
 	return named
 }
 
-// HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.
+// HasBeenMember reports whether the incarnation with this state counts in a committed configuration, or has left the cluster.
 func HasBeenMember(state proto.StorageState) bool {
 	h := state.HardState
 	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)

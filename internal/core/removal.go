@@ -43,16 +43,16 @@ func (c *Core) checkRemoved(inForce proto.Index) {
 	}
 }
 
-// endRemoved stops a node whose disk belongs to no member, once that is recorded on the disk. The next process on
-// the disk may not learn it from its peers.
+// endRemoved stops a node whose incarnation belongs to no member, once that is recorded on disk. The next process on
+// the directory may not learn it from its peers.
 func (c *Core) endRemoved(err error) {
 	if c.ending == nil {
 		c.removed, c.ending, c.endingAfter = true, err, c.NoteChange()
 	}
 }
 
-// noteAdded makes an empty founder that has given its disk up forget that, once a leader calls the disk that it has
-// drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
+// noteAdded makes an empty initial member that has given its incarnation up forget that, once a leader addresses the one that
+// it has drawn since. It is then being added, and the older configurations through which it catches up say nothing about it.
 func (c *Core) noteAdded(called uint64) {
 	if c.removed && c.ending == nil && called == c.settings.Incarnation && c.log.Last() == BootstrapIndex {
 		c.removed, c.bootstrapped = false, c.NoteChange()
@@ -60,7 +60,7 @@ func (c *Core) noteAdded(called uint64) {
 }
 
 // postponeStop makes a removed node wait for three more election timeouts before it stops. It may
-// have been added again at the last moment. Leaders and candidates that count on its disk send
+// have been added again at the last moment. Leaders and candidates that count on its incarnation send
 // requests more often than that.
 func (c *Core) postponeStop(now time.Duration) {
 	if c.removed {
@@ -68,7 +68,7 @@ func (c *Core) postponeStop(now time.Duration) {
 	}
 }
 
-// removedError returns the error with which a node stops if its disk belongs to no member and no
+// removedError returns the error with which a node stops if its incarnation belongs to no member and no
 // leader or candidate has sent it a request.
 func (c *Core) removedError() error {
 	if _, member := c.configuration.Member(c.settings.ID); member {

@@ -154,8 +154,8 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 	c.reply(respond, &proto.AppendResponse{Term: c.currentTerm, Success: true, Match: last, Incarnation: c.settings.Incarnation}, c.promised(last))
 }
 
-// isOfOtherBootstrap reports whether the sender's log and this one begin with different attempts to found the cluster. That of
-// this node was abandoned then. The two share only entry 1, and equal terms of later entries prove nothing.
+// isOfOtherBootstrap reports whether the sender's log and this one begin with different attempts to bootstrap the cluster.
+// That of this node was abandoned then. The two share only entry 1, and equal terms of later entries prove nothing.
 func (c *Core) isOfOtherBootstrap(r *proto.AppendEntries) bool {
 	return !IsSameBootstrap(r.Founding, c.configuration.Founding)
 }
@@ -236,7 +236,7 @@ func (c *Core) refuseToReplace(from proto.NodeID, index proto.Index) error {
 }
 
 // commitTo raises the commit index, which never falls. Once it covers the first entry of a
-// founding, this node follows no other founding. A record of that is durable before anything is
+// bootstrap, this node follows no other bootstrap. A record of that is durable before anything is
 // applied.
 func (c *Core) commitTo(index proto.Index) {
 	before := c.commitIndex
@@ -257,7 +257,7 @@ func (c *Core) handleAppendResponse(now time.Duration, e *ResponseReceived) {
 		return
 	}
 	p.contact, p.lastError, p.stuck = now, "", ""
-	p.retryAt = now // its stream has room again
+	p.retryAt = now // its stream has capacity again
 	if r.Success {
 		c.noteFastAck(now, p, r.Match)
 		p.lastAck = now

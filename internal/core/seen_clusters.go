@@ -13,7 +13,7 @@ type ClusterSeen struct {
 }
 
 // recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of
-// them may still have its disk, the node founds no other cluster.
+// them may still have its disk, the node bootstraps no other cluster.
 func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 	if !c.IsNew() || !proto.IsValidID(peer) {
 		return

@@ -69,7 +69,7 @@ func (c *Core) WritingSince() time.Duration { return c.writingSince }
 // HasBelonged reports whether this node was a member in a configuration that was in force.
 func (c *Core) HasBelonged() bool { return c.belonged }
 
-// IsRemoved reports whether this disk is known to belong to no member.
+// IsRemoved reports whether this incarnation is known to belong to no member.
 func (c *Core) IsRemoved() bool { return c.removed }
 
 // Ending returns why this node stops once that is on disk, or nil.
@@ -132,10 +132,10 @@ func (h *Handover) IsSent() bool { return h.sent }
 // ID returns that of the follower.
 func (p *Progress) ID() proto.NodeID { return p.id }
 
-// Disk returns Header.Disk of the messages to it.
+// Incarnation returns Header.Disk of the messages to it.
 func (p *Progress) Incarnation() uint64 { return p.incarnation }
 
-// HasOtherIncarnation reports whether it answers from another disk, and so does not count.
+// HasOtherIncarnation reports whether it answers from another incarnation, and so does not count.
 func (p *Progress) HasOtherIncarnation() bool { return p.otherIncarnation }
 
 // IsRemoved reports whether it is no member any more.

@@ -173,7 +173,7 @@ func (c *Core) handleAppendLost(now time.Duration, e AppendLost) {
 }
 
 // handleAppendUnsent takes back the messages from e.Prev on, because the stream to the follower had
-// no room for them. Earlier messages are in the stream and stay in the window.
+// no capacity for them. Earlier messages are in the stream and stay in the window.
 func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 	p := c.Peer(e.To)
 	if p == nil || e.Term != c.currentTerm {

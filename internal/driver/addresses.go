@@ -37,8 +37,8 @@ func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
 	d.pingLeader(r.Leader, 0)
 }
 
-// recordLeaderOfHeartbeat records a leader that addresses an empty node by its lost disk. The node asks that leader to add it,
-// because Config.Peers may name no other member. A replica without peers heeds only a call that could have opened it.
+// recordLeaderOfHeartbeat records a leader that addresses an empty node by its lost incarnation. The node asks that leader to add
+// it, because Config.Peers may name no other member. A replica without peers heeds only a heartbeat that could have opened it.
 func (d *Driver) recordLeaderOfHeartbeat(h proto.Header, address string, isInvitation bool) {
 	a, c := &d.addresses, d.core
 	mayAsk := len(d.settings.Peers) > 0 || d.isHosted && isInvitation

@@ -18,7 +18,7 @@ type Allowance struct {
 	InflightBytes int // under way to one follower
 	SnapshotRate  int
 
-	OthersSpace int64 // the sum of the other replicas' Demand.Room
+	OthersSpace int64 // the sum of the other replicas' Demand.Space
 	LogBytes    int64 // of all replicas, with the entries that are not written yet
 	LogCeiling  int64 // how far this replica's commands may raise that; 0: no limit
 	Lacking     int   // how many replicas have Demand.LacksSpace
@@ -39,8 +39,8 @@ type HostState struct {
 	IsDraining bool
 	Stall      time.Duration // how long the host's write has taken, once that exceeds DiskStallLimit; otherwise 0
 
-	// Unasked are the peers whose groups have not all called this host since it returned. One of them may be the
-	// group that a replica is about to found.
+	// Unasked are the peers whose groups have not all contacted this host since it returned. One of them may be the
+	// group that a replica is about to bootstrap.
 	Unasked []proto.NodeID
 }
 
@@ -61,7 +61,7 @@ type Demand struct {
 	Writes, Sends bool // a snapshot, or would with an allowance
 	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
 
-	Elects   bool // it uses a place for an election, or waits for one
+	Elects   bool // it uses an election slot, or waits for one
 	IsUrgent bool // something waits for that election
 }
 
@@ -95,10 +95,10 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	return demand
 }
 
-// fewLacking is up to how many replicas of a host deal with a lack of room as if each were alone.
+// fewLacking is up to how many replicas of a host deal with a lack of disk space as if each were alone.
 const fewLacking = 8
 
-// spacePollInterval returns the time between two measurements of a replica that lacks room. All replicas of a host may
+// spacePollInterval returns the time between two measurements of a replica that lacks space. All replicas of a host may
 // lack it at once, and their measurements must leave the processors to the snapshots that free some.
 func (d *Driver) spacePollInterval() time.Duration {
 	c := d.core

@@ -18,8 +18,8 @@ import (
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
 	queued             []ChangeRequested   // they wait until the leader has committed an entry of its term
-	incarnationQueries []*incarnationQuery // changes that wait until new members have reported their disks
-	asked              proto.Index         // counts the disk queries
+	incarnationQueries []*incarnationQuery // changes that wait until new members have reported their incarnations
+	asked              proto.Index         // counts the incarnation queries
 	announced          proto.Index         // the leader's configuration, according to its last heartbeat
 	ledSince           proto.Index         // the lowest of those since the start; the first may be lost with its leader
 	change             *changeWaiter       // nil: no caller waits
@@ -36,7 +36,7 @@ type (
 		Done
 
 		Intents             map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
-		MayAwaitIncarnation bool                          // a new member that does not answer is added without a disk
+		MayAwaitIncarnation bool                          // a new member that does not answer is added without an incarnation
 	}
 	// ChangeCancelled reports that the caller of the ChangeRequested with this very slice has stopped waiting.
 	ChangeCancelled struct{ Changes []proto.MemberChange }
@@ -55,8 +55,8 @@ func (d *Driver) notLeader() error {
 
 func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) { d.change(now, e, nil) }
 
-// change appends the configuration that the requested changes lead to. disks has the disk of each member that they
-// add, or is nil if the disks are not known yet.
+// change appends the configuration that the requested changes lead to. incarnations has the incarnation of each member that they
+// add, or is nil if these are not known yet.
 func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]uint64) {
 	c, r := d.core, &d.reconfiguration
 	if d.holdsCalls && len(r.queued) < MaxQueuedChanges {
@@ -104,7 +104,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 	return next, err
 }
 
-// proposeConfiguration makes the leader append a configuration that names these disks.
+// proposeConfiguration makes the leader append a configuration that names these incarnations.
 func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration, incarnations map[proto.NodeID]uint64) {
 	next.Origins = maps.Clone(next.Origins)
 	for id, incarnation := range incarnations {

@@ -351,7 +351,7 @@ func (d *Driver) compact(now time.Duration, at appliedMark, size uint64) {
 	d.trimLog(now, at)
 }
 
-// trimLog is compact for a mark that is known to be covered. It keeps less if room is short.
+// trimLog is compact for a mark that is known to be covered. It keeps less if disk space is short.
 func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	p, covered, spare := &d.compaction, at.index, d.space.SpareBytes(d.compaction.size)
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))

@@ -258,7 +258,7 @@ func (d *Driver) updateDiverged() {
 }
 
 // differsAt returns the last entry at which a member was found to differ, or 0 if it is not known to
-// differ. A finding from before the member was added is about another disk.
+// differ. A finding from before the member was added is about another incarnation.
 func (d *Driver) differsAt(id proto.NodeID) proto.Index {
 	if at := d.comparison.tally.FoundAt(id); slices.Contains(d.comparison.diverged, id) && at >= d.core.Configuration().Origins[id].Added {
 		return at

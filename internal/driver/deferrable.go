@@ -87,7 +87,7 @@ func (d *Driver) lacksAcks() bool {
 	return len(c.Configuration().Incoming) > 1 && !slices.ContainsFunc(d.followers, func(p *follower) bool { return p.Match() > c.Commit() })
 }
 
-// hasSentAll reports whether no entry waits for room in a follower's window.
+// hasSentAll reports whether no entry waits for capacity in a follower's window.
 func (d *Driver) hasSentAll() bool {
 	c := d.core
 	for _, p := range d.followers {

@@ -49,7 +49,7 @@ type Driver struct {
 	loggedAt     map[proto.NodeID]time.Duration // when the log last mentioned that
 	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them, if they differ from this node's
 	refused      uint64                         // how many requests were refused
-	missedUntil  time.Duration                  // a request for an earlier disk of this node has come; until then its cluster counts as existing
+	missedUntil  time.Duration                  // its cluster counts as existing until then: it has addressed an earlier incarnation
 	work         Work
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise
@@ -100,8 +100,8 @@ type Settings struct {
 	TrailingEntries   int
 	Peers             map[proto.NodeID]string
 	TicketAddresses   map[proto.NodeID]string // the addresses in the ticket of a repair
-	ReturnsAs         proto.MemberRole        // if not 0, the disk replaces a damaged one, so the state machine may be ahead of the log
-	StateFromDisk     uint64                  // that damaged disk, if the state machine has kept the state that it had with it
+	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
+	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration

@@ -6,13 +6,13 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A host has a number of places for elections, because thousands at once would make each other time out. A replica
+// A host has a number of election slots, because thousands of elections at once would make each other time out. A replica
 // needs one to campaign, or to hand over by preference. It votes without one.
 //
-// An idle group keeps its place until it sleeps. Its heartbeats until then cost more than its election, so a host that
+// An idle group keeps its slot until it sleeps. Its heartbeats until then cost more than its election, so a host that
 // elected as fast as it can would soon fail to serve its new leaders, and lose them again.
 
-// electionSlot is a replica's use of such a place.
+// electionSlot is a replica's use of such a slot.
 type electionSlot struct {
 	isWanted    bool          // by the last tick
 	since       time.Duration // when it was last wanted, or began to be used
@@ -21,14 +21,14 @@ type electionSlot struct {
 	urgentUntil time.Duration // a caller has lately found no leader here
 }
 
-// takeSlot reports whether an election may begin. Otherwise the replica turns again once it has a place.
+// takeSlot reports whether an election may begin. Otherwise the replica turns again once it has a slot.
 func (d *Driver) takeSlot(now time.Duration) bool {
 	p := &d.slot
 	p.isWanted, p.isUsed, p.isDecided, p.since = d.allowance.LacksElectionSlot, d.isHosted && !d.allowance.LacksElectionSlot, false, now
 	return !p.isWanted
 }
 
-// slotEnd returns when an election without a result gives its place up. One that all have answered keeps it for a
+// slotEnd returns when an election without a result gives its slot up. One that all have answered keeps it for a
 // moment, which bounds the rate of hopeless ones.
 func (d *Driver) slotEnd() time.Duration {
 	c := d.core
@@ -41,7 +41,7 @@ func (d *Driver) slotEnd() time.Duration {
 	return d.slot.since + c.ElectionTimeout()
 }
 
-// drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its place.
+// drowsyTimeouts is for how many election timeouts a group that does not fall asleep keeps its slot.
 const drowsyTimeouts = 3
 
 func (d *Driver) releaseSlot(now time.Duration) {
@@ -71,7 +71,7 @@ func (d *Driver) noteCallerWithoutLeader(now time.Duration) {
 	}
 }
 
-// addSlotNeed has a node that does not lead look after its place.
+// addSlotNeed has a node that does not lead look after its election slot.
 func (d *Driver) addSlotNeed(n *need) {
 	switch c := d.core; {
 	case c.Role() == proto.Leader:

@@ -28,7 +28,7 @@ type follower struct {
 
 	// As it last reported.
 	penalty  fitness.Penalty
-	isFull   bool            // it has no room for commands
+	isFull   bool            // it has no disk space for commands
 	space    uint64          // see HeartbeatResponse.Room
 	lastKind proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
 	version  versionDigest
@@ -36,7 +36,7 @@ type follower struct {
 
 	mayHaveRestarted bool          // a message to it has failed since
 	shortUntil       time.Duration // see [Driver.sharesShortage]
-	pausedUntil      time.Duration // it had no room for the last entries
+	pausedUntil      time.Duration // it had no disk space for the last entries
 	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
 	isSpare          bool          // the last commit did not need it, see [spareBatch]
 }

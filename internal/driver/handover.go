@@ -81,7 +81,7 @@ func (d *Driver) exhaustedDisk(now time.Duration) string {
 	return factIf(d.space.IsExhausted() && d.othersHaveSpace(now) && d.isLongFull(now), "the disk of this node is full")
 }
 
-// largeCommand applies to a leader that has room only for smaller commands. The command may be too large for every member.
+// largeCommand applies to a leader that has disk space only for smaller commands. The command may be too large for every member.
 func (d *Driver) largeCommand(now time.Duration) string {
 	return factIf(!d.space.IsExhausted() && d.othersHaveSpace(now) && d.isLongFull(now), "the disk of this node is full")
 }

@@ -10,10 +10,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Before a leader adds a node, it asks which disk the node has, so that the configuration that adds a member names
-// its disk. The query is a pre-vote request for the disk WhichIncarnation.
+// Before a leader adds a node, it asks which incarnation the node has, so that the configuration that adds a member names
+// its incarnation. The query is a pre-vote request addressed to WhichIncarnation.
 
-// incarnationQuery is a change that waits until the members that it adds have named their disks.
+// incarnationQuery is a change that waits until the members that it adds have named their incarnations.
 type incarnationQuery struct {
 	ChangeRequested
 	purpose      IncarnationQueryPurpose
@@ -26,23 +26,23 @@ type incarnationQuery struct {
 	isRefused    bool                    // that was a refusal, so the node runs
 }
 
-// IncarnationQueryPurpose says what happens with the answer to a disk query.
+// IncarnationQueryPurpose says what happens with the answer to an incarnation query.
 type IncarnationQueryPurpose uint8
 
 const (
 	forChange      IncarnationQueryPurpose = iota // the change is made
-	ForIncarnation                                // the caller gets the disk
-	ForFirstAnswer                                // the caller gets the disk, or 0 once a question to that address has failed
+	ForIncarnation                                // the caller gets the incarnation
+	ForFirstAnswer                                // the same, or 0 once a question to that address has failed
 )
 
-// IncarnationRequested asks which disk answers for an id at an address.
+// IncarnationRequested asks which incarnation answers for an id at an address.
 type IncarnationRequested struct {
 	Member  proto.Member
 	Purpose IncarnationQueryPurpose
 	Done
 }
 
-// newcomers returns the ids of the members that a change adds, with no disks yet.
+// newcomers returns the ids of the members that a change adds, with no incarnations yet.
 func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
 	incarnations := map[proto.NodeID]uint64{}
 	for _, change := range e.Changes {
@@ -53,7 +53,7 @@ func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
 	return incarnations
 }
 
-// handleIncarnationRequested asks a node for its disk without adding it.
+// handleIncarnationRequested asks a node for its incarnation without adding it.
 func (d *Driver) handleIncarnationRequested(now time.Duration, e IncarnationRequested) {
 	if d.core.Role() != proto.Leader {
 		d.endWait(e.Done, 0, d.notLeader())
@@ -62,7 +62,7 @@ func (d *Driver) handleIncarnationRequested(now time.Duration, e IncarnationRequ
 	d.startIncarnationQuery(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeAdd, Member: e.Member}}, Done: e.Done}, e.Purpose)
 }
 
-// startIncarnationQuery starts to ask the members that a change adds for their disks.
+// startIncarnationQuery starts to ask the members that a change adds for their incarnations.
 func (d *Driver) startIncarnationQuery(now time.Duration, e ChangeRequested, purpose IncarnationQueryPurpose) {
 	r := &d.reconfiguration
 	if len(r.incarnationQueries) == MaxQueuedChanges {
@@ -107,7 +107,7 @@ func (d *Driver) askForIncarnation(id proto.NodeID, number proto.Index) {
 	d.work.Requests = append(d.work.Requests, core.Request{To: id, Message: question, Term: c.Term()})
 }
 
-// incarnationInAnswer returns the disk that a node has named, or why it cannot be added.
+// incarnationInAnswer returns the incarnation that a node has named, or why it cannot be added.
 func (d *Driver) incarnationInAnswer(e *core.ResponseReceived) (uint64, error) {
 	switch response, _ := e.Response.(*proto.VoteResponse); {
 	case errors.Is(e.Err, proto.ErrWrongCluster):
@@ -126,7 +126,7 @@ func (d *Driver) incarnationInAnswer(e *core.ResponseReceived) (uint64, error) {
 
 // handleIncarnationAnswer records a newcomer's answer to a question, and makes the change once all newcomers
 // have answered. Answers to earlier questions do not count, because the newcomer may have lost that
-// disk since.
+// incarnation since.
 func (d *Driver) handleIncarnationAnswer(now time.Duration, question proto.Index, e *core.ResponseReceived) {
 	i := slices.IndexFunc(d.reconfiguration.incarnationQueries, func(q *incarnationQuery) bool { return q.number == question })
 	if i < 0 {
@@ -190,7 +190,7 @@ func (d *Driver) incarnationQueryDeadline() time.Duration {
 }
 
 // advanceIncarnationQueries repeats unanswered questions, and fails the changes that have waited too long. A learner
-// that may await its disk is added after one election timeout.
+// that may await its incarnation is added after one election timeout.
 func (d *Driver) advanceIncarnationQueries(now time.Duration) {
 	timeout := d.core.ElectionTimeout()
 	for _, q := range d.reconfiguration.incarnationQueries {

@@ -9,7 +9,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// incarnationSearch asks for the disk of a member that awaits its first one, or of a vacancy, until the log names it.
+// incarnationSearch asks for the incarnation of a member that awaits its first one, or of a vacancy, until the log names it.
 type incarnationSearch struct {
 	id          proto.NodeID
 	generation  proto.Index
@@ -54,7 +54,7 @@ func (d *Driver) handleSearchAnswer(question proto.Index, e *core.ResponseReceiv
 	}
 }
 
-// advanceSearch appends the disk that was found to the log, or asks again. A vacancy takes only the disk that was
+// advanceSearch appends the incarnation that was found to the log, or asks again. A vacancy takes only the one that was
 // admitted.
 func (d *Driver) advanceSearch(now time.Duration, q *incarnationSearch) {
 	c := d.core

@@ -12,7 +12,7 @@ import (
 // Callers that wait until the reconciler has reached an intent.
 
 type (
-	// IntentAwaited waits until a member has a role and a disk.
+	// IntentAwaited waits until a member has a role and an incarnation.
 	IntentAwaited struct {
 		ID   proto.NodeID
 		Role proto.MemberRole

@@ -28,7 +28,7 @@ type ObservationGoal uint8
 
 const (
 	IncarnationKnown  ObservationGoal = iota // the leader knows whether the member counts, and that it still leads
-	IncarnationSilent                        // the disk that counts has been silent for two election timeouts
+	IncarnationSilent                        // the incarnation that counts has been silent for two election timeouts
 	QuorumWithout                            // a majority without it follows this leader, and has the log
 )
 

@@ -9,13 +9,13 @@ import (
 
 // MembershipView is what procedures need to know beyond the [View].
 type MembershipView struct {
-	Counts    bool // this node is a member with its present disk
+	Counts    bool // this node is a member with its present incarnation
 	IsSettled bool // the configuration is committed, and not joint
 	Follows   bool // this node has heard from a leader within an election timeout
 	IsCurrent bool // this node has the configuration of a living leader
-	IsMissed  bool // its cluster has lately called another disk of this node
+	IsMissed  bool // its cluster has lately addressed another incarnation of this node
 	IsLeaving bool // a leader is about to confirm the removal of this node
-	HasLeft   bool // this disk has recorded that it belongs to no member
+	HasLeft   bool // this incarnation has recorded that it belongs to no member
 
 	WithholdsState     bool // it may differ from the majority's
 	MayBeCopy          bool // see [core.Core.ClaimedName]
@@ -25,11 +25,11 @@ type MembershipView struct {
 	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
 	FirstName          string       // see [proto.Learned]
 
-	// This node knows no cluster. It waits to be added, or for the first candidate since the founding.
+	// This node knows no cluster. It waits to be added, or for the first candidate since the bootstrap.
 	KnowsNone bool
 	Survivors []proto.NodeID  // members of a cluster that it has seen, and that are not among its Peers
-	WasKnown  bool            // that cluster knows this node with another disk
-	Invited   []proto.Contact // the founders that may still begin with these disks
+	WasKnown  bool            // that cluster knows this node with another incarnation
+	Invited   []proto.Contact // the initial members that may still begin with these incarnations
 }
 
 // MembershipView returns this node's relation to its cluster.
@@ -61,7 +61,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	return s
 }
 
-// HasLostDisk reports whether the cluster is known to have counted on an earlier disk of this node, or has given up
+// HasLostDisk reports whether the cluster is known to have counted on an earlier incarnation of this node, or has given up
 // the present one for a repair.
 func (d *Driver) HasLostDisk(now time.Duration) bool {
 	isReplaced := d.core.Configuration().Slot(d.core.ID()).Intent.Stage != 0
@@ -70,14 +70,14 @@ func (d *Driver) HasLostDisk(now time.Duration) bool {
 
 func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
 
-// expectsInitialMember reports whether a founder is still in its first generation, and has no other disk.
+// expectsInitialMember reports whether an initial member is still in its first generation, and has no other incarnation.
 func expectsInitialMember(c proto.Configuration, initialMember proto.Contact) bool {
 	s := c.Slot(initialMember.ID)
 	return s.IsMember() && s.Added == 0 && !proto.IncarnationsDiffer(s.Incarnation, initialMember.Incarnation)
 }
 
-// isAboutToBootstrap reports whether this node has Join and is its only founder, and only waits for the call of a cluster that
-// may exist. The driver holds calls meanwhile, as it does for an only voter.
+// isAboutToBootstrap reports whether this node has Join and is its only initial member, and only waits to
+// hear from a cluster that may exist. The driver holds calls meanwhile, as it does for an only voter.
 func (d *Driver) isAboutToBootstrap(now time.Duration) bool {
 	c, peers := d.core, d.settings.Peers
 	return c.Settings().AsksToJoin && len(peers) == 1 && peers[c.ID()] != "" && c.Leader() == "" && c.Ending() == nil &&

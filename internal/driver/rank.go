@@ -62,7 +62,7 @@ func (d *Driver) currentOrder() *order {
 	return &d.order
 }
 
-// handleBootstrapRequested lets the founder with the first rank campaign early.
+// handleBootstrapRequested lets the initial member with the first rank campaign early.
 func (d *Driver) handleBootstrapRequested(now time.Duration, e core.BootstrapRequested) {
 	c := d.core
 	wasNew := c.IsNew()

@@ -391,7 +391,7 @@ func (v *delivery) update(now time.Duration, c *core.Core) {
 }
 
 // endStrandedReads ends the waits for entries that a leader has promised and does not deliver. No leader
-// has called for 10 election timeouts, which leaves time for an election, or nothing of use arrives.
+// has been heard for 10 election timeouts, which leaves time for an election, or nothing of use arrives.
 func (d *Driver) endStrandedReads(now time.Duration) {
 	c, r := d.core, &d.reads
 	var err error

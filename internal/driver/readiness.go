@@ -35,7 +35,7 @@ func (d *Driver) isRestoring() bool {
 	return d.core.Incoming() != nil || d.core.IsInstalling() || d.compaction.restoring > 0 || d.compaction.isPartial || d.isTrying
 }
 
-// penaltyForTrouble rates this node as a leader by all but its backlog.
+// penaltyForTrouble returns this node's penalty as a leader for everything but its backlog.
 func (d *Driver) penaltyForTrouble(now time.Duration) fitness.Penalty {
 	c := d.core
 	isLeader := c.Role() == proto.Leader
@@ -66,7 +66,7 @@ func (d *Driver) wasElectedBehind() bool {
 }
 
 // awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
-// its present disk a voter. Where the log states no intent, the node's own settings decide.
+// its present incarnation a voter. Where the log states no intent, the node's own settings decide.
 func (d *Driver) awaitsPromotion() bool {
 	c, asks := d.core, d.settings.AsksToVote || proto.Votes(d.settings.ReturnsAs)
 	committed, own := c.ConfigurationAt(c.Commit()), c.Configuration().Origins[c.ID()]
@@ -82,7 +82,7 @@ func (d *Driver) awaitsPromotion() bool {
 	case s.Intent.Role != 0:
 		return proto.Votes(s.Intent.Role)
 	default:
-		return asks && s.Added > 0 // a founder that does not vote was demoted
+		return asks && s.Added > 0 // an initial member that does not vote was demoted
 	}
 }
 

@@ -72,7 +72,7 @@ func addressIn(request proto.PeerRequest) string {
 	}
 }
 
-// noteRequestOfOtherIncarnation learns from a request that was meant for another disk of this node.
+// noteRequestOfOtherIncarnation learns from a request that was meant for another incarnation of this node.
 func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.PeerRequest) {
 	c, h := d.core, d.core.HeaderOf(request)
 	if proto.ShowsElection(h) {
@@ -84,7 +84,7 @@ func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.
 	}
 	incarnation, isListed := proto.FindIncarnation(beat.Members, c.ID())
 	d.recordLeaderOfHeartbeat(h, beat.LeaderAddress, isListed && incarnation != proto.AwaitedIncarnation && beat.Cluster == c.Settings().Cluster)
-	if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the disk
+	if h.Disk == d.settings.StateFromDisk { // the finding is about the state, and not about the incarnation
 		d.recordDivergenceReport(h.From, beat.DiffersAt)
 	}
 }
@@ -94,7 +94,7 @@ func (d *Driver) follows(sender proto.NodeID, term proto.Term) bool {
 	return d.core.Leader() == sender && d.core.Term() == term
 }
 
-// receiveEntries passes on as many of a leader's entries as the disk has room for.
+// receiveEntries passes on as many of a leader's entries as the disk has space for.
 func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *core.RequestReceived) {
 	c := d.core
 	fresh := c.FreshEntries(r)
@@ -117,7 +117,7 @@ func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *co
 	if !d.backlog.IsConfirmed() && c.Log().Matches(r.LeaderCommit, r.Term) {
 		d.backlog.Confirm(r.LeaderCommit)
 	}
-	if lacksSpace { // the leader sends the log, so an incomplete snapshot only takes room
+	if lacksSpace { // the leader sends the log, so an incomplete snapshot only takes space
 		c.DiscardPartial()
 	}
 }
@@ -150,7 +150,7 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 		}
 		return
 	}
-	if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a disk that is lost too
+	if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a lost incarnation too
 		d.noteMissed(now)
 		d.recordLeaderOfHeartbeat(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
 	}
@@ -267,7 +267,7 @@ func (d *Driver) noteFailure(to proto.NodeID, term proto.Term) {
 	}
 }
 
-// noteRefusal records that a member refuses a leader's requests because it has another disk, or is of another cluster.
+// noteRefusal records that a member refuses a leader's requests because it has another incarnation, or is of another cluster.
 func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
 	p := d.follower(from)
 	if s := &d.survey; p != nil && !p.IsRemoved() && isOtherCluster(err) && !slices.Contains(s.refusing, from) {

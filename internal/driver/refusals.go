@@ -9,7 +9,7 @@ import (
 
 // What a driver remembers and logs about the peers that it turns away.
 
-// noteMissed records that a cluster has counted on another disk of this node.
+// noteMissed records that a cluster has counted on another incarnation of this node.
 func (d *Driver) noteMissed(now time.Duration) {
 	d.missedUntil = now + 10*d.core.ElectionTimeout()
 }
@@ -31,7 +31,7 @@ func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
 	if !d.isRelevantPeer(from) || d.rejected[from] == reason {
 		return
 	}
-	if d.core.Configuration().Index == 0 { // any number of clusters may call a node that waits to be added
+	if d.core.Configuration().Index == 0 { // any number of clusters may contact a node that waits to be added
 		clear(d.rejected)
 		if len(d.loggedAt) == MaxQueuedChanges {
 			clear(d.loggedAt)

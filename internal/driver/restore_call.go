@@ -28,7 +28,7 @@ type RestoreCall struct {
 	piece   *PieceRead // read, and not appended yet
 	isWhole bool       // the log has all pieces
 
-	lacksSpaceAt time.Duration // since when the piece waits for room; 0 if it does not
+	lacksSpaceAt time.Duration // since when the piece waits for disk space; 0 if it does not
 
 	decision    proto.EntryID // its configuration; zero until that is appended
 	to          proto.EntryID
@@ -181,7 +181,7 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	return d.checkSupport(now)
 }
 
-// checkSpaceForState returns an error unless a majority has said that it has room for a state. A leader cannot take
+// checkSpaceForState returns an error unless a majority has said that it has disk space for a state. A leader cannot take
 // back the pieces that it has appended, and they would block all later entries.
 func (d *Driver) checkSpaceForState(now time.Duration, size int64) error {
 	if size > d.measuredSpace(now) {
@@ -206,8 +206,8 @@ func (d *Driver) scheduleTrial(now time.Duration) {
 	}
 }
 
-// appendPieces appends the state piece by piece, and then the decision. A piece counts against the room on the disks as a
-// command does. So a node that has all pieces also has room for their snapshot.
+// appendPieces appends the state piece by piece, and then the decision. A piece counts against the space on the disks as a
+// command does. So a node that has all pieces also has space for their snapshot.
 func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	c := d.core
 	if c.Handover() != nil {

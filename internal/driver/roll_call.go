@@ -7,8 +7,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// When a host returns, its peers have each of their replicas make sure that its group calls it. They ask only a few at
-// a time, and so bound the rate at which a host without its disk gets its replicas back.
+// When a host returns, its peers have each of their replicas make sure that its group sends it a heartbeat.
+// They ask only a few at a time, and so bound the rate at which a host without its disk gets its replicas back.
 
 // PeerReturned waits until the group's leader has dealt with a host that has returned.
 type PeerReturned struct {

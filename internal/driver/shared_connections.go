@@ -7,7 +7,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// RefuseStalledRequests returns refusals for the entries and chunks whose answers wait for a write without room. A
+// RefuseStalledRequests returns refusals for the entries and chunks whose answers wait for a write that lacks disk space. A
 // replica on a host sends them after the replies of each step. That wait has no bound, and other groups would share it:
 // their answers follow in order, and an unanswered request holds receive budget. A refusal promises nothing.
 func (d *Driver) RefuseStalledRequests() []core.Reply {

@@ -9,7 +9,7 @@ import (
 
 // Shortfall names members on which a group cannot count, and which cannot tell that themselves. Only a leader has any.
 type Shortfall struct {
-	Vacant   proto.NodeID // it is between two disks
+	Vacant   proto.NodeID // it is between two incarnations
 	NewVoter proto.NodeID // it has got its vote before the log, and so takes itself for a newcomer
 	Missing  proto.NodeID // its host answers, and has not shown that it has this voter
 }
@@ -40,8 +40,8 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 }
 
 // missesVoter reports whether a leader lacks the proof that a voter still has its disk, or has got its vote back. A host
-// without its disk cannot know which groups have yet to call it, so only an answer counts. Founders have just answered
-// their first leader. The pulses announce the followers that are left out, see [PeerReturned].
+// without its disk cannot know which groups have yet to send it a heartbeat, so only an answer counts. Initial members have
+// just answered their first leader. The pulses (host heartbeats) announce the followers that are left out, see [PeerReturned].
 func (d *Driver) missesVoter(now time.Duration, id proto.NodeID) bool {
 	c := d.core
 	slot, p := c.Configuration().Slot(id), d.follower(id)

@@ -152,7 +152,7 @@ func (d *Driver) endSleep(err error) {
 	d.rollCalls = nil
 }
 
-// isUnused reports whether this replica only waits to be added or founded. It needs no timer either, and thousands
+// isUnused reports whether this replica only waits to be added or bootstrapped. It needs no timer either, and thousands
 // may wait for their turn.
 func (d *Driver) isUnused() bool {
 	c := d.core

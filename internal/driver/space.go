@@ -23,7 +23,7 @@ func (d *Driver) isLongFull(now time.Duration) bool {
 	return d.space.IsFull() && now >= d.space.FullSince()+passing
 }
 
-// endReadsWithoutSpace ends the waits for entries that this follower has no room for. A forwarded command has
+// endReadsWithoutSpace ends the waits for entries that this follower has no space for. A forwarded command has
 // its outcome from the leader, and only waits to be applied here.
 func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 	c, r := d.core, &d.reads
@@ -49,7 +49,7 @@ func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 	})
 }
 
-// explainSpace adds the room of the disk to a status.
+// explainSpace adds the disk space to a status.
 func (d *Driver) explainSpace(now time.Duration, s *proto.Status) {
 	c, disk := d.core, d.space.Disk()
 	s.DiskFreeBytes, s.DiskBytes = uint64(disk.Free), uint64(disk.Total)

@@ -10,13 +10,13 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// What a leader does when disks are full. It accepts a command only if it has room and a majority has too.
+// What a leader does when disks are full. It accepts a command only if it has space and a majority has too.
 // Otherwise the command waits in the inbox, for a snapshot or for another leader, and is then refused.
 
-// fullFollowerBatch bounds the messages to a follower without room, which mostly refuses them.
+// fullFollowerBatch bounds the messages to a follower without disk space, which mostly refuses them.
 const fullFollowerBatch = 4 << 10
 
-// noteAck takes back what a follower has no room for. It is offered again with the next heartbeat.
+// noteAck takes back what a follower has no space for. It is offered again with the next heartbeat.
 func (d *Driver) noteAck(now time.Duration, p *follower, lacksSpace bool) {
 	p.pausedUntil = 0
 	if lacksSpace {
@@ -38,7 +38,7 @@ func (d *Driver) recordFullness(now time.Duration, p *follower, isFull bool) {
 }
 
 // sharesShortage reports whether this leader is one of many on its host that wait for a compaction, and no majority
-// without it has had room for long. It then stays. Its successor would soon hand over too, and the first entries of
+// without it has had space for long. It then stays. Its successor would soon hand over too, and the first entries of
 // all those leaders would fill the logs as fast as the hosts compact them.
 func (d *Driver) sharesShortage(now time.Duration) bool {
 	c := d.core
@@ -63,17 +63,17 @@ func (d *Driver) isMajority(now time.Duration, withLeader bool, meets func(*foll
 	}) == 1
 }
 
-// admission is how a leader deals with commands for which there is no room.
+// admission is how a leader deals with commands for which there is no disk space.
 type admission struct {
 	granted   int64         // bytes that the next step may append
 	next      int64         // the size of the first batch that waits in the inbox; 0: none does
-	isBlocked bool          // there is no room for that batch, or for any
+	isBlocked bool          // there is no space for that batch, or for any
 	blockedAt time.Duration // since when, or when progress last grew
 	progress  proto.Index   // the sum of the commit index and the compacted one
 	refuses   bool          // the commands have waited long enough
 
 	isStuck  bool // see [Driver.checkStuck]; only for one batch of steps
-	wasStuck bool // since this node last had room
+	wasStuck bool // since this node last had space
 }
 
 // NoteWaiting tells the driver the LogBytes of the first batch that stays in the inbox, or 0.
@@ -134,9 +134,9 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 	return true
 }
 
-// advanceAdmission decides what happens to the next commands. They wait for a moment if there is no room, and
+// advanceAdmission decides what happens to the next commands. They wait for a moment if there is no space, and
 // longer while a snapshot or another leader may bring some. The wait begins again whenever entries are committed or
-// compacted, because room follows both. That ends, since no command is appended meanwhile.
+// compacted, because space follows both. That ends, since no command is appended meanwhile.
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
@@ -167,14 +167,14 @@ func (d *Driver) othersHaveSpace(now time.Duration) bool {
 	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasSpace(now, false) && !d.sharesShortage(now)
 }
 
-// stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has room for.
+// stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has space for.
 const stuckCommandTimeouts = 10
 
-// checkStuck has this leader step down, once, if the others have no room for the entries that precede this
+// checkStuck has this leader step down, once, if the others have no space for the entries that precede this
 // leader's first one. Until that is committed no read is served (§6.4). A leader with a shorter log can commit.
 // The same holds for pieces of a restore that precede its end, because until then nobody can compact them.
 // Commands that they cannot take block all later entries, also a change of the members. Their callers wait
-// longer, because a snapshot may still bring room.
+// longer, because a snapshot may still free space.
 func (d *Driver) checkStuck(now time.Duration) {
 	c, a, timeout := d.core, &d.admission, d.core.ElectionTimeout()
 	isStuck, wait := c.Commit() < c.Log().Last(), timeout

@@ -10,16 +10,16 @@ import (
 
 // The driver's part in the division of the disk: it tells the account what the node uses, and carries out what that decides.
 
-// shortage is what a driver has done about a lack of room.
+// shortage is what a driver has done about a lack of disk space.
 type shortage struct {
 	isLogged bool          // a log line has said so
-	syncAt   time.Duration // no sync for room before, because the last one failed
+	syncAt   time.Duration // no sync to free space before, because the last one failed
 	resyncAt time.Duration // no sync of the same entries before
 
 	refusedWrite
 }
 
-// SpaceWork is the part of [Work] that concerns the room on the disk.
+// SpaceWork is the part of [Work] that concerns disk space.
 type SpaceWork struct {
 	Measure         bool          // SpaceMeasured must follow
 	ReleaseRecycled bool          // before that, the log removes the files that it keeps for reuse
@@ -27,7 +27,7 @@ type SpaceWork struct {
 }
 
 type (
-	// SpaceMeasured reports the room on the disk.
+	// SpaceMeasured reports the space on the disk.
 	SpaceMeasured proto.DiskSpace
 	// OlderDropped reports that the snapshots before one were removed, or why not.
 	OlderDropped struct {
@@ -36,7 +36,7 @@ type (
 	}
 	// SpaceChanged reports that the last measurement is outdated.
 	SpaceChanged struct{}
-	// SaveRefused reports that the disk had no room for the write under way. Nothing was written.
+	// SaveRefused reports that the disk had no space for the write under way. Nothing was written.
 	SaveRefused struct{ Batch proto.SaveBatch }
 )
 
@@ -97,7 +97,7 @@ func (d *Driver) handleSpaceMeasured(now time.Duration, disk proto.DiskSpace) {
 	}
 }
 
-// logFullness logs that the disk is full, unless that passes at once, and that it has room again.
+// logFullness logs that the disk is full, unless that passes at once, and that it has space again.
 func (d *Driver) logFullness(now time.Duration) {
 	c, s := d.core, &d.shortage
 	switch {
@@ -121,7 +121,7 @@ func (d *Driver) describeSpace() string {
 	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.space.NextSnapshot(d.usage()))
 }
 
-// freeSpace removes what the node can do without, and lets a snapshot that lacked room be tried again.
+// freeSpace removes what the node can do without, and lets a snapshot that lacked space be tried again.
 func (d *Driver) freeSpace(now time.Duration) {
 	c, p := d.core, &d.compaction
 	if d.space.RetrySnapshot() {
@@ -168,7 +168,7 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 	}
 }
 
-// isFreeingSpace reports whether work is under way that frees room.
+// isFreeingSpace reports whether work is under way that frees space.
 func (d *Driver) isFreeingSpace(now time.Duration) bool {
 	c, p := d.core, &d.compaction
 	awaitsCommit := c.Role() == proto.Leader && d.applied < c.Log().Last() // a snapshot follows
@@ -178,11 +178,11 @@ func (d *Driver) isFreeingSpace(now time.Duration) bool {
 // isCompactionUrgent reports whether the log must be compacted before its usual time.
 func (d *Driver) isCompactionUrgent() bool {
 	t := d.core.Incoming()
-	isReplaced := t != nil && t.LastError() == "" // a leader's snapshot is arriving, and needs the room
+	isReplaced := t != nil && t.LastError() == "" // a leader's snapshot is arriving, and needs the space
 	return (d.space.IsShort() || d.logShare().IsLong) && !isReplaced && d.applied > d.compaction.last.index
 }
 
-// syncsForSpace reports whether the log can be compacted without a snapshot that has found no room. A full node
+// syncsForSpace reports whether the log can be compacted without a snapshot that has found no space. A full node
 // also asks again after a sync that did not cover everything, because no further command would make it do so.
 func (d *Driver) syncsForSpace(now time.Duration) bool {
 	b, p := &d.shortage, &d.compaction

@@ -7,10 +7,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// What a driver does with a write that has found no room. For the core that write is still under way. The room may
+// What a driver does with a write that has found no disk space. For the core that write is still under way. The space may
 // come only from a compaction, which is a write too, so the driver lets it overtake.
 
-// refusedWrite is the write under way, while it waits for room.
+// refusedWrite is the write under way, while it waits for space.
 type refusedWrite struct {
 	unsaved    *proto.SaveBatch // nil: none waits
 	overtaking proto.Index      // up to where a write that has overtaken it compacts the log; 0: none is under way

@@ -14,7 +14,7 @@ type RecoveredState struct {
 	Partial       proto.Index // the last entry of an incomplete snapshot; 0 if there is none
 	Damaged       []DamagedSnapshot
 
-	// The last entry that a DurableStateMachine has applied. If the log of a new disk does not reach
+	// The last entry that a DurableStateMachine has applied. If the log of a new incarnation does not reach
 	// it, it is in Kept instead, see [Driver].
 	Applied, Kept proto.Index
 
@@ -43,7 +43,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 }
 
-// ResumeAt makes the driver of a new disk continue with a state machine and sessions that are at an entry.
+// ResumeAt makes the driver of a new incarnation continue with a state machine and sessions that are at an entry.
 func (d *Driver) ResumeAt(applied proto.Index) {
 	d.applied, d.compaction.last = applied, appliedMark{index: applied}
 }

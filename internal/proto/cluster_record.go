@@ -35,7 +35,7 @@ func (k *ClusterRecord) Unmarshal(data []byte) error {
 	return c.finishDecoding()
 }
 
-// ClusterOf returns the cluster of the oldest configuration that names a founding.
+// ClusterOf returns the cluster of the oldest configuration that has a Founding number.
 func ClusterOf(h HardState) ClusterID {
 	id := ClusterID{Fingerprint: h.Fingerprint}
 	for _, entry := range h.Configurations {

@@ -15,7 +15,7 @@ import (
 
 // Origin is what a configuration records about a member besides the fields of Member.
 type Origin struct {
-	Added       Index  // the entry that added it; 0 for a founding member
+	Added       Index  // the entry that added it; 0 for an initial member
 	Incarnation uint64 // the incarnation of its storage; 0 if no leader has heard from it yet
 }
 
@@ -26,7 +26,7 @@ type Configuration struct {
 	Origins  map[NodeID]Origin
 	Incoming []NodeID // the voters, sorted; in a joint phase, those of the new configuration
 	Outgoing []NodeID // in a joint phase, the voters of the old configuration, sorted; else empty
-	Founding uint64   // the number that the first leader drew; 0 if version 0.1.0 founded the cluster, or no node has led yet
+	Founding uint64   // the number that the first leader drew; 0 if version 0.1.0 bootstrapped the cluster, or no node has led yet
 	Data     []byte   // the encoded form that it was decoded from
 
 	// Members that were removed for their lost disks and are not added again yet, oldest first. They
@@ -100,7 +100,7 @@ func (c Configuration) Member(id NodeID) (Member, bool) {
 	return c.Members[i], true
 }
 
-// Disk returns Header.Disk for requests to a member.
+// Incarnation returns Header.Disk for requests to a member.
 func (c Configuration) Incarnation(id NodeID) uint64 {
 	from, known := c.Origins[id]
 	if known && from == (Origin{}) {
@@ -109,7 +109,7 @@ func (c Configuration) Incarnation(id NodeID) uint64 {
 	return from.Incarnation
 }
 
-// Contacts returns the known disks of all members but self, in the form that version 0.1.0 stores.
+// Contacts returns the known incarnations of all members but self, in the form that version 0.1.0 stores.
 func (c Configuration) Contacts(self NodeID) []Contact {
 	var contacts []Contact
 	for _, m := range c.Members {
@@ -132,8 +132,8 @@ func (c Configuration) Kind() EntryKind {
 
 // Encode returns the data of a configuration entry,
 //
-//	[[[id, address, role, priority, metadata, added, disk, intent], ...], [outgoing id, ...], founding, [vacancy, ...], LastRemoval, CopiedAt,
-//	 Restore.From, Restore.To.Index, Restore.To.Term]
+//	[[[id, address, role, priority, metadata, added, incarnation, intent], ...], [outgoing id, ...], Founding, [vacancy, ...],
+//	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes.
@@ -350,7 +350,7 @@ func (c Configuration) Vacancy(id NodeID) Member {
 	return Member{}
 }
 
-// MemberIncarnations lists the members with their disks, for a node that may lack the log.
+// MemberIncarnations lists the members with their incarnations, for a node that may lack the log.
 func (c Configuration) MemberIncarnations() []Contact {
 	incarnations := make([]Contact, len(c.Members))
 	for i, m := range c.Members {
@@ -359,7 +359,7 @@ func (c Configuration) MemberIncarnations() []Contact {
 	return incarnations
 }
 
-// FindIncarnation returns the disk that a list names for an id.
+// FindIncarnation returns the incarnation that a list names for an id.
 func FindIncarnation(contacts []Contact, id NodeID) (incarnation uint64, isListed bool) {
 	if i := slices.IndexFunc(contacts, func(c Contact) bool { return c.ID == id }); i >= 0 {
 		return contacts[i].Incarnation, true

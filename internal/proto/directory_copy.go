@@ -1,6 +1,6 @@
 package raft
 
-// NameAndAddress is the Config.Cluster and the Config.Address with which a disk was last used. The address is
+// NameAndAddress is the Config.Cluster and the Config.Address with which a directory was last used. The address is
 // empty if that is not known: releases up to 0.2.0 record neither.
 type NameAndAddress struct{ Cluster, Address string }
 
@@ -17,7 +17,7 @@ func (n *NameAndAddress) fields(c *codec) {
 	c.address(&n.Address)
 }
 
-// FormerCluster is what a disk was before it left its cluster as a copy. The disk may return while its term
+// FormerCluster is what a directory was before it left its cluster as a copy. The directory may return while its term
 // and its log are unchanged.
 type FormerCluster struct {
 	NameAndAddress

@@ -6,7 +6,7 @@ type Divergence struct {
 	Version string // the ApplicationVersion at that entry
 
 	// IsUncertain says that the state may or may not differ. The version has changed since At, or the
-	// state comes from a suspect snapshot, or it has outlived the disk that had this record.
+	// state comes from a suspect snapshot, or it has outlived the incarnation that had this record.
 	IsUncertain bool
 
 	AgreedAt Index // where the state agreed again; earlier snapshots are suspect

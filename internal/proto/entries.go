@@ -94,7 +94,7 @@ func ParseEntries(first Index, raw []byte) (Entries, error) {
 	return e, nil
 }
 
-// parseEntries is ParseEntries without the class of the error. It allocates for groups that spare has no room for,
+// parseEntries is ParseEntries without the class of the error. It allocates for groups that spare has no capacity for,
 // and never for entries.
 func parseEntries(spare []EntryRun, first Index, raw []byte) (Entries, error) {
 	e := Entries{spare}

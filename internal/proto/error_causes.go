@@ -23,7 +23,7 @@ func NotAcceptedError(cause error) error {
 	return fmt.Errorf("%w: %w before the command was in the log", ErrNotAccepted, cause)
 }
 
-// ErrRepairing is the cause that calls get between two disks. The node has not stopped.
+// ErrRepairing is the cause that calls get between two incarnations. The node has not stopped.
 var ErrRepairing = errors.New("the node repairs its damaged storage")
 
 // IsRetryable reports whether a call that may be repeated can succeed later.

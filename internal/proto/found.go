@@ -5,13 +5,13 @@ import (
 	"math"
 )
 
-// The payloads of the calls by which waiting nodes agree to found a cluster. docs/identity.md has the rules.
+// The payloads of the calls by which waiting nodes agree to bootstrap a cluster. docs/identity.md has the rules.
 
 // Consent is what a waiting node has agreed to. It is comparable, and zero if there is none.
 type Consent struct {
 	Fingerprint [16]byte
-	Members     string // an encoded [Configuration] that names the disk of each member
-	Attempt     uint64 // drawn by the first member; it becomes the number of the founding
+	Members     string // an encoded [Configuration] that names the incarnation of each member
+	Attempt     uint64 // drawn by the first member; it becomes the Founding number
 }
 
 func (k *Consent) fields(c *codec) {
@@ -48,7 +48,7 @@ type FoundCall struct {
 	Step     FoundStep
 	Consent  Consent
 	Replaces uint64 // with FoundConsent: an attempt that its first member will not commit
-	Binds    bool   // it may have been committed before that member lost its disk, see Founder.IsBound
+	Binds    bool   // it may have been committed before that member lost its disk, see InitialMember.IsBound
 }
 
 func (f *FoundCall) fields(c *codec) {
@@ -73,7 +73,7 @@ func (f *FoundCall) Unmarshal(data []byte) error {
 	return c.finishDecoding()
 }
 
-// Founder is the durable state of a node, as far as founding goes. It is the answer to every [FoundCall].
+// InitialMember is the durable state of a node, as far as bootstrap goes. It is the answer to every [FoundCall].
 type InitialMember struct {
 	Incarnation uint64
 	Consent     Consent

@@ -91,7 +91,7 @@ type HardState struct {
 	Configurations []ConfigurationEntry
 }
 
-// Contact names the disk of another member, in the form of version 0.1.0.
+// Contact names the incarnation of another member, in the form of version 0.1.0.
 // Package raft documents its fields.
 type Contact struct {
 	ID          NodeID

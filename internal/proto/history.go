@@ -2,7 +2,7 @@ package raft
 
 // Each recovery or restore begins a history. Several may continue the same log and know nothing of
 // each other, so each draws its first term. The upper half of a term is the number of its history, which
-// is 0 for the one that was founded. The names of entries and sessions follow from that.
+// is 0 for the one that began with the bootstrap. The names of entries and sessions follow from that.
 
 const (
 	// TermsPerHistory separates the terms before a recovery from those after it. The lost members

@@ -7,7 +7,7 @@ import (
 )
 
 // Intent is what a configuration says about the future of a member or a vacancy. It never changes what
-// counts: only Member.Role and the named disk do. So releases up to 0.2.0 may skip it.
+// counts: only Member.Role and the named incarnation do. So releases up to 0.2.0 may skip it.
 type Intent struct {
 	Role     MemberRole // Voter: it is promoted once it has caught up; Learner: it was demoted; 0: it stays what it is
 	Stage    Stage
@@ -18,21 +18,21 @@ type Intent struct {
 	Generation Index
 
 	// Only of a vacancy.
-	Incarnation uint64 // the new disk that may fill it without further consent
+	Incarnation uint64 // the new incarnation that may fill it without further consent
 	Added       Index  // the entry that had added the member
 
-	// LacksVote says that a member had no vote when it began to replace its disk, whatever it is meant to be.
+	// LacksVote says that a member had no vote when it began to replace its incarnation, whatever it is meant to be.
 	LacksVote bool
 }
 
-// Stage is how far a member is with the replacement of its disk. The numbers are part of the format.
+// Stage is how far a member is with the replacement of its incarnation. The numbers are part of the format.
 type Stage uint8
 
 // The stages.
 const (
 	stageNone      Stage = 0
-	StageMayRepair Stage = 1 // it may give its disk up for a repair at any moment, and return with another
-	StageReturning Stage = 2 // it had a vote with an earlier disk
+	StageMayRepair Stage = 1 // it may give its incarnation up for a repair at any moment, and return with another
+	StageReturning Stage = 2 // it had a vote with an earlier incarnation
 )
 
 // Fallback is what becomes of a learner that cannot be promoted. The numbers are part of the format.
@@ -64,7 +64,7 @@ func (i Intent) WithoutRemoval() Intent {
 // IsPending reports whether a leader has something to do for a member with this intent.
 func (i Intent) IsPending() bool { return Votes(i.Role) || i.Stage == StageMayRepair }
 
-// encode appends [role, stage, fallback, generation, disk, added], followed by LacksVote if that is set.
+// encode appends [role, stage, fallback, generation, incarnation, added], followed by LacksVote if that is set.
 func (i Intent) encode(dst []byte) []byte {
 	dst = wire.AppendArrayLen(dst, 6+int(BoolToUint(i.LacksVote)))
 	for _, n := range [...]uint64{uint64(i.Role), uint64(i.Stage), uint64(i.Fallback), uint64(i.Generation), i.Incarnation, uint64(i.Added)} {

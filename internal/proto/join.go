@@ -18,10 +18,10 @@ type JoinCall struct {
 	Generation  Index // of that ticket; without one, a configuration since which it has had a slot, or 0
 
 	MayBeCopy bool // so its cluster must have exactly that name
-	Declines  bool // an invitation to found, because its Config no longer leads to that cluster
+	Declines  bool // an invitation to bootstrap, because its Config no longer leads to that cluster
 	KeepsRole bool // it asks for the role that its id has, and for none if that is no member
 
-	Invitation []byte // if not empty, it asks for nothing: this is the JoinResponse that invites the receiver as a founder
+	Invitation []byte // if not empty, it asks for nothing: this is the JoinResponse that invites the receiver as an initial member
 }
 
 // Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines, KeepsRole,
@@ -75,13 +75,13 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 }
 
 // JoinResponse is the payload of the answer to a join request. A node that knows no cluster, or invites
-// the sender as a founder, states its disk. Any other lists the members.
+// the sender as an initial member, states its incarnation. Any other lists the members.
 type JoinResponse struct {
-	Fingerprint [16]byte // of the cluster that it has founded, or would found
+	Fingerprint [16]byte // of the cluster that it has bootstrapped, or would bootstrap
 	Incarnation uint64
 	Invited     []Contact
 	Members     []Contact
-	HasListened bool // its host has waited for a cluster to call, and none has
+	HasListened bool // its host has waited to hear from a cluster, and has heard from none
 }
 
 func (a *JoinResponse) fields(c *codec) {
@@ -113,7 +113,7 @@ func DecodeJoinResponse(data []byte) (a JoinResponse) {
 }
 
 // ShowsElection reports whether a request that a new node refuses comes from a cluster that has had a leader, and not from
-// another founder.
+// another initial member.
 func ShowsElection(h Header) bool { return h.Founding > 0 || h.Disk != AnyInitialMember }
 
 // JoinRequest mirrors the type of that name in package raft, which documents it.

@@ -8,8 +8,8 @@ import (
 // Learned is what a node has found out by itself and must not forget in a restart. It is kept in
 // HardState.Learned. Its slices never change.
 type Learned struct {
-	KnownMembers []Contact // members of a cluster that this disk knew of before it belonged to one
-	Invited      []Contact // the disks with which the other founders may still begin
+	KnownMembers []Contact // members of a cluster that this incarnation knew of before it belonged to one
+	Invited      []Contact // the incarnations with which the other initial members may still begin
 
 	LastUse       NameAndAddress
 	FormerCluster FormerCluster
@@ -19,19 +19,19 @@ type Learned struct {
 	// leads to another state, so no newcomer may get it.
 	AcceptedAt Index
 
-	AskedBy     [16]byte   // the cluster that last asked for this disk while it belonged to none
+	AskedBy     [16]byte   // the cluster that last asked for this incarnation while it belonged to none
 	askedBefore [][16]byte // other clusters that have, the latest first
-	IsAlone     bool       // it has founded a cluster of one, whose log has never named another disk
+	IsAlone     bool       // it has bootstrapped a cluster of one, whose log has never named another incarnation
 
 	// KeepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
 	// may start after all snapshots, because there was no session.
 	KeepsSessions bool
 
-	// Of a node that waits, see [Founder].
+	// Of a node that waits, see [InitialMember].
 	Consent Consent
 	IsBound bool
 
-	// FirstName is the first cluster name that this disk has given up; empty: none. The fingerprint may rest on it.
+	// FirstName is the first cluster name that this node has given up; empty: none. The fingerprint may rest on it.
 	FirstName string
 }
 
@@ -63,7 +63,7 @@ func (l *Learned) fields(c *codec) {
 // maxAskedBefore bounds Learned.askedBefore.
 const maxAskedBefore = 15
 
-// NoteAsker records that a cluster has asked for this disk. One that asked earlier may be adding it by now.
+// NoteAsker records that a cluster has asked for this incarnation. One that asked earlier may be adding it by now.
 func (l *Learned) NoteAsker(cluster [16]byte) {
 	if l.AskedBy != [16]byte{} {
 		others := slices.DeleteFunc(append([][16]byte{l.AskedBy}, l.askedBefore...), func(other [16]byte) bool { return other == cluster })
@@ -72,7 +72,7 @@ func (l *Learned) NoteAsker(cluster [16]byte) {
 	l.AskedBy = cluster
 }
 
-// WasAskedByOthersOnly reports whether clusters have asked for this disk, and this one has not.
+// WasAskedByOthersOnly reports whether clusters have asked for this incarnation, and this one has not.
 func (l *Learned) WasAskedByOthersOnly(cluster [16]byte) bool {
 	return l.AskedBy != [16]byte{} && l.AskedBy != cluster && !slices.Contains(l.askedBefore, cluster)
 }

@@ -91,7 +91,7 @@ const (
 // The kinds of changes that callers of ChangeMembers cannot use.
 const (
 	ChangeVacate ChangeKind = 128 // removes a member that has lost its disk, and leaves the given vacancy
-	ChangeIntent ChangeKind = 129 // changes only the intent or the first disk of a member or a vacancy
+	ChangeIntent ChangeKind = 129 // changes only the intent or the first incarnation of a member or a vacancy
 )
 
 // MemberChange is one of the changes that Node.ChangeMembers makes together.

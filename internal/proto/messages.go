@@ -15,18 +15,18 @@ type Header struct {
 	Founding    uint64
 }
 
-// Values of Header.Disk that name no disk. Incarnations are odd, and so is the mark of version 0.1.0
-// for a disk that does not count.
+// Values of Header.Disk that name no incarnation. Incarnations are odd, and so is the mark of version 0.1.0
+// for an incarnation that does not count.
 const (
-	AnyInitialMember   uint64 = math.MaxUint64 - 1 // the log does not name this founding member yet
-	WhichIncarnation   uint64 = math.MaxUint64 - 3 // a leader asks a node which disk it has, before it adds it
-	AwaitedIncarnation uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no disk counts
+	AnyInitialMember   uint64 = math.MaxUint64 - 1 // the log does not name this initial member yet
+	WhichIncarnation   uint64 = math.MaxUint64 - 3 // a leader asks a node for its incarnation, before it adds it
+	AwaitedIncarnation uint64 = math.MaxUint64 - 5 // in the log: the learner was added before it ran, and no incarnation counts
 )
 
 // NamesDiffer compares the names of two clusters. An empty name matches any.
 func NamesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
 
-// IncarnationsDiffer reports whether a configuration names a disk for a member, and the node has another.
+// IncarnationsDiffer reports whether a configuration names an incarnation for a member, and the node has another.
 func IncarnationsDiffer(named, incarnation uint64) bool {
 	return named > 0 && named != AnyInitialMember && named != AwaitedIncarnation && named != incarnation
 }
@@ -41,17 +41,17 @@ type VoteRequest struct {
 	PreVote      bool
 	Transfer     bool // the leader asked for this election: stickiness does not refuse it (§3.10)
 
-	// Added is the entry that added the candidate, as far as it knows, or 0 for a founding member.
-	// Only nodes of version 0.1.0 use that. In a question for the receiver's disk it is the entry that
-	// has given the receiver a vacancy, if the leader wants only the disk that it has admitted.
+	// Added is the entry that added the candidate, as far as it knows, or 0 for an initial member.
+	// Only nodes of version 0.1.0 use that. In a question for the receiver's incarnation it is the entry that
+	// has given the receiver a vacancy, if the leader wants only the incarnation that it has admitted.
 	Added Index
 
 	Address string // where the sender listens
-	Cluster string // its Config.Cluster, if it asks which disk the receiver has, or may be a copy of a member
+	Cluster string // its Config.Cluster, if it asks for the receiver's incarnation, or may be a copy of a member
 
 	Early bool // a pre-vote before the election timeout: the sender has seen the leader's process end
 
-	// Members lists the sender's members with their disks, in a pre-vote, for a receiver that has lost its log.
+	// Members lists the sender's members with their incarnations, in a pre-vote, for a receiver that has lost its log.
 	// It is nil if there are none, and a pointer so that requests stay comparable.
 	Members *[]Contact
 }
@@ -168,7 +168,7 @@ type Heartbeat struct {
 	Contacts []Contact
 	// Configuration is the index of the leader's configuration.
 	Configuration Index
-	// Match is the last entry that the leader has counted as acknowledged by this disk.
+	// Match is the last entry that the leader has counted as acknowledged by this incarnation.
 	Match Index
 	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
 	NoLease bool
@@ -180,7 +180,7 @@ type Heartbeat struct {
 	// DiffersAt is the last entry at which the receiver was found to differ, if the leader's [Comparison]
 	// names it, and otherwise 0.
 	DiffersAt Index
-	// Members lists the leader's members with their disks, if the receiver was removed, has another disk, or has
+	// Members lists the leader's members with their incarnations, if the receiver was removed, has another incarnation, or has
 	// not answered the last heartbeat. Cluster is the leader's Config.Cluster then.
 	Members []Contact
 	Cluster string
@@ -238,7 +238,7 @@ type HeartbeatResponse struct {
 	// understands those up to [EntryCloseSession].
 	LastKind EntryKind
 
-	// Handicap is 0 if the responder could serve as leader at once, and the higher the worse it would.
+	// Handicap is the responder's penalty: 0 if it could serve as leader at once, and the higher the worse it would.
 	Handicap uint8
 
 	// DiffersAt is Heartbeat.DiffersAt in the other direction: what the responder has found about the leader.
@@ -246,9 +246,9 @@ type HeartbeatResponse struct {
 
 	Interval, Timeout uint64 // of the responder, as in a Heartbeat
 
-	// DiskFull says that the responder has no room for commands.
+	// DiskFull says that the responder has no disk space for commands.
 	DiskFull bool
-	// Room is for how many bytes of commands it has room, at least 1. It is 0 if the responder knows no limit.
+	// Room is for how many bytes of commands it has disk space, at least 1. It is 0 if the responder knows no limit.
 	Room uint64
 	// Version is a digest of its ApplicationVersion, or 0 if that is empty. Releases up to 0.3.0 send 0.
 	Version uint64
@@ -339,7 +339,7 @@ type AppendResponse struct {
 	ConflictIndex Index
 	ConflictTerm  Term
 	Incarnation   uint64
-	// DiskFull, with Success, says that the responder has no room for the entries after Match.
+	// DiskFull, with Success, says that the responder has no disk space for the entries after Match.
 	DiskFull bool
 }
 

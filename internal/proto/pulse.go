@@ -8,7 +8,7 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// What hosts exchange in place of the heartbeats of idle groups. Package pulse has the rules.
+// Pulses (host heartbeats) are what hosts exchange in place of the heartbeats of idle groups. Package pulse has the rules.
 
 // IsPulse reports whether a call is meant for a host, and not for one of its groups.
 func IsPulse(r *ForwardRequest) bool { return r.Kind == ForwardPulse && r.Group == 0 }
@@ -18,7 +18,7 @@ type Pulse struct {
 	Link    uint64 // 0 asks for a new one
 	Number  uint64 // counts the pulses of the link, from 1
 	Address string // where the sender listens
-	Unasked uint64 // how many of its replicas may not have called the receiver since the link began
+	Unasked uint64 // how many of its replicas may not have contacted the receiver since the link began
 	Notices []SleepNotice
 	Cluster string
 	Groups  []GroupID // some of the sender's groups that have the receiver as a member; each link lists all once
@@ -28,7 +28,7 @@ type Pulse struct {
 type PulseAnswer struct {
 	Link       uint64 // 0: the link has ended, or the host takes none
 	IsDraining bool
-	Window     uint64 // how many of the sender's sleepers may call at a time
+	Window     uint64 // how many of the sender's sleepers may contact the receiver at a time
 	HasMore    bool   // notices are left
 	Notices    []SleepNotice
 	IsOneWay   bool // the receiver sends no pulses back, because none of its groups has the sender

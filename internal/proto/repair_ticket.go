@@ -39,7 +39,7 @@ func DecodeTicket(data []byte, id NodeID) (*Ticket, error) {
 }
 
 // PeersOf returns where a returning member may find the others: as it is configured, or else as the ticket
-// says. The member itself is left out, so that it founds no cluster.
+// says. The member itself is left out, so that it bootstraps no cluster.
 func (t *Ticket) PeersOf(id NodeID, configured map[NodeID]string) map[NodeID]string {
 	peers := map[NodeID]string{}
 	for _, m := range t.Members {

@@ -8,10 +8,10 @@ type Slot struct {
 	Intent Intent
 
 	IsVacant    bool
-	Incarnation uint64 // see [Configuration.Disk]
-	Added       Index  // the entry that added it; 0 for a founder
+	Incarnation uint64 // see [Configuration.Incarnation]
+	Added       Index  // the entry that added it; 0 for an initial member
 
-	// Generation rises whenever the id is added or removed, or gets another disk, role or intent. What was
+	// Generation rises whenever the id is added or removed, or gets another incarnation, role or intent. What was
 	// decided about the id holds for one generation. All ids that are neither share one.
 	Generation Index
 }
@@ -40,7 +40,7 @@ func (s Slot) Intended() Member {
 	return s.Member
 }
 
-// HoldsVote reports whether the member is a voter, or is a learner only because its disk is being replaced.
+// HoldsVote reports whether the member is a voter, or is a learner only because its incarnation is being replaced.
 func (s Slot) HoldsVote() bool {
 	return !s.Intent.LacksVote && (Votes(s.Role) || Votes(s.Intent.Role) && s.Intent.Stage != stageNone)
 }

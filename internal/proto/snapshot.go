@@ -89,7 +89,7 @@ type (
 		Newest     EntryID // that one
 		Sum        uint64  // of a view that was for a checksum
 
-		Lacked int64 // the size at which the file found no room; 0 if it did
+		Lacked int64 // the size at which the file found no space; 0 if it did
 	}
 	// SnapshotChunk is a chunk that a leader has sent.
 	SnapshotChunk struct {

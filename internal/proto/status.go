@@ -61,12 +61,12 @@ const (
 	CauseNotMember      Cause = "not_member"      // it waits to be added, or was removed
 	CauseNotAdmitted    Cause = "not_admitted"    // its last request to join or to be repaired has failed
 	CauseDiskStalled    Cause = "disk_stalled"    // a write has taken an election timeout, or waits for a file descriptor
-	CauseDiskFull       Cause = "disk_full"       // its disk has no room for commands, or it leads and no majority has
+	CauseDiskFull       Cause = "disk_full"       // its disk has no space for commands, or it leads and no majority has
 	CauseUncommitted    Cause = "uncommitted"     // entries of this leader wait for a majority
 	CauseUnapplied      Cause = "unapplied"       // committed entries wait for the state machine
 	CauseRestoring      Cause = "restoring"       // a snapshot replaces its log or its state, or it tries a backup
 	CauseSnapshotFailed Cause = "snapshot_failed" // one could not be taken, stored or opened
-	CausePeerRefused    Cause = "peer_refused"    // a member is of another cluster, or has another disk
+	CausePeerRefused    Cause = "peer_refused"    // a member is of another cluster, or has another incarnation
 	CauseStatesDiffer   Cause = "states_differ"   // see Status.Comparison
 	CauseApplyStalled   Cause = "apply_stalled"   // committed entries wait, and none was applied for 40 election timeouts
 	CauseCatchingUp     Cause = "catching_up"     // it has not applied all that was committed when it started

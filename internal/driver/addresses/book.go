@@ -1,5 +1,5 @@
 // Package addresses says where other nodes listen. An address is a hint, because a request that arrives at another node or
-// another disk is refused there. So a node tries the addresses that it knows in turn, until it gets an answer.
+// another incarnation is refused there. So a node tries the addresses that it knows in turn, until it gets an answer.
 package addresses
 
 import (

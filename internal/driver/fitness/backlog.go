@@ -100,8 +100,8 @@ func (b *Backlog) Stall(now time.Duration, p Position) time.Duration {
 	return 0
 }
 
-// Penalty rates a node by its backlog. Under heavy load a healthy node lags by many entries for a moment. So that counts in
-// full only if the state machine may also lack entries that were committed an election timeout ago.
+// Penalty returns what a node's backlog counts against it. Under heavy load a healthy node lags by many entries for a moment.
+// So that counts in full only if the state machine may also lack entries that were committed an election timeout ago.
 //
 // isElectedBehind says that the node leads, and answers no caller until it has applied the entries of earlier leaders.
 func (b *Backlog) Penalty(now time.Duration, p Position, isElectedBehind bool) Penalty {

@@ -7,14 +7,14 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The leader's part in sleep. It stops calling each follower that agrees. Once those are a majority, it also leaves out
-// the followers whose hosts are absent. It sleeps when it calls nobody.
+// The leader's part in sleep. It stops sending heartbeats to each follower that agrees. Once those are a
+// majority, it also leaves out the followers whose hosts are absent. It sleeps when it sends no heartbeats.
 
 const (
 	idleIntervals = 2 // heartbeat intervals without news before an offer
 
-	// searchTimeouts is for how many election timeouts an idle leader tries the addresses of a follower, or calls one at
-	// the usual rate that only refuses.
+	// searchTimeouts is for how many election timeouts an idle leader tries the addresses of a follower, or sends heartbeats at
+	// the usual rate to one that only refuses.
 	searchTimeouts = 4
 )
 
@@ -80,9 +80,9 @@ type restState uint8
 
 const (
 	called  restState = iota
-	offered           // and still called
+	offered           // and still gets heartbeats
 	agreed
-	leftOut // until its host returns, or it calls
+	leftOut // until its host returns, or it sends a request
 )
 
 func (g *Group) restOf(id proto.NodeID) *rest {
@@ -104,7 +104,7 @@ func (g *Group) stateOf(id proto.NodeID) restState {
 // HasAgreed reports whether a follower sleeps.
 func (g *Group) HasAgreed(id proto.NodeID) bool { return g.stateOf(id) == agreed }
 
-// IsLeftOut reports whether a follower is not called, because its host is absent.
+// IsLeftOut reports whether a follower gets no heartbeats, because its host is absent.
 func (g *Group) IsLeftOut(id proto.NodeID) bool { return g.stateOf(id) == leftOut }
 
 // RestsUntil returns until when nothing is sent to a follower, or 0.
@@ -164,8 +164,8 @@ func (g *Group) advanceOffer(now time.Duration, v *View, p *Peer, r *rest) {
 	}
 }
 
-// advanceLeavingOut decides which followers are not called. One whose host answers for it with refusals has no timer
-// to keep quiet, and is called once in an election timeout. So is an absent one that may be at either of two addresses.
+// advanceLeavingOut decides which followers get no heartbeats. One whose host answers for it with refusals has no timer
+// to keep quiet, and gets one heartbeat per election timeout. So does an absent one that may be at either of two addresses.
 func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, hasMajority bool) {
 	link := v.Links.To(r.id)
 	hasSearched := now >= r.since+searchTimeouts*v.ElectionTimeout
@@ -247,14 +247,14 @@ func (g *Group) HandleAnswer(now time.Duration, round uint64, n proto.RoutedNoti
 	return hasWoken
 }
 
-// Call has a follower called that shows that it runs, or that it misses its leader.
+// Call resumes the heartbeats to a follower that shows that it runs, or that it misses its leader.
 func (g *Group) Call(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil {
 		g.resumeHeartbeats(now, round, r)
 	}
 }
 
-// CallReturned has a follower called whose host has returned, unless it has got an offer since.
+// CallReturned resumes the heartbeats to a follower whose host has returned, unless it has got an offer since.
 func (g *Group) CallReturned(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil && r.link == 0 {
 		g.resumeHeartbeats(now, round, r)

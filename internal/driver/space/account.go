@@ -1,5 +1,5 @@
 // Package space divides a node's disk between the log and the snapshots. Only a snapshot lets a node remove entries, so the
-// log never takes the room of the next one. As room gets short, the node removes what it can do without, and then takes that
+// log never takes the space of the next one. As space gets short, the node removes what it can do without, and then takes that
 // snapshot early.
 package space
 
@@ -17,8 +17,8 @@ type Account struct {
 	disk   proto.DiskSpace // the last measurement; zero if the size is unknown
 	plan   plan            // what followed from it
 	others int64           // see facts
-	fullAt time.Duration   // when the disk became full, or the node last found some room
-	lacked int64           // the size at which the last snapshot failed for lack of room; 0 if it did not
+	fullAt time.Duration   // when the disk became full, or the node last found some space
+	lacked int64           // the size at which the last snapshot failed for lack of space; 0 if it did not
 
 	measuring bool
 	dueAt     time.Duration // of the next measurement
@@ -74,7 +74,7 @@ type Host struct {
 }
 
 // SeeHost lowers the limits, and returns how many bytes of commands that were granted before may still come. Only a
-// measurement gives room on the volume back.
+// measurement gives space on the volume back.
 func (a *Account) SeeHost(h Host) int64 {
 	left := int64(math.MaxInt64)
 	if taken := h.Others - a.others; taken > 0 && a.disk.Total > 0 {
@@ -121,10 +121,10 @@ func (a *Account) SpareBytes(snapshot uint64) uint64 {
 	return uint64(max(0, all-2*int64(snapshot))) / 4
 }
 
-// IsTight reports whether the next snapshot needs the room of what is only kept as a precaution.
+// IsTight reports whether the next snapshot needs the space of what is only kept as a precaution.
 func (a *Account) IsTight() bool { return a.plan.isTight }
 
-// IsShort reports whether the log has used half of its room, so that a snapshot is due.
+// IsShort reports whether the log has used half of its space, so that a snapshot is due.
 func (a *Account) IsShort() bool { return a.plan.isShort }
 
 // FullSince returns when the disk became full, or FoundSpace was last called.
@@ -133,16 +133,16 @@ func (a *Account) FullSince() time.Duration { return a.fullAt }
 // FoundSpace records that commands have fitted, or that files are about to be freed.
 func (a *Account) FoundSpace(now time.Duration) { a.fullAt = now }
 
-// SnapshotEnded records the size at which a snapshot has found no room, or 0.
+// SnapshotEnded records the size at which a snapshot has found no space, or 0.
 func (a *Account) SnapshotEnded(lacked int64) {
 	a.lacked = lacked
 	a.FilesChanged()
 }
 
-// SnapshotLacksSpace reports whether the last one has found no room, and there is none since.
+// SnapshotLacksSpace reports whether the last one has found no space, and there is none since.
 func (a *Account) SnapshotLacksSpace() bool { return a.lacked > 0 }
 
-// RetrySnapshot reports once that a snapshot which has lacked room would fit now.
+// RetrySnapshot reports once that a snapshot which has lacked space would fit now.
 func (a *Account) RetrySnapshot() bool {
 	fits := a.lacked > 0 && a.changes == 0 && a.disk.Free-a.disk.Margin >= a.lacked
 	if fits {
@@ -179,18 +179,18 @@ func (a *Account) FilesChanged() {
 	}
 }
 
-// IsChanging reports whether room is about to be freed or measured.
+// IsChanging reports whether space is about to be freed or measured.
 func (a *Account) IsChanging() bool { return a.dropping || a.changes > 0 }
 
 // Pace is what decides how often the disk is measured.
 type Pace struct {
-	Usual, Eager time.Duration // between two measurements; the second applies while room is lacking
+	Usual, Eager time.Duration // between two measurements; the second applies while space is lacking
 	IsWatched    bool          // something else notices when the volume fills
-	WriteWaits   bool          // a write has found no room
+	WriteWaits   bool          // a write has found no space
 }
 
 // IsMeasurementDue reports whether the disk is to be measured: after the usual time, after the log has used a part of its
-// room, and often while it lacks room. BeginMeasurement must follow.
+// space, and often while it lacks space. BeginMeasurement must follow.
 func (a *Account) IsMeasurementDue(now time.Duration, p Pace) bool {
 	if a.measuring || !a.isLimited && !p.WriteWaits || p.IsWatched && a.changes == 0 && !a.Lacks() && !p.WriteWaits {
 		return false

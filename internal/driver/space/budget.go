@@ -22,8 +22,8 @@ type budget struct {
 	isExempt         bool  // from that ceiling, because it has nothing to compact
 
 	wanted      int64 // the size of what did not fit, until something is appended
-	isFull      bool  // by the last measurement, it had no room for that
-	isExhausted bool  // it had no room for any command
+	isFull      bool  // by the last measurement, it had no space for that
+	isExhausted bool  // it had no space for any command
 }
 
 // entryOverhead is what an entry takes beyond its data, at most.
@@ -73,7 +73,7 @@ func (b *budget) limitCatchUp(entries proto.Entries, leaderCommit proto.Index) {
 	}
 }
 
-// take returns as many of a leader's entries as this follower has room for, and spends that room. No-ops
+// take returns as many of a leader's entries as this follower has space for, and spends that space. No-ops
 // and configurations may use half of the reserve, so that a full cluster can elect a leader and serve reads.
 func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Entries {
 	b.limitCatchUp(entries, leaderCommit)
@@ -102,10 +102,10 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 	return entries
 }
 
-// Cost is what a follower's room will be once it has appended some entries.
+// Cost is what a follower's space will be once it has appended some entries.
 type Cost struct{ after budget }
 
-// Fit returns as many of a leader's entries as there is room for. Nothing changes until Pay.
+// Fit returns as many of a leader's entries as there is space for. Nothing changes until Pay.
 func (b *budget) Fit(entries proto.Entries, leaderCommit proto.Index) (proto.Entries, Cost) {
 	after := *b
 	taken := after.take(entries, leaderCommit)
@@ -137,11 +137,11 @@ func (b *budget) Want(bytes int64) {
 // WantNothing records that no command waits on a leader.
 func (b *budget) WantNothing() { b.wanted = 0 }
 
-// IsFull reports whether the last measurement has found no room for what was wanted.
+// IsFull reports whether the last measurement has found no space for what was wanted.
 func (b *budget) IsFull() bool { return b.isFull }
 
-// IsExhausted reports whether it has found no room for any command.
+// IsExhausted reports whether it has found no space for any command.
 func (b *budget) IsExhausted() bool { return b.isExhausted }
 
-// Lacks reports whether something waits for room.
+// Lacks reports whether something waits for space.
 func (b *budget) Lacks() bool { return b.isFull || b.wanted > b.commands || b.isAtCeiling() }

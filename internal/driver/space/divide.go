@@ -44,11 +44,11 @@ type plan struct {
 	physical int64 // what the log can write, without its reserve
 	reserve  int64
 	step     int64 // the next measurement is due once the log has grown by this much
-	isTight  bool  // the next snapshot needs the room of what is only kept as a precaution
-	isShort  bool  // the log has used half of its room, so that snapshot is due
+	isTight  bool  // the next snapshot needs the space of what is only kept as a precaution
+	isShort  bool  // the log has used half of its space, so that snapshot is due
 }
 
-// copies is how often each byte of a command counts against the room: in the log, and in two snapshots. A snapshot
+// copies is how often each byte of a command counts against the space: in the log, and in two snapshots. A snapshot
 // may cover a part of a file of the log, which then stays until the next one is written.
 const copies = 3
 
@@ -85,11 +85,11 @@ func divide(f facts) (p plan) {
 }
 
 // writableBytes returns how many bytes of commands the log can write. A node that accepts more cannot even vote
-// until there is room, because its writes stay in order.
+// until there is space, because its writes stay in order.
 func writableBytes(disk proto.DiskSpace) int64 {
 	// Free space counts by half, because other programs may take it before the log does.
 	unsecured := (disk.Free - disk.Margin) / 2
-	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps room for cleaning, and more with each file
+	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps space for cleaning, and more with each file
 		unsecured = min(unsecured, disk.Entries-disk.Segment)
 	}
 	return max(disk.Secured-disk.Reserve, unsecured)
