@@ -67,7 +67,7 @@ func (h *ownHome) listen(disk *startedDisk) error {
 	if disk != nil {
 		local.Fingerprint, local.Incarnation = disk.fingerprint, disk.incarnation
 	}
-	if tcp != nil && disk != nil && disk.beganAlone { // it may still join a cluster that has a founder with its id
+	if tcp != nil && disk != nil && disk.beganAlone { // it may still join a cluster that has an initial member with its id
 		tcp.Connections.OpenToAnyCluster()
 	}
 	if !h.listening {
@@ -78,15 +78,15 @@ func (h *ownHome) listen(disk *startedDisk) error {
 	}
 	if disk != nil {
 		if tcp != nil {
-			tcp.Connections.SetIncarnation(disk.incarnation) // after a repair it serves another disk
+			tcp.Connections.SetIncarnation(disk.incarnation) // after a repair it has another incarnation
 		}
 		h.warner.check(&n.settings, n.transport, n.log, disk.peers)
 	}
 	return nil
 }
 
-// refusalTime is how long the transport stays open after a request for another disk has stopped the
-// node. Closing it at once could drop the refusal, which is how the leader learns of the other disk.
+// refusalTime is how long the transport stays open after a request for another incarnation has stopped the
+// node. Closing it at once could drop the refusal, which is how the leader learns of the new incarnation.
 const refusalTime = 50 * time.Millisecond
 
 func (h *ownHome) stopListening(ctx context.Context, cause error) error {

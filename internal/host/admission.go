@@ -69,7 +69,7 @@ func isOfSystem(err error) bool {
 }
 
 // isUncounted reports whether a new replica's group is known to count on no earlier one of this host. Either all other
-// founders say so, or the host has listened for the group in vain. The question of a leader that adds the host is not
+// initial members say so, or the host has listened for the group in vain. The question of a leader that adds the host is not
 // enough, because it may have been delayed since before the host became a member.
 func (t *Tenant) isUncounted() bool {
 	h := t.host
@@ -85,13 +85,13 @@ func (t *Tenant) isUncounted() bool {
 	}
 }
 
-// isInitialMember reports whether Create has begun a replica that may found its group.
+// isInitialMember reports whether Create has begun a replica that may bootstrap its group.
 func (t *Tenant) isInitialMember() bool {
 	_, isListed := t.label.peers[t.host.settings.ID]
 	return isListed && t.origin == byCreate && !t.label.exists && t.IsNew()
 }
 
-// Questions returns the calls that ask the other founders whether they know the group. If none does, nothing is at stake,
+// Questions returns the calls that ask the other initial members whether they know the group. If none does, nothing is at stake,
 // and the application need not open the state machine twice. The calls are optional, and go to the addresses in Peers.
 func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
 	if !t.isInitialMember() {

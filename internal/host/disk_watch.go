@@ -30,8 +30,8 @@ func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration)
 // SpaceTimeouts is how many election timeouts pass between two calls of [Host.WatchSpace].
 const SpaceTimeouts = 8
 
-// WatchSpace has the sleepers measure their room whose logs are to be compacted, or all if the free space has changed by an
-// eighth. It may block, and one call is under way at a time.
+// WatchSpace has the sleepers whose logs are to be compacted measure their disk space, or all sleepers if the free space has
+// changed by an eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchSpace() {
 	room := h.gauge.Read(false)
 	h.watchedSpace.Store(&room)

@@ -5,15 +5,16 @@
 //   - host.go: opening and closing the directory. tenant.go: the life of one replica on it.
 //   - groups.go: creating and deleting replicas. routing.go: where a request goes, and which requests open a replica.
 //   - admission.go: when the application discards the state of an earlier replica.
-//   - listening.go: how the host waits for existing groups in place of their founders.
-//   - stand_in.go: how it tells founders of its groups, in place of replicas that do not run.
+//   - listening.go: how the host waits for existing groups in place of their initial members.
+//   - stand_in.go: how it tells initial members of its groups, in place of replicas that do not run.
 //   - older_copy.go: how it finds that its log has lost writes, and gives up all replicas.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too. label_writes.go: how that changes.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
-//   - pulses.go: the links on which idle groups sleep. roll.go: how they call a host that has returned. disk_watch.go: what they miss of the disk.
+//   - pulses.go: the links on which idle groups sleep. roll.go: how they send heartbeats to a host that has returned.
+//     disk_watch.go: what they miss of the disk.
 //
 // # The directory
 //

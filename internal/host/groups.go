@@ -11,7 +11,7 @@ import (
 )
 
 // Create returns the tenant of a group, and starts one unless it is opening or serving. That one asks peers to admit it,
-// or founds the group with them, until it is a member.
+// or bootstraps the group with them, until it is a member.
 func (h *Host) Create(group proto.GroupID, peers map[proto.NodeID]string) (*Tenant, error) {
 	h.mu.Lock()
 	t, isNew, err := h.create(group, peers)
@@ -98,7 +98,7 @@ func (h *Host) Delete(group proto.GroupID) error {
 	t.state = stopped
 	if isDeleted {
 		delete(h.tenants, group)
-		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to call
+		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to send a heartbeat
 			h.noteMissed(group)
 		}
 	}

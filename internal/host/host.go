@@ -31,7 +31,7 @@ type Host struct {
 	book   addressBook
 	pulses pulses
 
-	isIntroduced atomic.Bool // all groups of the linked peers have called since the start
+	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
 	watchedFree  int64       // of the volume, when all sleepers last measured it
 	watchedSpace atomic.Pointer[wal.Room]
 

@@ -20,7 +20,7 @@ type label struct {
 	state      labelState
 
 	// exists says that the group exists or has existed, as this host knows from a leader or from an earlier replica.
-	// No replica of it is a founder here again: that replica might repeat a vote, or begin a second history.
+	// No replica of it is an initial member here again: that replica might repeat a vote, or begin a second history.
 	exists bool
 
 	replacesLostDisk bool                    // a leader that missed an earlier replica has opened this one

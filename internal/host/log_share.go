@@ -10,11 +10,11 @@ import (
 // While its snapshot is being written it may take three quarters.
 //
 // Many logs may reach their parts between two measurements. So each turn also compares their sum with a ceiling. That leaves
-// room for shorter logs, and for those that have nothing to compact.
+// space for shorter logs, and for those that have nothing to compact.
 //
 // The longest logs are also compacted while the volume is short. A replica cannot see that from its own entries.
 
-// MeasureLog returns the room of the shared log, and the group's part of it. With release the log first removes its
+// MeasureLog returns the space of the shared log, and the group's part of it. With release the log first removes its
 // recycled files.
 func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	h := t.host

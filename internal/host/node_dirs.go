@@ -11,7 +11,7 @@ import (
 )
 
 // A replica has no log in its directory. A log among the groups is that of a node, such as a restored one. A host
-// that started beside it would found that group again, empty.
+// that started beside it would bootstrap that group again, empty.
 
 // HasOwnLog reports whether a directory has the files of a log that has not been adopted.
 func HasOwnLog(fs vfs.FS, dir string) bool {

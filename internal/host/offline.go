@@ -84,7 +84,7 @@ func (o *Offline) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	return o.log.MeasureSpace(release), proto.LogShare{}
 }
 
-// write makes a change to the group's log durable. If it finds no room, cleaning may make some.
+// write makes a change to the group's log durable. If it finds no space, cleaning may free some.
 func (o *Offline) write(change wal.Change) error {
 	change.Key = uint64(o.group)
 	changes := []wal.Change{change}

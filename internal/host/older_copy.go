@@ -9,7 +9,7 @@ import (
 
 // All replicas share one log. If it lacks an entry that one of them has acknowledged, it is an older copy or has lost
 // writes, and any of them may have forgotten a vote or an entry. The host then marks all as outdated, and to each that
-// is damage. It looks for the proof itself, because the replica that a leader calls may not run.
+// is damage. It looks for the proof itself, because the replica that a leader's heartbeat is for may not run.
 //
 // A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
 // leader nothing else shows that the log has gone back. A replica that seems alone in its group is not

@@ -156,7 +156,7 @@ func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, e
 	}
 	switch known := h.addressOf(from); {
 	case known == "" || known == received.Address:
-	case received.Cluster != h.settings.Cluster: // a copy of the peer, whose calls are not awaited
+	case received.Cluster != h.settings.Cluster: // a copy of the peer, whose heartbeats are not awaited
 		received.Unasked = 0
 	case h.Budgets.Host.Load().Links.To(from).ID == 0:
 		h.suggestAddress(from, received.Address)
@@ -193,7 +193,7 @@ func (h *Host) AnnounceStop() {
 	h.withLinks(func(p *pulses, _ time.Duration) { p.isStopping = true })
 }
 
-// EndPulses ends all links, before the replicas stop. Their leaders then sleep on, and do not each call in vain.
+// EndPulses ends all links, before the replicas stop. Their leaders then sleep on, and do not each send heartbeats in vain.
 func (h *Host) EndPulses() {
 	p := &h.pulses
 	p.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// When a peer returns, the host has each group call it, a few at a time. Its pulses say how many are left. So
+// When a peer returns, the host has each group send it a heartbeat, a few at a time. Its pulses say how many are left. So
 // a host that has lost its disk knows when it has heard of all its replicas.
 
 // roll is the groups that have not yet dealt with the return of a peer.
@@ -117,7 +117,7 @@ func (h *Host) isUnexpected(group proto.GroupID) bool {
 	return h.isIntroduced.Load() && h.missed[group] == 0 && len(h.log.Label(uint64(group))) == 0
 }
 
-// unheard returns the peers whose groups may not all have called this host. A peer that answers pulses may
+// unheard returns the peers whose groups may not all have sent this host a heartbeat. A peer that answers pulses may
 // still look for this host at an old address. One that has never answered may lead groups that were on a lost disk.
 // The lock of the pulses is held.
 func (h *Host) unheard(state *replica.HostState) []proto.NodeID {
@@ -160,7 +160,7 @@ func (h *Host) CheckComplete() error {
 	return fmt.Errorf("it listens for groups that count on it, for %v after its start", listenTimeouts*h.settings.ElectionTimeout)
 }
 
-// missedGroups returns the groups without a replica whose leaders have called lately, or have had no time to.
+// missedGroups returns the groups without a replica whose leaders have sent a heartbeat lately, or have had no time to.
 func (h *Host) missedGroups() []proto.GroupID {
 	h.mu.Lock()
 	defer h.mu.Unlock()

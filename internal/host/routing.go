@@ -136,8 +136,8 @@ func addsNewcomer(request proto.PeerRequest) bool {
 	return !isListed
 }
 
-// absentError refuses a request for a group without a replica. Whatever incarnation the sender knows is not here. A
-// founder that asks gets no answer that would let it found the group.
+// absentError refuses a request for a group without a replica. Whatever incarnation the sender knows is not here. An
+// initial member that asks gets no answer that would let it bootstrap the group.
 func (h *Host) absentError(group proto.GroupID) error {
 	if l, _ := h.label(group); l.state == labelDeleted { // Open has checked the labels
 		return fmt.Errorf("%w: host %s has deleted its replica of group %d, so the group exists or has existed", proto.ErrOtherDisk, h.settings.ID, group)

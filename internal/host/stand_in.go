@@ -6,8 +6,8 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A founder that has lost its disk relies on the calls of its group, and a replica that is opening or has stopped makes
-// none. Its host stands in for it. It sends pulses to the members that the log names, and the first pulses of each link
+// An initial member that has lost its disk relies on the heartbeats of its group, and a replica that is opening or has stopped
+// sends none. Its host stands in for it. It sends pulses to the members that the log names, and the first pulses of each link
 // list the groups that have the receiver as a member. A new replica of a listed group has then met its cluster.
 
 // standIn takes the members and their addresses from the log, until the replica states them itself.
@@ -38,7 +38,7 @@ func (t *Tenant) withdraw() {
 // groupsWith returns the groups that have elected a leader, and have a peer as a member. The lock of the pulses is held.
 func (h *Host) groupsWith(peer proto.NodeID) (groups []proto.GroupID) {
 	for _, t := range h.Tenants() {
-		if slices.Contains(t.members, peer) && h.log.LastIndex(t.key()) > 1 { // founders write entry 1 by themselves
+		if slices.Contains(t.members, peer) && h.log.LastIndex(t.key()) > 1 { // initial members write entry 1 by themselves
 			groups = append(groups, t.Group)
 		}
 	}

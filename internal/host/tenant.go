@@ -22,7 +22,7 @@ import (
 //	Questions     and NoteAnswer for each
 //	OpenMachine   to have the application open it
 //	Configure     to make the replica
-//	OpenStorage   for each of its disks, and CloseStorage after it
+//	OpenStorage   for each of its disks
 //	Listen        once the replica takes requests
 //	Apply         for each task of the applier
 //	End           once all its work has ended, or if it cannot begin
@@ -43,7 +43,7 @@ type Tenant struct {
 	replica *replica.Replica // immutable once it serves
 	held    heldRequest      // that has opened it
 	err     error            // why it has ended
-	denials int              // other founders that know nothing of the group
+	denials int              // other initial members that know nothing of the group
 
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state
@@ -94,7 +94,7 @@ func (t *Tenant) mayResumeAddition() bool {
 	return !t.isAsked() && t.label.generation == 1 && !t.label.replacesLostDisk
 }
 
-// Peers returns whom the replica asks to admit it, and with whom it may found its group. The host may have moved
+// Peers returns whom the replica asks to admit it, and with whom it may bootstrap its group. The host may have moved
 // since they were given.
 func (t *Tenant) Peers() map[proto.NodeID]string {
 	if t.isSettled() {
@@ -122,16 +122,16 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 
 // Configure completes the settings of a node with Join and with these Peers.
 //
-// Each replica begins with Join, so a group is founded only when all its founders agree that none exists. One that has
-// been a member needs neither setting, and drops them unless its start was asked for. Otherwise a replica that
-// was removed would ask to be added again whenever its host starts.
+// Each replica begins with Join, so a group is bootstrapped only when all its initial members agree that none exists. One that
+// has been a member needs neither setting, and drops them unless its start was asked for. Otherwise a replica that was removed
+// would ask to be added again whenever its host starts.
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
 	s.ReportOlderCopy = t.reportOlderCopy
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
-	if t.Group != 0 && t.IsNew() { // the host ignores the calls for a stopped replica, and group 0 may have plain nodes
+	if t.Group != 0 && t.IsNew() { // the host ignores requests for a stopped replica, and group 0 may have plain nodes
 		s.Procedures.HostHasListened = t.host.hasListened
 	}
 	if t.isSettled() {

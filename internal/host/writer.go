@@ -28,7 +28,7 @@ type writer struct {
 	syncs meter.Histogram
 
 	phase      atomic.Uint64 // counts the beginnings and the ends of writes
-	shortUntil atomic.Int64  // an election timeout after the last save that has found no room
+	shortUntil atomic.Int64  // an election timeout after the last save that has found no space
 
 	mu          sync.Mutex // guards what follows, and isQueued of each save
 	queue       []*save    // in the order of their arrival
@@ -133,7 +133,7 @@ const (
 )
 
 // GatherSaves lets other goroutines run before a write of a busy host, for as long as that brings more saves
-// and the write has room for them. With idle processors it returns at once.
+// and the write has capacity for them. With idle processors it returns at once.
 func (h *Host) GatherSaves(yield func()) {
 	if !h.IsBusy() {
 		return
@@ -208,7 +208,7 @@ func (h *Host) noteNoSpace() {
 	h.writer.shortUntil.Store(int64(h.env.Now() + h.settings.ElectionTimeout))
 }
 
-// hasRefusedWrite reports whether a save waits for room. Its replica repeats it within about half an election timeout.
+// hasRefusedWrite reports whether a save waits for disk space. Its replica repeats it within about half an election timeout.
 func (h *Host) hasRefusedWrite() bool { return int64(h.env.Now()) < h.writer.shortUntil.Load() }
 
 // A host is busy from a write with busySaves on, until it has made busyWrites with fewer.

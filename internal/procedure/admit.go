@@ -149,7 +149,8 @@ func (p *admitMember) decide(m *StepContext) Action {
 		return refusal
 	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
 		return p.ensure(m)
-	case isSameAddress && s.Incarnation == proto.AnyInitialMember && !m.HasAdmit: // no disk of that founder has ever counted, and any could by founding
+	case isSameAddress && s.Incarnation == proto.AnyInitialMember && !m.HasAdmit:
+		// No incarnation of that initial member has ever counted, and any could by bootstrapping.
 		return p.ensure(m)
 	}
 	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewIncarnation}

@@ -8,11 +8,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// rejoin runs after a repair. It has the node admitted with its new disk, as the member that it was.
+// rejoin runs after a repair. It has the node admitted with its new incarnation, as the member that it was.
 type rejoin struct {
 	state   rejoinState
 	joining *joinCluster
-	added   proto.Index // a configuration that names the new disk
+	added   proto.Index // a configuration that names the new incarnation
 }
 
 type rejoinState uint8
@@ -20,7 +20,7 @@ type rejoinState uint8
 const (
 	rejoinAsking           rejoinState = iota
 	rejoinAwaitingAddition             // like any node with Join, because it was removed
-	rejoinAwaitingDurable              // until the configuration that names the new disk is durable
+	rejoinAwaitingDurable              // until the configuration that names the new incarnation is durable
 	rejoinDiscardingTicket
 )
 
@@ -65,7 +65,7 @@ func (p *rejoin) Step(m *StepContext) Action {
 	}
 }
 
-// afterRemoval continues as any removed node would. The ticket stays, so that the node founds no cluster, and
+// afterRemoval continues as any removed node would. The ticket stays, so that the node bootstraps no cluster, and
 // its state machine follows no other.
 func (p *rejoin) afterRemoval(m *StepContext, err error) Action {
 	j := p.joining

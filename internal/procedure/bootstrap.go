@@ -9,19 +9,19 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// founders are the nodes with which a node may found a cluster: those in its Config.Peers, if that includes the
+// initialMembers are the nodes with which a node may bootstrap a cluster: those in its Config.Peers, if that includes the
 // node itself. They may do so once there was a moment at which none of them knew a cluster.
 //
-// To prove that, each of them must answer twice, with the same disk, that it knows no cluster. The answer then
-// held between the two, and all first answers came before all second ones. With a single answer, one founder could
+// To prove that, each of them must answer twice, with the same incarnation, that it knows no cluster. The answer then
+// held between the two, and all first answers came before all second ones. With a single answer, one of them could
 // have lost its disk after it had voted, and another could have voted after it was asked.
 //
-// A node that has founded the cluster invites the disks that it saw at that moment. They have
+// A node that has bootstrapped the cluster invites the incarnations that it saw at that moment. They have
 // promised nothing since, so they may follow at any time, also when there is a leader.
 type initialMembers struct {
 	others       []proto.NodeID
-	first        proto.SaveBatch // the state to begin with; no HardState: the node cannot be a founder
-	incarnations []proto.Contact // of the founders that know no cluster
+	first        proto.SaveBatch // the state to begin with; no HardState: the node cannot be an initial member
+	incarnations []proto.Contact // of the initial members that know no cluster
 	agreed       int             // consecutive answers that repeat an earlier one
 	listening    []proto.NodeID  // whose last answer lacks HasListened
 	isInvited    bool
@@ -36,7 +36,7 @@ func newInitialMembers(s *Settings) initialMembers {
 	return f
 }
 
-// next returns the node to ask. Each round asks the founders in the same order, then further contacts.
+// next returns the node to ask. Each round asks the initial members in the same order, then further contacts.
 func (f *initialMembers) next(contacts []proto.NodeID) proto.NodeID {
 	if len(f.round) == 0 {
 		further := slices.DeleteFunc(contacts, func(id proto.NodeID) bool { return slices.Contains(f.others, id) })
@@ -47,8 +47,8 @@ func (f *initialMembers) next(contacts []proto.NodeID) proto.NodeID {
 	return id
 }
 
-// record records a node's answer to self. The answer's disk is 0 if the node knows a cluster or did not answer.
-// record returns an error if the two cannot found a cluster together.
+// record records a node's answer to self. The answer's incarnation is 0 if the node knows a cluster or did not answer.
+// record returns an error if the two cannot bootstrap a cluster together.
 func (f *initialMembers) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
 	contact := proto.Contact{ID: id, Incarnation: response.Incarnation}
 	f.listening = driver.Without(f.listening, id)
@@ -78,12 +78,12 @@ func (f *initialMembers) wouldBootstrap(fingerprint [16]byte) bool {
 	return f.first.HardState != nil && f.first.HardState.Fingerprint == fingerprint
 }
 
-// agree reports whether none of the founders knew a cluster at some moment.
+// agree reports whether none of the initial members knew a cluster at some moment.
 func (f *initialMembers) agree() bool {
 	return f.first.HardState != nil && f.agreed >= len(f.others)
 }
 
-// withContact returns a copy of contacts in which an id has this disk.
+// withContact returns a copy of contacts in which an id has this incarnation.
 func withContact(contacts []proto.Contact, c proto.Contact) []proto.Contact {
 	return append(slices.DeleteFunc(slices.Clone(contacts), func(other proto.Contact) bool { return other.ID == c.ID }), c)
 }

@@ -1,12 +1,13 @@
-// Package procedure holds the tasks that take several steps: founding and joining a cluster, admitting,
+// Package procedure holds the tasks that take several steps: bootstrapping and joining a cluster, admitting,
 // adding and moving a member, forwarding a call, and repairing a disk.
 //
 // A [Procedure] is a value with a named state. Each step gets the result of the last [Action], and
 // returns the next. Like package core, it has no goroutine, lock, clock or file.
 //
 //   - procedure.go: steps and actions. step_names.go: the names of the steps, for the simulation.
-//   - join.go, join_pace.go, bootstrap.go, invite.go: a node joins or founds a cluster. admit.go: the leader's side of a join.
-//   - found.go, found_attempt.go: waiting nodes found a cluster because a caller lists them.
+//   - join.go, join_pace.go, bootstrap.go, invite.go: a node joins or bootstraps a cluster.
+//     admit.go: the leader's side of a join.
+//   - found.go, found_attempt.go: waiting nodes bootstrap a cluster because a caller lists them.
 //     found_name.go: a member recognizes that list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go: these
 //     calls on the leader. forward.go: any call at the leader. forward_attempt.go: one that a session retries.
@@ -15,13 +16,13 @@
 //
 // # How a wiped member returns
 //
-// A member that starts with an empty directory draws a new incarnation, which the code calls its disk. The
-// configuration still names the old disk, so the member's votes and acknowledgements do not count.
+// A member that starts with an empty directory draws a new incarnation. The configuration still names the old one,
+// so the member's votes and acknowledgements do not count.
 //
 //  1. With Config.Join and Config.Peers, the node asks its peers to admit it (join.go).
 //  2. The request reaches the leader, which calls Config.Admit (admit.go).
-//  3. The leader waits until the old disk is silent, and asks the node for its new disk. It then removes
-//     the member, and leaves a vacancy for that disk (ensure.go).
+//  3. The leader waits until the old incarnation is silent, and asks the node for its new one. It then removes
+//     the member, and leaves a vacancy for that incarnation (ensure.go).
 //  4. The reconciler of package core fills the vacancy with a learner, and promotes a former voter once it
 //     has caught up. The vacancy is in the log, so a later leader can continue.
 //

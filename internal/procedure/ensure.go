@@ -11,10 +11,10 @@ import (
 )
 
 // ensureMember is EnsureMember on the leader. It compares the wanted member with the configuration. It appends at
-// most one entry for the member's fields and one for its disk, and waits for the reconciler.
+// most one entry for the member's fields and one for its incarnation, and waits for the reconciler.
 //
-// For a member that was wiped, it waits until the old disk is silent, asks the node for its new disk, and turns
-// the member into a vacancy for that disk. The reconciler then adds the node as a learner, and promotes it once it
+// For a member that was wiped, it waits until the old incarnation is silent, asks the node for its new one, and turns
+// the member into a vacancy for that incarnation. The reconciler then adds the node as a learner, and promotes it once it
 // has caught up.
 type ensureMember struct {
 	member proto.Member
@@ -26,13 +26,13 @@ type ensureMember struct {
 
 	original       proto.Slot  // when the call began
 	known          *proto.Slot // the slot with the changes of this call; nil until the first step
-	isAtAddress    bool        // no known disk answers elsewhere than at the wanted address
+	isAtAddress    bool        // no known incarnation answers elsewhere than at the wanted address
 	hasUpdated     bool        // a field other than the address
 	hasChanged     bool
 	newIncarnation uint64
 }
 
-// consent is Admit's agreement to a node with a disk. It holds for one generation of the slot.
+// consent is Admit's agreement to a node with an incarnation. It holds for one generation of the slot.
 type consent struct {
 	generation  proto.Index
 	incarnation uint64
@@ -43,15 +43,15 @@ type ensureState uint8
 const (
 	ensureStart                  ensureState = iota
 	ensureLocating                           // whether the host reaches a newcomer at the wanted address
-	ensureAdding                             // a new member, or the new disk of a vacancy
-	ensureWatchingOldAddress                 // waits for the known disk to be silent at the old address
-	ensureAskingNewAddress                   // which disk is at the new address
+	ensureAdding                             // a new member, or the new incarnation of a vacancy
+	ensureWatchingOldAddress                 // waits for the known incarnation to be silent at the old address
+	ensureAskingNewAddress                   // which incarnation is at the new address
 	ensureUpdating                           // the fields and the intent
 	ensureCheckingIncarnation                // whether the member counts
 	ensureRevertingAddress                   // because another node is at the new address
-	ensureWatchingOldIncarnation             // waits for the known disk to be silent
-	ensureAskingNewIncarnation               // which disk is to replace it
-	ensureVacating                           // the slot, for that disk
+	ensureWatchingOldIncarnation             // waits for the known incarnation to be silent
+	ensureAskingNewIncarnation               // which incarnation is to replace it
+	ensureVacating                           // the slot, for that incarnation
 	ensureAwaitingRole                       // until the reconciler has given the member its role
 )
 
@@ -119,7 +119,8 @@ func (p *ensureMember) next(m *StepContext) Action {
 }
 
 // otherAddress returns where the host calls the member instead of its new address, or "". The host stays there while
-// calls succeed, so the member would not move. A node that has asked for this call has none, because the consent names its disk.
+// calls succeed, so the member would not move. A node that has asked for this call has none, because the
+// consent names its incarnation.
 func (p *ensureMember) otherAddress(m *StepContext) (address string, hasAnswered bool) {
 	if m.SharedAddress == nil || p.consent != nil || p.member.Address == "" || p.member.Address == p.original.Address {
 		return "", false
@@ -205,7 +206,7 @@ func (p *ensureMember) askForIncarnation(state ensureState, purpose driver.Incar
 	}}
 }
 
-// afterIncarnation replaces the disk only if a node has answered with another. No update comes first, because the
+// afterIncarnation replaces the incarnation only if a node has answered with another. No update comes first, because the
 // log may have another lost member at that address.
 func (p *ensureMember) afterIncarnation(m *StepContext) Action {
 	switch incarnation := uint64(m.Result.Index); {
@@ -274,7 +275,7 @@ func (p *ensureMember) afterOtherIncarnation(m *StepContext) Action {
 	return p.proposeUpdate(m, ensureRevertingAddress, proto.MergeMember(s.Member, proto.Member{Address: p.original.Address}), s.Intent)
 }
 
-// vacate removes the member, and records which disk may take its place.
+// vacate removes the member, and records which incarnation may take its place.
 func (p *ensureMember) vacate(m *StepContext) Action {
 	s, err := p.slot(m)
 	if err != nil {

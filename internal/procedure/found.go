@@ -80,7 +80,7 @@ func (p *bootstrapCluster) Step(m *StepContext) Action {
 	return m.pause(m.HeartbeatInterval / 2)
 }
 
-// searchName goes on with the fingerprint of this node's cluster if that was founded with the list, under another name.
+// searchName goes on with the fingerprint of this node's cluster if that was bootstrapped with the list, under another name.
 func (p *bootstrapCluster) searchName(m *StepContext) Action {
 	if p.nameSearch == nil {
 		p.nameSearch, p.asked = newNameSearch(m, p.members), ""

@@ -10,7 +10,7 @@ import (
 
 // foundAttempt decides which call Node.Found makes next. It has no clock, so that a test can explore it.
 //
-//  1. It asks each member for its disk. Nodes that are down thus leave no consent behind at the others.
+//  1. It asks each member for its incarnation. Nodes that are down thus leave no consent behind at the others.
 //  2. It asks each for its consent, in the order of their IDs, so that rivals cannot wait for each other. If a member
 //     has consented to another attempt, it has the first member of that attempt revoke it.
 //  3. It has the first member commit, and then tells the others.
@@ -60,7 +60,7 @@ func (a *foundAttempt) proposal(incarnations []proto.Contact) proto.Consent {
 	return proto.Consent{Fingerprint: a.fingerprint, Members: string(first.Encode())}
 }
 
-// firstOf returns the member that decides an attempt, and its disk. The ID is empty if the attempt cannot be read.
+// firstOf returns the member that decides an attempt, and its incarnation. The ID is empty if the attempt cannot be read.
 func firstOf(attempt proto.Consent) (proto.Member, uint64) {
 	first, err := attempt.Configuration()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// nameSearch succeeds if this node's cluster was founded with a list, under any name. A disk that is newer than the
+// nameSearch succeeds if this node's cluster was bootstrapped with a list, under any name. An incarnation that is newer than the
 // last rename does not know that name, so it asks each other member once. The fingerprint proves an answer.
 type nameSearch struct {
 	initialMembers []proto.Member
@@ -32,7 +32,8 @@ func (p *nameSearch) Step(m *StepContext) Action {
 		return core.Fingerprint(name, m.Group, p.initialMembers) == m.Header.Fingerprint
 	}):
 		return Finish{}
-	case len(p.unasked) == 0, m.Counts && m.Configuration.Origins[m.Self.ID].Added == 0: // a founder's first disk knows the name
+	case len(p.unasked) == 0, m.Counts && m.Configuration.Origins[m.Self.ID].Added == 0:
+		// The first incarnation of an initial member knows the name.
 		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members", proto.ErrWrongCluster, m.Self.ID))
 	case m.Ended != nil:
 		return fail(m.Refusal())

@@ -12,8 +12,8 @@ import (
 // it, a majority without it must have the log, and the leader's own copy must be good.
 //
 // The consent is an entry that takes the member's vote away. The member gets its ticket once that entry is
-// committed, so no leader counts on the disk any more. The error matches ErrOverloaded while the leader reads its
-// copy.
+// committed, so no leader counts on the old incarnation any more. The error matches ErrOverloaded while the leader
+// reads its copy.
 type grantRepair struct {
 	request *proto.ForwardRequest
 	state   grantState
@@ -112,7 +112,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 }
 
 // proposeConsent appends a new entry even if the member has the consent already. A promotion needs an answer of
-// the old disk after that entry, so none can rest on what the member said before it asked.
+// the old incarnation after that entry, so none can rest on what the member said before it asked.
 func (p *grantRepair) proposeConsent(m *StepContext, s proto.Slot) Action {
 	e := driver.ConsentToRepair(s)
 	e.Expected = p.basis

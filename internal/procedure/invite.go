@@ -9,19 +9,19 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// If the hosts of all founders have listened for their group already, nothing is left to wait for. The first founder that
+// If the hosts of all initial members have listened for their group already, nothing is left to wait for. The first one that
 // has all answers then sends the invitations that the others would have to fetch. The first by rank begins last, so it can
-// campaign at once. A founder that misses its invitation asks as usual.
+// campaign at once. An initial member that misses its invitation asks as usual.
 
 func (m *StepContext) hasListened() bool { return m.HostHasListened != nil && m.HostHasListened() }
 
-// isPrompt reports whether this node may invite, because its host and those of all founders that have answered have
-// listened. A sole founder always waits, because no answer shows it that the network works.
+// isPrompt reports whether this node may invite, because its host and those of all initial members that have answered have
+// listened. A sole initial member always waits, because no answer shows it that the network works.
 func (p *joinCluster) isPrompt(m *StepContext) bool {
 	return !p.hasInvited && len(p.initialMembers.others) > 0 && len(p.initialMembers.listening) == 0 && m.hasListened()
 }
 
-// inviteNext lets the next founder begin, which may be this node. It gives up at any sign of a cluster.
+// inviteNext lets the next initial member begin, which may be this node. It gives up at any sign of a cluster.
 func (p *joinCluster) inviteNext(m *StepContext) Action {
 	f, last := &p.initialMembers, len(p.uninvited)-1
 	if last < 0 || !m.KnowsNone || !m.hasListened() {

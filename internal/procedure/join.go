@@ -34,8 +34,8 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 
 // joinCluster runs on a node with Config.Join and Config.Peers, such as a new node or a wiped member. It asks the
 // other nodes in turn to admit it, see [admitMember]. It ends when the node is the wanted member with its present
-// disk. Only the configuration of a living leader proves that, because the node's log may be old. If no node knows
-// a cluster, it founds one, see [founders].
+// incarnation. Only the configuration of a living leader proves that, because the node's log may be old. If no node knows
+// a cluster, it bootstraps one, see [initialMembers].
 type joinCluster struct {
 	request        proto.JoinCall
 	founding       uint64 // of the cluster that it returns to
@@ -44,16 +44,17 @@ type joinCluster struct {
 
 	uninvited  []proto.NodeID // by rank; nil unless it sends invitations
 	accepted   int            // how many of those
-	hasInvited bool           // it tries that only once, so a founder that refuses holds up no other
+	hasInvited bool           // it tries that only once, so an initial member that refuses holds up no other
 
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
 	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
-	notBefore time.Duration // the earliest time to found a cluster without an invitation
+	notBefore time.Duration // the earliest time to bootstrap a cluster without an invitation
 	warnAt    time.Duration
 }
 
-// bootstrapTimeouts is how many election timeouts a founder waits. A cluster that misses it elects a leader meanwhile, which calls.
+// bootstrapTimeouts is how many election timeouts an initial member waits. A cluster that misses it elects a leader meanwhile,
+// which sends it a heartbeat.
 const bootstrapTimeouts = 3
 
 func newJoinCluster(s *Settings) *joinCluster {
@@ -83,7 +84,7 @@ func (p *joinCluster) Step(m *StepContext) Action {
 	return p.decide(m)
 }
 
-// decide ends the procedure, founds the cluster, asks a node, or waits.
+// decide ends the procedure, bootstraps the cluster, asks a node, or waits.
 func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
 	p.noteBeginning(m)
@@ -101,7 +102,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true
 			return p.inviteNext(m)
 		}
-		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has founded a second cluster
+		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has bootstrapped a second cluster
 			m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations})
 		}
 	case !isJoined || p.turns > 10: // after a start it learns from the leader what is committed
@@ -113,7 +114,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	return m.pause(m.ElectionTimeout)
 }
 
-// hasWaited reports whether a cluster that misses the founders has had its time to call.
+// hasWaited reports whether a cluster that misses the initial members has had time to send them heartbeats.
 func (p *joinCluster) hasWaited(m *StepContext) bool { return m.Now >= p.notBefore || p.isPrompt(m) }
 
 // contacts returns the other members, and a leader that the log does not name.
@@ -152,7 +153,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		} else if r.Code != proto.CodeWrongCluster {
 			m.emit(core.ClusterSeen{Peer: peer, Members: response.Members})
 		}
-		if response.Incarnation == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the founders
+		if response.Incarnation == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the initial members
 			p.notBefore = m.Now + 10*m.ElectionTimeout
 		}
 	}

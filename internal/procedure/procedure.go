@@ -40,7 +40,7 @@ type Settings struct {
 	// address is empty if this replica decides it. The function is nil without a host.
 	SharedAddress func(peer proto.NodeID) (address string, hasAnswered bool)
 
-	// HostHasListened reports whether the host has done a founder's waits for a cluster that may exist. It is nil if
+	// HostHasListened reports whether the host has done an initial member's waits for a cluster that may exist. It is nil if
 	// no host has listened for this node.
 	HostHasListened func() bool
 }
@@ -62,8 +62,8 @@ type StepContext struct {
 	driver.View
 	driver.MembershipView
 
-	LeaderContacts      []LeaderContact // between two disks: the last call from each cluster since the step before
-	MayGetHeartbeatSoon bool            // between two disks: sleeping groups of other hosts have yet to call this host
+	LeaderContacts      []LeaderContact // between two disks: the last request of a leader from each cluster since the step before
+	MayGetHeartbeatSoon bool            // between two disks: sleeping groups of other hosts have yet to send heartbeats here
 
 	stepOutput
 }
@@ -99,9 +99,9 @@ type (
 	Pause struct{}
 	// Await waits for the alarm, or for the first of the things that it names. One procedure of a replica may use it.
 	Await struct {
-		Place bool // among the founders of the host. The procedure keeps it until an action other than AskPeer.
-		First bool // it passes those that wait for a place without this
-		Call  bool // of a candidate or a leader
+		Place bool // a bootstrap slot of the host. The procedure keeps it until an action other than AskPeer.
+		First bool // it passes those that wait for a slot without this
+		Call  bool // a heartbeat or a vote request
 	}
 	// Finish ends the procedure.
 	Finish struct {
@@ -168,7 +168,7 @@ func (m *StepContext) answer(peer proto.NodeID) (proto.Result, error) {
 	return proto.ForwardedOutcome(m.Result.Response, peer)
 }
 
-// headerTo returns the header of a request to any node. It names the disk only of the leader.
+// headerTo returns the header of a request to any node. It names the incarnation only of the leader.
 func (m *StepContext) headerTo(peer proto.NodeID) proto.Header {
 	h := m.Header
 	if h.To != peer {

@@ -174,7 +174,7 @@ func (p *ResignDamaged) isObsolete(m *StepContext) bool {
 
 // DamagedDisk is what a node knows about a disk that it cannot use.
 type DamagedDisk struct {
-	Incarnation uint64 // by which leaders call it; 0: not known
+	Incarnation uint64 // by which leaders address it; 0: not known
 	Cluster     proto.ClusterID
 	Applied     proto.Index   // of the state machine, which outlives the disk
 	Ticket      *proto.Ticket // of an earlier repair that has not ended; nil: there is none
@@ -242,8 +242,8 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 	return p.listen(m)
 }
 
-// listen asks the leader that calls, if that is for this node's disk. It gives up after 20 election timeouts,
-// without counting the time in which a leader checks its files, or may be asleep until its turn to call.
+// listen asks a leader that has contacted this node, if the request was for its incarnation. It gives up after 20 election
+// timeouts, without counting the time in which a leader checks its files, or may be asleep until its turn to send a heartbeat.
 func (p *ReplaceDisk) listen(m *StepContext) Action {
 	p.state = replaceAwaitingLeader
 	if p.leader == "" && m.MayGetHeartbeatSoon {
@@ -267,8 +267,8 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
 }
 
-// check returns an error unless a call is for this node, from a cluster whose log leads to the node's state.
-// The right disk proves less than the right cluster, because a copy of the cluster names the same disks.
+// check returns an error unless a leader's request is for this node, from a cluster whose log leads to the node's state.
+// The right incarnation proves less than the right cluster, because a copy of the cluster names the same incarnations.
 func (r DamagedDisk) check(c LeaderContact) error {
 	isNamed, knowsCluster := c.Disk != 0 && c.Disk != proto.AnyInitialMember, r.Cluster != proto.ClusterID{}
 	switch isProven := isNamed && r.Incarnation > 0; {

@@ -145,7 +145,7 @@ func (d stagingDir) fill(write func(vfs.FS) error) error {
 }
 
 // undo removes what fill has made. A directory that was unfinished stays so, because a node would
-// found an empty cluster in an empty one.
+// bootstrap an empty cluster in an empty one.
 func (d stagingDir) undo(before []string) error {
 	if err := d.removeData(); err != nil {
 		return err

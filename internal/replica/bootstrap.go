@@ -6,8 +6,8 @@ import (
 	"github.com/raft/raft/internal/replica/budget"
 )
 
-// maxBootstraps is how many founders on a host ask their peers at once. It is far below [MaxElections], so groups
-// are founded no faster than they get their leaders. Fewer would share too few syncs and packets.
+// maxBootstraps is how many initial members on a host ask their peers at once. It is far below [MaxElections], so groups
+// are bootstrapped no faster than they get their leaders. Fewer would share too few syncs and packets.
 const maxBootstraps = 32
 
 // beginAwait carries out [procedure.Await].
@@ -29,7 +29,7 @@ func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.A
 	}
 }
 
-// returnPlace gives up the task's place, or its wait for one.
+// returnPlace gives up the task's bootstrap slot, or its wait for one.
 func (t *Task) returnPlace() {
 	if t.place != nil {
 		t.place.Want(false)
@@ -37,7 +37,7 @@ func (t *Task) returnPlace() {
 	}
 }
 
-// noteCall ends the wait for a call, if the request is that of a candidate or a leader. Any goroutine may call it.
+// noteCall ends the wait of [procedure.Await], if the request is a heartbeat or a vote request. Any goroutine may call it.
 func (q *tasks) noteCall(request proto.PeerRequest) {
 	switch request.(type) {
 	case *proto.VoteRequest, *proto.Heartbeat:

@@ -12,10 +12,11 @@
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
 //   - restore.go, trial.go: a backup replaces the state of the running cluster.
-//   - space.go: the jobs that measure and free the room on the disk.
+//   - space.go: the jobs that measure and free disk space.
 //   - share.go: what it borrows from the budgets of a host. sleep.go: what that tells a sleeper.
 //     prefetch.go: how it gets back into the processor's caches there. old_state.go: the state that an earlier replica has left there.
-//   - procedures.go: runs the procedures, such as the one by which a wiped member returns. bootstrap.go: how a founder waits.
+//   - procedures.go: runs the procedures, such as the one by which a wiped member returns.
+//     bootstrap.go: how an initial member waits.
 //   - repair.go, divergence.go: the time between a damaged disk and a new one. rescue.go: the last snapshot before that.
 //   - meters.go: the counters behind raft.Metrics, and how to add one. simulation_probe.go: what the simulation may see.
 package replica

@@ -28,7 +28,7 @@ type (
 type Env interface {
 	scheduler
 	RepairEnv
-	Random() uint64 // odd, so that it can name a disk
+	Random() uint64 // odd, so that it can be an incarnation
 
 	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
 	UpdatePeers(addresses map[proto.NodeID]string)
@@ -106,7 +106,7 @@ const (
 	JobRead      JobKind = iota // reads entries, or a chunk of a snapshot, for a follower
 	JobWriteView                // writes a snapshot or a backup, or computes a checksum
 	JobReceive                  // stores a chunk of a snapshot, or removes a partial one
-	JobSpace                    // measures the room on the disk, or frees some
+	JobSpace                    // measures disk space, or frees some
 	jobCloseFile                // may free the space of a snapshot
 	JobCloseView                // also comes between two disks, and after the stop
 	jobAnswer                   // calls proposers in place of an applier whose goroutine has exited
@@ -143,7 +143,7 @@ func (r *Replica) AppendLost(peer proto.NodeID, term proto.Term, err error) {
 	r.Post(core.AppendLost{To: peer, Term: term, Err: err})
 }
 
-// AppendUnsent reports that the stream to a peer had no room for a request.
+// AppendUnsent reports that the stream to a peer had no capacity for a request.
 func (r *Replica) AppendUnsent(peer proto.NodeID, m *proto.AppendEntries) {
 	r.Post(core.AppendUnsent{To: peer, Term: m.Term, Prev: m.PrevLogIndex})
 }

@@ -120,7 +120,7 @@ func (q *Inbox) RequestStatus(answer chan<- proto.Status) bool {
 	return true
 }
 
-// unlock unlocks mu, and then wakes the callers that were granted room. They may be many.
+// unlock unlocks mu, and then wakes the callers that were granted capacity. They may be many.
 func (q *Inbox) unlock() {
 	granted := q.granted
 	q.granted = nil
@@ -202,7 +202,7 @@ func (q *Inbox) close(err error) dequeued {
 	close(q.Ended)
 	q.proposed.End()
 	q.received.End()
-	q.grantCapacity() // callers that wait for room find out that the inbox is closed
+	q.grantCapacity() // callers that wait for capacity find out that the inbox is closed
 	out := dequeued{statusRequests: q.statusRequests}
 	out.events, out.batches = q.dequeueReads(q.events), q.dequeueBatches(nil, math.MaxInt, math.MaxInt)
 	q.eventQueue, q.statusRequests = eventQueue{}, nil

@@ -43,7 +43,7 @@ func (m MachineFuncs) Concealed() MachineFuncs {
 }
 
 // NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
-// such a task only as a member of a group that has elected a leader. A founder writes entry 1 by itself.
+// such a task only as a member of a group that has elected a leader. An initial member writes entry 1 by itself.
 func NeedsState(task *driver.ApplyTask) bool {
 	return task.Last > core.BootstrapIndex || task.Restore != proto.EntryID{} || task.Trial != nil
 }

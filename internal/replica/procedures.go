@@ -55,7 +55,7 @@ type tasks struct {
 
 	confirmations procedure.Confirmations
 
-	onCall atomic.Pointer[func(procedure.ActionResult)] // ends a wait for a call; nil: there is none
+	onCall atomic.Pointer[func(procedure.ActionResult)] // ends a wait for a heartbeat or vote request; nil: none
 
 	hasUpdates atomic.Bool
 	mu         sync.Mutex // guards what follows

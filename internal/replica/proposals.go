@@ -12,11 +12,10 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// proposalQueue holds commands until the loop appends them to the log, and callers that wait for
-// room.
+// proposalQueue holds commands until the loop appends them to the log, and callers that wait for capacity.
 type proposalQueue struct {
 	batches        []*batch // in order
-	pending        int      // bytes of batches, and of reserved room
+	pending        int      // bytes of batches, and of reserved capacity
 	waiting        []*CapacityWaiter
 	cancelledWaits int               // how many of those waiting are cancelled
 	granted        []*CapacityWaiter // to be woken once mu is unlocked
@@ -50,7 +49,7 @@ type Callback func(proto.Result, error)
 
 func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
 
-// CapacityWaiter is a caller that waits for room in the queue of proposals.
+// CapacityWaiter is a caller that waits for capacity in the queue of proposals.
 type CapacityWaiter struct {
 	bytes     int
 	granted   bool
@@ -58,7 +57,7 @@ type CapacityWaiter struct {
 	Ready     chan struct{}
 }
 
-// Queued returns how many proposals wait for the loop, or for room.
+// Queued returns how many proposals wait for the loop, or for capacity.
 func (q *Inbox) Queued() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -73,7 +72,7 @@ func (q *Inbox) Queued() int {
 // without the lock. Smaller commands are faster together.
 const LargeCommand = 128 << 10
 
-// Enqueue leaves a command for the loop if there is room.
+// Enqueue leaves a command for the loop if the queue has capacity.
 func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) error {
 	if len(command) >= LargeCommand {
 		if err := q.reserveCapacity(ProposalSize(len(command))); err != nil {
@@ -90,15 +89,14 @@ func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) e
 	return nil
 }
 
-// reserveCapacity reserves room for a command that is not encoded yet.
+// reserveCapacity reserves capacity for a command that is not encoded yet.
 func (q *Inbox) reserveCapacity(size int) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.reserve(size)
 }
 
-// reserve reserves room in the queue, unless it is full or others wait for room. Called with mu
-// held.
+// reserve reserves capacity in the queue, unless it is full or others wait for capacity. Called with mu held.
 func (q *Inbox) reserve(size int) error {
 	switch {
 	case q.closed != nil:
@@ -110,7 +108,7 @@ func (q *Inbox) reserve(size int) error {
 	return nil
 }
 
-// hasCapacity reports whether the queue, and the host, have room for size more bytes. Called with mu held.
+// hasCapacity reports whether the queue, and the host, have capacity for size more bytes. Called with mu held.
 func (q *Inbox) hasCapacity(size int) bool {
 	return q.pending+size <= q.maxPendingBytes && q.proposed.Fits(size)
 }
@@ -121,7 +119,7 @@ func (q *Inbox) addPending(size int) {
 	q.proposed.Add(size)
 }
 
-// EnqueueReserved leaves a command for the loop whose room is reserved.
+// EnqueueReserved leaves a command for the loop, in capacity that is already reserved.
 func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c driver.Caller) error {
 	var alone *batch
 	if len(command) >= LargeCommand {
@@ -147,7 +145,7 @@ func (q *Inbox) EnqueueReserved(kind proto.EntryKind, command []byte, c driver.C
 // ProposalSize returns what a command of commandBytes counts in the queue.
 func ProposalSize(commandBytes int) int { return wire.EntrySize(commandBytes) + driver.ProposalBytes }
 
-// EnqueueWait is like Enqueue, but waits in line for room.
+// EnqueueWait is like Enqueue, but waits in line for capacity.
 func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command []byte, c driver.Caller) error {
 	if err := q.Enqueue(kind, command, c); err != proto.ErrOverloaded {
 		return err
@@ -170,7 +168,7 @@ func (q *Inbox) awaitCapacity(ctx context.Context, size int) error {
 	}
 }
 
-// BeginWaitForCapacity begins a wait for size bytes of room. They are reserved when Ready is closed.
+// BeginWaitForCapacity begins a wait for size bytes of capacity. They are reserved when Ready is closed.
 func (q *Inbox) BeginWaitForCapacity(size int) *CapacityWaiter {
 	w := &CapacityWaiter{bytes: size, Ready: make(chan struct{})}
 	q.mu.Lock()
@@ -180,7 +178,7 @@ func (q *Inbox) BeginWaitForCapacity(size int) *CapacityWaiter {
 	return w
 }
 
-// EndWaitForCapacity ends a wait for room, and gives back the room if it was granted meanwhile.
+// EndWaitForCapacity ends a wait for capacity, and gives it back if it was granted meanwhile.
 func (q *Inbox) EndWaitForCapacity(w *CapacityWaiter) {
 	q.mu.Lock()
 	defer q.unlock()
@@ -192,7 +190,7 @@ func (q *Inbox) EndWaitForCapacity(w *CapacityWaiter) {
 	q.grantCapacity()
 }
 
-// cancelWait cancels a wait for room. Cancelled waits are removed together, because many may be
+// cancelWait cancels a wait for capacity. Cancelled waits are removed together, because many may be
 // cancelled at the same moment and the loop needs the lock. Called with mu held.
 func (q *Inbox) cancelWait(w *CapacityWaiter) {
 	w.cancelled = true
@@ -203,7 +201,7 @@ func (q *Inbox) cancelWait(w *CapacityWaiter) {
 	}
 }
 
-// grantCapacity reserves room for waiting callers, in order. Called with mu held.
+// grantCapacity reserves capacity for waiting callers, in order. Called with mu held.
 func (q *Inbox) grantCapacity() {
 	q.proposed.Set(q.pending + q.unfinished)
 	for len(q.waiting) > 0 {
@@ -256,7 +254,7 @@ const (
 
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
 // copy it again and again. The next batch is twice as large instead, or as large as the returning
-// callers need, with room for a whole number of such entries. After a large command a batch starts
+// callers need, with capacity for a whole number of such entries. After a large command a batch starts
 // small, because another large command may close it soon. So may a command that is bound to another
 // term. Called with mu held.
 func (q *Inbox) batchFor(size int, term proto.Term) *batch {
@@ -310,7 +308,7 @@ func (q *Inbox) cancel(w *Waiter) bool {
 	return true
 }
 
-// dequeueBatches appends batches to dst until they fill the room. Called with mu held.
+// dequeueBatches appends batches to dst until they hold at least room bytes. Called with mu held.
 func (q *Inbox) dequeueBatches(dst []*batch, room, diskSpace int) []*batch {
 	n, small, count := 0, 0, 0
 	for n < len(q.batches) && room > 0 && q.batches[n].LogBytes() <= diskSpace {
@@ -337,7 +335,7 @@ func (q *Inbox) dequeueBatches(dst []*batch, room, diskSpace int) []*batch {
 	return dst
 }
 
-// compact removes the entries of cancelled callers and the unused room, because the log may keep
+// compact removes the entries of cancelled callers and the unused capacity, because the log may keep
 // the body for long.
 func (b *batch) compact() {
 	if b.cancelled == 0 {

@@ -42,7 +42,7 @@ func (r *Replica) beginMaintenance() {
 	}
 }
 
-// renewClusterRecord writes the cluster record once the founding is committed, and whenever it changes.
+// renewClusterRecord writes the cluster record once the bootstrap is committed, and whenever it changes.
 func (r *Replica) renewClusterRecord(v *driver.View) {
 	c, last := r.core, r.recording
 	if v.Commit <= core.BootstrapIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
@@ -121,7 +121,7 @@ func (r *Replica) beginReplacement(damage error) {
 	})
 }
 
-// noteLeaderContact keeps a leader's call for the replacement. Calls from a copy of the cluster must not hide the others.
+// noteLeaderContact keeps a leader's request for the replacement. Those from a copy of the cluster must not hide the others.
 func (r *Replica) noteLeaderContact(c procedure.LeaderContact) {
 	others := slices.DeleteFunc(r.leaderContacts, func(was procedure.LeaderContact) bool {
 		return was.Fingerprint == c.Fingerprint && was.Founding == c.Founding
@@ -223,7 +223,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 	}
 	*found = procedure.DamagedDisk{Incarnation: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
 	if earlier != nil || unreadable != nil {
-		found.Incarnation = 0 // the leader may still call the disk before
+		found.Incarnation = 0 // the leader may still address the previous incarnation
 	}
 	if found.Applied == 0 && r.machine.isDurable() {
 		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
@@ -280,7 +280,7 @@ type repairState struct {
 	stopApplier          func()                    // of the last disk
 	savesState           bool                      // when that disk is released, see [Replica.mustSaveState]
 	directoryLock        io.Closer                 // owned by the jobs between two disks
-	lastDisk             uint64                    // the incarnation by which leaders call this node; 0: not known
+	lastDisk             uint64                    // the incarnation by which leaders address this node; 0: not known
 	lastCluster          proto.ClusterID
 	hasPublishedMetadata bool // see [procedure.ForStartup]
 }

@@ -80,7 +80,7 @@ type Settings struct {
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
-	InitialMembers  map[proto.NodeID]string // with whom an empty storage founds a cluster, unless Core.Join is set
+	InitialMembers  map[proto.NodeID]string // with whom an empty storage bootstraps a cluster, unless Core.Join is set
 	RequireExisting bool
 	MaxPendingBytes int
 	MaxBatchBytes   int       // of the commands that gather in the inbox
@@ -207,7 +207,8 @@ func (r *Replica) Shortfall() driver.Shortfall {
 	return driver.Shortfall{}
 }
 
-// HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier disk. Any goroutine may call it.
+// HasLostDisk reports whether a call of Status has found that the cluster counted on an earlier incarnation.
+// Any goroutine may call it.
 func (r *Replica) HasLostDisk() bool { return r.hasLostDisk.Load() || r.repairs.Load() > 0 }
 
 // KnowsLeader reports whether the replica knew a leader after its last turn. Any goroutine may call it.

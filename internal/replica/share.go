@@ -17,7 +17,7 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	capacity  atomic.Int64 // the sum of [driver.Demand.Room]
+	capacity  atomic.Int64 // the sum of [driver.Demand.Space]
 	unwritten atomic.Int64 // the sum of [driver.Demand.Unwritten]
 	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksSpace]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
@@ -49,7 +49,7 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
 	b.Elections.Size, b.Bootstraps.Size = MaxElections, maxBootstraps
-	b.Elections.Parts = 4 // idle groups keep their places long, and those with callers and no majority campaign for ever
+	b.Elections.Parts = 4 // idle groups keep their slots long, and those with callers and no majority campaign for ever
 	b.Host.Store(new(HostState))
 	return b
 }

@@ -33,7 +33,7 @@ func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func())
 // GroupSeen tells a new replica that a peer has a replica of its group.
 func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: peer}) }
 
-// SpaceChanged has the replica measure its room.
+// SpaceChanged has the replica measure its disk space.
 func (r *Replica) SpaceChanged() { r.Post(driver.SpaceChanged{}) }
 
 // publishSleep hands the notices of a step to the host. Only a turn calls it.

@@ -18,7 +18,7 @@ func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
 	}
 }
 
-// executeSpaceWork hands out the work on the room of the disk.
+// executeSpaceWork hands out the work on disk space.
 func (r *Replica) executeSpaceWork(w driver.SpaceWork) {
 	if w.Measure {
 		r.env.Run(Job{JobSpace, func() core.Event {

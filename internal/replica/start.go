@@ -67,7 +67,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	return d.UpdateAddresses(), nil
 }
 
-// HasBeenMember reports whether the disk with this state counts in a committed configuration, or has left the cluster.
+// HasBeenMember reports whether the incarnation with this state counts in a committed configuration, or has left the cluster.
 func HasBeenMember(state proto.StorageState) bool { return core.HasBeenMember(state) }
 
 // Serve makes a replica take part in its cluster, with the disk of the last start. Its first election
@@ -99,7 +99,7 @@ func (s Settings) withTicket(returning *proto.Ticket) Settings {
 	return s
 }
 
-// loadState returns the state in the storage. An empty storage first gets the state of a founding member, or of a
+// loadState returns the state in the storage. An empty storage first gets the state of an initial member, or of a
 // node that waits to be added. That is durable before this node sends any message.
 func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (proto.StorageState, error) {
 	state, err := storage.Load()

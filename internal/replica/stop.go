@@ -128,7 +128,7 @@ func (r *Replica) Release() (isIntact bool) {
 }
 
 // refuseBetweenDisks is the turn of a replica without a disk. It neither votes nor acknowledges, and
-// learns from the calls of leaders which node to ask for its repair.
+// learns from the requests of leaders which node to ask for its repair.
 func (r *Replica) refuseBetweenDisks() {
 	in := r.Inbox.dequeue(reusable{}, math.MaxInt, true)
 	for _, event := range in.events {
@@ -144,7 +144,7 @@ func (r *Replica) refuseBetweenDisks() {
 	r.returnShare()
 }
 
-// leaderContactIn returns the call of a leader in a request, or nil.
+// leaderContactIn returns what a request tells about its leader, or nil if it is no heartbeat or incarnation query.
 func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
 	switch m := request.(type) {
 	case *proto.Heartbeat:

@@ -181,7 +181,7 @@ func (r *Replica) send(request core.Request) {
 }
 
 // Saved reports the result of [Env.Save]. A failed write stops the node and is never retried. One that
-// has found no room has not begun, and is repeated. Any goroutine may call it.
+// has found no space has not begun, and is repeated. Any goroutine may call it.
 func (r *Replica) Saved(err error) {
 	if err == nil {
 		r.Inbox.sendOfferedAck()

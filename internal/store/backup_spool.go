@@ -26,7 +26,7 @@ type spoolFile struct {
 	store *Snapshots
 }
 
-// WriteAt leaves the room that the log and the next snapshot need, so that a slow backup stops no commands.
+// WriteAt leaves the space that the log and the next snapshot need, so that a slow backup stops no commands.
 func (f spoolFile) WriteAt(p []byte, offset int64) (int, error) {
 	if err := f.store.checkSpareSpace(int64(len(p))); err != nil {
 		return 0, err

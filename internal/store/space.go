@@ -10,7 +10,7 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// MeasureSpace returns the room of a storage whose snapshots are open. It is zero unless the storage is a data
+// MeasureSpace returns the disk space of a storage whose snapshots are open. It is zero unless the storage is a data
 // directory on a volume of known size. With release the log first removes its recycled files.
 func MeasureSpace(storage Storage, release bool) proto.DiskSpace {
 	disk, ok := storage.(onDisk)
@@ -59,7 +59,7 @@ type UnsavedError struct {
 
 func (e *UnsavedError) Unwrap() error { return e.error }
 
-// lackedBytes returns the size at which a snapshot has failed for lack of room, or 0. It asks the writer too,
+// lackedBytes returns the size at which a snapshot has failed for lack of space, or 0. It asks the writer too,
 // if there is one, because a view may return another error than it got.
 func lackedBytes(w *snapshot.Writer, err error) int64 {
 	if w != nil {

@@ -64,7 +64,7 @@ func (s *Snapshots) writeAside(file io.Writer, writeState func(io.Writer) error)
 	return b.Close()
 }
 
-// sparingWriter leaves the room that the log and the next snapshot need.
+// sparingWriter leaves the space that the log and the next snapshot need.
 type sparingWriter struct {
 	file  io.Writer
 	store *Snapshots
@@ -85,7 +85,7 @@ func stateIn(file vfs.File) (io.Reader, error) {
 // Open returns a reader of the whole state.
 func (s *StagedState) Open() (io.Reader, error) { return stateIn(s.file) }
 
-// NextPiece returns up to size further bytes. With the last piece the file is removed, to make room for the snapshot.
+// NextPiece returns up to size further bytes. With the last piece the file is removed, to free space for the snapshot.
 func (s *StagedState) NextPiece(size int) (piece []byte, isLast bool, err error) {
 	if s.pieces == nil {
 		if s.pieces, err = s.Open(); err != nil {

@@ -29,7 +29,7 @@ const (
 	defaultMaxConnections = 1024
 
 	largeForward = 32 << 10              // larger commands use the connection for bulk
-	maxStreamed  = wire.MaxFrame - 4<<10 // bounds the entries of one append, so that a frame has room for the other fields
+	maxStreamed  = wire.MaxFrame - 4<<10 // bounds the entries of one append, so that a frame has space for the other fields
 )
 
 // The kinds of requests on a connection. The numbers are part of the protocol.
@@ -146,7 +146,7 @@ func callTCP[Response rpc.Message](ctx context.Context, t *TCP, call rpc.Call, r
 
 // start sends a heartbeat, a vote request or a small forwarded call without blocking a goroutine. A linearizable
 // read costs a round of heartbeats, a question to the leader, or both, so every wake-up counts.
-// start returns false and sends nothing for other requests, or if no connection has room.
+// start returns false and sends nothing for other requests, or if no connection has capacity.
 // Otherwise it calls done exactly once.
 func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.Duration, done proto.Responder) bool {
 	var call rpc.Call

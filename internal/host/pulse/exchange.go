@@ -1,9 +1,9 @@
 // Package pulse keeps the links between hosts, over which their idle groups sleep. Like package core it is a function
 // of state, time and events.
 //
-// A host sends numbered pulses to each peer, one at a time, and repeats each until it is answered. Such a series is a
-// link. Pulses carry the notices of the sender's leaders, and answers those of the receiver's followers. So two hosts have
-// a link in each direction.
+// A pulse is a host heartbeat. A host sends numbered pulses to each peer, one at a time, and repeats each until it is
+// answered. Such a series is a link. Pulses carry the notices of the sender's leaders, and answers those of the receiver's
+// followers. So two hosts have a link in each direction.
 //
 // A link promises one thing: the last notice of each group arrives, after the earlier ones that arrive, or else both
 // ends learn that the link has ended. It ends after an election timeout of silence. The receiver numbers its links and never uses
@@ -51,7 +51,7 @@ const maxIntervals = 6
 type Effects struct {
 	Notices  []proto.RoutedNotice // for its replicas, in order
 	Woken    []proto.GroupID      // these replicas must turn, because a link that they may sleep on has ended
-	Returned []proto.NodeID       // leaders that sleep without these peers, or have passed them over, must call them
+	Returned []proto.NodeID       // leaders that sleep without these peers, or have passed them over, must send them heartbeats
 	Lost     []proto.NodeID
 	Calls    []Call // [Exchange.Answered] or [Exchange.Failed] must follow each, within an election timeout
 

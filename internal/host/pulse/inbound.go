@@ -20,7 +20,7 @@ type inbound struct {
 
 const (
 	maxInbound = 4096 // further peers get no link, and their groups stay awake
-	maxCalling = 256  // sleepers of all peers that call a host at a time, when that has returned
+	maxCalling = 256  // sleepers of all peers that send heartbeats to a host at a time, when that has returned
 )
 
 func (x *Exchange) inboundFrom(peer proto.NodeID, id uint64) *inbound {
@@ -65,7 +65,7 @@ func (x *Exchange) tickInbound(now time.Duration) {
 	})
 }
 
-// Unasked returns the peers that have replicas which may not have called this host yet.
+// Unasked returns the peers that have replicas which may not have sent this host a heartbeat yet.
 func (x *Exchange) Unasked() (peers []proto.NodeID) {
 	for i := range x.in {
 		if x.in[i].unasked > 0 && !slices.Contains(peers, x.in[i].Peer) {

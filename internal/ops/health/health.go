@@ -88,7 +88,8 @@ func (t tally) withQuorum() Report {
 	case len(failing) > 0:
 		r.Headline += ", and snapshots fail"
 		r.AllServe, r.Advice = true, fmt.Sprintf(snapshotAdvice, list(failing))
-	case slices.Contains(t.leader.Causes, raft.CausePeerRefused): // the leader's alone, because a follower keeps this cause until that member calls it
+	case slices.Contains(t.leader.Causes, raft.CausePeerRefused):
+		// Only the leader's counts, because a follower keeps this cause until that member contacts it.
 		r.Headline += ", and the leader refuses a node"
 		r.AllServe, r.Advice = true, fmt.Sprintf("A second process may use the ID of a member. Read the reason of %s, and stop that process.", t.leader.ID)
 	default:

@@ -4,7 +4,7 @@ package budget
 import "sync/atomic"
 
 // Pool is a number of bytes that users borrow. Each may hold half of what the others have left. So n greedy
-// users hold n/(n+1) of the pool, and a further one always finds room. A user waits only for its own bytes.
+// users hold n/(n+1) of the pool, and a further one always finds capacity. A user waits only for its own bytes.
 type Pool struct {
 	Size int64
 	used atomic.Int64

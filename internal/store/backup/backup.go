@@ -56,7 +56,7 @@ type Writer struct {
 	w      io.Writer
 	sum    uint32
 	parts  int    // that were written
-	buffer []byte // room for a part head, then the content of the next part so far
+	buffer []byte // space for a part head, then the content of the next part so far
 }
 
 // NewWriter begins a backup.
@@ -70,7 +70,7 @@ func NewWriter(w io.Writer, metadata []byte) (*Writer, error) {
 	return b, b.writePart(kindMetadata, append(make([]byte, partHeadBytes), metadata...))
 }
 
-// writePart writes a part, which starts with room for its head.
+// writePart writes a part, which starts with space for its head.
 func (b *Writer) writePart(kind uint32, part []byte) error {
 	binary.BigEndian.PutUint32(part, kind)
 	binary.BigEndian.PutUint32(part[4:], uint32(len(part)-partHeadBytes))

@@ -126,7 +126,7 @@ func (s *Spool) writePart(p []byte) (n int, err error) {
 	return n, err
 }
 
-// awaitCapacity waits until there is room in memory, as far as the writer may.
+// awaitCapacity waits until the queue in memory has capacity, as far as the writer may.
 func (s *Spool) awaitCapacity(size int) {
 	for s.file == nil && s.bytes > 0 && s.bytes+size > s.limit && s.waitLeft > 0 && s.end == nil && !s.abandoned {
 		began := time.Now()

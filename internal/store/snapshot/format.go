@@ -132,7 +132,7 @@ func (p layout) trailer() []byte {
 	return b
 }
 
-// sealChunk fills in the head of a chunk. b starts with room for that head.
+// sealChunk fills in the head of a chunk. b starts with space for that head.
 func sealChunk(b []byte, kind uint32, identity uint64, offset int64) {
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-chunkHeadBytes))
 	seal(b, kind, identity, offset)

@@ -16,7 +16,7 @@ type Writer struct {
 	file   vfs.File
 	offset int64  // of the next chunk
 	synced int64  // the offset at the last sync
-	buffer []byte // room for a chunk head, then the content of the next chunk so far
+	buffer []byte // space for a chunk head, then the content of the next chunk so far
 	err    error  // why it has ended
 }
 

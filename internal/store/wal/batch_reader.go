@@ -33,7 +33,7 @@ type batchReader struct {
 	end     int64         // where the complete batches end
 }
 
-// readHead reads the head of a batch that the file has room for.
+// readHead reads the head of a batch that the file has space for.
 func (r *batchReader) readHead(s *segment) (head, bool, error) {
 	if r.end+headBytes > s.size {
 		return head{}, false, nil

@@ -169,7 +169,7 @@
 // is removed after its sync. So an idle key pins no file.
 //
 // The live bytes are the bodies, labels and states, plus [RunOverhead] for each run and key. Cleaning starts
-// when the segments exceed twice the live bytes plus four segments, when the volume is short of room, or
+// when the segments exceed twice the live bytes plus four segments, when the volume is short of space, or
 // when the oldest segment keeps at most 1/64 of its size. In each case half a segment must be dead.
 // A segment that keeps nothing is removed at once.
 //

@@ -12,7 +12,7 @@ import (
 // enters it only if no further file can be had. That space is allocated, so it outlasts a restart and
 // whatever other programs write.
 
-// ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no room for a batch. Nothing was
+// ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no space for a batch. Nothing was
 // written, and the call may be repeated.
 var ErrNoSpace = errors.New("the log has no room")
 
@@ -73,7 +73,7 @@ const extraSpare = math.MaxUint64
 // preparing is the value of journal.spareBytes while the spare is being made.
 const preparing = -1
 
-// MeasureSpace returns the room of the log. It first makes a spare if one is due and missing, because an earlier
+// MeasureSpace returns the space of the log. It first makes a spare if one is due and missing, because an earlier
 // attempt has found no space. With release it removes recycled files. It may be called from any goroutine, one at a time.
 func (j *journal) MeasureSpace(release bool) Room {
 	for release && j.room(vfs.Space{}).Recycled > 0 {

@@ -2,8 +2,8 @@ package wal
 
 import "sync"
 
-// Gauge measures the room of the log. All callers that arrive during one measurement share the next, so none waits for
-// more than two. A line would hold up the snapshots that free room, because a replica locks its files while it measures.
+// Gauge measures the space of the log. All callers that arrive during one measurement share the next, so none waits for
+// more than two. A line would hold up the snapshots that free space, because a replica locks its files while it measures.
 type Gauge struct {
 	Measure func(release bool) Room // is called by one goroutine at a time
 

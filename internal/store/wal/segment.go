@@ -60,7 +60,7 @@ func (j *journal) freeSpace(size int64) error {
 	return nil
 }
 
-// switchSegment ends the active segment, and begins one with room for a batch of size bytes.
+// switchSegment ends the active segment, and begins one with space for a batch of size bytes.
 func (j *journal) switchSegment(size int64) error {
 	old, end := j.active(), j.position
 	if err := old.checkName(); err != nil {

@@ -26,13 +26,13 @@ type Shared struct {
 	// promised is how many bytes of entries the allocated files take, however short the volume becomes.
 	promised atomic.Int64
 
-	maxReserve int64 // with the room for elections; 0 on a volume of unknown size
+	maxReserve int64 // with the space for elections; 0 on a volume of unknown size
 
 	// Owned by the goroutine that appends.
 	draft   draft
 	cleaner cleaner
 	written sharedRecords
-	stalled bool // the last Append was a step of cleaning that found no room
+	stalled bool // the last Append was a step of cleaning that found no space
 }
 
 // OpenShared opens the shared log in a directory, as Open opens a Log. Damage to the body of a run does

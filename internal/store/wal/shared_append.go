@@ -12,7 +12,7 @@ type Change struct {
 	Clear bool   // first discard the key's state, commit index, entries and damage; the label stays
 	Label []byte // up to 1 MiB of the caller, replaced as a whole; nil: unchanged
 	Batch
-	// IsVital lets a few small entries use the room of changes without entries.
+	// IsVital lets a few small entries use the space of changes without entries.
 	IsVital bool
 	// Err is set by Append if this change alone was not written. It does not fit its log, repeats a key,
 	// or matches ErrNoSpace.

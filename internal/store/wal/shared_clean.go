@@ -31,7 +31,7 @@ const (
 	maxIdleBuffer = 16 << 20 // a larger buffer of bodies is released after its step
 )
 
-// NeedsCleaning reports whether Append(nil) would make progress. It is false while cleaning lacks room.
+// NeedsCleaning reports whether Append(nil) would make progress. It is false while cleaning lacks space.
 func (s *Shared) NeedsCleaning() bool {
 	return !s.stalled && s.appendError() == nil && s.canStep(s.measure())
 }
@@ -41,7 +41,7 @@ func (s *Shared) canStep(u usage) bool {
 	return len(s.index.segments) > 1 && u.shouldClean(s.index.segments[0], 0)
 }
 
-// shouldClean reports whether cleaning of the oldest segment is due and has room, in a batch of that size.
+// shouldClean reports whether cleaning of the oldest segment is due and has space, in a batch of that size.
 func (u usage) shouldClean(oldest *sharedSegment, batch int64) bool {
 	if oldest.kept == 0 {
 		return true
@@ -201,7 +201,7 @@ func (c *cleaner) relocateKey(k *keyLog, from *segment) (isDone bool, err error)
 	return true, nil
 }
 
-// claim reports whether the step has room for another item. If so, it subtracts the cost of the item from
+// claim reports whether the step has capacity for another item. If so, it subtracts the cost of the item from
 // what the segment keeps.
 func (c *cleaner) claim(recordBytes int, bodyBytes uint32, cost int64) bool {
 	records := len(c.records) + c.record.size() + recordBytes

@@ -7,14 +7,14 @@ import (
 )
 
 // How a Shared with Options.KeepsReserve shares a volume. Cleaning must write before it frees anything. So
-// entries leave room to clean any segment, and two more segments for changes without entries. Those changes
-// wait for cleaning rather than take its room. Cleaning proceeds only if it has the room to finish a segment.
+// entries leave space to clean any segment, and two more segments for changes without entries. Those changes
+// wait for cleaning rather than take its space. Cleaning proceeds only if it has the space to finish a segment.
 //
 // Another program may take the free space at any moment. A caller has accepted entries on the word of MeasureSpace by
-// then, and needs the reserve to elect leaders. So the room that MeasureSpace has reported as secured stays open to entries.
+// then, and needs the reserve to elect leaders. So the space that MeasureSpace has reported as secured stays open to entries.
 // The reserve grows with the keys, because each has an election of its own.
 
-// usage describes the files and the room of a Shared, in bytes.
+// usage describes the files and the space of a Shared, in bytes.
 type usage struct {
 	segment   int64 // the size to which files grow
 	files     int64 // of all segments
@@ -26,16 +26,16 @@ type usage struct {
 	left      int64 // in the active segment
 	reserve   int64 // the part of left that is used only if no further file can be had
 	elections int64 // a further such part, only for states and vital entries
-	available int64 // left, the spares, and the whole files that the volume has room for
+	available int64 // left, the spares, and the whole files that the volume has space for
 	awaited   int64 // a spare that is being made, which available may lack
 	promised  int64 // see Shared.promised
 }
 
-// vitalSegments is the room for changes without entries. They may fill one segment before cleaning can
+// vitalSegments is the space for changes without entries. They may fill one segment before cleaning can
 // see that it is dead, and another while cleaning works its way there.
 const vitalSegments = 2
 
-// electionBytes is the room for a key's vote and for the first entry of its leader, each in a batch of its own.
+// electionBytes is the space for a key's vote and for the first entry of its leader, each in a batch of its own.
 const electionBytes = 1 << 10
 
 // electionSpace returns what the keys need beyond half of the reserve. Both together take a quarter of a segment at most.
@@ -43,10 +43,10 @@ func (s *Shared) electionSpace() int64 {
 	return max(0, min(int64(len(s.index.order))*electionBytes-s.reserve/2, s.maxReserve-s.reserve))
 }
 
-// unlimited is the room on a volume of unknown size. Small multiples of it do not overflow.
+// unlimited is the space on a volume of unknown size. Small multiples of it do not overflow.
 const unlimited = math.MaxInt64 / 8
 
-// measure returns the usage for the goroutine that appends. If room is short, it first waits for the
+// measure returns the usage for the goroutine that appends. If space is short, it first waits for the
 // removal of cleaned segments.
 func (s *Shared) measure() usage {
 	u, isRemoving := s.usage()
@@ -96,7 +96,7 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 	return u, isRemoving
 }
 
-// spaceToClean returns the room for the relocation of kept bytes. The excess covers heads and the unused
+// spaceToClean returns the space for the relocation of kept bytes. The excess covers heads and the unused
 // ends of segments.
 func spaceToClean(kept int64) int64 { return kept + kept/2 }
 
@@ -113,7 +113,7 @@ func (u usage) entrySpace() int64 {
 // isShort reports whether entries will be refused soon after a batch of that size.
 func (u usage) isShort(batch int64) bool { return u.entrySpace() < u.segment+(1+cleaningRate)*batch }
 
-// blocksCleaning reports whether a batch of that size would leave too little room to clean some segment.
+// blocksCleaning reports whether a batch of that size would leave too little space to clean some segment.
 // The batch may waste as much again at the end of the active segment.
 func (u usage) blocksCleaning(batch int64) bool {
 	return u.available-2*batch < spaceToClean(u.largest)+max(0, u.loosening)
@@ -131,10 +131,10 @@ func (u usage) withNewFile() allowance {
 	return allowance{entries: max(u.entrySpace(), u.promisedOf(u.available)), all: maxBatchBytes}
 }
 
-// promisedOf returns how much of some room is promised to entries. Cleaning may have used a part since the promise.
+// promisedOf returns how much of some space is promised to entries. Cleaning may have used a part since the promise.
 func (u usage) promisedOf(room int64) int64 { return min(u.promised, room-u.elections-u.reserve/2) }
 
-// promiseUsedBy returns how much of the promised room a batch with commands takes. The reserve is last.
+// promiseUsedBy returns how much of the promised space a batch with commands takes. The reserve is last.
 func (u usage) promiseUsedBy(batch int64) int64 {
 	if batch <= u.entrySpace() {
 		return min(batch, max(0, u.promised-u.reserve))
@@ -155,7 +155,7 @@ func (s *Shared) SmallestSegment(total int64) int64 {
 	return spaceToClean(segment) + vitalSegments*segment
 }
 
-// MeasureSpace returns the room of the log, as Log.MeasureSpace does. Secured includes only what entries
+// MeasureSpace returns the space of the log, as Log.MeasureSpace does. Secured includes only what entries
 // may use.
 func (s *Shared) MeasureSpace(release bool) Room {
 	r := s.journal.MeasureSpace(release)

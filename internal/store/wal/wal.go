@@ -60,7 +60,7 @@ type Options struct {
 	Prewrite bool
 
 	// KeepsReserve makes the log fit its files to the volume, and keep a reserve in the active one. A batch
-	// that finds no room fails with ErrNoSpace, and the log stays usable.
+	// that finds no space fails with ErrNoSpace, and the log stays usable.
 	KeepsReserve bool
 
 	// ReadOnly reads and checks a log without changing it. The leftovers of a crash
@@ -142,7 +142,7 @@ func (l *Log) Append(b Batch) error {
 }
 
 // leaveDamagedSegment ends the active segment if it is damaged. Open would refuse it, and compaction removes only the
-// segments before the active one. Without room for another file the next Append tries again.
+// segments before the active one. Without space for another file the next Append tries again.
 func (l *Log) leaveDamagedSegment() error {
 	if !l.active().isDamaged.Load() {
 		return nil

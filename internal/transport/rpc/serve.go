@@ -180,7 +180,7 @@ func (c *conn) respond(out outgoing) {
 }
 
 // enqueueResponse queues a response, and reports whether the connection still works. If a peer does not read its responses, the
-// connection breaks. Many large responses may become ready at once, so one that finds no room
+// connection breaks. Many large responses may become ready at once, so one that finds no capacity
 // is replaced by an error.
 func (c *conn) enqueueResponse(out outgoing) bool {
 	large := out.size > 0

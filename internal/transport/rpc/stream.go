@@ -143,7 +143,7 @@ func (s *Stream) enqueue(r streamRequest) (_ *conn, ok bool) {
 	return s.conn, true
 }
 
-// written frees room in the queue.
+// written frees capacity in the queue.
 func (s *Stream) written(bytes int) {
 	s.mu.Lock()
 	s.queued -= bytes

@@ -360,7 +360,7 @@ func (w *frameWriter) writeSome() (n int64, err error) {
 	return n, err
 }
 
-// freeCapacity frees the room of written frames in the queues.
+// freeCapacity frees the capacity that written frames took in the queues.
 func (w *frameWriter) freeCapacity() {
 	c := w.conn
 	c.transport.stats.framesSent.Add(w.frames)
@@ -371,7 +371,7 @@ func (w *frameWriter) freeCapacity() {
 	w.frames, w.size = 0, 0
 }
 
-// freeStreamCapacity frees the room of written frames in the queue of their stream.
+// freeStreamCapacity frees the capacity that written frames took in the queue of their stream.
 func (w *frameWriter) freeStreamCapacity() {
 	if w.stream != nil {
 		w.stream.written(w.streamBytes)
