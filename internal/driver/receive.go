@@ -146,7 +146,7 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 	c := d.core
 	if r.Disk != proto.WhichIncarnation {
 		if _, isAccepted := d.deliver(now, e); isAccepted {
-			d.sleep.Call(now, c.Round(), r.From)
+			d.sleep.Resume(now, c.Round(), r.From)
 		}
 		return
 	}

@@ -28,7 +28,7 @@ type rollCall struct {
 const rollCallTimeouts = 10
 
 func (d *Driver) handlePeerReturned(now time.Duration, e PeerReturned) {
-	d.sleep.CallReturned(now, d.core.Round(), e.Peer)
+	d.sleep.ResumeReturned(now, d.core.Round(), e.Peer)
 	d.rollCalls = append(d.rollCalls, rollCall{e, now + rollCallTimeouts*d.core.ElectionTimeout()})
 }
 

@@ -38,7 +38,7 @@ func (p *joinCluster) inviteNext(m *StepContext) Action {
 	call.Incarnation, header.Disk, header.Fingerprint = header.Incarnation, 0, [16]byte{} // the receiver has no cluster yet
 	call.Invitation = proto.JoinResponse{Fingerprint: f.first.HardState.Fingerprint, Incarnation: call.Incarnation, Invited: f.incarnations}.Marshal()
 	p.asked = id
-	p.pace.limitPlace(m)
+	p.pace.limitSlot(m)
 	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: call.Marshal()}, Timeout: m.ElectionTimeout}
 }
 

@@ -35,8 +35,8 @@ func (p *joinCluster) noteBeginning(m *StepContext) {
 	}
 }
 
-// limitPlace has the initial member give up its bootstrap slot if an answer is late, so that a silent host cannot keep it.
-func (p *joinPace) limitPlace(m *StepContext) {
+// limitSlot has the initial member give up its bootstrap slot if an answer is late, so that a silent host cannot keep it.
+func (p *joinPace) limitSlot(m *StepContext) {
 	if p.isOn {
 		m.Alarm = m.Now + 2*m.HeartbeatInterval
 	}
@@ -53,9 +53,9 @@ func (p *joinCluster) askNext(m *StepContext, contacts []proto.NodeID) Action {
 	if p.pace.isOn && !p.pace.mayAsk {
 		p.pace.mayAsk = true
 		isFirst := m.hasListened() && initialMembersByRank(m.Settings)[0] == m.Self.ID // so the hosts begin with different groups
-		return Await{Place: true, First: isFirst, Call: p.awaitsCall(m)}
+		return Await{Slot: true, First: isFirst, Call: p.awaitsCall(m)}
 	}
-	p.pace.limitPlace(m)
+	p.pace.limitSlot(m)
 	return p.ask(m, p.initialMembers.next(contacts))
 }
 

@@ -99,7 +99,7 @@ type (
 	Pause struct{}
 	// Await waits for the alarm, or for the first of the things that it names. One procedure of a replica may use it.
 	Await struct {
-		Place bool // a bootstrap slot of the host. The procedure keeps it until an action other than AskPeer.
+		Slot  bool // a bootstrap slot of the host. The procedure keeps it until an action other than AskPeer.
 		First bool // it passes those that wait for a slot without this
 		Call  bool // a heartbeat or a vote request
 	}

@@ -17,23 +17,23 @@ func (r *Replica) beginAwait(t *Task, a procedure.Await, report func(procedure.A
 		r.tasks.onCall.Store(&report)
 	}
 	switch {
-	case !a.Place:
+	case !a.Slot:
 	case r.share == nil:
 		report(procedure.ActionResult{})
 	default:
-		t.place = &budget.Claim{Slots: &r.share.Bootstraps, Wake: func() { report(procedure.ActionResult{}) }}
-		t.place.Want(true)
+		t.slot = &budget.Claim{Slots: &r.share.Bootstraps, Wake: func() { report(procedure.ActionResult{}) }}
+		t.slot.Want(true)
 		if a.First {
-			t.place.Hurry()
+			t.slot.Hurry()
 		}
 	}
 }
 
-// returnPlace gives up the task's bootstrap slot, or its wait for one.
-func (t *Task) returnPlace() {
-	if t.place != nil {
-		t.place.Want(false)
-		t.place = nil
+// returnSlot gives up the task's bootstrap slot, or its wait for one.
+func (t *Task) returnSlot() {
+	if t.slot != nil {
+		t.slot.Want(false)
+		t.slot = nil
 	}
 }
 

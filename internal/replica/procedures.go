@@ -36,7 +36,7 @@ type Task struct {
 	alarm     time.Duration // 0: none
 	deadline  time.Duration // 0: none
 	isOver    bool
-	place     *budget.Claim // see [procedure.Await]
+	slot      *budget.Claim // see [procedure.Await]
 }
 
 // taskEvent says that a task is to begin, its context has ended, or an action has an outcome.
@@ -240,7 +240,7 @@ func (r *Replica) stepTask(now time.Duration, t *Task, last procedure.ActionResu
 			r.abandonAction(t)
 		}
 		if _, asks := next.(procedure.AskPeer); !asks {
-			t.returnPlace()
+			t.returnSlot()
 		}
 		if end, isOver := next.(procedure.Finish); isOver {
 			r.endTask(t, end)

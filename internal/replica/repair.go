@@ -221,7 +221,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 	if proto.UnmarshalHardState(&was, d.salvageState()) == nil && was.ID != r.ID() {
 		return fmt.Errorf("this is the storage of node %s", was.ID)
 	}
-	*found = procedure.DamagedDisk{Incarnation: cmp.Or(r.lastDisk, was.Incarnation), Applied: r.survived, Ticket: earlier}
+	*found = procedure.DamagedDisk{Incarnation: cmp.Or(r.lastIncarnation, was.Incarnation), Applied: r.survived, Ticket: earlier}
 	if earlier != nil || unreadable != nil {
 		found.Incarnation = 0 // the leader may still address the previous incarnation
 	}
@@ -280,7 +280,7 @@ type repairState struct {
 	stopApplier          func()                    // of the last disk
 	savesState           bool                      // when that disk is released, see [Replica.mustSaveState]
 	directoryLock        io.Closer                 // owned by the jobs between two disks
-	lastDisk             uint64                    // the incarnation by which leaders address this node; 0: not known
+	lastIncarnation      uint64                    // the incarnation by which leaders address this node; 0: not known
 	lastCluster          proto.ClusterID
 	hasPublishedMetadata bool // see [procedure.ForStartup]
 }

@@ -17,7 +17,7 @@ type Budgets struct {
 	Received  budget.Pool // a leader's entries, until they are on this disk
 	Caches    budget.Pool // the ends of the logs
 
-	capacity  atomic.Int64 // the sum of [driver.Demand.Space]
+	space     atomic.Int64 // the sum of [driver.Demand.Space]
 	unwritten atomic.Int64 // the sum of [driver.Demand.Unwritten]
 	Lacking   atomic.Int64 // replicas with [driver.Demand.LacksSpace]
 	LogBytes  atomic.Int64 // what the logs keep, after the last write
@@ -62,13 +62,13 @@ func (b *Budgets) MemoryBytes() int64 {
 // share is what the turns of a replica hold of the budgets. The inbox holds the rest.
 type share struct {
 	*Budgets
-	cache                     budget.Loan
-	write, send, receive      budget.Claim
-	election                  budget.Claim
-	ownCapacity, ownUnwritten int64
-	ownLacking, ownFeeding    int64
-	writesLater               bool          // see [driver.Demand]
-	lastChunk                 time.Duration // when it arrived
+	cache                  budget.Loan
+	write, send, receive   budget.Claim
+	election               budget.Claim
+	ownSpace, ownUnwritten int64
+	ownLacking, ownFeeding int64
+	writesLater            bool          // see [driver.Demand]
+	lastChunk              time.Duration // when it arrived
 
 	// When the snapshot that has the slot began or last grew, and how much all snapshots had written then.
 	writeMovedAt time.Duration
@@ -101,7 +101,7 @@ func (r *Replica) allowance() driver.Allowance {
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
-		OthersSpace:   s.capacity.Load() - s.ownCapacity,
+		OthersSpace:   s.space.Load() - s.ownSpace,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
 		Lacking:       int(s.Lacking.Load()),
@@ -114,7 +114,7 @@ func (r *Replica) allowance() driver.Allowance {
 // hold borrows what a replica demands, and returns the rest.
 func (s *share) hold(demand driver.Demand) {
 	s.cache.Set(demand.CachedBytes)
-	setPart(&s.capacity, &s.ownCapacity, demand.Space)
+	setPart(&s.space, &s.ownSpace, demand.Space)
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
 	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksSpace)))
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))

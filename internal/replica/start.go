@@ -35,7 +35,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	if incarnation := c.AbandonedIncarnation(); incarnation > 0 {
-		r.lastDisk = incarnation
+		r.lastIncarnation = incarnation
 		return nil, fmt.Errorf("%w: node %s has given its disk up: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
 	}
 	if err := r.resumeDivergence(c); err != nil {
@@ -83,7 +83,7 @@ func (r *Replica) Serve() {
 	v := r.driver.View()
 	r.publishIdentity(&v)
 	r.stagingArea.Store(r.snapshots)
-	r.state, r.lastDisk = stateServing, v.Header.Incarnation
+	r.state, r.lastIncarnation = stateServing, v.Header.Incarnation
 	r.env.BeginDisk()
 	r.beginMaintenance()
 	r.env.Wake()

@@ -79,7 +79,7 @@ type rest struct {
 type restState uint8
 
 const (
-	called  restState = iota
+	awake   restState = iota
 	offered           // and still gets heartbeats
 	agreed
 	leftOut // until its host returns, or it sends a request
@@ -98,7 +98,7 @@ func (g *Group) stateOf(id proto.NodeID) restState {
 	if r := g.restOf(id); r != nil {
 		return r.state
 	}
-	return called
+	return awake
 }
 
 // HasAgreed reports whether a follower sleeps.
@@ -153,7 +153,7 @@ func (g *Group) Lead(now time.Duration, v *View, peers []Peer) (isAsleep bool) {
 // advanceOffer offers sleep to a follower that has the whole log, and has answered a heartbeat with the last news.
 func (g *Group) advanceOffer(now time.Duration, v *View, p *Peer, r *rest) {
 	switch link := v.Links.To(r.id); {
-	case r.state == called && p.IsFit && p.Answered > r.round && !p.AwaitsAck && link.ID != 0:
+	case r.state == awake && p.IsFit && p.Answered > r.round && !p.AwaitsAck && link.ID != 0:
 		g.offers++
 		r.state, r.since, r.link, r.offer = offered, now, link.ID, g.offers
 		g.notify(r, proto.SleepNotice{Sleeps: true, Last: v.Last, LeaderIncarnation: v.Incarnation, FollowerIncarnation: p.Incarnation})
@@ -170,7 +170,7 @@ func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, 
 	link := v.Links.To(r.id)
 	hasSearched := now >= r.since+searchTimeouts*v.ElectionTimeout
 	isSilent := p.IsFailing || now >= p.Contact+v.ElectionTimeout/2
-	mayRest := hasMajority && r.state == called && isSilent && !p.IsFed
+	mayRest := hasMajority && r.state == awake && isSilent && !p.IsFed
 	switch {
 	case r.state == leftOut && !hasMajority:
 		g.resumeHeartbeats(now, v.Round, r)
@@ -247,15 +247,15 @@ func (g *Group) HandleAnswer(now time.Duration, round uint64, n proto.RoutedNoti
 	return hasWoken
 }
 
-// Call resumes the heartbeats to a follower that shows that it runs, or that it misses its leader.
-func (g *Group) Call(now time.Duration, round uint64, id proto.NodeID) {
+// Resume resumes the heartbeats to a follower that shows that it runs, or that it misses its leader.
+func (g *Group) Resume(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil {
 		g.resumeHeartbeats(now, round, r)
 	}
 }
 
-// CallReturned resumes the heartbeats to a follower whose host has returned, unless it has got an offer since.
-func (g *Group) CallReturned(now time.Duration, round uint64, id proto.NodeID) {
+// ResumeReturned resumes the heartbeats to a follower whose host has returned, unless it has got an offer since.
+func (g *Group) ResumeReturned(now time.Duration, round uint64, id proto.NodeID) {
 	if r := g.restOf(id); r != nil && r.link == 0 {
 		g.resumeHeartbeats(now, round, r)
 	}
