@@ -8,26 +8,33 @@ import (
 )
 
 // The core decides what is safe, and its driver what is preferable. All that the driver prefers arrives in the values of this
-// file. They only make the core wait, or send less.
+// file. Preferences change when a node campaigns and how much a leader sends. No rule of safety depends on them.
 
-// Conditions are the preferences of the driver for the next steps.
+// Conditions are what the driver prefers, and one fact that it knows, for the next steps.
 type Conditions struct {
-	Obstacle         string         // why this node could not lead at present; empty if it could
-	Reluctance       int            // above 0 it lets others campaign first, and after the end of a leader the less reluctant ones
-	IsLastResort     bool           // it does so again when it has won a pre-election
-	DeclinesHandover bool           // it does not campaign when its leader asks it to
-	IsPostponed      bool           // an election that is due waits until this ends, see ImmediateEffects.Campaigns
-	Ahead            []proto.NodeID // the members that go before this node when nothing else decides
-
-	// Unheard are nodes that may belong to a cluster which knows this node, and have had no chance to contact it.
-	// This is a fact and no preference: without it, a wiped node could consent to a second bootstrap.
-	Unheard []proto.NodeID
+	// Obstacle says why this node could not lead at present. It does not campaign unless that is empty.
+	Obstacle string
+	// Reluctance above 0 makes a node that has lost its leader wait once more. In a failover, a higher one asks later.
+	Reluctance int
+	// IsLastResort makes a node wait even after it has won a pre-election, once in a term.
+	IsLastResort bool
+	// DeclinesHandover makes a follower refuse when its leader asks it to campaign.
+	DeclinesHandover bool
+	// IsPostponed holds back an election that is due. The driver learns of it from ImmediateEffects.Campaigns, and ticks
+	// again when it ends this condition.
+	IsPostponed bool
+	// Ahead are the members that go before this node in a failover.
+	Ahead []proto.NodeID
 
 	HoldsHandover    bool        // a leader does not ask its successor to campaign yet
-	AlignsHeartbeats bool        // its rounds begin at multiples of the interval
-	AnnouncedCommit  proto.Index // it sends a commit index up to here even without entries
-	MaxTransfers     int         // how many snapshots it sends at once
+	AlignsHeartbeats bool        // a leader's rounds begin at multiples of the interval
+	AnnouncedCommit  proto.Index // a leader sends a commit index up to here even without entries
+	MaxTransfers     int         // how many snapshots a leader sends at once
 	CatchUpRate      int         // bytes per second of snapshots, and of entries that are not in memory, to one follower
+
+	// Unheard is the fact. These nodes may belong to a cluster which knows this node, and have had no chance to contact it.
+	// Without it, a wiped node could consent to a second bootstrap.
+	Unheard []proto.NodeID
 }
 
 // Limit is what the driver allows a leader to send to one follower. The zero value allows everything.

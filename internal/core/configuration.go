@@ -135,7 +135,7 @@ func (c *Core) KnowsConfigurationAt(index proto.Index) bool {
 	return c.ConfigurationAt(index).Index <= index
 }
 
-// forgetConfigurations drops old configurations. committed is an entry that is committed, and on disk after the
+// forgetConfigurations drops old configurations. decided is an entry that is committed, and on disk after the
 // next write. The configuration in force there is kept. So is the one before it, because the members that were
 // removed between the two may not know that yet.
 func (c *Core) forgetConfigurations(decided proto.Index) {

@@ -21,6 +21,16 @@
 //   - restore.go, divergence.go: the barriers around a restored state, and around one that differs.
 //   - window.go, rate_limit.go: how much a leader sends.
 //
+// These words are not in the thesis:
+//
+//   - An incarnation is a random number that names one data directory of a member. The log records it, so a member that
+//     has lost its directory, and with it its promises, does not count. The released field Header.Disk holds one too.
+//   - Founding is a random number that tells two attempts to bootstrap a cluster apart.
+//   - A node counts in a configuration that names it with its incarnation.
+//   - A node is quiet while it refuses votes, because it has heard from a leader (§4.2.3).
+//   - A history is a range of terms. A recovery or a copy of a cluster begins a new one.
+//   - A handover is a transfer of leadership. A [Transfer] is that of a snapshot.
+//
 // A batch of steps is [Core.SetConditions] and any number of [Core.Step], [Core.ReceiveRequest] and [Core.ReceiveResponse].
 // [Core.Finish], [Core.NextWrite] and [Core.Release] end it.
 //

@@ -23,11 +23,11 @@ func (c *Core) campaign(now time.Duration) {
 		c.Info("do not campaign", "", "the election wait is over, but %s", c.obstacle())
 	case c.SoleVoter():
 		c.startElection(now)
-	case hadLeader && c.conditions.Reluctance > 0:
+	case hadLeader && c.conditions.Reluctance > 0: // only once, since it has forgotten that leader by the next time
 		c.restartTimer(now, reluctantWait)
 		c.Info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
-	case !c.getsTurn():
-	case c.hasPreVotesOfInitialMembers(now):
+	case !c.claimElection(): // it stays due, see Conditions.IsPostponed
+	case c.hasPreVotesOfInitialMembers(now): // they have just agreed to bootstrap the cluster
 		c.startElection(now)
 	default:
 		c.startPreElection(now)
@@ -51,7 +51,7 @@ func (c *Core) waitWithoutVote(now time.Duration) {
 		_ = c.Fail(c.removedError())
 	case !c.Counts(c.configuration):
 		c.restartTimer(now, usualWait)
-	case c.getsTurn():
+	case c.claimElection():
 		c.restartTimer(now, usualWait)
 		c.askForVotes(proto.VoteRequest{Term: c.currentTerm + 1, PreVote: true}, promise{})
 	}
@@ -112,7 +112,8 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
 	request.Cluster = c.ClaimedName()
-	if c.joined && c.log.Last() == BootstrapIndex { // the receivers conclude that their attempt to bootstrap is committed
+	// After Node.Found, any request tells the receivers that the attempt is committed. So entry 1 must be durable first.
+	if c.joined && c.log.Last() == BootstrapIndex {
 		p.index = BootstrapIndex
 	}
 	if request.PreVote {

@@ -78,8 +78,8 @@ func (c *Core) StartClock(now time.Duration) {
 	c.startedAt += now
 }
 
-// getsTurn reports whether an election that is due may begin now. Otherwise it stays due.
-func (c *Core) getsTurn() bool {
+// claimElection tells the driver that an election is due, and reports whether it may begin now.
+func (c *Core) claimElection() bool {
 	c.out.Campaigns, c.timer.isPostponed = true, c.conditions.IsPostponed
 	return !c.timer.isPostponed
 }

@@ -106,7 +106,7 @@ func (c *Core) advanceFailover(now time.Duration) {
 	if c.role != proto.Follower || f.term != c.currentTerm || f.tried == f.term || !c.mayLeadIn(c.configuration) || c.obstacle() != "" {
 		return
 	}
-	if !c.getsTurn() {
+	if !c.claimElection() {
 		f.turn = now
 		return
 	}

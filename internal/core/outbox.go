@@ -174,7 +174,7 @@ type ReadyAck struct {
 	Response proto.PeerResponse
 }
 
-// ReadyAck returns what release would hand out after SaveDone, if that is one acknowledgement and no write would follow.
+// ReadyAck returns what Release would hand out after SaveDone, if that is one acknowledgement and no write would follow.
 func (c *Core) ReadyAck() ReadyAck {
 	isWritingOnlyEntries := c.isWriting && c.IsSaved(c.lastChange) && c.log.IsSubmitted()
 	if len(c.held.appendReplies) != 1 || len(c.held.replies) > 0 || !isWritingOnlyEntries {

@@ -254,12 +254,12 @@ func (c *Core) Finish(now time.Duration) ImmediateEffects {
 	return out
 }
 
-// tick does what is due by time alone.
+// tick does what is due by time alone. The thesis has only the switch.
 func (c *Core) tick(now time.Duration) {
-	c.timer.isPostponed = false
-	c.advanceFailover(now)
-	c.resumeLeading(now)
-	c.endUnanimity(now)
+	c.timer.isPostponed = false // an election that is still due is claimed again below
+	c.advanceFailover(now)      // only after the leader's process has ended
+	c.resumeLeading(now)        // only after this node has led a restore
+	c.endUnanimity(now)         // only in the first election of a cluster
 	switch {
 	case c.role == proto.Leader:
 		c.tickAsLeader(now)
@@ -271,10 +271,7 @@ func (c *Core) tick(now time.Duration) {
 // tickAsLeader steps down if that is due. Otherwise it keeps in contact with the followers (§3.4).
 func (c *Core) tickAsLeader(now time.Duration) {
 	// The others may have elected a new leader, and clients must learn that their commands may never be committed (§6.2).
-	if now >= c.contactEnds {
-		c.contactEnds = c.majorityContact(now) + c.settings.ElectionTimeout
-	}
-	if now >= c.contactEnds {
+	if !c.keepsMajority(now) {
 		c.Info("step down", "", "no majority was in contact for %v", now-c.majorityContact(now))
 		c.becomeFollower(now, c.currentTerm, "")
 		return
@@ -284,7 +281,7 @@ func (c *Core) tickAsLeader(now time.Duration) {
 		return
 	}
 	if c.configuration.IsJoint() {
-		c.configurationCommitted(now)
+		c.configurationCommitted(now) // it may have left the end of the phase to a successor that has failed
 	}
 	c.forgetRemoved(now)
 	c.checkStreams(now)
@@ -294,6 +291,15 @@ func (c *Core) tickAsLeader(now time.Duration) {
 	if c.hedgeAt > 0 && now >= c.hedgeAt {
 		c.hedge(now)
 	}
+}
+
+// keepsMajority reports whether a majority has answered within an election timeout. It counts the answers again only
+// when the last result has run out.
+func (c *Core) keepsMajority(now time.Duration) bool {
+	if now >= c.contactEnds {
+		c.contactEnds = c.majorityContact(now) + c.settings.ElectionTimeout
+	}
+	return now < c.contactEnds
 }
 
 // Deadline returns when the next tick is due.
@@ -369,7 +375,7 @@ func (c *Core) becomePreCandidate() {
 func (c *Core) becomeCandidate(now time.Duration) {
 	c.role = proto.Candidate
 	c.leader, c.leaderAddress = "", ""
-	c.currentTerm = c.nextTerm()
+	c.currentTerm = c.nextTerm() // one more, unless this is a copy of a cluster
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.candidacy = c.NoteChange()
 	clear(c.ballots)
@@ -474,7 +480,7 @@ func (c *Core) Info(action string, peer proto.NodeID, format string, args ...any
 	c.out.LogLines = append(c.out.LogLines, LogLine{Action: action, Peer: peer, Fact: fmt.Sprintf(format, args...), Term: c.currentTerm})
 }
 
-// Warn is like info, for events that an operator should look at.
+// Warn is like Info, for events that an operator should look at.
 func (c *Core) Warn(action string, peer proto.NodeID, format string, args ...any) {
 	c.Info(action, peer, format, args...)
 	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true

@@ -124,14 +124,14 @@ func (c *Core) handleMarkProposed() {
 // handleAppendEntries implements the receiver of AppendEntries (§3.5, figure 3.1).
 func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, respond proto.Responder) {
 	if !c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
-		c.rejectAppend(r, respond, 0, 0)
+		c.rejectAppend(r, respond, proto.EntryID{})
 		return
 	}
 	switch {
-	case r.PrevLogIndex > BootstrapIndex && c.isOfOtherBootstrap(r):
-		c.rejectAppend(r, respond, BootstrapIndex, BootstrapTerm)
+	case r.PrevLogIndex > BootstrapIndex && c.isOfOtherBootstrap(r): // checkHeader allows that until this node's own is committed
+		c.rejectAppend(r, respond, proto.EntryID{Index: BootstrapIndex, Term: BootstrapTerm})
 		return
-	case r.PrevLogIndex < c.log.Compacted().Index:
+	case r.PrevLogIndex < c.log.Compacted().Index: // that entry is committed, so it matches and the rest is taken
 		if err := c.checkCompacted(r); err != nil {
 			c.replyError(respond, err)
 			return
@@ -140,7 +140,7 @@ func (c *Core) handleAppendEntries(now time.Duration, r *proto.AppendEntries, re
 		index, term := c.log.LastPossibleMatch(r.PrevLogIndex, r.PrevLogTerm)
 		c.Info("reject entries", r.From, "this log has no entry %d of term %d before them: the logs may agree up to %d", r.PrevLogIndex,
 			r.PrevLogTerm, index)
-		c.rejectAppend(r, respond, index, term)
+		c.rejectAppend(r, respond, proto.EntryID{Index: index, Term: term})
 		return
 	}
 	if fresh := c.FreshEntries(r); len(proto.RunsOf(fresh)) > 0 {
@@ -172,10 +172,11 @@ func (c *Core) FreshEntries(r *proto.AppendEntries) proto.Entries {
 	return c.missing(entries)
 }
 
-func (c *Core) rejectAppend(r *proto.AppendEntries, respond proto.Responder, index proto.Index, term proto.Term) {
+// rejectAppend refuses entries. hint is the last entry at which the logs may agree, or zero.
+func (c *Core) rejectAppend(r *proto.AppendEntries, respond proto.Responder, hint proto.EntryID) {
 	c.reply(respond, &proto.AppendResponse{
 		Term: c.currentTerm, PrevLogIndex: r.PrevLogIndex,
-		ConflictIndex: index, ConflictTerm: term, Incarnation: c.settings.Incarnation,
+		ConflictIndex: hint.Index, ConflictTerm: hint.Term, Incarnation: c.settings.Incarnation,
 	}, c.promised(0))
 }
 

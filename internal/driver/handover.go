@@ -16,11 +16,15 @@ import (
 type handoverReason struct {
 	name string
 
-	// fact returns what is the matter, or "" if the reason does not apply.
+	// fact returns what is the matter, or "" if the reason does not apply. A sleeping leader asks only after an event, so
+	// a delay belongs in first.
 	fact func(d *Driver, now time.Duration) string
 
 	// accepts reports whether a voter may succeed. The best of those does. Without this function the leader steps down.
 	accepts func(d *Driver, now time.Duration, p *follower) bool
+
+	// among limits the successors by what only an event changes. nil: any member that may lead.
+	among func(d *Driver, id proto.NodeID) bool
 
 	first int // from the election to the first attempt
 	pause int // from one attempt to the next
@@ -28,11 +32,11 @@ type handoverReason struct {
 	outlastsTerm bool // the pause goes on if this node is elected again
 	abstains     bool // after stepping down it lets the others elect a leader
 	isRoutine    bool // operators get no warning
-	needsSlot    bool // all groups of a host may have this reason at once, see [electionSlot]
+	needsSlot    bool // it waits for an election slot, because all groups of a host may have it at once, see [electionSlot]
 }
 
 // handoverReasons are tried in this order, after each batch of steps.
-var handoverReasons = [...]handoverReason{
+var handoverReasons = []handoverReason{
 	{name: "stalled disk", fact: (*Driver).stalledDisk},
 	{name: "stuck entries", fact: (*Driver).stuckEntries, abstains: true},
 	{name: "lost vote", fact: (*Driver).lostVote, accepts: (*Driver).isAnyVoter, pause: 10, isRoutine: true},
@@ -40,8 +44,8 @@ var handoverReasons = [...]handoverReason{
 	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasSpace, pause: 1, outlastsTerm: true},
 	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasSpace, pause: 10, outlastsTerm: true},
 	{name: "unready", fact: (*Driver).unreadiness, accepts: (*Driver).isFit, first: 1, pause: 10},
-	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isPreferred, pause: 2, isRoutine: true, needsSlot: true},
-	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isPreferred, first: 10, pause: 10, isRoutine: true, needsSlot: true},
+	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isBest, among: (*Driver).isPreferredToSelf, pause: 2, isRoutine: true, needsSlot: true},
+	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isBest, among: (*Driver).isPreferredToSelf, first: 10, pause: 10, isRoutine: true, needsSlot: true},
 }
 
 // forLargeCommand names the reason whose pause decides how long such a command waits.
@@ -116,9 +120,14 @@ func (d *Driver) isFit(now time.Duration, p *follower) bool {
 	return p.Answered() > 0 && (p.Match() >= d.core.Commit() || mayLag) && d.penaltyOf(now, p) == fitness.None
 }
 
-// isPreferred accepts only the best successor, so that leadership does not move twice.
-func (d *Driver) isPreferred(now time.Duration, p *follower) bool {
-	return d.isFit(now, p) && d.keepsVote(p.ID()) && d.isPreferredToSelf(p.ID()) && p.ID() == d.bestSuccessor(now)
+// isBest accepts only the best successor, so that leadership does not move twice.
+func (d *Driver) isBest(now time.Duration, p *follower) bool {
+	return d.isFit(now, p) && d.keepsVote(p.ID()) && p.ID() == d.bestSuccessor(now)
+}
+
+// considers reports whether a follower may succeed for a reason, now or later.
+func (d *Driver) considers(r *handoverReason, p *follower) bool {
+	return d.core.MaySucceed(p.ID()) && (r.among == nil || r.among(d, p.ID()))
 }
 
 // nextAttempt returns from when this leader may act on a reason.
@@ -132,7 +141,7 @@ func (d *Driver) nextAttempt(r *handoverReason) time.Duration {
 
 // pausesHandover reports whether a reason has to wait.
 func (d *Driver) pausesHandover(now time.Duration, name string) bool {
-	i := slices.IndexFunc(handoverReasons[:], func(r handoverReason) bool { return r.name == name })
+	i := slices.IndexFunc(handoverReasons, func(r handoverReason) bool { return r.name == name })
 	return now < d.nextAttempt(&handoverReasons[i])
 }
 
@@ -159,7 +168,7 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 	if !d.mayHandOver() {
 		return false
 	}
-	to := d.bestSuccessorAmong(now, func(p *follower) bool { return r.accepts(d, now, p) })
+	to := d.bestSuccessorAmong(now, func(p *follower) bool { return d.considers(r, p) && r.accepts(d, now, p) })
 	if to == "" || r.needsSlot && !d.takeSlot(now) {
 		return false
 	}
@@ -177,7 +186,8 @@ func (d *Driver) mayHandOver() bool {
 	return c.Handover() == nil && (c.CommittedInTerm() || c.WithholdsNeededSnapshot())
 }
 
-// addHandoverNeed wakes a sleeping leader for each reason that applies. One that is awake tries them at each heartbeat.
+// addHandoverNeed wakes a sleeping leader for each reason that applies and may find a successor. One that is awake tries
+// them at each heartbeat.
 func (d *Driver) addHandoverNeed(n *need) {
 	c := d.core
 	n.isUnsettled = n.isUnsettled || d.penalty != fitness.None
@@ -187,16 +197,15 @@ func (d *Driver) addHandoverNeed(n *need) {
 		return
 	}
 	for i := range handoverReasons {
-		switch r := &handoverReasons[i]; {
-		case r.fact(d, n.now) == "":
+		r := &handoverReasons[i]
+		isConsidered := func(p *follower) bool { return d.considers(r, p) }
+		isAsleep := func(p *follower) bool { return isConsidered(p) && d.sleep.HasAgreed(p.ID()) }
+		switch {
+		case r.fact(d, n.now) == "" || r.accepts != nil && !slices.ContainsFunc(d.followers, isConsidered):
 		case n.now < d.nextAttempt(r):
 			n.wakeAt(d.nextAttempt(r))
-		case slices.ContainsFunc(d.followers, d.sleepsAsPreferred): // a late pulse has made it seem silent
+		case slices.ContainsFunc(d.followers, isAsleep): // a late pulse may have made it seem silent
 			n.wakeAt(n.now + c.ElectionTimeout())
 		}
 	}
-}
-
-func (d *Driver) sleepsAsPreferred(p *follower) bool {
-	return d.sleep.HasAgreed(p.ID()) && d.core.Configuration().MayLead(p.ID()) && d.isPreferredToSelf(p.ID())
 }

@@ -1,20 +1,35 @@
 package driver
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 )
 
-// withReason puts a reason in place of the last one of the table, for one test. So that test cannot be parallel.
+// withReason adds a reason to the table, for one test. So that test cannot be parallel.
 func withReason(t *testing.T, r handoverReason) {
-	last := &handoverReasons[len(handoverReasons)-1]
-	before := *last
-	t.Cleanup(func() { *last = before })
-	*last = r
+	before := handoverReasons
+	t.Cleanup(func() { handoverReasons = before })
+	handoverReasons = append(slices.Clip(before), r)
+}
+
+// sleepingLeader returns the driver of a, which leads b and sleeps.
+func sleepingLeader(t *testing.T) (*rig, *Driver) {
+	r := newCluster(t, "a b")
+	r.elect("a")
+	r.pass(electionTimeout)
+	d := r.driver("a")
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
+	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return *inside.Field[uint64](&d.sleep, "offers") > 0 })
+	r.do("a", NoticeReceived{Peer: "b", Link: 1, SleepNotice: proto.SleepNotice{Term: d.core.Term(), Offer: 1, Sleeps: true}})
+	require.True(t, d.isAsleep)
+	return r, d
 }
 
 // reasonOf returns a fact that holds only for one node.
@@ -60,13 +75,15 @@ func TestReasonPausesAfterAFailedAttempt(t *testing.T) {
 
 func TestPauseEndsWithTheTermUnlessItOutlastsIt(t *testing.T) {
 	for outlasts, leader := range map[bool]proto.NodeID{false: "c", true: "a"} {
-		withReason(t, handoverReason{name: "test", fact: reasonOf("a"), accepts: only("c"), first: 1, pause: 100, outlastsTerm: outlasts})
-		r := newCluster(t, "a b c")
-		r.elect("a")
-		r.pass(2 * electionTimeout)
-		r.do("c", TransferRequested{To: "a", Done: func(proto.Index, error) {}})
-		r.pass(2 * electionTimeout)
-		require.Equal(t, leader, r.core("b").Leader())
+		t.Run(string(leader), func(t *testing.T) {
+			withReason(t, handoverReason{name: "test", fact: reasonOf("a"), accepts: only("c"), first: 1, pause: 100, outlastsTerm: outlasts})
+			r := newCluster(t, "a b c")
+			r.elect("a")
+			r.pass(2 * electionTimeout)
+			r.do("c", TransferRequested{To: "a", Done: func(proto.Index, error) {}})
+			r.pass(2 * electionTimeout)
+			require.Equal(t, leader, r.core("b").Leader())
+		})
 	}
 }
 
@@ -84,4 +101,26 @@ func TestReasonsHaveTheirOwnNames(t *testing.T) {
 		names[r.name] = true
 	}
 	require.Len(t, names, len(handoverReasons))
+}
+
+func TestSleepingLeaderWakesForAReasonThatMayFindASuccessor(t *testing.T) {
+	nobody := func(*Driver, proto.NodeID) bool { return false }
+	for name, c := range map[string]struct {
+		reason   handoverReason
+		deadline func(*rig, *Driver) time.Duration
+	}{
+		"at the first attempt": {handoverReason{accepts: only("b"), first: 1000},
+			func(_ *rig, d *Driver) time.Duration { return d.electedAt + 1000*electionTimeout }},
+		"again, if nobody was accepted": {handoverReason{accepts: only("")},
+			func(r *rig, _ *Driver) time.Duration { return r.now + electionTimeout }},
+		"never, if nobody is considered": {handoverReason{accepts: only("b"), among: nobody, first: 1000},
+			func(*rig, *Driver) time.Duration { return core.Never }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.reason.name, c.reason.fact = "test", reasonOf("a")
+			withReason(t, c.reason)
+			r, d := sleepingLeader(t)
+			require.Equal(t, c.deadline(r, d), d.Deadline())
+		})
+	}
 }

@@ -6,17 +6,17 @@ import "slices"
 
 // duties are what a member of some role does.
 type duties struct {
-	votes         bool // it counts for majorities, also once the change under way has ended
-	storesEntries bool // a leader sends it the log
-	hasState      bool // it applies the entries
-	mayLead       bool // while it counts for majorities
+	votes           bool // it counts for majorities, also once the change under way has ended
+	storesEntries   bool // a leader sends it the log
+	hasState        bool // it applies the entries
+	leadsIfItCounts bool // for majorities, as a learner may in a joint phase
 }
 
 // dutiesByRole has all roles. In a joint phase a learner or a leaving member may still count, see [Configuration.Votes].
 var dutiesByRole = [...]duties{
-	Voter:   {votes: true, storesEntries: true, hasState: true, mayLead: true},
-	Learner: {storesEntries: true, hasState: true, mayLead: true},
-	Leaving: {storesEntries: true, hasState: true, mayLead: true},
+	Voter:   {votes: true, storesEntries: true, hasState: true, leadsIfItCounts: true},
+	Learner: {storesEntries: true, hasState: true, leadsIfItCounts: true},
+	Leaving: {storesEntries: true, hasState: true, leadsIfItCounts: true},
 }
 
 func dutiesOf(role MemberRole) duties {
@@ -46,4 +46,4 @@ func (c Configuration) StoresEntries(id NodeID) bool { return c.dutiesOf(id).sto
 func (c Configuration) HasState(id NodeID) bool { return c.dutiesOf(id).hasState }
 
 // MayLead reports whether a member may campaign, and be handed leadership.
-func (c Configuration) MayLead(id NodeID) bool { return c.Votes(id) && c.dutiesOf(id).mayLead }
+func (c Configuration) MayLead(id NodeID) bool { return c.Votes(id) && c.dutiesOf(id).leadsIfItCounts }

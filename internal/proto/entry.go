@@ -28,7 +28,7 @@ const (
 )
 
 // LogEntry is one entry of the log.
-// Package raft documents its fields.
+// The root package documents its fields.
 type LogEntry struct {
 	Term  Term
 	Index Index
@@ -52,7 +52,7 @@ func CheckKind(e LogEntry) error {
 }
 
 // EntryID identifies an entry.
-// Package raft documents its fields.
+// The root package documents its fields.
 type EntryID struct {
 	Index Index
 	Term  Term

@@ -98,7 +98,7 @@ func CodeOf(err error) ErrorCode {
 }
 
 // RemoteError is an error that a peer returned.
-// Package raft documents its fields.
+// The root package documents its fields.
 type RemoteError struct {
 	Peer    NodeID
 	Code    ErrorCode

@@ -37,7 +37,7 @@ var (
 // ErrDiverged is documented in package raft.
 var ErrDiverged = errors.New("raft: state differs from the majority's")
 
-// CorruptError reports a missing or damaged file. Package raft documents its fields.
+// CorruptError reports a missing or damaged file. The root package documents its fields.
 type CorruptError struct {
 	File   string
 	Offset int64
@@ -95,7 +95,7 @@ func (e *notAccepted) Error() string { return e.text }
 func (e *notAccepted) Is(target error) bool { return target == ErrNotAccepted }
 
 // NotLeaderError is returned by a node that is not the leader.
-// Package raft documents its fields.
+// The root package documents its fields.
 type NotLeaderError struct {
 	Leader  NodeID
 	Address string
@@ -114,7 +114,7 @@ func (e *NotLeaderError) Is(target error) bool {
 }
 
 // OutcomeUnknownError is returned for a command, or a change of the members, that may have been accepted.
-// Package raft documents its fields.
+// The root package documents its fields.
 type OutcomeUnknownError struct {
 	Index Index
 	Term  Term
@@ -136,7 +136,7 @@ func (e *OutcomeUnknownError) Is(target error) bool { return target == ErrOutcom
 func (e *OutcomeUnknownError) Unwrap() error { return Unclassified(e.Cause) }
 
 // ApplyError is returned by Propose when the command was committed and the state machine refused it.
-// Package raft documents its fields.
+// The root package documents its fields.
 type ApplyError struct {
 	Index Index
 	Err   error

@@ -76,7 +76,7 @@ func IsUnused(h *HardState) bool {
 }
 
 // HardState holds the promises of a node (thesis §3.8).
-// Package raft documents its fields.
+// The root package documents its fields.
 type HardState struct {
 	ID             NodeID
 	Term           Term
@@ -92,14 +92,14 @@ type HardState struct {
 }
 
 // Contact names the incarnation of another member, in the form of version 0.1.0.
-// Package raft documents its fields.
+// The root package documents its fields.
 type Contact struct {
 	ID          NodeID
 	Incarnation uint64
 }
 
 // ConfigurationEntry is an entry of kind [EntryConfiguration].
-// Package raft documents its fields.
+// The root package documents its fields.
 type ConfigurationEntry struct {
 	Index Index
 	Data  []byte

@@ -46,7 +46,7 @@ func (r *MemberRole) UnmarshalText(text []byte) error {
 }
 
 // Member is a node that takes part in a cluster.
-// Package raft documents its fields.
+// The root package documents its fields.
 type Member struct {
 	ID       NodeID     `json:"id"`
 	Address  string     `json:"address"`
@@ -95,7 +95,7 @@ const (
 )
 
 // MemberChange is one of the changes that Node.ChangeMembers makes together.
-// Package raft documents its fields.
+// The root package documents its fields.
 type MemberChange struct {
 	Kind   ChangeKind
 	Member Member

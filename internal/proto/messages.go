@@ -5,13 +5,13 @@ import (
 )
 
 // Header opens every request.
-// Package raft documents its fields.
+// The root package documents its fields.
 type Header struct {
 	Fingerprint [16]byte
 	Group       uint64
 	From, To    NodeID
-	Incarnation uint64
-	Disk        uint64
+	Incarnation uint64 // of the sender
+	Disk        uint64 // the incarnation that the sender expects of the receiver
 	Founding    uint64
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // SnapshotMetadata describes what a snapshot covers.
-// Package raft documents its fields.
+// The root package documents its fields.
 type SnapshotMetadata struct {
 	EntryID
 	Configuration ConfigurationEntry

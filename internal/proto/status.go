@@ -75,14 +75,14 @@ const (
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.
-// Package raft documents its fields.
+// The root package documents its fields.
 type ScrubStatus struct {
 	Ended time.Time `json:"ended"`
 	Bytes uint64    `json:"bytes"`
 	Found string    `json:"found,omitempty"`
 }
 
-// Comparison is the result of the last comparison of the members' checksums. Package raft documents its fields.
+// Comparison is the result of the last comparison of the members' checksums. The root package documents its fields.
 type Comparison struct {
 	Index     Index    `json:"index"`
 	Checksum  uint64   `json:"checksum,string"`
@@ -92,7 +92,7 @@ type Comparison struct {
 }
 
 // PeerStatus is what a leader knows about another member.
-// Package raft documents its fields.
+// The root package documents its fields.
 type PeerStatus struct {
 	ID            NodeID            `json:"id"`
 	Match         Index             `json:"match"`
@@ -107,7 +107,7 @@ type PeerStatus struct {
 }
 
 // SnapshotTransfer is the progress of a snapshot from a leader to a follower.
-// Package raft documents its fields.
+// The root package documents its fields.
 type SnapshotTransfer struct {
 	Peer           NodeID `json:"peer"`
 	Index          Index  `json:"index"`

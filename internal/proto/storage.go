@@ -5,7 +5,7 @@ import (
 )
 
 // StorageState is what a Storage keeps.
-// Package raft documents its fields.
+// The root package documents its fields.
 type StorageState struct {
 	HardState HardState
 	Commit    Index
@@ -36,7 +36,7 @@ func CheckStorageState(s StorageState) error {
 }
 
 // SaveBatch is what one Save makes durable.
-// Package raft documents its fields.
+// The root package documents its fields.
 type SaveBatch struct {
 	HardState *HardState
 	Compacted EntryID

@@ -13,7 +13,7 @@ import (
 )
 
 // Survivor describes the data directory of a node that is not running.
-// Package raft documents its fields.
+// The root package documents its fields.
 type Survivor struct {
 	ID                 proto.NodeID   `json:"id"`
 	Fingerprint        [16]byte       `json:"-"`
