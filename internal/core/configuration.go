@@ -150,13 +150,13 @@ func (c *Core) forgetConfigurations(decided proto.Index) {
 }
 
 // KnownConfigurations yields the earlier configurations, and then the one in force.
-func (c *Core) KnownConfigurations(yield func(*proto.Configuration) bool) {
-	for i := range c.earlier {
-		if !yield(&c.earlier[i]) {
+func (c *Core) KnownConfigurations(yield func(proto.Configuration) bool) {
+	for _, one := range c.earlier {
+		if !yield(one) {
 			return
 		}
 	}
-	yield(&c.configuration)
+	yield(c.configuration)
 }
 
 // configurationEntries returns the configurations that are still known.

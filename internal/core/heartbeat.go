@@ -116,6 +116,7 @@ func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
 func (c *Core) abandonIncarnation(err error) error {
 	if c.ending == nil {
 		c.settings.Incarnation, c.joined = c.random.Uint64()|1, true
+		c.contactEnds = 0 // this node does not count any more
 		c.endRemoved(err)
 	}
 	return c.ending

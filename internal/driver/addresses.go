@@ -88,7 +88,7 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	}
 	v := addresses.View{Reconfigured: c.Reconfigured(), Surveyed: d.survey.asking, MayAskToJoin: c.Settings().Join, Ticket: d.settings.TicketAddresses}
 	for one := range c.KnownConfigurations {
-		v.Configurations = append(v.Configurations, *one)
+		v.Configurations = append(v.Configurations, one)
 	}
 	for _, p := range d.followers {
 		v.Followers = append(v.Followers, p.ID())

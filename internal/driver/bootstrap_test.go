@@ -429,3 +429,12 @@ func TestNewNodeFollowsNoLeaderWithoutFingerprint(t *testing.T) {
 		require.True(t, r.core("b").IsNew())
 	}
 }
+
+func TestLoneInitialMemberStopsLeadingWhenItMeetsItsCluster(t *testing.T) {
+	r := newFounding(t, "a")
+	r.pass(3 * electionTimeout)
+	require.Equal(t, proto.Leader, r.core("a").Role())
+	r.stall("a")
+	require.ErrorIs(t, r.ask("b", "a", &proto.Heartbeat{Header: proto.Header{Disk: 0x777}, Term: 9}).err, proto.ErrOtherDisk)
+	require.Equal(t, proto.Follower, r.core("a").Role())
+}

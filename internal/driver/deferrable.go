@@ -37,7 +37,7 @@ func (d *Deferrable) DeferAck(r *proto.AppendResponse) bool {
 }
 
 // Deferrable returns what may wait for the next batch of steps. On a follower that comes when its write ends, or after a
-// [ReadyAck] with the leader's next message. On a busy leader it comes with the commit of its last entry, with the next
+// [core.ReadyAck] with the leader's next message. On a busy leader it comes with the commit of its last entry, with the next
 // command or the notice after that, or at the latest with the next heartbeat.
 func (d *Driver) Deferrable() Deferrable {
 	c := d.core

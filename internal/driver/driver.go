@@ -270,12 +270,12 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceReadiness(now)
 	d.resumeTransfer(now)
 	d.tick(now)
+	d.considerHandover(now) // first, so that the commands are refused and not left in doubt
 	d.holdsCalls = d.holdsCalls && d.isAboutToServe(now)
 	for _, b := range batches {
 		d.propose(now, b)
 	}
 	d.advanceAdmission(now)
-	d.considerHandover(now)
 	d.advanceRescue(now)
 	d.advanceSpace(now)
 	d.advanceMembership(now)

@@ -85,7 +85,7 @@ func (e *electionTrials) lastCommitted(w *world) (proto.Index, uint64) {
 	if _, isKnown := e.configurations[sum]; !isKnown {
 		for _, m := range w.members {
 			for c := range m.core().KnownConfigurations {
-				e.configurations[entryDigest(proto.EntryConfiguration, c.Data)] = *c
+				e.configurations[entryDigest(proto.EntryConfiguration, c.Data)] = c
 			}
 		}
 	}

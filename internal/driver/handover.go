@@ -35,7 +35,7 @@ type handoverReason struct {
 	needsSlot    bool // it waits for an election slot, because all groups of a host may have it at once, see [electionSlot]
 }
 
-// handoverReasons are tried in this order, after each batch of steps.
+// handoverReasons are tried in this order, in each batch of steps.
 var handoverReasons = []handoverReason{
 	{name: "stalled disk", fact: (*Driver).stalledDisk},
 	{name: "stuck entries", fact: (*Driver).stuckEntries, abstains: true},
@@ -153,8 +153,17 @@ func (d *Driver) considerHandover(now time.Duration) {
 	for i := range handoverReasons {
 		r := &handoverReasons[i]
 		if fact := r.fact(d, now); fact != "" && now >= d.nextAttempt(r) && d.giveUp(now, r, fact) {
-			put(&d.attempts, r.name, now)
 			return
+		}
+	}
+}
+
+// noteAttempt begins the pause of every reason that applies. Each attempt holds up commands, so several reasons must not
+// make more attempts than the most urgent one.
+func (d *Driver) noteAttempt(now time.Duration) {
+	for i := range handoverReasons {
+		if r := &handoverReasons[i]; r.fact(d, now) != "" {
+			put(&d.attempts, r.name, now)
 		}
 	}
 }
@@ -162,6 +171,7 @@ func (d *Driver) considerHandover(now time.Duration) {
 // giveUp begins a handover or steps down, and reports whether it could.
 func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool {
 	if r.accepts == nil {
+		d.noteAttempt(now)
 		d.step(now, core.ResignationRequested{Because: fact, Abstains: r.abstains})
 		return true
 	}
@@ -175,6 +185,7 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 	if !r.isRoutine {
 		d.core.Warn("give up leadership", to, "%s", fact)
 	}
+	d.noteAttempt(now)
 	d.step(now, core.HandoverRequested{To: to})
 	return true
 }

@@ -97,6 +97,10 @@ func (d *Driver) follows(sender proto.NodeID, term proto.Term) bool {
 // receiveEntries passes on as many of a leader's entries as the disk has space for.
 func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *core.RequestReceived) {
 	c := d.core
+	if proto.CheckRequest(r) != nil { // the core refuses it
+		d.deliver(now, e)
+		return
+	}
 	fresh := c.FreshEntries(r)
 	taken, cost := d.space.Fit(fresh, r.LeaderCommit)
 	lacksSpace := taken.Len() < fresh.Len()
@@ -242,7 +246,7 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 			d.checkTimeouts(e.From, r.Interval, r.Timeout)
 		}
 		if receipt.Counts && p != nil {
-			d.readFollowerReport(now, p, r, r.Round >= answered)
+			d.readFollowerReport(now, p, r, answered)
 		}
 	case *proto.VoteResponse:
 		if receipt.IsOfMember {

@@ -46,10 +46,10 @@ func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.Heartbeat
 	}
 }
 
-// readFollowerReport reads an answer to a heartbeat of this leader. isLatest says that no later round was answered before.
-func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *proto.HeartbeatResponse, isLatest bool) {
-	if isLatest {
-		d.recordPenalty(p, fitness.Penalty(answer.Handicap))
+// readFollowerReport reads an answer to a heartbeat of this leader. answered is the last round that was answered before it.
+func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *proto.HeartbeatResponse, answered uint64) {
+	if answer.Round >= answered {
+		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
 		p.space = answer.Room
 	}

@@ -12,7 +12,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The leader's part of a restore, for a caller that has the backup. restore.go has the whole picture.
+// The leader's part of a restore, for a caller that has the backup. core/restore.go has the whole picture.
 
 // RestoreCall is a caller that wants the state replaced. It is also the event that begins that.
 type RestoreCall struct {

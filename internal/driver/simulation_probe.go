@@ -80,7 +80,7 @@ func (p Probe) IsLoneInitialMember() bool         { return p.d.core.IsLoneInitia
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() (all []proto.Configuration) {
 	for one := range p.d.core.KnownConfigurations {
-		all = append(all, *one)
+		all = append(all, one)
 	}
 	return all
 }

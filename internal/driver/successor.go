@@ -8,10 +8,10 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// recordPenalty records what a follower reports.
-func (d *Driver) recordPenalty(p *follower, reported fitness.Penalty) {
+// recordPenalty records what a follower reports. isFirst says that it has not answered this leader before.
+func (d *Driver) recordPenalty(p *follower, reported fitness.Penalty, isFirst bool) {
 	isNamed, saysSo := slices.Contains(d.comparison.diverged, p.ID()), reported == fitness.Diverged
-	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && p.Answered() == 0 { // the latter after an election
+	if p.mayHaveRestarted && (isNamed || saysSo) || saysSo && !isNamed && isFirst {
 		d.recompare = true
 	}
 	d.hasNewState = d.hasNewState || p.mayHaveRestarted

@@ -9,7 +9,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Callers that want another leader (thesis §3.10). The core hands over, see [handover].
+// Callers that want another leader (thesis §3.10). The core hands over, see [core.Handover].
 
 // TransferRequested asks for another leader.
 type TransferRequested struct {

@@ -208,8 +208,8 @@ func EntriesFrom(e Entries, index Index, maxBytes int) Entries {
 	}
 	i := e.position(index)
 	head := e.runs[i]
-	if skip := int(index - head.First); skip > 0 {
-		_, head = head.Split(skip)
+	if index > head.First {
+		_, head = head.Split(int(index - head.First))
 	}
 	if len(head.Body) > maxBytes && head.Count > 1 {
 		head, _ = head.Split(head.countFitting(maxBytes))

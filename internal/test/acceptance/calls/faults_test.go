@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -494,3 +495,25 @@ func TestStorageThatHangsHoldsUpNothing(t *testing.T) {
 }
 
 var errPortInUse = errors.New("port in use")
+
+// Whatever a stranger's request says about the log, the node refuses it and goes on.
+func TestEntriesOfAStrangerAreRefusedAtAnyIndex(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots})
+		_, header := c.RawTransport("a", "b")
+		indexes := []raft.Index{0, 1, 2, 30, math.MaxInt32 + 1, math.MaxInt64 - 1, math.MaxInt64 + 5, math.MaxUint64 - 1, math.MaxUint64}
+		header.Founding++
+		for _, previous := range indexes {
+			for _, first := range append(indexes, previous+1) {
+				_, err := c.Node("b").HandleAppend(t.Context(), &raft.AppendEntries{
+					Header: header, Term: 9, PrevLogIndex: previous, PrevLogTerm: 9, LeaderCommit: first,
+					Entries: raft.MakeEntries(raft.LogEntry{Term: 9, Index: first, Kind: raft.EntryCommand, Data: []byte("x")}),
+				})
+				require.ErrorIs(t, err, raft.ErrWrongCluster, "entry %d after %d", first, previous)
+			}
+		}
+		c.Propose("a", "last")
+		require.Len(t, c.AwaitEqual(), 31)
+	})
+}

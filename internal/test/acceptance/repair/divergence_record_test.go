@@ -216,3 +216,16 @@ func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {
 		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
 	})
 }
+
+// The next leader knows nothing of the finding, and must not wait for the regular comparison.
+func TestHealedMemberIsClearedSoonAfterARestartOfAll(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		version := "1"
+		c := startWithFlaw(t, &version)
+		c.Options.Each = func(_ raft.NodeID, config *raft.Config) { config.CompareInterval = 120 * electionTimeout }
+		c.Restart("a", "b", "c")
+		c.Leader()
+		c.Eventually(12*electionTimeout, "c is ready", func() bool { return c.FailedChecks("c", raft.ReadyOptions{}) == "" })
+	})
+}
