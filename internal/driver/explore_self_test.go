@@ -53,7 +53,7 @@ func answersAtOnce(x *explorer, p *process) {
 // countsNewVotersOnly is a leader that ends a joint phase without the old voters (§4.3).
 func countsNewVotersOnly(_ *explorer, p *process) {
 	if c := p.driver.core; c.Role() == proto.Leader && c.Configuration().IsJoint() {
-		inside.Set(c, "configuration.Outgoing", nil)
+		inside.Set(c, "configuration.Outgoing", []proto.NodeID(nil))
 		if quorum.Reached([]uint64{uint64(c.Peer("b").Match()), uint64(c.Peer("c").Match())}) >= uint64(c.Configuration().Index) &&
 			c.Commit() < c.Configuration().Index {
 			*inside.Field[proto.Index](c, "commitIndex"), p.again = c.Configuration().Index, true
