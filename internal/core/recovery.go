@@ -23,7 +23,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone = false
-	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.LacksSessions() // those that it lacks end
+	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.lacksSessions() // those that it lacks end
 	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
@@ -62,8 +62,8 @@ func (c *Core) LastApplicable() proto.Index {
 	return last
 }
 
-// LacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
-func (c *Core) LacksSessions() bool {
+// lacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
+func (c *Core) lacksSessions() bool {
 	return c.learned.KeepsSessions && c.snapshot.Index < c.log.Compacted().Index
 }
 
