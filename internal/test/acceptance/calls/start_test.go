@@ -70,8 +70,10 @@ func TestStartRestoresTheState(t *testing.T) {
 		require.NoError(t, n.Stop(t.Context()))
 
 		n, machine := newSingleNode(t, func(c *raft.Config) { c.Storage = storage })
+		machine.Before = func(string) error { time.Sleep(heartbeat); return nil }
 		require.NoError(t, n.Start(t.Context()))
 		require.GreaterOrEqual(t, len(machine.Seen()), 101)
+		require.NoError(t, n.Stop(t.Context()))
 	})
 }
 
