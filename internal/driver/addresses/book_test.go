@@ -30,3 +30,12 @@ func TestAddressesAreTriedInTurns(t *testing.T) {
 	fail(TriesPerAddress)
 	require.Equal(t, "logged", a.pick("b", "logged"))
 }
+
+// Its log may name none of the present members.
+func TestNodeThatMayAskToJoinKnowsItsPeers(t *testing.T) {
+	logged := []proto.Configuration{{Index: 5, Members: []proto.Member{{ID: "a", Address: "logged"}}}}
+	for mayAsk, want := range map[bool]map[proto.NodeID]string{false: {"a": "logged"}, true: {"a": "logged", "e": "configured"}} {
+		a := New(map[proto.NodeID]string{"e": "configured"}, false)
+		require.Equal(t, want, a.Update(View{Configurations: logged, MayAskToJoin: mayAsk}))
+	}
+}
