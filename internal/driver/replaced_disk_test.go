@@ -327,9 +327,10 @@ func TestLateRefusalOfTheOldDisk(t *testing.T) {
 	r.change("a", 0, r.adds("c"))
 	r.do("a", refusal)
 	require.False(t, r.core("a").Peer("c").HasOtherIncarnation())
-	r.now += 2 * electionTimeout
+	r.partition("a b", "c")
+	r.pass(2 * electionTimeout)
 	r.do("a", refusal)
-	require.False(t, r.core("a").Role() == proto.Leader && !r.core("a").Peer("c").HasOtherIncarnation(), "a later refusal counts")
+	require.True(t, r.core("a").Peer("c").HasOtherIncarnation(), "a later refusal counts")
 }
 
 // A new member loses its disk between two attempts to add it. Its answer to the first attempt arrives during the

@@ -119,6 +119,21 @@ func TestCallBeforeCreateKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
 	})
 }
 
+// Hosts that have listened let a new group begin at once, unless they have just heard of a group that they lack.
+func TestRequestForAMissingGroupMakesInitialMembersWait(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 2, options{}, func(t *testing.T, f *fleet) {
+		f.listen("a", "b")
+		stranger := f.network.Transport("c")
+		for _, id := range f.ids {
+			header := raft.Header{Fingerprint: [16]byte{1}, Group: 1, From: "c", To: id, Disk: 7, Founding: 9}
+			_, err := stranger.CallVote(f.context(), id, &raft.VoteRequest{Header: header, Term: 3, PreVote: true})
+			require.Error(t, err)
+		}
+		f.requireFoundersWait(2, "a", "b")
+	})
+}
+
 func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
