@@ -60,7 +60,7 @@ var requiredRareEvents = []string{
 	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
 	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
-	"restores refused amid an update", "first ids with a colon", "wrong states that an operator accepted",
+	"nodes stopped before a backup was staged", "restores refused amid an update", "first ids with a colon", "wrong states that an operator accepted",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.

@@ -58,6 +58,12 @@ func (o operator) restore() *sim.Operation {
 			return
 		}
 		r := n.replica
+		isStopped := !o.faultsOver && n.host == nil && !n.frozen && !n.hung && o.random.IntN(20) == 0
+		if isStopped { // the caller's goroutine goes on
+			n.stop()
+			o.world.After(heartbeatInterval, n.start)
+			o.world.Count("nodes stopped before a backup was staged")
+		}
 		staged, _, err := recovery.StageBackup(&backup, func(state io.Reader) (*store.StagedState, error) {
 			if o.random.IntN(20) == 0 {
 				return r.Stage(endedContext, state)
@@ -66,6 +72,10 @@ func (o operator) restore() *sim.Operation {
 		})
 		if err != nil {
 			ended(0, proto.NotRestoredError(err))
+			return
+		}
+		if isStopped {
+			n.judge.Failf("every call ends", "%s stages a backup after it has stopped", n.id)
 			return
 		}
 		atLeast = max(last.Index, n.committed())
