@@ -16,8 +16,19 @@ import (
 
 // The exploration uses copies of a driver to return to an earlier state.
 
-// clone returns an independent copy.
-func clone[T any](original *T) *T { return inside.Copy(copier, original) }
+// clone returns an independent copy. That includes the answers to heartbeats that wait for a write, because the driver writes
+// its reports into them when they leave.
+func clone(original *Driver) *Driver {
+	d := inside.Copy(copier, original)
+	replies := *inside.Field[[]core.Reply](d.core, "held.replies")
+	for i, r := range replies {
+		if answer, ok := r.Response.(*proto.HeartbeatResponse); ok {
+			own := *answer
+			replies[i].Response = &own
+		}
+	}
+	return d
+}
 
 // copier shares the callers that wait, and the structs of package proto, which never change.
 var copier = &inside.Copier{IsShared: func(t reflect.Type) bool {

@@ -35,7 +35,7 @@ func (n *rigNode) inspect() {
 	if n.lastInspection != nil {
 		r.must(c.Commit() >= n.lastInspection.commitIndex, "G6: commit index of %s", n.id)
 	}
-	n.lastInspection = &inspection{c.Commit(), c.Reconfigured(), *clone(c.Log())}
+	n.lastInspection = &inspection{c.Commit(), c.Reconfigured(), *inside.Copy(copier, c.Log())}
 }
 
 // must is for the checks after each step, because require is slow even when it passes.

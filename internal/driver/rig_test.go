@@ -303,7 +303,7 @@ func (n *rigNode) warm() {
 	for _, r := range runs {
 		*inside.Field[int](log, "cachedBytes") += len(r.Body) + raftlog.RunBytes
 	}
-	n.lastInspection.log = *clone(log)
+	n.lastInspection.log = *inside.Copy(copier, log)
 }
 
 // log returns a log of those terms, from index 1 on.

@@ -521,7 +521,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		r := following(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
 		c := r.core("b")
 		c.CompactLog(r.now, 2, 2)
-		late := clone(c) // it has committed the entries while the chunks were stored
+		late := inside.Copy(copier, c) // it has committed the entries while the chunks were stored
 		request := &proto.InstallSnapshot{Header: proto.Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
 		r.fillHeader("a", "b", request)
 		_, refusal := c.ReceiveRequest(r.now, &core.RequestReceived{Request: request})
