@@ -126,7 +126,13 @@ func (f *foundingRun) call(list string, n *node) {
 	if !f.faultsOver && f.random.IntN(2) == 0 {
 		timeout = time.Millisecond << f.random.IntN(12)
 	}
-	n.runProcedure(procedure.NewFound(membersOf(list), timeout > 0), timeout, func(_ proto.Result, err error) {
+	members := membersOf(list)
+	for i, m := range members {
+		if listed := f.nodes[m.ID[0]-'a']; listed.host != nil { // a host may have moved before the group began
+			members[i].Address = listed.address
+		}
+	}
+	n.runProcedure(procedure.NewFound(members, timeout > 0), timeout, func(_ proto.Result, err error) {
 		n.count(err, "calls of Found that succeeded", "calls of Found that failed")
 		switch isFinal := errors.Is(err, proto.ErrWrongCluster) || errors.Is(err, proto.ErrOtherDisk); {
 		case err == nil && (f.winner != "" && f.winner != list || slices.Contains([]rune(list), wrongName)):

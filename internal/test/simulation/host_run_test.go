@@ -133,8 +133,12 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 	g.seed, g.network, g.faults = r.seed, r.network, hostInjector{r, g}
 	founders := random.Perm(len(r.machines))[:g.settings.nodes]
 	for _, m := range r.machines {
+		at := location{address: addressOf(m.id)}
+		if len(m.replicas) > 0 { // the host may have moved
+			at.address, at.moves = m.replicas[0].address, m.replicas[0].moves
+		}
 		n := &node{
-			simulation: g, number: m.number, id: m.id, clock: m.clock, salts: m.salts, location: location{address: addressOf(m.id)},
+			simulation: g, number: m.number, id: m.id, clock: m.clock, salts: m.salts, location: at,
 			snapshots: g.settings.snapshots, trailing: g.settings.trailing,
 			memberState: memberState{inUse: true, joins: true}, tenancy: tenancy{host: m, group: group},
 		}
