@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -30,6 +31,7 @@ type compaction struct {
 	sessions  bool          // the last captured state has sessions
 	restoring proto.Index   // the snapshot that the state machine is restoring; 0: none
 	isPartial bool          // the state machine holds a part of a snapshot, from before the start
+	beganOld  bool          // see [RecoveredState.IsOld]
 	fresh     bool          // nothing was restored or applied since the start
 	size      uint64        // of the newest snapshot
 	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
@@ -117,10 +119,19 @@ func (d *Driver) highestStoredIndex() proto.Index {
 	return max(d.applied, d.kept)
 }
 
-// hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, or a
-// backup that is only being tried.
+// hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, a
+// backup that is only being tried, or the state of an earlier replica.
 func (d *Driver) hidesState() bool {
-	return d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore() || d.triesBackup()
+	return d.holdsOldState() || d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore() || d.triesBackup()
+}
+
+func (d *Driver) holdsOldState() bool {
+	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
+}
+
+// AwaitsState reports whether the state machine holds the state of an earlier replica, and only a leader can end that.
+func (d *Driver) AwaitsState() bool {
+	return d.holdsOldState() && d.core.Commit() <= core.BootstrapIndex
 }
 
 // awaitSnapshot stops a node with a partial state and no snapshot, once a leader has sent it entries instead.

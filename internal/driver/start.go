@@ -20,6 +20,9 @@ type RecoveredState struct {
 
 	// A DurableStateMachine has not finished a restore, so its state is of no use. Applied is 0 then.
 	IsPartial bool
+
+	// A DurableStateMachine holds the state of an earlier replica, until it gets more than entry 1. Applied is 0 then.
+	IsOld bool
 }
 
 // DamagedSnapshot is a snapshot that failed its check at the start.
@@ -39,6 +42,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 	if d.core.Settings().DurableMachine {
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
+		d.compaction.beganOld = found.IsOld
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.Log().Compacted().Index, c.Snapshot().Index))}
 	}
 }

@@ -59,6 +59,9 @@ func (n *Node) Start(ctx context.Context) error {
 func (n *Node) awaitStart(ctx context.Context) error {
 	select {
 	case <-n.started:
+		if n.startedEmpty {
+			return nil
+		}
 	case <-n.done:
 	case <-ctx.Done():
 		return fmt.Errorf("raft: node %s has not started: %w", n.settings.ID, replica.ContextError(ctx))
@@ -178,11 +181,11 @@ func (n *Node) release(ctx context.Context, err error) error {
 }
 
 // noteServing records the first start. known is the last entry that the storage has as committed.
-func (n *Node) noteServing(known proto.Index) {
+func (n *Node) noteServing(known proto.Index, isEmpty bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.serving {
-		n.serving, n.committedAtStart = true, known
+		n.serving, n.committedAtStart, n.startedEmpty = true, known, isEmpty
 		close(n.started)
 	}
 }

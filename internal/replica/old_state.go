@@ -29,7 +29,7 @@ func (m MachineFuncs) CheckEmpty(dir Directory) error {
 var errOldState = errors.New("the replica has not been admitted, and has no state yet")
 
 // Concealed returns a state machine with the same extensions that shows no state. It must get no task for which
-// [NeedsState] holds.
+// [NeedsState] holds. The application reads a durable state directly, so reads wait for such a task.
 func (m MachineFuncs) Concealed() MachineFuncs {
 	m.Capture = func() (proto.SnapshotView, error) { return nil, errOldState }
 	if m.Checksum != nil {
@@ -37,10 +37,13 @@ func (m MachineFuncs) Concealed() MachineFuncs {
 	}
 	if m.isDurable() {
 		m.AppliedIndex = func() (proto.Index, error) { return 0, nil }
-		m.Sync = m.AppliedIndex
+		m.Sync, m.holdsOldState = m.AppliedIndex, true
 	}
 	return m
 }
+
+// AwaitsState is [driver.Driver.AwaitsState]. Reads wait meanwhile, but there is nothing to catch up with.
+func (r *Replica) AwaitsState() bool { return r.driver.AwaitsState() }
 
 // NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
 // such a task only as a member of a group that has elected a leader. An initial member writes entry 1 by itself.

@@ -180,7 +180,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
 		return nil, fmt.Errorf("raft: node %s: %w", id, err)
 	}
-	var found driver.RecoveredState
+	found := driver.RecoveredState{IsOld: machine.holdsOldState}
 	var err error
 	if machine.isDurable() {
 		if found.Applied, found.IsPartial, err = machine.keptState(snapshots.FS, snapshots.Dir); err != nil {

@@ -37,6 +37,8 @@ type MachineFuncs struct {
 	AppliedIndex, Sync func() (proto.Index, error) // of a DurableStateMachine
 
 	Errors proto.ApplyErrors
+
+	holdsOldState bool // see [MachineFuncs.Concealed]
 }
 
 // theMachine is the callee in the errors of package guard.

@@ -12,11 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // ledger is a DurableStateMachine. It outlives its host, as a database on another volume does.
@@ -273,6 +275,28 @@ func TestFounderDiscardsTheOldStateBeforeItServesARead(t *testing.T) {
 		_, err := n.Read(l.context(), raft.ReadOptions{Retry: true})
 		require.NoError(t, err)
 		require.Empty(t, l.of("a", 1).Seen())
+	})
+}
+
+// The old state may be another group's, or half restored: the record of a restore is lost with the directory.
+func TestLocalReadWaitsUntilTheOldStateIsDiscarded(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.makeLeader(1, "a")
+		l.network.Isolate("c")
+		l.put("c", 1, foreignLedger())
+		l.wipe("c")
+		n, seen := l.create("c", 1, abc...), make(chan []string, 1)
+		go func() {
+			_, err := n.Read(t.Context(), raft.ReadOptions{Level: raft.ReadLocal})
+			assert.NoError(t, err)
+			seen <- l.of("c", 1).Seen()
+		}()
+		time.Sleep(convergeTime)
+		require.Empty(t, seen)
+		l.network.Heal()
+		require.NotContains(t, testenv.Await(t, seen, "the read"), "foreign")
 	})
 }
 
