@@ -8,74 +8,91 @@ import (
 	"github.com/raft/raft/internal/recovery"
 )
 
-// Backup writes a consistent copy of the state to w: everything that this node has applied when Backup is called,
-// perhaps more, with the sessions of clients. It returns the last index that the copy has. It works on any member, also
-// without a leader, and reads only from this one. [RestoreBackup] makes a new cluster of it, and [Node.Restore]
-// gives it to a running one. On a node that has applied nothing yet, it waits.
+// Backup writes a consistent copy of the state to w, and returns the last index that the copy covers. The copy has
+// at least everything that this node had applied when Backup was called, and includes the client sessions.
+// [RestoreBackup] makes a new cluster from a backup, and [Node.Restore] loads one into a running cluster.
 //
-// A slow w holds up neither snapshots nor the node. What it has not taken yet is kept in memory, up to 16 MiB, and
-// from then on in a file beside the snapshots, which needs at most as much space as the state. Backup fails if that
-// file would take the room that the log and the next snapshot need. Status shows the progress.
-// A node has one such file. While it is in use, another backup fails with [ErrOverloaded] after it has waited five seconds
-// in all for its w.
+// Backup works on any member, even without a leader, and reads only from this node. If the node has applied
+// nothing yet, Backup waits. Status shows the progress.
 //
-// Backup ends with ctx and with the node, but it does not interrupt a call of w.Write. After an error what w has received
-// is no backup, which RestoreBackup notices. If the node stops, the error matches [ErrStopped]. If the node restores the
-// snapshot of a leader meanwhile, call Backup again.
+// A slow w blocks neither snapshots nor the node. Up to 16 MiB that w has not accepted yet are kept in memory. The
+// rest goes to a temporary file beside the snapshots, which is at most as large as the state. Backup fails if that
+// file would take disk space that the log and the next snapshot need. A node has only one such file. While it is
+// in use, a second backup fails with [ErrOverloaded] once it has waited a total of five seconds for its own w.
+//
+// Backup returns when ctx ends or the node stops, but it does not interrupt a call of w.Write. If the node stops,
+// the error matches [ErrStopped]. Backup also fails if the node restores a leader's snapshot meanwhile: call it
+// again. After any error, what w has received is not a valid backup, and RestoreBackup refuses it.
 func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	return n.engine.Backup(ctx, w)
 }
 
-// Restore replaces the state of the running cluster by that of a backup. Call it on the leader. It returns the index
-// of the new state, once this node has that and the cluster takes commands again. The index exceeds both the log's and
-// the backup's. The members and the fingerprint stay, a new term begins, and all sessions end, also those in the backup.
+// Restore replaces the state of the running cluster with that of a backup. Call it on the leader. It returns the
+// index of the new state, once this node has that state and the cluster accepts commands again. The index is
+// higher than the last index of both the log and the backup. The members and the fingerprint stay the same, and a
+// new term begins. All sessions end, including those in the backup.
 //
-// backup is read as by [RestoreBackup], to a file beside the snapshots. Then commands wait, and changes of the members fail
-// with [ErrChangeInProgress]. The jobs of [Node.WhileLeading] end, except one that makes this call. The state machine of
-// this node tries the new state, and gets its own back, while reads on this node wait. Then the state goes through the log
-// to all members, which switch to it together. Either all do or none, whatever crashes. Commands that have waited are
-// applied to the new state.
+// A restore has these steps:
 //
-// An error that matches [ErrNotAccepted] says that the state has not changed. It also matches the cause:
-// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state machine, that of ctx,
-// or [ErrUnsupported] until every member has said that it understands restores and has this node's Config.ApplicationVersion.
-// Any other error is an [*OutcomeUnknownError], whose index and term [Node.Resolve] accepts.
+//   - The node copies backup to a file beside the snapshots. It accepts the same input as [RestoreBackup].
+//   - From then on commands wait, and membership changes fail with [ErrChangeInProgress]. The jobs of
+//     [Node.WhileLeading] end, except a job that makes this call.
+//   - As a trial, this node's state machine restores the backup, and then its own state again. Reads on this node
+//     wait meanwhile.
+//   - The new state goes through the log to all members, which switch to it together. Either all members switch or
+//     none does, whatever crashes. Commands that have waited are applied to the new state.
 //
-// Restore does not interrupt a call of backup.Read. The end of a job of [Node.WhileLeading] on this node does not end the call.
+// An error that matches [ErrNotAccepted] means that the state has not changed. It also matches the cause:
+// [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state
+// machine, the error of ctx, or [ErrUnsupported]. The cause is ErrUnsupported until every member has reported that
+// it supports restores and has this node's Config.ApplicationVersion. Any other error is an
+// [*OutcomeUnknownError]: pass its index and term to [Node.Resolve].
+//
+// Restore does not interrupt a call of backup.Read. If ctx belongs to a job of [Node.WhileLeading] on this node,
+// the end of that job does not cancel the call.
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	return n.engine.Restore(ctx, backup)
 }
 
-// WriteBackup writes a backup of any state to w, without a node. It streams state, which must yield what the state
-// machine restores from. A cluster that is restored from the backup has no sessions, and its indexes go on above
-// last.Index. For [RestoreBackup], the index that a [DurableStateMachine] finds in the state must not exceed last.Index.
+// WriteBackup writes a backup of any state to w, without a node. state must yield the bytes that the state machine
+// restores from, and is read as a stream. A cluster that is restored from the backup has no sessions, and its
+// indexes continue above last.Index. For [RestoreBackup], the index that a [DurableStateMachine] finds in the
+// state must not exceed last.Index.
 //
-// last.Index is 1 to 2^47, and last.Term is 1 to 2^48-2^32-1. For a state that comes from no log, pass 1 for both.
+// last.Index is 1 to 2^47, and last.Term is 1 to 2^48-2^32-1. For a state that does not come from a log, pass 1
+// for both.
 //
-// An error of w or of state is wrapped. What w has received by then is no backup, which [RestoreBackup] notices.
+// An error of w or of state is returned wrapped. What w has received by then is not a valid backup, and
+// [RestoreBackup] refuses it.
 func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 	return recovery.WriteBackup(w, last, state)
 }
 
-// RestoreBackup makes dataDir the directory of a new cluster from what [Node.Backup] has written. member is its only
-// member, and starts with the state of the backup. The old members are forgotten, so member may have any ID, and the cluster
-// has a new fingerprint. Start the node with this directory, the same ID, and Peers that name just itself. It leads at once.
-// Then add others, from empty directories and with Config.Join. The sessions in the backup continue. Others get
-// [ErrSessionExpired], also those of another restore of the same backup.
+// RestoreBackup creates a new cluster in dataDir from a backup that [Node.Backup] has written. member is the
+// cluster's only member, and starts with the state of the backup. The old members are forgotten, so member may
+// have any ID, and the cluster has a new fingerprint. The sessions in the backup continue. Any other session gets
+// [ErrSessionExpired], even one that was opened after another restore of the same backup.
 //
-// r is read up to the end of the backup. It may also be compressed with gzip, or be a file of a node's snapshots. Then
-// it is read and checked to its own end.
+// Start the node with this directory, the ID of member, and Peers that list only the node itself. It leads at
+// once. Then add the other nodes, with empty directories and Config.Join.
 //
-// dataDir must be missing or empty, apart from what a system keeps there, such as lost+found. It stays the same
-// directory, so it may be a mount point. After an error it is as before. After a crash no node starts on it, until
-// RestoreBackup is called again.
+// r is read up to the end of the backup. r may also yield a backup that is compressed with gzip, or one of a
+// node's snapshot files. In these two cases r is read and checked up to its own end.
 //
-// dataDir cannot be a group of a [Host]: restore elsewhere, and call [AdoptDataDir]. A missing directory with a path
-// such as data/groups/7 counts as a group, even if there is no host yet. For a plain node there, create it first.
+// dataDir must be missing or empty, apart from what the system keeps there, such as lost+found. The directory is
+// filled and not replaced, so it may be a mount point. After an error it is as before. After a crash no node
+// starts on it until RestoreBackup is called again.
 //
-// The error matches [ErrCorrupt] if the backup is damaged or cut off. It matches
-// [ErrUnsupported] if a later version of this library wrote it or it is packed in another way, [fs.ErrExist] if
-// dataDir has files or is among the groups of a host, and [ErrDataDirInUse] during another restore.
+// dataDir cannot be a group of a [Host]: restore into another directory, and call [AdoptDataDir]. A missing
+// directory with a path such as data/groups/7 counts as a group, even if there is no host yet. To use such a path
+// for a plain node, create the directory first.
+//
+// The error matches
+//   - [ErrCorrupt] if the backup is damaged or truncated;
+//   - [ErrUnsupported] if a later version of this library wrote it, or if it is compressed or archived in a format
+//     other than gzip;
+//   - [fs.ErrExist] if dataDir has files or is among the groups of a host;
+//   - [ErrDataDirInUse] while another restore uses dataDir.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
 	return recovery.RestoreDataDir(r, dataDir, member, engine.RandomOdd)
 }

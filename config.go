@@ -27,55 +27,63 @@ import (
 // Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
 // it and reports every problem at once.
 type Config struct {
-	// ID names this node. A member is an ID together with a storage. If a member loses its storage,
-	// it does not count under its ID until it has been removed and added again.
+	// ID names this node. A member is an ID together with an incarnation, the random number that identifies its
+	// data directory or Storage. A member that loses its data does not count under its ID until it has been
+	// removed and added again.
 	ID NodeID
 
-	// Address is where this node listens, in the form in which its peers reach it. It equals the
-	// entry of this node in Peers.
+	// Address is where this node listens, in the form in which its peers reach it. If Peers lists this node, the
+	// two addresses must be equal.
 	Address string
 
-	// Peers are the first members of the cluster, with their addresses. Without Join they include this
-	// node. They are the same on each founding node: nodes founded with different Peers refuse each other.
-	// Peers determines the members only while the storage is empty. Its addresses are tried on
-	// every start, after those in the log.
+	// Peers are the initial members of the cluster, with their addresses. Without Join they must include this
+	// node. All initial members need the same Peers: nodes that were bootstrapped with different Peers refuse each
+	// other.
+	//
+	// Peers determines the members only while the storage is empty. Its addresses are tried on every start, after
+	// the addresses in the log.
 	Peers map[NodeID]string
 
-	// Join makes the node join an existing cluster. It starts empty and waits until a leader adds
-	// it, or until [Node.Found] lists it. With Peers, which are some members of the cluster, it asks them to admit it as a voter,
-	// unless it was demoted: see Admit. So it also returns by itself if it has lost its disk.
+	// Join makes the node join an existing cluster. The node starts empty. What it does next depends on Peers:
 	//
-	// If Peers include the node itself, it founds a cluster with them once all of them run and none
-	// knows one. So all members may have the same Peers and Join. It founds none once it has met a
-	// cluster with members outside its Peers.
+	//   - Without Peers, it waits until a leader adds it, or until a call of [Node.Found] lists it.
+	//   - If Peers lists some members of the cluster, the node asks them to admit it as a voter, see Admit. So it
+	//     also rejoins by itself after it has lost its data. A member that was demoted stays a learner.
+	//   - If Peers includes the node itself, the node also bootstraps a cluster with these peers, once all of them
+	//     run and none of them knows a cluster. So all members may have the same Peers and Join. A node that has
+	//     met a cluster with members outside its Peers never bootstraps one.
 	//
-	// Run returns ErrRemoved once a leader reports that the node was removed. Started again with Join,
-	// the node waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start.
+	// Run returns ErrRemoved once a leader reports that the node was removed. If the node is started again with
+	// Join, it waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start.
 	Join bool
 
-	// Admit decides on the leader whether a node that asks may join, or come back with another
-	// disk. An error says why not, and the node goes on asking. If Admit is nil, only a founder that the
-	// cluster has never heard from is admitted. The leader adds the node as
-	// [Node.EnsureMember] does. Once the consent is in the log, later leaders do not ask again. Set Admit
-	// on every member, because each may lead. It may be called from several goroutines at once.
+	// Admit is called on the leader when a node asks to join, or to rejoin with a new incarnation. If Admit
+	// returns nil, the leader adds the node as [Node.EnsureMember] does. Once that decision is in the log, later
+	// leaders do not call Admit for it again. If Admit returns an error, the node is refused with that reason and
+	// keeps asking.
+	//
+	// Set Admit on every member, because any of them may lead. It may be called from several goroutines at once.
+	// If Admit is nil, the leader admits only an initial member that the cluster has never heard from.
 	Admit func(ctx context.Context, request JoinRequest) error
 
-	// RemoveDeadAfter makes a leader remove members that have not answered it for so long, and for at least
-	// an election timeout. 0 means never. A voter leaves only together with the promotion of a member that
-	// is meant to vote and has caught up, so the number of voters never falls. While a voter is silent,
-	// such a promotion waits for its answer or for this time. A learner that was added before it ran is
-	// exempt until it has answered. The leader's setting applies, and silence counts from its election at
-	// the earliest.
+	// RemoveDeadAfter makes a leader remove members that have not answered it for this long, and for at least an
+	// election timeout. 0 means never. The leader's setting applies, and silence counts from that leader's
+	// election at the earliest.
+	//
+	// The number of voters never falls. A dead voter is removed only together with the promotion of a member that
+	// is meant to vote and has caught up. While a voter is silent, such a promotion waits until the voter answers
+	// or RemoveDeadAfter has passed. A learner that was added before it ran is not removed until it has answered
+	// once.
 	RemoveDeadAfter time.Duration
 
-	// Priority and Metadata are those of this node as a [Member]. If they are set and the log has other values,
-	// the node has the leader record them at each start, and when it joins.
+	// Priority and Metadata are this node's values for the fields of [Member]. If they are set and the log has
+	// other values, the node asks the leader to record them. It does so at each start, and when it joins.
 	Priority uint8
 	Metadata []byte
 
-	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of
-	// two clusters never take each other for peers. It may change between two starts of a node if
-	// Address stays. A node that changes both is taken for a copy, and leaves its cluster.
+	// Cluster is the name of the cluster. It is part of the cluster's fingerprint, so that nodes of two clusters
+	// never mistake each other for peers. Cluster may change between two starts of a node if Address stays the
+	// same. A node that changes both is treated as a copy of the member, and leaves its cluster.
 	Cluster string
 
 	// DataDir is the directory that keeps term, vote, log and snapshots. It is created if needed,
@@ -83,99 +91,109 @@ type Config struct {
 	// stopped. Default "<ID>.raft" in the working directory, with @ in place of each colon.
 	DataDir string
 
-	// RequireExisting makes Run refuse to start with an empty storage. It keeps a node that lost
-	// its disk, or was given the wrong one, from starting anew. Leave it unset for the first start
-	// of each node.
+	// RequireExisting makes Run refuse to start with an empty storage. It keeps a node that lost its data, or was
+	// given the wrong volume, from starting as a new node. Leave it unset for the first start of each node.
 	RequireExisting bool
 
-	// Repair makes a node that finds its log or its newest snapshot damaged return with a new disk,
-	// without a restart. It first asks the leader, which agrees if Admit does, if a majority works
-	// without the node, and if its own files and state are good. Only then does the node move its files
-	// to DataDir/damaged. A voter is a learner from that consent until it has caught up. Without consent
-	// the node does what it does without Repair. It needs DataDir, not Storage.
+	// Repair lets a node recover from damage to its log or its newest snapshot, without a restart. The node sets
+	// its data aside and rejoins with a new incarnation. Repair needs DataDir, not Storage.
+	//
+	// The node first asks the leader. The leader consents if Admit agrees, if a majority works without the node,
+	// and if the leader's own files and state are intact. Only then does the node move its files to
+	// DataDir/damaged. A voter is a learner from the leader's consent until it has caught up. Without that
+	// consent, the node behaves as if Repair were not set.
 	Repair bool
 
-	// ScrubInterval is the pause before each pass that reads and checks the log and the snapshots in
-	// the background, see Status.Scrub. Default 120 election timeouts, which is a minute. A negative
-	// value turns scrubbing off.
+	// ScrubInterval is the pause before each scrub: a background pass that reads and checks the log and the
+	// snapshots, see Status.Scrub. It is 1 minute by default (120 election timeouts). A negative value turns
+	// scrubbing off.
 	ScrubInterval time.Duration
 
-	// ScrubRate is how many bytes such a pass reads in a second. Default 4 MiB.
+	// ScrubRate is how many bytes a scrub reads per second. Default 4 MiB.
 	ScrubRate int
 
-	// CompareInterval is the pause between two comparisons of the members' states, if the state
-	// machine has checksums: see [ChecksumStateMachine]. The leader's setting applies. Default 120
-	// election timeouts, which is a minute. With a negative value this node takes no part.
+	// CompareInterval is the pause between two comparisons of the members' states, if the state machine has
+	// checksums: see [ChecksumStateMachine]. It is 1 minute by default (120 election timeouts). The leader's
+	// setting applies. With a negative value this node takes no part in comparisons.
 	CompareInterval time.Duration
 
-	// ApplicationVersion names the way in which the state machine computes checksums. Members are
-	// compared only with those of the same version. A node that was found to differ serves again
-	// under a new version, but sends no snapshot until it agrees with a majority. Status shows the
-	// version. At most 256 bytes.
+	// ApplicationVersion names the version of the state machine. Change it when a release computes different
+	// checksums. Status shows it. At most 256 bytes.
+	//
+	// A member's state is compared only with those of members of the same version. [Node.Restore] needs the same
+	// version on all members, and fails with [ErrUnsupported] otherwise.
+	//
+	// A node whose state was found to differ serves again when it starts with a new version. It sends no snapshot
+	// until its state agrees with that of a majority.
 	ApplicationVersion string
 
-	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a
-	// majority of the voters. The finding is on its disk by then, so it does not start again with this
-	// setting and the same ApplicationVersion. Without the setting such a node runs on, but is not
-	// ready, hands leadership over and sends no snapshot.
+	// StopOnDivergence makes the node stop with [ErrDiverged] if its state differs from that of a majority of the
+	// voters. The node first records the divergence on disk, so it does not start again with this setting and the
+	// same ApplicationVersion. Without the setting a diverged node keeps running, but is not ready, hands
+	// leadership over and sends no snapshot.
 	StopOnDivergence bool
 
-	// SegmentBytes is the largest size of the files in DataDir that hold the log. Each file is
-	// twice as large as the one before, up to this size. Space is reserved and freed in whole
-	// files, and one file is always in reserve. Up to two files that are not needed any more are
-	// kept while the node runs, because syncs are faster where the disk was written before. Default
-	// 32 MiB, at least 64 KiB, at most 1 GiB. Files are smaller on a small or nearly full volume.
+	// SegmentBytes is the largest size of the files in DataDir that hold the log. Default 32 MiB, at least 64 KiB,
+	// at most 1 GiB. Each file is twice as large as the one before, up to this size. Files are smaller on a small
+	// or nearly full volume.
+	//
+	// Disk space is reserved and freed in whole files, and one spare file is always ready. A running node also
+	// keeps up to two obsolete files for reuse, because syncs are faster on blocks that were written before.
 	SegmentBytes int
 
-	// Storage keeps term, vote and log in place of DataDir: NewMemoryStorage() in tests, or your
+	// Storage keeps term, vote and log instead of DataDir: NewMemoryStorage() in tests, or your
 	// own implementation. The node does not close it.
 	Storage Storage
 
-	// HeartbeatInterval is the time between two heartbeats of a leader. Default 100 ms, or a fifth
-	// of an ElectionTimeout below 500 ms.
+	// HeartbeatInterval is the time between two heartbeats of a leader. Default 100 ms, or a fifth of
+	// ElectionTimeout if that is less.
 	HeartbeatInterval time.Duration
 
-	// ElectionTimeout is how long a node waits without hearing from a leader before it campaigns.
-	// Each wait is drawn anew from [ElectionTimeout, 2*ElectionTimeout). With up to three voters,
-	// short waits are likelier than long ones. A leader that has not heard from a majority for an
-	// ElectionTimeout steps down. At least 3 heartbeats; default 500 ms.
+	// ElectionTimeout is how long a node waits without hearing from a leader before it campaigns. It must be at
+	// least 3 heartbeat intervals. Default 500 ms, or 3 heartbeat intervals if that is more.
+	//
+	// Each wait is drawn at random from [ElectionTimeout, 2*ElectionTimeout). With up to three voters, short waits
+	// are likelier than long ones. A leader that has not heard from a majority for an ElectionTimeout steps down.
 	ElectionTimeout time.Duration
 
-	// ApplyErrors lists errors that the state machine returns, as they are or wrapped. errors.Is finds them in
-	// an [*ApplyError] also if the command was forwarded, in a session, or repeated. There, other errors keep only
-	// their text. Errors travel by text, so no two may have the same one, and all members need the same
-	// list. At most 1,024 errors, with texts of at most 1 KiB.
+	// ApplyErrors lists the sentinel errors that the state machine returns, as they are or wrapped. errors.Is
+	// finds a listed error in an [*ApplyError] even if the command was forwarded, proposed in a session, or
+	// repeated. In these cases an error that is not listed keeps only its text.
+	//
+	// Errors are identified by their text, so no two may have the same text, and all members need the same list.
+	// At most 1,024 errors, with texts of at most 1 KiB.
 	ApplyErrors []error
 
-	// ForwardProposals makes Propose forward the command to the leader, once, if this member does
-	// not lead. Opening and closing sessions and their commands are forwarded too, and these may be
-	// sent again. For other calls see ForwardAll.
+	// ForwardProposals makes Propose forward the command to the leader, once, if this member does not lead. The
+	// calls of sessions are forwarded too: opening, closing and commands. Unlike a plain command, these may be
+	// sent more than once. For other calls see ForwardAll.
 	ForwardProposals bool
 
-	// ForwardAll makes every call that needs the leader work on any member: those of
-	// ForwardProposals, ProposeAsync, TransferLeadership and all that change the members. A member
-	// of a release that does not know such calls refuses them with [ErrUnsupported].
+	// ForwardAll makes the calls that need the leader work on any member: those that ForwardProposals covers,
+	// ProposeAsync, TransferLeadership and all membership changes. [Node.Restore] is not forwarded. A member whose
+	// release does not know such forwarded calls refuses them with [ErrUnsupported].
 	ForwardAll bool
 
-	// LeaseReads lets a leader answer reads by its clock, without a message, for a while after a
-	// majority has answered a heartbeat. Members that answered refuse votes to others for an
-	// ElectionTimeout, and the leader relies on that time less MaxClockDrift. Members with a
-	// shorter ElectionTimeout than the leader's do not count. If the lease is in doubt, as after a
-	// pause, a read proceeds as without LeaseReads.
+	// LeaseReads lets a leader answer reads without sending a message, while it holds a lease. The lease comes
+	// from a heartbeat that a majority has answered. These members refuse to vote for another node for an
+	// ElectionTimeout, and the leader relies on that time, shortened by MaxClockDrift. Members with a shorter
+	// ElectionTimeout than the leader's do not count towards the lease. If the lease is in doubt, for example
+	// after a pause, a read proceeds as without LeaseReads.
 	//
-	// Such reads are linearizable only while all clocks keep to MaxClockDrift, and if no member is
-	// restarted with a shorter ElectionTimeout than before. Suspending a machine breaks this,
-	// because Go's clock may stand still meanwhile. So the default is false, and reads then depend
-	// on no clock. A leader with LeaseReads is replaced only after an ElectionTimeout, even if its
-	// process is seen to end.
+	// Lease reads are linearizable only while all clocks stay within MaxClockDrift, and if no member is restarted
+	// with a shorter ElectionTimeout than before. Suspending a machine breaks the first condition, because Go's
+	// clock may stand still meanwhile. So the default is false, and reads then depend on no clock.
+	//
+	// Failover is slower with LeaseReads. The leader is replaced only after an ElectionTimeout, even if its
+	// followers see its process end.
 	LeaseReads bool
 
 	// MaxClockDrift bounds how much faster the clock of one member runs than that of another, as a
 	// fraction. Only LeaseReads relies on it. Default 0.1, less than 1.
 	MaxClockDrift float64
 
-	// DiskStallLimit is how long a write of a leader may take before it gives up leadership. At
-	// least an ElectionTimeout; default 5 of them.
+	// DiskStallLimit is how long a leader's write to disk may take before the leader gives up leadership. It is
+	// 2.5 s by default (5 election timeouts), and at least one ElectionTimeout.
 	DiskStallLimit time.Duration
 
 	// MaxCommandBytes is the size of the largest command that Propose accepts. Default 1 MiB, at
@@ -186,55 +204,55 @@ type Config struct {
 	// large. Default 256 KiB, at most 16 MiB.
 	MaxBatchBytes int
 
-	// MaxInflightBytes bounds the entries under way to one peer. At least one batch is always sent.
-	// Default 16 MiB.
+	// MaxInflightBytes bounds the entries in flight to one peer. At least one batch is always sent. Default
+	// 16 MiB.
 	MaxInflightBytes int
 
-	// MaxInflightMessages bounds the AppendEntries under way to one peer. Default 64, at most
-	// 65,536.
+	// MaxInflightMessages bounds the AppendEntries in flight to one peer. Default 64, at most 65,536.
 	MaxInflightMessages int
 
-	// MaxPendingBytes bounds the queue of proposals that are not in the log yet. Each counts 64
-	// bytes more than its size. At the bound, Propose waits for room and ProposeAsync reports
-	// ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes bounds the queue of proposals that are not in the log yet. Each proposal counts as its size
+	// plus 64 bytes. While the queue is full, Propose waits and ProposeAsync reports ErrOverloaded. Default
+	// 64 MiB.
 	MaxPendingBytes int
 
-	// MaxUnappliedBytes bounds the entries in a leader's log that are not applied yet, or not on
-	// the leader's own disk, counted in the same way. Beyond it, proposals wait in their queue. So
-	// a slow state machine, a slow disk or a lost majority slows down the callers. Default 64 MiB.
+	// MaxUnappliedBytes bounds the entries in a leader's log that are not applied yet, or not yet on the leader's
+	// own disk. They are counted as for MaxPendingBytes. At the bound, proposals wait in their queue. So a slow
+	// state machine, a slow disk or a lost majority slows down the callers. Default 64 MiB.
 	MaxUnappliedBytes int
 
-	// LogCacheBytes bounds the end of the log that stays in memory. Each batch counts 64 bytes more
-	// than its entries. Unapplied entries may use four times as much, and entries that are not on
-	// disk yet always stay. Older entries are read from the Storage, for followers that lag and for
-	// a slow state machine. Default 8 MiB.
+	// LogCacheBytes bounds the newest entries of the log that stay in memory. Older entries are read from storage
+	// when a lagging follower or a slow state machine needs them. Each batch counts as the size of its entries
+	// plus 64 bytes. Unapplied entries may use four times the bound, and entries that are not on disk yet always
+	// stay in memory. Default 8 MiB.
 	LogCacheBytes int
 
-	// SnapshotEntries and SnapshotBytes say when a snapshot is taken and the log compacted: once so
-	// many entries, or so many bytes of entries, were applied since the last snapshot, and at least
-	// as many bytes as that snapshot has. Default 100,000 and 32 MiB.
+	// SnapshotEntries and SnapshotBytes say when the node takes a snapshot and compacts its log. It does so once
+	// it has applied SnapshotEntries entries, or SnapshotBytes bytes of entries, since the last snapshot. In
+	// either case these entries must also be at least as large as the last snapshot. Default 100,000 and 32 MiB.
 	SnapshotEntries, SnapshotBytes int
 
-	// TrailingEntries is how many entries before a snapshot are kept for followers that lag a
-	// little. They are kept only up to SnapshotBytes. Entries that followers in contact still lack
-	// are kept beyond that, up to four times SnapshotBytes or four times the size of the snapshot,
-	// whichever is more. Default 10,000.
+	// TrailingEntries is how many entries before a snapshot are kept for followers that lag a little, up to a
+	// total size of SnapshotBytes. Default 10,000.
+	//
+	// More entries are kept if a follower that is in contact still lacks them. The limit for those is four times
+	// SnapshotBytes or four times the size of the snapshot, whichever is more.
 	TrailingEntries int
 
-	// SnapshotRate bounds how fast a follower that lags far is brought up to date, in bytes per
-	// second: by a snapshot, or by entries that are not in memory any more. Such entries are sent
-	// that much faster than the log grows. Default 32 MiB.
+	// SnapshotRate bounds how fast a follower that lags far behind is brought up to date, in bytes per second. It
+	// applies to snapshots, and to entries that must be read from storage. Such entries are sent at this rate plus
+	// the rate at which the log grows. Default 32 MiB.
 	SnapshotRate int
 
-	// MaxSessions bounds the sessions of clients. When one more is opened, the session expires
-	// whose last use is furthest back in the log. The setting of the leader that opens a session
-	// applies on all members. Default 4096, at most 65,536.
+	// MaxSessions bounds the number of client sessions. When one more is opened, the least recently used session
+	// expires, judged by the order of the log. All members apply the setting of the leader that opens a session.
+	// Default 4096, at most 65,536.
 	MaxSessions int
 
-	// SessionReplyBytes bounds the replies to commands in sessions that are kept until their
-	// clients have them. Each counts 64 bytes more than its size. Beyond the bound the oldest
-	// replies are dropped. Replies are part of each snapshot. The setting of the leader that opens
-	// a session applies on all members. Default 16 MiB, at most 256 MiB.
+	// SessionReplyBytes bounds the replies that sessions keep until their clients have received them. Each reply
+	// counts as its size plus 64 bytes. Beyond the bound the oldest replies are dropped. Kept replies are part of
+	// each snapshot. All members apply the setting of the leader that opens a session. Default 16 MiB, at most
+	// 256 MiB.
 	SessionReplyBytes int
 
 	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil,
@@ -242,16 +260,16 @@ type Config struct {
 	Logger *zap.Logger
 }
 
-// NewConfig returns a Config with default settings for one of the founding members of a cluster.
+// NewConfig returns a Config with default settings for one of the initial members of a cluster.
 func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
 	return Config{ID: id, Address: address, Peers: maps.Clone(peers)}
 }
 
-// JoinRequest is what [Config.Admit] decides about.
+// JoinRequest is a node's request to join the cluster, as [Config.Admit] gets it.
 type JoinRequest struct {
 	Member  Member  // the node as it is to be added
-	Current *Member // the member with its ID, also while its disk is being replaced; nil if there is none
-	NewDisk bool    // the node has another disk than that member
+	Current *Member // the existing member with that ID, even while it is being replaced; nil if there is none
+	NewDisk bool    // the node's incarnation differs from that of Current
 }
 
 // clone returns a copy that shares no map and no slice with c.

@@ -31,24 +31,26 @@ type Leadership struct {
 	IsSelf  bool   // this node leads
 }
 
-// Leader returns which node leads, as far as this node knows. It takes no lock and allocates nothing, so a
-// program may call it for every request. It is at least as new as any status or error that this node has
-// returned before. A node that does not run knows no leader.
+// Leader returns which node leads, as far as this node knows. It takes no lock and allocates nothing, so a program
+// may call it for every request. The answer is at least as recent as any status or error that this node has
+// returned before. A node that is not running knows no leader.
 //
-// The answer is good for routing, and proves nothing: a leader that is cut off takes itself for the leader
-// for about an election timeout, and longer if its process is paused. A read that must be current needs
-// [Node.ReadIndex].
+// Use the answer for routing only. A leader that is cut off still considers itself the leader for about an
+// election timeout, and longer if its process is paused. A read that must be current needs [Node.ReadIndex].
 func (n *Node) Leader() Leadership { return Leadership(n.engine.Leader()) }
 
-// WatchLeader returns a new channel that holds the current leadership and then receives every
-// change. A slow reader gets only the latest value and never delays the node. The channel is closed
-// once ctx has ended or the node has stopped.
+// WatchLeader returns a new channel that reports the leadership. The first value is available at once and is the
+// current leadership, which may be "no leader": its field Leader is then empty. Each later value is a change. To
+// wait until there is a leader, use [Node.WaitForLeader].
+//
+// A slow reader gets only the latest value and never delays the node. The channel is closed once ctx has ended or
+// the node has stopped.
 func (n *Node) WatchLeader(ctx context.Context) <-chan Leadership {
 	return engine.WatchLeader(ctx, n.engine, func(l replica.Leadership) Leadership { return Leadership(l) })
 }
 
-// WaitForLeader returns the leadership once this node knows a leader. The error matches [ErrStopped]
-// if the node stops first. If ctx ends, it is that of ctx.
+// WaitForLeader returns the leadership once this node knows a leader. If the node stops first, the error matches
+// [ErrStopped]. If ctx ends first, WaitForLeader returns the error of ctx.
 func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -63,37 +65,42 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 	return Leadership{}, proto.StoppedError(n.config.ID, n.Err())
 }
 
-// WhileLeading runs job in each term that this node leads. It starts job once the state machine has applied
-// all that earlier leaders have committed. Two jobs of one call never overlap: the next waits until the last has
-// returned. WhileLeading blocks until ctx ends or the node stops, and its job has returned. It then returns the
-// error of ctx, or one that matches [ErrStopped].
+// WhileLeading runs job in each term in which this node leads. It starts job once the state machine has applied
+// everything that earlier leaders have committed. Two jobs of one call never overlap: the next job waits until the
+// previous one has returned. WhileLeading blocks until ctx ends or the node stops, and until the running job has
+// returned. It then returns the error of ctx, or an error that matches [ErrStopped].
 //
-// The context of a job ends with its term, or with ctx. A command that is proposed on this node with that context,
-// or with one derived from it, enters the log in that term or never. It is not forwarded, and a [Session] does
-// not retry it. After the term it fails with an error that matches [ErrNotAccepted].
-//
-// [Node.Restore] ends the job in the same way before the state machine tries a backup. If the restore fails, the job
-// starts again in the same term. Only a job that calls Restore on its own goroutine goes on.
+// The context of a job ends with the job's term, or with ctx. A command that is proposed on this node with that
+// context, or with one derived from it, enters the log in that term or never. The command is not forwarded, and a
+// [Session] does not retry it. After the term it fails with an error that matches [ErrNotAccepted].
 //
 // A leader that is cut off learns late that its term has ended, so jobs on two nodes may run at the same time.
 // Only their commands exclude each other.
+//
+// [Node.Restore] ends the job as the end of a term does, before the state machine tries the backup. If the restore
+// fails, the job starts again in the same term. Only a job that calls Restore on its own goroutine keeps running.
 func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) error {
 	return n.engine.WhileLeading(ctx, job)
 }
 
-// TransferLeadership hands leadership over to another voter. If to is empty, it prefers a voter that
-// can serve, then the highest Priority, then the longest log.
-// It returns once that voter leads (thesis §3.10), or any other if to is empty. Proposals wait in their queue meanwhile.
-// Call it on the leader. If to is the leader itself, it does nothing.
+// TransferLeadership hands leadership over to the voter to, and returns once that voter leads (thesis §3.10). Call
+// it on the leader. Proposals wait in their queue during the handover. If to is the leader itself, the call does
+// nothing.
 //
-// If this node can serve and the other voter cannot, the call first waits up to 8 election timeouts
-// for that to change. Commands go on meanwhile, and a later transfer replaces this one.
+// If to is empty, the leader chooses its successor: it prefers a voter that can serve, then the highest Priority,
+// then the longest log. The call then returns once any other voter leads.
 //
-// The error matches [ErrTransferFailed] if the other voter does not become ready, or does not take
-// over within an election timeout, and this node continues to lead. It also does if to is a learner,
-// has diverged or has returned with another disk, and while another handover is under way. If no
-// member has the id, the error is [ErrUnknownMember]. If ctx ends, its error is returned, and the
-// transfer continues. The end of a job of [Node.WhileLeading] on this node does not end the call.
+// If this node can serve and the successor cannot, the call first waits for the successor to become ready, for up
+// to 4 s by default (8 election timeouts). Commands continue during that wait, and a later transfer replaces this
+// one.
+//
+// The error matches [ErrTransferFailed] if the successor does not become ready, or does not take over within an
+// election timeout. This node then continues to lead. The error also matches ErrTransferFailed while another
+// handover is under way, and if to is a learner, has diverged or has returned with another incarnation. If no
+// member has the ID to, the error is [ErrUnknownMember].
+//
+// If ctx ends, the call returns the error of ctx, and the transfer continues. If ctx belongs to a job of
+// [Node.WhileLeading] on this node, the end of that job does not cancel the call.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	if ctx.Err() != nil {
 		return replica.ContextError(ctx)
@@ -103,42 +110,59 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 	return n.callLeader(ctx, ForwardTransfer, Member{ID: to})
 }
 
-// VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted
-// (§9.6). The candidate is Header.From.
+// VoteRequest asks for a vote (thesis §3.4). With PreVote it asks whether a vote would be granted (§9.6). The
+// candidate is Header.From. A leader also sends a pre-vote to ask a node for its incarnation, before it adds that
+// node.
 //
 // Its fields are:
 //
-//	Header
-//	Term         Term
-//	LastLogIndex Index
-//	LastLogTerm  Term
-//	PreVote      bool
-//	Transfer     bool
-//	Added        Index
-//	Address      string
-//	Cluster      string
-//	Early        bool
-//	Members      *[]Contact
+//	Header             // the cluster, the candidate and the receiver
+//	Term         Term  // the candidate's term; in a pre-vote, the term in which it would campaign
+//	LastLogIndex Index // the index of the last entry in the candidate's log
+//	LastLogTerm  Term  // the term of that entry
+//	PreVote      bool  // the request is a pre-vote, which changes no term and no vote
+//	Transfer     bool  // the leader asked for this election, so contact with it is no reason to refuse (§3.10)
+//
+//	// Added is the index of the entry that added the candidate, as far as the candidate knows, or 0 for an initial
+//	// member. Only nodes of version 0.1.0 use that value. When a leader asks for the receiver's incarnation, Added
+//	// is set only if the leader wants the one incarnation that it has admitted as a replacement. It is then the
+//	// index of the entry that reserved the member's ID for that incarnation.
+//	Added Index
+//
+//	// Address is where the sender listens.
+//	Address string
+//
+//	// Cluster is the sender's Config.Cluster, if the sender asks for the receiver's incarnation or may be a copy
+//	// of a member. Otherwise it is empty.
+//	Cluster string
+//
+//	// Early marks a pre-vote that is sent before the election timeout, because the sender has seen the leader's
+//	// process end.
+//	Early bool
+//
+//	// Members lists the members that the sender knows, with their incarnations. A pre-vote carries it for a
+//	// receiver that has lost its log. It is nil if there are none, and a pointer so that requests stay comparable.
+//	Members *[]Contact
 type VoteRequest = proto.VoteRequest
 
 // VoteResponse answers a VoteRequest.
 //
 // Its fields are:
 //
-//	Term          Term
-//	VoteGranted   bool
-//	PreVote       bool
-//	Refusal       VoteRefusal
-//	Leader        NodeID
-//	Incarnation   uint64
-//	Address       string
-//	LeaderAddress string
+//	Term          Term        // the responder's current term
+//	VoteGranted   bool        // the responder grants the vote; in a pre-vote, it would grant it
+//	PreVote       bool        // the request was a pre-vote
+//	Refusal       VoteRefusal // why VoteGranted is false
+//	Leader        NodeID      // the leader that the responder follows; empty if none
+//	Incarnation   uint64      // the responder's incarnation
+//	Address       string      // where the responder listens
+//	LeaderAddress string      // where Leader listens
 type VoteResponse = proto.VoteResponse
 
 // VoteRefusal says why a vote was refused. The numbers are part of the protocol.
 type VoteRefusal = proto.VoteRefusal
 
-// The reasons of a refusal.
+// The reasons for a refusal.
 const (
 	RefusalNone       VoteRefusal = proto.RefusalNone       // granted, or no reason given
 	RefusalStaleTerm  VoteRefusal = proto.RefusalStaleTerm  // the responder is in a later term
@@ -146,31 +170,67 @@ const (
 	RefusalVoted      VoteRefusal = proto.RefusalVoted      // the responder voted for another candidate in this term
 	RefusalLongerLog  VoteRefusal = proto.RefusalLongerLog  // the responder's log is more up-to-date (§3.6.1)
 	RefusalRestarted  VoteRefusal = proto.RefusalRestarted  // the responder restarted less than an election timeout ago
-	RefusalInstalling VoteRefusal = proto.RefusalInstalling // a snapshot is taking the place of the responder's log
+	RefusalInstalling VoteRefusal = proto.RefusalInstalling // a snapshot is replacing the responder's log
 )
 
-// Heartbeat proves contact with the leader, Header.From. Commit never exceeds what the receiver has
-// acknowledged in this term.
+// Heartbeat tells a follower that its leader, Header.From, is alive. It carries no entries.
 //
 // Its fields are:
 //
-//	Header
-//	Term          Term
-//	Commit        Index
-//	Round         uint64
+//	Header      // the cluster, the leader and the receiver
+//	Term   Term // the leader's term
+//
+//	// Commit is the index up to which the receiver may commit. It never exceeds what the receiver has acknowledged
+//	// in this term.
+//	Commit Index
+//
+//	// Round counts the leader's rounds of heartbeats. The response repeats it.
+//	Round uint64
+//
+//	// LeaderAddress is where the leader listens.
 //	LeaderAddress string
-//	Contacts      []Contact
+//
+//	// Contacts holds the receiver's ID and Header.Disk, for receivers of version 0.1.0.
+//	Contacts []Contact
+//
+//	// Configuration is the index of the leader's configuration.
 //	Configuration Index
-//	Match         Index
-//	NoLease       bool
-//	LeaderCommit  Index
-//	OtherCluster  bool
-//	DiffersAt     Index
-//	Members       []Contact
-//	Cluster       string
-//	Interval      uint64
-//	Timeout       uint64
-//	CommonKind    uint64
+//
+//	// Match is the last entry that the leader has counted as acknowledged by the receiver's incarnation. A
+//	// receiver whose log ends earlier runs on an older copy of its data.
+//	Match Index
+//
+//	// NoLease says that the leader uses no lease in this term, so the receiver need not promise to refuse votes,
+//	// see HeartbeatResponse.Quiet.
+//	NoLease bool
+//
+//	// LeaderCommit is the leader's commit index, by which the receiver measures its lag. It is 1 until the leader
+//	// has committed an entry of its term. Releases up to 0.2.0 send 0.
+//	LeaderCommit Index
+//
+//	// OtherCluster says that the leader has discovered another cluster, so the receiver checks its Peers too.
+//	OtherCluster bool
+//
+//	// DiffersAt is the last index at which the receiver's state was found to differ, if the leader's Comparison
+//	// names the receiver. Otherwise it is 0.
+//	DiffersAt Index
+//
+//	// Members lists the members that the leader knows, with their incarnations. It is set only if the receiver was
+//	// removed, has another incarnation, or has not answered the last heartbeat.
+//	Members []Contact
+//
+//	// Cluster is the leader's Config.Cluster. It is set only together with Members.
+//	Cluster string
+//
+//	// Interval and Timeout are the leader's HeartbeatInterval and ElectionTimeout, in nanoseconds. Releases up to
+//	// 0.2.0 send 0.
+//	Interval uint64
+//	Timeout  uint64
+//
+//	// CommonKind is the highest EntryKind that all members of Configuration are known to understand, or 0.
+//	CommonKind uint64
+//
+//	// CommonVersion is the HeartbeatResponse.Version that all these members share, or 1 if their versions differ.
 //	CommonVersion uint64
 type Heartbeat = proto.Heartbeat
 
@@ -178,27 +238,53 @@ type Heartbeat = proto.Heartbeat
 //
 // Its fields are:
 //
-//	Term        Term
-//	Round       uint64
-//	Incarnation uint64
-//	Quiet       uint64
-//	Address     string
-//	LastKind    EntryKind
-//	Handicap    uint8
-//	DiffersAt   Index
-//	Interval    uint64
-//	Timeout     uint64
-//	DiskFull    bool
-//	Room        uint64
-//	Version     uint64
+//	Term        Term   // the responder's current term
+//	Round       uint64 // the Round of the heartbeat
+//	Incarnation uint64 // the responder's incarnation
+//
+//	// Quiet is for how many nanoseconds after a heartbeat, at least, the responder refuses votes. The leader's
+//	// lease relies on it. It is 0 if the heartbeat has NoLease.
+//	Quiet uint64
+//
+//	// Address is where the responder listens.
+//	Address string
+//
+//	// LastKind is the highest kind of entry that the responder understands. Version 0.1.0 sends 0, and understands
+//	// the kinds up to EntryCloseSession.
+//	LastKind EntryKind
+//
+//	// Handicap is the responder's fitness to lead. 0 means that it could serve as leader at once, and higher
+//	// numbers are worse.
+//	Handicap uint8
+//
+//	// DiffersAt is the last index at which the responder has found the leader's state to differ, or 0.
+//	DiffersAt Index
+//
+//	// Interval and Timeout are the responder's HeartbeatInterval and ElectionTimeout, as in a Heartbeat.
+//	Interval uint64
+//	Timeout  uint64
+//
+//	// DiskFull says that the responder has no disk space for commands.
+//	DiskFull bool
+//
+//	// Room is the responder's disk space for commands, in bytes. It is at least 1, or 0 if the responder knows no
+//	// limit.
+//	Room uint64
+//
+//	// Version is a digest of the responder's Config.ApplicationVersion, or 0 if that is empty. Releases up to
+//	// 0.3.0 send 0.
+//	Version uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).
 //
 // Its fields are:
 //
-//	Header
-//	Term  Term
+//	Header      // the cluster, the leader and the receiver
+//	Term   Term // the leader's term
+//
+//	// Named says that a caller chose the receiver as successor. The receiver then keeps the leadership even if it
+//	// has a backlog of entries to apply.
 //	Named bool
 type TimeoutNow = proto.TimeoutNow
 
@@ -206,7 +292,7 @@ type TimeoutNow = proto.TimeoutNow
 //
 // Its fields are:
 //
-//	Term        Term
-//	Started     bool
-//	Incarnation uint64
+//	Term        Term   // the responder's current term
+//	Started     bool   // the responder has started an election
+//	Incarnation uint64 // the responder's incarnation
 type TimeoutNowResponse = proto.TimeoutNowResponse

@@ -5,7 +5,7 @@ import (
 )
 
 // Errors of a proposal that is certainly not in the log. All of them match [ErrNotAccepted], so a
-// caller that only needs to know whether a retry is safe checks for that one.
+// caller that only needs to know whether a retry is safe checks for ErrNotAccepted.
 var (
 	// ErrNotAccepted is matched by every error which means that the command is not in the log and
 	// never will be. Proposing it again cannot apply it twice.
@@ -15,14 +15,14 @@ var (
 	// leader.
 	ErrNotLeader = proto.ErrNotLeader
 
-	// ErrOverloaded is returned by ProposeAsync when the queue of proposals already holds
-	// MaxPendingBytes, where Propose waits instead. ReadIndex and Resolve return it when too many
-	// of their callers are waiting. A leader also returns it while too many forwarded calls of one
-	// member are under way.
+	// ErrOverloaded is returned by ProposeAsync when the queue of proposals already holds MaxPendingBytes. Propose
+	// waits instead. ReadIndex and Resolve return ErrOverloaded when too many of their callers are waiting. A
+	// leader also returns it while it serves too many forwarded calls of one member.
 	ErrOverloaded = proto.ErrOverloaded
 
-	// ErrDiskFull is returned for a command or a restore while no majority of the voters has room for it, and for a read
-	// on a follower that has no room for the entries which the read must see. It ends by itself once there is room.
+	// ErrDiskFull is returned for a command or a restore while no majority of the voters has disk space for it. It
+	// is also returned for a read on a follower that has no disk space for the entries which the read must see.
+	// Calls succeed again as soon as there is space.
 	ErrDiskFull = proto.ErrDiskFull
 
 	// ErrTooLarge is returned for a command of more than MaxCommandBytes.
@@ -43,20 +43,18 @@ var ErrOutcomeUnknown = proto.ErrOutcomeUnknown
 
 // Errors of a [Session].
 var (
-	// ErrSessionExpired is returned for a command that was not executed because its session is
-	// closed, has expired, or was ended by [Node.Restore]. This may concern only the last attempt:
-	// earlier ones without an outcome may have executed the command, and a new session knows nothing
-	// about them.
+	// ErrSessionExpired is returned for a command that was not executed because its session is closed, has
+	// expired, or was ended by [Node.Restore]. The error may describe only the last attempt. An earlier attempt
+	// whose outcome is unknown may have executed the command, and a new session knows nothing about such attempts.
 	ErrSessionExpired = proto.ErrSessionExpired
 
-	// ErrReplyDropped is returned for a command that was executed, once, but whose reply is not
-	// kept any more. Either there were too many replies, or the state machine is a
-	// [DurableStateMachine] that executed the command before this node was last started. The Result
-	// has the Index and Term of the command, and no response.
+	// ErrReplyDropped is returned for a command that was executed, once, but whose reply was discarded. Either
+	// there were too many replies, or the state machine is a [DurableStateMachine] that executed the command
+	// before this node was last started. The Result has the Index and Term of the command, and no response.
 	//
-	// If Index and Term are 0, the client had said earlier that it does not wait for this command.
-	// Then the command is not executed by this call, and it is not known whether it was executed
-	// before.
+	// If Index and Term are 0, the client had declared earlier that it does not wait for this command, see
+	// SessionPlace.FirstAwaited. This call then does not execute the command, and it is not known whether an
+	// earlier call did.
 	ErrReplyDropped = proto.ErrReplyDropped
 )
 
@@ -82,22 +80,23 @@ var (
 	ErrCorrupt = proto.ErrCorrupt
 )
 
-// ErrDiverged is returned by Run and Start, with Config.StopOnDivergence, when the state of this node
-// differs from that of a majority, or its storage says that it did.
+// ErrDiverged is returned by Run and Start, with Config.StopOnDivergence, when the state of this node differs from
+// that of a majority. They also return it when the storage records such a divergence from an earlier run.
 var ErrDiverged = proto.ErrDiverged
 
-// CorruptError is returned by Run when a file in the data directory is missing or does not hold
-// what was written to it. Something that this node has promised to keep may be lost, so the node
-// does not start, and leaves all files as they are. If the cluster still has a majority, remove the
-// member, then add it with Config.Join and an empty directory. For a replica on a [Host], keep the
-// directory, and call [Host.Delete]. The damaged data must not be used to vote. With Config.Repair
-// the node takes these steps by itself.
+// CorruptError is returned by Run when a file in the data directory is missing or does not hold what was written
+// to it. A vote or an acknowledged entry may be lost, so the node does not start, and leaves all files as they
+// are. The damaged data must not be used to vote.
+//
+// If the cluster still has a majority, remove the member, then add it with Config.Join and an empty directory. For
+// a replica on a [Host], keep the directory, and call [Host.Delete]. With Config.Repair the node takes these steps
+// by itself.
 //
 // Its fields are:
 //
-//	File   string // the file, or the directory if more than one file is concerned
-//	Offset int64  // of the damage in the file
-//	Reason string
+//	File   string // the damaged file, or the directory if more than one file is affected
+//	Offset int64  // the position of the damage in the file
+//	Reason string // what is wrong, in words
 type CorruptError = proto.CorruptError
 
 // Errors of changing the membership, and of handing over leadership.
@@ -111,21 +110,21 @@ var (
 	// ErrUnknownMember is returned for an id that no member has.
 	ErrUnknownMember = proto.ErrUnknownMember
 
-	// ErrMemberExists is returned when the id of a new member is already taken. Only AddVoter
-	// accepts an existing member with the same address, and AddLearner an existing learner.
+	// ErrMemberExists is returned when the id of a new member is already taken. There are two exceptions, both for
+	// the same address: AddVoter accepts an existing member, and AddLearner an existing learner.
 	ErrMemberExists = proto.ErrMemberExists
 
-	// ErrInvalidChange is returned for changes that no leader makes: two changes of one member, an
-	// invalid role, id or address, or too few working voters left. The last can be forced, see
-	// [MemberChange].
+	// ErrInvalidChange is returned for changes that every leader refuses: two changes of the same member, an
+	// invalid role, id or address, or a change that leaves too few working voters. MemberChange.Force overrides
+	// the last check, see [MemberChange].
 	ErrInvalidChange = proto.ErrInvalidChange
 
-	// ErrCannotFollow is returned for a new member that does not answer, and by AddVoter for one
-	// that falls ever further behind.
+	// ErrCannotFollow is returned for a new member that does not answer. AddVoter also returns it for a new member
+	// that falls further and further behind.
 	ErrCannotFollow = proto.ErrCannotFollow
 
 	// ErrTransferFailed is returned by TransferLeadership when the other voter did not take over:
-	// this node still leads, or a third one does.
+	// this node still leads, or a third node does.
 	ErrTransferFailed = proto.ErrTransferFailed
 
 	// ErrRemoved is returned by Run once this node has learned that it is not a member any more,
@@ -138,23 +137,23 @@ var (
 //
 // Its fields are:
 //
-//	Have Index // of the configuration in force
+//	Have Index // the index of the current configuration
 type ConfigurationMismatchError = proto.ConfigurationMismatchError
 
-// ErrCompacted is matched by the error of [Storage.Entries] for entries that were compacted, and by
-// that of [Node.Resolve] if the entries that would show the outcome were.
+// ErrCompacted is matched by the error of [Storage.Entries] for entries that were compacted. The error of
+// [Node.Resolve] matches it if the entries that would show the outcome were compacted.
 var ErrCompacted = proto.ErrCompacted
 
 // Errors between nodes. A Handler returns them, and transports carry them to the caller as codes,
 // so that errors.Is works on the other side.
 var (
-	// ErrUnsupported is returned for a kind of request that this node does not serve, and by Run if
-	// the log has an entry of a later version of this package. [Node.Restore] returns it until all
-	// members understand restores.
+	// ErrUnsupported is returned for a kind of request that this node does not serve, and by Run if the log has an
+	// entry that only a later version of this package understands. [Node.Restore] returns it until all members
+	// support restores and have the same Config.ApplicationVersion.
 	ErrUnsupported = proto.ErrUnsupported
 
 	// ErrWrongCluster is returned for a request with the fingerprint of another cluster. The two
-	// nodes were founded with different names or members, or the cluster of one of them was
+	// nodes were bootstrapped with different names or members, or the cluster of one of them was
 	// recovered, see [RecoverCluster].
 	ErrWrongCluster = proto.ErrWrongCluster
 
@@ -162,11 +161,14 @@ var (
 	// its sender.
 	ErrWrongNode = proto.ErrWrongNode
 
-	// ErrOtherDisk is returned for a request to another disk than that of the receiver. Run returns
-	// it when a member learns that its cluster knows it with another disk. What the member promised
-	// with that disk is lost, so it does not count. Either give it that storage back, or remove the
-	// member, then add it with Config.Join and an empty storage. On a [Host], discard only that
-	// replica, with [Host.Delete].
+	// ErrOtherDisk is returned for a request that is addressed to another incarnation of the receiver. An
+	// incarnation is the random number that identifies a data directory or [Storage], so a node that lost its data
+	// has a new one.
+	//
+	// Run returns ErrOtherDisk when a member learns that its cluster knows it under another incarnation. The
+	// member lacks the votes and entries of that incarnation, so it does not count. Either give the member its old
+	// storage back, or remove it and then add it with Config.Join and an empty storage. On a [Host], discard only
+	// that replica, with [Host.Delete].
 	ErrOtherDisk = proto.ErrOtherDisk
 
 	// ErrInvalidMessage is returned for bytes or fields that no correct peer sends.
@@ -182,14 +184,14 @@ var (
 //	Address string // where that leader listens; empty if not known
 type NotLeaderError = proto.NotLeaderError
 
-// OutcomeUnknownError is returned for a command, a change of the members or a restore that may have been
-// accepted. The context of the caller ended, leadership was lost or the node stopped before the
-// outcome was known. If Index is set, the leader has accepted the command there. The error matches
-// [ErrOutcomeUnknown] and never [ErrNotAccepted].
+// OutcomeUnknownError is returned for a command, a membership change or a restore that may have been accepted. The
+// caller's context ended, leadership was lost or the node stopped before the outcome was known. If Index is set,
+// the leader has appended the command at that index. The error matches [ErrOutcomeUnknown] and never
+// [ErrNotAccepted].
 //
 // Its fields are:
 //
-//	Index Index // the place of the command in the log; 0 if not known
+//	Index Index // the index of the command in the log; 0 if not known
 //	Term  Term  // the term in which it was proposed; 0 if not known
 //	Cause error // why the wait ended
 type OutcomeUnknownError = proto.OutcomeUnknownError
@@ -199,7 +201,7 @@ type OutcomeUnknownError = proto.OutcomeUnknownError
 //
 // Its fields are:
 //
-//	Index Index
+//	Index Index // the index of the command in the log
 //	Err   error // what Apply returned
 type ApplyError = proto.ApplyError
 
@@ -243,7 +245,7 @@ func CodeOf(err error) ErrorCode { return proto.CodeOf(err) }
 //
 // Its fields are:
 //
-//	Peer    NodeID
-//	Code    ErrorCode
-//	Message string // text of the peer's error
+//	Peer    NodeID    // the node that returned the error
+//	Code    ErrorCode // the code of the error, see CodeOf
+//	Message string    // the text of the error
 type RemoteError = proto.RemoteError

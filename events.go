@@ -8,34 +8,35 @@ import (
 	"github.com/raft/raft/internal/engine"
 )
 
-// Event is a line of a node's log: something rare, such as an election, a snapshot or a refused peer.
-// Its words may change between releases.
+// Event is a line that a node logs about something rare, such as an election, a snapshot or a refused peer. Its
+// wording may change between releases.
 type Event struct {
 	Time    time.Time         `json:"time"`
 	Node    NodeID            `json:"node"`
 	Level   string            `json:"level"`             // "info", "warn" or "error"
 	Action  string            `json:"action"`            // a constant text, such as "become leader"
 	Because string            `json:"because,omitempty"` // the fact that led to it
-	Peer    NodeID            `json:"peer,omitempty"`    // that it is about
+	Peer    NodeID            `json:"peer,omitempty"`    // the peer that it is about
 	Term    Term              `json:"term,omitempty"`
 	Fields  map[string]string `json:"fields,omitempty"` // the other fields of the line
 
-	// Missed is how many earlier events the reader has lost since the last one that it got.
+	// Missed is how many events were dropped between the previous one that the reader got and this one.
 	Missed uint64 `json:"missed,omitempty"`
 }
 
 // maxEvents is how many events wait for one reader.
 const maxEvents = 256
 
-// Events returns a new channel with the events from now on, whatever Config.Logger is. A slow reader
-// never delays the node: beyond 256 waiting events it loses the oldest, and a later one says how many.
+// Events returns a new channel that receives all later events, independently of Config.Logger. A slow reader never
+// delays the node. If more than 256 events are waiting, the oldest are dropped, and Event.Missed says how many.
 // The channel is closed once ctx has ended or the node has stopped.
 func (n *Node) Events(ctx context.Context) <-chan Event {
 	return watchEvents(ctx, &n.engine.Events)
 }
 
-// Events is [Node.Events] for the log of the host. The events of its replicas have the field "group". If more than four groups
-// log the same action within ten seconds, one event sums up the others. The Events of each Node are complete.
+// Events is [Node.Events] for everything that the host logs. The events of its replicas have the field "group". If
+// more than four groups log the same action within ten seconds, one event summarizes the further groups.
+// Node.Events of a replica omits nothing.
 func (h *Host) Events(ctx context.Context) <-chan Event {
 	return watchEvents(ctx, &h.engine.Events)
 }

@@ -11,51 +11,63 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-// GroupID names one of the groups of a [Host], on all hosts that have a replica of it. Any number will do. Group 0 may
-// also have members that are plain nodes.
+// GroupID names one of the groups of a [Host]. A group has the same GroupID on all hosts, and any number will do.
+// Only group 0 may also have members that are plain nodes, without a host.
 type GroupID = proto.GroupID
 
 // HostConfig holds the settings of a [Host]. Zero fields mean defaults.
 type HostConfig struct {
-	// Config has the settings of the host, and the defaults of its groups. The host's own are ID, Address, Cluster, DataDir,
-	// RequireExisting, SegmentBytes, HeartbeatInterval, ElectionTimeout, DiskStallLimit, ScrubInterval, ScrubRate and
-	// SnapshotRate. Both rates hold for all groups together. Peers is optional, and only names further addresses to
-	// try. Join has no effect, and Storage must be nil.
+	// Config has the settings of the host, and the defaults of its groups. These fields belong to the host: ID,
+	// Address, Cluster, DataDir, RequireExisting, SegmentBytes, HeartbeatInterval, ElectionTimeout,
+	// DiskStallLimit, ScrubInterval, ScrubRate and SnapshotRate. The two rates bound all groups together. Peers is
+	// optional, and only names further addresses to try. Join has no effect, and Storage must be nil.
 	Config
 
-	// Open returns the state machine of a replica whenever that starts: with the host, by [Host.Create], or because the
-	// leader of its group calls. It may change config, except for Peers, Join and the host's own settings. An error
-	// refuses the replica, and reaches whoever asked for it.
+	// Open returns the state machine of a replica. It is called whenever the replica starts: with the host, by
+	// [Host.Create], or because the group's leader contacts this host. Open may change config, except for Peers,
+	// Join and the fields that belong to the host. An error refuses the replica, and is returned to the caller or
+	// leader that asked for it.
 	//
-	// With isNew the replica begins empty. Open must then durably discard any state that an earlier replica of the group
-	// has left. The group may still count on that state, as when the host was started without its directory. So a new
-	// replica may first be opened without isNew, and a second time once the group has admitted it. The first state
-	// machine gets no command, and the replica keeps the config of the call before its start, except that a later
-	// Admit replaces an earlier one. If there is no state to open, Open may return an empty state machine, or an error.
-	// The call with isNew follows an error at once, unless that is a timeout, or one of the operating system that does
-	// not match [io/fs.ErrNotExist].
+	// If isNew is true, the replica begins empty. Open must then durably discard any state that an earlier replica
+	// of the group has left.
 	//
-	// Open may be called from several goroutines at once, for different groups.
-	// It must not wait for a method of the host that concerns the same group.
+	// The group may still depend on that earlier state, for example if the host was started without its directory.
+	// So Open may be called twice for a new replica: first with isNew false, and then with isNew true once the
+	// group has admitted the replica. In that case:
+	//
+	//   - The state machine of the first call gets no command.
+	//   - The replica keeps the config of the last call before its start. Only Admit is replaced by that of a
+	//     later call.
+	//   - If there is no state to open, the first call may return an empty state machine or an error. After an
+	//     error the call with isNew follows at once, unless the error is a timeout, or an error of the operating
+	//     system that does not match [io/fs.ErrNotExist].
+	//
+	// Open may be called from several goroutines at once, for different groups. It must not wait for a method of
+	// the host that concerns the same group.
 	Open func(group GroupID, isNew bool, config *Config) (StateMachine, error)
 
-	// MemoryBytes bounds the entries in memory, of all groups together: a quarter for proposals, a quarter for
-	// received entries that are not on the disk yet, and half for the ends of the logs. A replica may use half of what the
-	// others have left of each part, and one command or batch in any case. Default 256 MiB, at least 1 MiB.
+	// MemoryBytes bounds the entries that all groups together keep in memory. A quarter is for proposals, a
+	// quarter for received entries that are not on disk yet, and half for the newest entries of the logs. Of each
+	// part, a replica may use half of what the other replicas have left free, and always at least one command or
+	// batch. Default 256 MiB, at least 1 MiB.
 	MemoryBytes int
 
-	// LogBytes bounds the entries that the logs of all groups keep. From three quarters of it on, the longest logs are
-	// compacted early. A group that cannot compact its log may use half of what the others have left, and then
-	// behaves as on a full disk. Each write counts 256 bytes more than its entries. The files take up to three times as
-	// much, and eight times SegmentBytes. Default 512 MiB, at least 1 MiB.
+	// LogBytes bounds the entries that the logs of all groups keep. Each write counts as the size of its entries
+	// plus 256 bytes. The files on disk take up to three times as much, plus eight times SegmentBytes. Default
+	// 512 MiB, at least 1 MiB.
+	//
+	// Once three quarters of LogBytes are in use, the longest logs are compacted early. A group that cannot
+	// compact its log may use half of what the other groups have left free, and then behaves as if its disk were
+	// full.
 	LogBytes int
 
 	// MaxGroups bounds the replicas of the host, stopped ones included. Default 16,384.
 	MaxGroups int
 
-	// BalanceLeaders spreads the leaders over the hosts. Each group ranks its voters of equal Priority by a hash, and a leader on
-	// this host hands over to a fit voter that comes before it, 10 election timeouts after its election at the earliest. So it also
-	// undoes a [Node.TransferLeadership]. Set it on all hosts.
+	// BalanceLeaders spreads the leaders over the hosts. Set it on all hosts. Each group ranks its voters of equal
+	// Priority by a hash. A leader on this host hands over to a voter that ranks higher and is fit to lead. It
+	// first leads for at least 5 s by default (10 election timeouts). So balancing also undoes a
+	// [Node.TransferLeadership].
 	BalanceLeaders bool
 }
 

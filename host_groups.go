@@ -6,23 +6,31 @@ import (
 	"iter"
 )
 
-// Create starts the replica of a group on this host, and returns it once it has started as by [Node.Start]. It does not
-// wait for the others. If the replica runs already, Create returns it, and if it has stopped, Create starts it again.
-// From then on it starts with the host, until it is deleted.
+// Create starts the replica of a group on this host, and returns it once it has started as by [Node.Start]. It
+// does not wait for the group's other members. If the replica is already running, Create returns it. If the
+// replica has stopped, Create starts it again. From then on the replica starts with the host, until it is deleted.
 //
-// peers are as Config.Peers with Config.Join. To found a group, call Create on each founder with the same peers: the
-// group begins once all of them run. A replica that finds the group existing asks it for admission, see Config.Admit.
-// Without peers it waits to be added, or for [Node.Found]. To move a replica here, Create is not needed: the leader's
-// [Node.AddVoter] opens it. If the group misses a replica that this host has lost, one without peers asks for that place.
+// peers has the meaning of Config.Peers with Config.Join:
 //
-// If a [DurableStateMachine] holds the state of an earlier replica, that stays until the group is founded or has admitted
-// this replica. HostConfig.Open then replaces the state machine, which may be after Create has returned.
+//   - To bootstrap a group, call Create on each initial member with the same peers. The group begins once all of
+//     them run.
+//   - If the group already exists, the replica asks to be admitted, see Config.Admit.
+//   - If peers is empty, the replica waits to be added, or for [Node.Found].
 //
-// A host that has deleted a replica of the group never founds that group again, and no founder does with it.
+// Create is not needed to move a replica to this host, because [Node.AddVoter] on the leader opens the replica. If
+// this host lost its data and the group still lists it as a member, the new replica asks to rejoin, even if peers
+// is empty.
 //
-// The error matches [ErrOverloaded] if the host has MaxGroups replicas, [ErrConfig] if peers are wrong, and [ErrStopped]
-// if the host does not run. It wraps that of HostConfig.Open, or that with which the replica has failed to start.
-// If ctx ends, the replica may still start.
+// If a [DurableStateMachine] holds the state of an earlier replica, that state is kept until the group is
+// bootstrapped or has admitted the new replica. HostConfig.Open then replaces the state machine, possibly after
+// Create has returned.
+//
+// Once a host has deleted its replica of a group, that group cannot be bootstrapped again with this host among the
+// initial members.
+//
+// The error matches [ErrOverloaded] if the host has MaxGroups replicas, [ErrConfig] if peers is invalid, and
+// [ErrStopped] if the host is not running. If HostConfig.Open fails or the replica fails to start, the error wraps
+// that failure. If ctx ends, the replica may still start.
 func (h *Host) Create(ctx context.Context, group GroupID, peers map[NodeID]string) (*Node, error) {
 	config := h.config.groupConfig(peers)
 	if err := cmp.Or(config.validate(), config.checkAddresses(h.transport)); err != nil {
@@ -35,7 +43,8 @@ func (h *Host) Create(ctx context.Context, group GroupID, peers map[NodeID]strin
 	return nodeOf(n), nil
 }
 
-// Node returns the replica of a group. It may have stopped, see [Node.Err]. There is none if HostConfig.Open has refused it.
+// Node returns the replica of a group, and whether the host has one. The replica may have stopped, see [Node.Err].
+// There is no replica if HostConfig.Open has refused it.
 func (h *Host) Node(group GroupID) (*Node, bool) {
 	if n, ok := h.engine.Node(group); ok {
 		return nodeOf(n), true
@@ -43,7 +52,7 @@ func (h *Host) Node(group GroupID) (*Node, bool) {
 	return nil, false
 }
 
-// Nodes yields the replicas that [Host.Node] returns at the beginning of the loop, in the order of their groups.
+// Nodes yields the replicas that [Host.Node] would return when the loop begins, sorted by group.
 func (h *Host) Nodes() iter.Seq2[GroupID, *Node] {
 	return func(yield func(GroupID, *Node) bool) {
 		for group, n := range h.engine.Nodes() {
@@ -54,12 +63,12 @@ func (h *Host) Nodes() iter.Seq2[GroupID, *Node] {
 	}
 }
 
-// Delete removes the log and the snapshots of a replica that has stopped: because [Node.RemoveMember] has removed it, by
-// [Node.Stop], or with an error. It does not change the members of the group, nor touch what the state machine has stored.
-// It does nothing if the host has no replica of the group.
+// Delete removes the log and the snapshots of a stopped replica. The replica may have stopped by [Node.Stop], with
+// an error, or because [Node.RemoveMember] has removed it. Delete changes neither the members of the group nor
+// what the state machine has stored. It does nothing if the host has no replica of the group.
 //
-// The host remembers the deletion for good. A later replica of the group has another incarnation, and counts only once a
-// leader has added it.
+// The host remembers the deletion permanently. A later replica of the group has another incarnation, and counts
+// only once a leader has added it.
 //
-// The error matches [ErrDataDirInUse] if the replica runs. If ctx ends, the deletion may still happen.
+// The error matches [ErrDataDirInUse] if the replica is running. If ctx ends, the deletion may still happen.
 func (h *Host) Delete(ctx context.Context, group GroupID) error { return h.engine.Delete(ctx, group) }

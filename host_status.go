@@ -10,21 +10,22 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// HostStatus is what a host knows about itself at one moment. It is a copy. [Host.Overview] also judges each group.
+// HostStatus is what a host knows about itself at one moment. It is a copy. [Host.Overview] adds the health of
+// each group.
 type HostStatus struct {
 	ID       NodeID     `json:"id"`
 	Draining bool       `json:"draining,omitempty"` // see [Host.Drain]
 	Peers    []HostPeer `json:"peers,omitempty"`    // the hosts with which it shares groups other than 0, sorted by ID
 
-	Groups     int `json:"groups"`     // replicas, stopped ones too
-	Leading    int `json:"leading"`    // of them, those that lead
-	Asleep     int `json:"asleep"`     // those that sleep
-	Leaderless int `json:"leaderless"` // those that run or start, and know no leader
-	Stopped    int `json:"stopped"`    // those that have stopped, or could not start
+	Groups     int `json:"groups"`     // replicas, including stopped ones
+	Leading    int `json:"leading"`    // replicas that lead
+	Asleep     int `json:"asleep"`     // replicas that sleep
+	Leaderless int `json:"leaderless"` // replicas that are running or starting, and know no leader
+	Stopped    int `json:"stopped"`    // replicas that have stopped, or could not start
 
 	MemoryBytes  int64 `json:"memory_bytes"`   // in use, of HostConfig.MemoryBytes
 	LogBytes     int64 `json:"log_bytes"`      // in use, of HostConfig.LogBytes
-	LogFileBytes int64 `json:"log_file_bytes"` // what the files of the log take
+	LogFileBytes int64 `json:"log_file_bytes"` // the size of the log's files
 
 	// DiskFreeBytes and DiskBytes are as in Status.
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
@@ -33,8 +34,8 @@ type HostStatus struct {
 	// Busiest lists up to ten groups that have applied the most entries lately.
 	Busiest []GroupLoad `json:"busiest,omitempty"`
 
-	// Troubled lists up to ten groups: those that have stopped with an error, then those whose logs
-	// have more than their part of LogBytes, then those without a leader.
+	// Troubled lists up to ten groups: first those that have stopped with an error, then those whose logs exceed
+	// their share of LogBytes, then those without a leader.
 	Troubled []GroupTrouble `json:"troubled,omitempty"`
 }
 
@@ -47,10 +48,10 @@ type GroupTrouble struct {
 // GroupLoad says how busy a replica is.
 type GroupLoad struct {
 	Group            GroupID `json:"group"`
-	EntriesPerSecond float64 `json:"entries_per_second"` // that it has applied, as a moving average over about ten seconds
+	EntriesPerSecond float64 `json:"entries_per_second"` // applied entries, as a moving average over about ten seconds
 }
 
-// HostPeer is what a host knows about another one.
+// HostPeer is what a host knows about another host.
 type HostPeer struct {
 	ID       NodeID `json:"id"`
 	Absent   bool   `json:"absent,omitempty"` // it does not answer, or the disk of either host is stalled
@@ -59,8 +60,8 @@ type HostPeer struct {
 
 const maxListed = 10 // troubled groups, and busy ones
 
-// Status returns what the host knows at this moment. It waits for no replica. It has only the ID until
-// the host has opened its directory.
+// Status returns what the host knows at this moment. It waits for no replica. Until the host has opened its
+// directory, only the ID is set.
 func (h *Host) Status() HostStatus {
 	shared := h.engine.Shared()
 	if shared == nil {
@@ -132,20 +133,21 @@ func (s *HostStatus) noteLoad(load GroupLoad) {
 type HostOverview struct {
 	Status HostStatus `json:"status"`
 
-	// Readiness says whether a rolling update may go on to the next host, which needs all hosts ready. It has these
-	// checks, and then those of [Status.Readiness], each for all replicas that are neither joining nor removed.
+	// Readiness says whether this host is ready. A rolling update may continue with the next host once all hosts
+	// are ready. The two checks below come first. Those of [Status.Readiness] follow, and each covers all replicas
+	// that are neither joining nor removed.
 	//
-	//	host      it runs
-	//	replicas  it has some, and all that groups count on, undamaged, and the groups that it leads have their voters;
-	//	          left out with ReadyOptions.WithoutLeader
+	//	host      the host is running
+	//	replicas  the host has at least one replica; no replica that a group depends on is missing or damaged;
+	//	          the groups that it leads have their voters. ReadyOptions.WithoutLeader omits this check.
 	Readiness Readiness `json:"readiness"`
 
 	// Groups has all replicas, in the order of the constants of [GroupState].
 	Groups []GroupStatus `json:"groups"`
 }
 
-// Overview looks at all replicas, and wakes none. It waits for their event loops, which never block. Those that have stayed
-// asleep since the last call are not asked again.
+// Overview reports on all replicas without waking any. It waits for their event loops, which never block. Replicas
+// that have stayed asleep since the last call are not asked again.
 func (h *Host) Overview(options ReadyOptions) HostOverview {
 	judged := h.engine.Overview(proto.ReadyOptions(options))
 	o := HostOverview{Status: h.statusOf(judged.Tenants), Readiness: readinessOf(judged.Readiness), Groups: make([]GroupStatus, len(judged.Groups))}
@@ -172,7 +174,7 @@ type GroupStatus struct {
 	Asleep           bool    `json:"asleep,omitempty"`
 	EntriesPerSecond float64 `json:"entries_per_second"` // see [GroupLoad]
 
-	Damaged    bool      `json:"damaged,omitempty"` // the last pass over its files has found something
+	Damaged    bool      `json:"damaged,omitempty"` // the last scrub of its files has found a problem
 	LastRepair time.Time `json:"last_repair,omitzero"`
 }
 
@@ -181,11 +183,11 @@ type GroupState string
 
 // The states, the most urgent first.
 const (
-	GroupStopped    GroupState = "stopped"    // the replica does not run, and its group may count on it
-	GroupUnready    GroupState = "unready"    // it starts, or knows a leader and fails a check of Status.Readiness
+	GroupStopped    GroupState = "stopped"    // the replica is not running, and its group may depend on it
+	GroupUnready    GroupState = "unready"    // it is starting, or knows a leader and fails a check of Status.Readiness
 	GroupLeaderless GroupState = "leaderless" // it knows no leader
 	GroupDegraded   GroupState = "degraded"   // it is ready, but it or another member needs attention
-	GroupJoining    GroupState = "joining"    // it is new to its group, replaces no other, and has not caught up yet
+	GroupJoining    GroupState = "joining"    // it is new to its group, replaces no lost replica, and has not caught up yet
 	GroupRemoved    GroupState = "removed"    // its group has removed it, so it can be deleted
 	GroupHealthy    GroupState = "healthy"
 )

@@ -16,12 +16,12 @@ const (
 	EntryCommand       EntryKind = proto.EntryCommand       // for the state machine
 	EntryConfiguration EntryKind = proto.EntryConfiguration // the members (ch. 4)
 
-	EntryOpenSession    EntryKind = proto.EntryOpenSession    // of a client (§6.3)
-	EntrySessionCommand EntryKind = proto.EntrySessionCommand // for the state machine, once
+	EntryOpenSession    EntryKind = proto.EntryOpenSession    // opens a client's session (§6.3)
+	EntrySessionCommand EntryKind = proto.EntrySessionCommand // a command in a session, which is executed once
 	EntryCloseSession   EntryKind = proto.EntryCloseSession
 
-	// EntryWideConfiguration is an EntryConfiguration with an ID that has a colon or brackets, which
-	// version 0.1.0 refuses.
+	// EntryWideConfiguration is an EntryConfiguration in which a member's ID has a colon or brackets. Version
+	// 0.1.0 refuses such IDs.
 	EntryWideConfiguration EntryKind = proto.EntryWideConfiguration
 
 	// EntryRestorePiece holds a piece of the state that [Node.Restore] has been given.
@@ -32,10 +32,10 @@ const (
 //
 // Its fields are:
 //
-//	Term  Term
-//	Index Index
-//	Kind  EntryKind
-//	Data  []byte
+//	Term  Term      // the term in which a leader appended the entry
+//	Index Index     // the position of the entry in the log
+//	Kind  EntryKind // what the entry is for
+//	Data  []byte    // the command for an EntryCommand; for other kinds, an encoding of this package
 //
 // Its methods are:
 //
@@ -48,8 +48,8 @@ type LogEntry = proto.LogEntry
 //
 // Its fields are:
 //
-//	Index Index
-//	Term  Term
+//	Index Index // the position of the entry in the log
+//	Term  Term  // the term in which a leader appended the entry
 type EntryID = proto.EntryID
 
 // Entries is an immutable sequence of consecutive entries in encoded form. Entries of one term form a
@@ -57,8 +57,8 @@ type EntryID = proto.EntryID
 //
 //	[term, first index, [[kind, data], [kind, data], ...]]
 //
-// The goroutine that proposes an entry encodes it, once. The log, the frames and the followers' logs share
-// its bytes. The zero value holds no entries.
+// An entry is encoded once, by the goroutine that proposes it. The log, the messages and the followers' logs all
+// use the same bytes. The zero value holds no entries.
 //
 // Its methods are:
 //
@@ -87,9 +87,9 @@ func MakeEntries(entries ...LogEntry) Entries { return proto.MakeEntries(entries
 // raw, which must not change afterwards. Every length is checked. The error matches [ErrInvalidMessage].
 func ParseEntries(first Index, raw []byte) (Entries, error) { return proto.ParseEntries(first, raw) }
 
-// InspectLog calls visit for each entry from the index first on that a data directory still has, until
-// visit returns false. The last entries may be uncommitted. In a damaged directory it visits the entries
-// before the damage, and then returns the error. In all else it is like [InspectSurvivor].
+// InspectLog calls visit for each entry that a data directory still holds, starting at the index first, until
+// visit returns false. The last entries may be uncommitted. In a damaged directory InspectLog visits the entries
+// before the damage, and then returns the error. Otherwise it behaves like [InspectSurvivor].
 func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
 	return recovery.ReadLog(dataDir, first, visit)
 }

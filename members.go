@@ -14,24 +14,23 @@ import (
 //
 // Its fields are:
 //
-//	ID      NodeID
-//	Address string
-//	Role    MemberRole // each call that takes a Member says what 0 means
+//	ID      NodeID     // the node's Config.ID
+//	Address string     // where the other members reach the node
+//	Role    MemberRole // how the member counts; each call that takes a Member says what 0 means
 //
-//	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the
-//	// highest priority among those that can serve. The default is 0.
+//	// Priority is how much the member is preferred as leader. Leadership moves to the voter of the highest
+//	// priority among those that can serve. The default is 0.
 //	Priority uint8
 //
-//	// Metadata belongs to the application. All members return it in Status. It has at most 4 KiB.
+//	// Metadata belongs to the application. All members return it in Status. At most 4 KiB.
 //	Metadata []byte
 type Member = proto.Member
 
 // MemberRole says how a member counts. The numbers are part of the protocol and of the disk format.
 type MemberRole = proto.MemberRole
 
-// The roles of members. A Learner receives everything, but counts for no majority (thesis §4.2.1).
-// A member is Leaving during a joint phase that removes it. It was a voter, and still counts as one
-// of the outgoing configuration (§4.3).
+// The roles of members. A Learner receives everything, but counts in no majority (thesis §4.2.1). A voter is
+// Leaving during the joint phase that removes it, and still counts as a voter of the old configuration (§4.3).
 const (
 	Voter   MemberRole = proto.Voter
 	Learner MemberRole = proto.Learner
@@ -42,12 +41,11 @@ const (
 //
 // Its fields are:
 //
-//	Kind   ChangeKind
-//	Member Member
+//	Kind   ChangeKind // whether to add, update or remove the member
+//	Member Member     // the member as it is to be; a removal uses only its ID
 //
-//	// Force makes a leader accept changes that it would refuse because too few of the voters that
-//	// it can reach would remain: no majority, or none after one more failure. It is enough to set
-//	// it in one of the changes that are made together.
+//	// Force makes the leader accept changes that leave too few reachable voters: no majority, or no majority after
+//	// one more failure. It is enough to set Force in one of the changes that are made together.
 //	Force bool
 type MemberChange = proto.MemberChange
 
@@ -61,20 +59,28 @@ const (
 	ChangeRemove ChangeKind = proto.ChangeRemove // removes a member; only the ID of Member counts
 )
 
-// Found founds a cluster of nodes that run with Config.Join and without Config.Peers, this node among them. It is for
-// programs that learn their peers after the start. A member is a [Voter] by default. Found returns once every
-// listed node has durably consented and this node is a member. It does not wait for a leader. A node consents no
-// sooner than two election timeouts after its start, so that a cluster that knows it can reach it first.
+// Found bootstraps a cluster with the given initial members, which must include this node. It is for programs that
+// discover their peers after they have started. Each listed node must run with Config.Join and without
+// Config.Peers. A member is a [Voter] by default.
 //
-// One caller is enough. Calls with equal lists, in any order, all return nil, also after the cluster has
-// changed, restarted or got another name. On a node that knows of its removal the error is [ErrRemoved].
-// Of different lists that share a node at most one succeeds, and the others fail with [ErrWrongCluster]. So does
-// a list with a node of another cluster, or with a waiting node that has another Config.Cluster.
+// Found returns once every listed node has durably consented and this node is a member. It does not wait for a
+// leader. After its start, a node waits 1 s by default (2 election timeouts) before it consents, so that an
+// existing cluster that knows the node can reach it first. Found tries until ctx ends. If ctx has no deadline,
+// Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts).
 //
-// Found tries until ctx ends. If ctx has no deadline, it gives up after 10 election timeouts with [ErrCannotFollow].
-// After an error any list may be tried, on the same storages. An [*OutcomeUnknownError] says that the cluster may
-// have been founded: call Found with the same list again. [ErrOtherDisk] means that the cluster exists and a listed node
-// has lost its storage, [ErrInvalidChange] that the list is wrong, and [ErrConfig] that this node does not wait.
+// One caller is enough. Calls that list the same members, in any order, all return nil, even after the cluster has
+// changed its members, restarted or been renamed. If different lists share a node, at most one of them succeeds.
+// After an error any list may be tried, on the same storages.
+//
+// Other errors are:
+//
+//   - [*OutcomeUnknownError]: the cluster may have been bootstrapped. Call Found again with the same list.
+//   - [ErrWrongCluster]: a different list with one of these nodes has succeeded, a listed node belongs to another
+//     cluster, or a listed node that is waiting has another Config.Cluster.
+//   - [ErrOtherDisk]: the cluster exists, and a listed node has lost its data.
+//   - [ErrRemoved]: this node knows that it was removed.
+//   - [ErrInvalidChange]: the list is invalid.
+//   - [ErrConfig]: this node does not run with Config.Join and without Config.Peers.
 func (n *Node) Found(ctx context.Context, members ...Member) error {
 	members = slices.Clone(members)
 	for i := range members {
@@ -84,49 +90,50 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 	return err
 }
 
-// AddVoter adds a member that takes part in elections and commits. Call it on the leader. A node
-// with the ID of member must be running with Config.Join. The leader asks it for the identity of
-// its disk, which the log records. The new member starts as a learner, is brought up to date in
-// rounds, and is promoted once it keeps up (thesis §4.2.1), so it never delays the others. AddVoter
-// waits for all of this. It ignores the Role of member.
+// AddVoter adds a member that takes part in elections and commits. Call it on the leader. A node with the ID of
+// member must be running with Config.Join. The leader asks that node for its incarnation, and records the answer
+// in the log. The new member starts as a learner, is brought up to date in rounds, and is promoted once it keeps
+// up (thesis §4.2.1), so it never delays the others. AddVoter waits for all of this. It ignores the Role of
+// member.
 //
-// The error matches [ErrCannotFollow] if the node does not answer for 10 election timeouts or
-// cannot keep up, and [ErrWrongCluster] too if it belongs to another cluster. A new member that
-// does not become a voter is removed again. This also happens if ctx ends, and AddVoter waits up to
-// 10 election timeouts for it. A forwarded call does not wait for that, and the leader knows only
-// the deadline of ctx: if ctx is cancelled earlier, the member may still become a voter.
+// If a learner with this ID and address exists, AddVoter promotes it. The learner keeps its Priority and Metadata,
+// unless member sets them. If a voter with this ID and address exists, AddVoter changes nothing and returns nil.
+// If that voter has lost its data and so does not count, the error is [ErrOtherDisk]: call [Node.EnsureMember]. If
+// the existing member has another address, the error is [ErrMemberExists].
 //
-// If leadership is lost, the error is an [*OutcomeUnknownError]. The next leader then promotes the
-// learner, or removes it if it cannot follow. If another call removes the member meanwhile, the
-// error is [ErrUnknownMember], and if one makes it a learner, [ErrInvalidChange].
+// The error matches [ErrCannotFollow] if the node cannot keep up, or does not answer for 5 s by default (10
+// election timeouts). It also matches [ErrWrongCluster] if the node belongs to another cluster. A new member that
+// does not become a voter is removed again.
 //
-// A learner with this ID and address is promoted, and keeps the Priority and Metadata that member
-// does not set. If a voter with this ID and address exists, AddVoter changes nothing. It returns nil,
-// or [ErrOtherDisk] if the member does not count because it has lost its storage. In that case call
-// [Node.EnsureMember]. If the address differs, the error is [ErrMemberExists].
-// [Node.ChangeMembers] lists further errors.
+// If ctx ends, the new member is removed too, and AddVoter waits for the removal for up to 5 s by default (10
+// election timeouts). A forwarded call does not wait for the removal, and the leader knows only the deadline of
+// ctx. So if ctx is cancelled before its deadline, a forwarded call may still make the member a voter.
+//
+// If leadership is lost, the error is an [*OutcomeUnknownError]. The next leader then promotes the learner, or
+// removes it if it cannot follow. If another call removes the member meanwhile, the error is [ErrUnknownMember].
+// If another call makes it a learner, the error is [ErrInvalidChange]. [Node.ChangeMembers] lists further errors.
 func (n *Node) AddVoter(ctx context.Context, member Member) error {
 	return n.callLeader(ctx, ForwardAddVoter, member)
 }
 
-// EnsureMember makes a node a member as given, whatever it is before: it adds the node, records its
-// new address, promotes or demotes it, or replaces its lost disk. It changes nothing if nothing
-// differs, so it may be repeated. It works on any member, without Config.ForwardAll too. A zero Role, Priority
-// or Metadata keeps what the member has. A new member is a [Voter] by default.
+// EnsureMember makes a node a member as given, whatever it was before. It adds the node, records its new address,
+// promotes or demotes it, or replaces its incarnation after it has lost its data. It changes nothing if nothing
+// differs, so it may be repeated. It works on any member, even without Config.ForwardAll. A zero Role, Priority or
+// Metadata keeps the member's current value. A new member is a [Voter] by default.
 //
-// A member that is to vote but cannot be promoted yet stays a learner, and the error says why. Any leader
-// promotes it once that is possible, also after ctx has ended. A call with a zero Role that finds nothing
-// else to change waits for such a promotion. If another call removes or demotes an existing member while this one
-// is under way, that holds, and this one fails if it wants otherwise.
+// A member that is meant to vote but cannot be promoted yet stays a learner, and the error says why. Any leader
+// promotes the member as soon as possible, even after ctx has ended. A call with a zero Role that finds nothing
+// else to change waits for such a promotion. If another call removes or demotes an existing member meanwhile, the
+// other call prevails, and EnsureMember fails if it asked for something else.
 //
-// A node that is added, or whose disk is replaced, must be running with Config.Join. A disk is only
-// replaced if the member answers with another one and the disk that the cluster knows has been
-// silent for two election timeouts. The member is removed and added again then. If the voters that
-// still count would be no majority, the error matches [ErrInvalidChange]. A member that does not
-// answer at all is taken to be down with its disk.
+// A node that is added, or whose incarnation is replaced, must be running with Config.Join. An incarnation is
+// replaced only if the member answers with a new one, and the old one has been silent for 1 s by default (2
+// election timeouts). The member is then removed and added again. If the voters that still count would not be a
+// majority, the error matches [ErrInvalidChange]. A member that does not answer at all is assumed to be down with
+// its data intact.
 //
-// For other errors see [Node.AddVoter] and [Node.ChangeMembers]. If something may have changed before
-// one of them, the error is an [*OutcomeUnknownError] with that cause.
+// For other errors see [Node.AddVoter] and [Node.ChangeMembers]. If something may have changed before such an
+// error, EnsureMember returns an [*OutcomeUnknownError] with that error as its cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
 	_, err := n.engine.RunProcedure(ctx, procedure.NewEnsureMember(member, n.engine.DeadlineOf(ctx)))
@@ -137,9 +144,9 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // returns once the change is committed, and the learner catches up afterwards. It ignores the Role
 // of member.
 //
-// The node needs Config.Join, but need not run yet. If it does not answer for an election timeout, it is
-// added without a disk, and the first node that answers for it becomes that member. Until then it cannot
-// be promoted.
+// The node needs Config.Join, but need not be running yet. If it does not answer for an election timeout, it is
+// added without an incarnation. The first node that answers under that ID and address then becomes the member.
+// Until then the learner cannot be promoted.
 //
 // If a learner with this ID and address exists, AddLearner changes nothing, and returns nil or
 // [ErrOtherDisk] as AddVoter does. [Node.ChangeMembers] lists further errors.
@@ -170,28 +177,30 @@ func (n *Node) wasRemovedDuring(err error) bool {
 // agree (thesis §4.3). The leader, or its successor, ends this phase by itself. Call ChangeMembers
 // on the leader.
 //
-// Nodes that are added must be running with Config.Join. The leader first asks them for the
-// identities of their disks, for up to 10 election timeouts. [ErrCannotFollow] means that one did
-// not answer.
+// Nodes that are added must be running with Config.Join. The leader first asks them for their incarnations, for up
+// to 5 s by default (10 election timeouts). [ErrCannotFollow] means that one of them did not answer.
 //
-// A learner that is on its way to a vote goes on if an update sets another address, priority or
-// metadata. An update that sets nothing new makes it stay a learner. If a voter is a learner only
-// for a repair or a new disk, an update of the first kind needs expected, since it might mean either.
+// expected is the index of the configuration that the changes are based on, as Status.ConfigurationIndex shows it,
+// or 0 for any configuration.
 //
-// The error is [ErrInvalidChange] if the voters that the leader reaches would not be a majority
-// after the change. The same holds for a new voter while another voter has been dead for 10
-// election timeouts, if the next failure would then stop the cluster. To make such a change anyway,
-// set Force in it.
+// After these errors nothing has changed:
 //
-// expected is the index of the configuration that the changes are based on, as Status shows it, or
-// 0 for any. If another one is in force, the error is a [*ConfigurationMismatchError].
-// [ErrChangeInProgress] means that another change is under way, or the repair of a member that is to
-// be changed. [ErrMemberExists], [ErrUnknownMember] and [ErrInvalidChange] mean that these changes
-// are wrong, and [*NotLeaderError] that another node leads. After all of these errors nothing has
-// changed.
+//   - [*NotLeaderError]: another node leads.
+//   - [*ConfigurationMismatchError]: the current configuration is not the expected one.
+//   - [ErrChangeInProgress]: another change is under way, or a member that is to be changed is being repaired.
+//   - [ErrMemberExists], [ErrUnknownMember] and [ErrInvalidChange]: the changes are invalid.
 //
-// The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is
-// under way. Status then shows what became of it.
+// The error is also ErrInvalidChange if the voters that the leader can reach would not be a majority after the
+// change. Likewise, a new voter is refused if another voter is dead and the next failure would stop the cluster. A
+// voter counts as dead after 5 s by default (10 election timeouts). To make such a change anyway, set Force in it.
+//
+// The error is an [*OutcomeUnknownError] if ctx ends or leadership is lost while the change is under way. Status
+// then shows whether the change took effect.
+//
+// A learner that awaits its promotion is still promoted after an update that changes its address, priority or
+// metadata. An update that changes nothing cancels the promotion. A voter may be a learner for a while, during a
+// repair or the replacement of its incarnation. An update that changes such a member and gives its role as Learner
+// needs expected, because it may or may not be meant as a demotion.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
 	c := cloneCall(proto.MemberCall{Expected: expected, Changes: changes})
 	result, err := n.engine.RunProcedure(ctx, procedure.NewChangeMembers(c, n.engine.DeadlineOf(ctx)))

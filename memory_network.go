@@ -29,14 +29,14 @@ import (
 // method with from and to, an empty [NodeID] means every node, including later ones. If two
 // settings apply to a link, the later one counts.
 //
-// A message passes, in this order: the hook of [MemoryNetwork.Intercept]; Duplicate, after which
-// the two copies are independent; Hold; Cut and Partition; Drop; Bandwidth and Delay. All settings
-// may be changed at any time, from any goroutine.
+// Faults apply to a message in this order: the hook of [MemoryNetwork.Intercept]; Duplicate, after which the two
+// copies are independent; Hold; Cut and Partition; Drop; Bandwidth and Delay. All settings may be changed at any
+// time, from any goroutine.
 //
-// Losses are silent: if its request or response is lost, a call waits until its ctx ends. An append
-// stream always keeps its order, so a late message delays those after it. Drop leaves a gap in a
-// stream, and a message that meets a Cut or a Partition breaks it. Requests that were sent before a
-// stream ended may still arrive, as the last bytes of a closed connection do.
+// Losses are silent: if its request or response is lost, a call waits until its ctx ends. An append stream always
+// keeps its order, so a late message delays those after it. Drop leaves a gap in a stream. A message that meets a
+// Cut or a Partition breaks its stream. Requests that were sent before a stream ended may still arrive, as the
+// last bytes of a closed connection do.
 //
 // Messages are passed on as they are and never copied. The network has no permanent goroutine and
 // takes its time from package time, so it works in testing/synctest bubbles.
@@ -91,9 +91,9 @@ func (n *MemoryNetwork) Drop(from, to NodeID, probability float64) {
 	n.set("drop", from, to, func(f *faultnet.Faults) { f.Drop = probability })
 }
 
-// Duplicate makes the link deliver requests twice with the given probability. The response to the
-// second is discarded. Responses are not duplicated, because the second would be discarded too. Nor
-// is a [ForwardRequest]: its command would be in the log twice.
+// Duplicate makes the link deliver requests twice with the given probability. The response to the second copy is
+// discarded. Responses are not duplicated, because a second response would be discarded too. A [ForwardRequest] is
+// never duplicated, because its command would be in the log twice.
 func (n *MemoryNetwork) Duplicate(from, to NodeID, probability float64) {
 	mustBeProbability(probability)
 	n.set("duplicate", from, to, func(f *faultnet.Faults) { f.Duplicate = probability })
@@ -132,7 +132,7 @@ func (n *MemoryNetwork) Mend(from, to NodeID) {
 
 // Partition cuts all links between nodes that have no group in common, as Cut does. All nodes that
 // are in no group form one more group. A node in several groups is a bridge between them. Partition
-// replaces the previous partition. Without groups it ends it.
+// replaces the previous partition. Without groups it ends the partition.
 func (n *MemoryNetwork) Partition(groups ...[]NodeID) {
 	var names [][]string
 	for _, group := range groups {
@@ -153,8 +153,8 @@ func (n *MemoryNetwork) Isolate(ids ...NodeID) {
 	n.Partition(groups...)
 }
 
-// Hold makes the link hold back its messages, in order, until Release. A message that is held meets
-// no further fault. Held messages of an append stream still count towards its bound.
+// Hold makes the link hold back its messages, in order, until Release. No further fault applies to a held message.
+// Held messages of an append stream still count towards the bound of that stream's queue.
 func (n *MemoryNetwork) Hold(from, to NodeID) {
 	n.set("hold", from, to, func(f *faultnet.Faults) { f.Hold = true })
 }
@@ -184,10 +184,9 @@ func (n *MemoryNetwork) DropNext(from, to NodeID) bool {
 // Intercept stays, and delayed messages keep their delay.
 func (n *MemoryNetwork) Heal() { n.network.Links.Heal() }
 
-// Intercept makes hook decide about each message before anything else happens to it. A nil hook
-// ends this. The messages are the pointers that transports take and return, such as [*VoteRequest]
-// and [*VoteResponse], or a [*RemoteError] in place of a response if the handler failed. The hook
-// must not change them.
+// Intercept makes hook decide about each message before anything else happens to it. A nil hook ends the
+// interception. The messages are the pointers that transports take and return, such as [*VoteRequest] and
+// [*VoteResponse], or a [*RemoteError] instead of a response if the handler failed. The hook must not change them.
 //
 // The hook is called on the goroutine that sends the message, possibly on several at once, and must
 // not block. It may call all methods of the network. It replaces the previous hook.

@@ -10,35 +10,37 @@ import (
 // Metrics is what a node has counted since its start. It is a copy. Indexes, the leader and the lag
 // of peers are in [Status]. Histograms count seconds unless they say otherwise.
 type Metrics struct {
-	// Proposals by their result on this node. A forwarded one counts as NotLeader here, and again on the leader.
+	// Proposals by their result on this node. A forwarded proposal counts as NotLeader here, and by its result on
+	// the leader.
 	ProposalsCommitted uint64 `json:"proposals_committed"`
 	ProposalsNotLeader uint64 `json:"proposals_not_leader"`
-	ProposalsRefused   uint64 `json:"proposals_refused"` // too large, or no room in the queue or on the disks
+	ProposalsRefused   uint64 `json:"proposals_refused"` // too large, or the queue or the disks are full
 	ProposalsUnknown   uint64 `json:"proposals_unknown"` // appended, and then leadership was lost
 	ProposalsPending   int    `json:"proposals_pending"` // at present: queued, or appended and not applied
 
-	// The stages of commands on a leader. Commands that arrive together are timed together, from the
-	// first of them. Disk and network overlap, and the other three add up to Proposal.
+	// The stages of commands on a leader. StageQueue, StageNetwork and StageApply add up to Proposal. StageDisk
+	// overlaps StageNetwork. Commands that arrive together are timed together, from the first of them.
 	Proposal     Histogram `json:"proposal"`      // from entering the queue until applied
 	StageQueue   Histogram `json:"stage_queue"`   // until appended
 	StageDisk    Histogram `json:"stage_disk"`    // from appended until on the leader's disk
 	StageNetwork Histogram `json:"stage_network"` // from appended until on the disks of a majority
-	StageApply   Histogram `json:"stage_apply"`   // from there until applied
+	StageApply   Histogram `json:"stage_apply"`   // from the end of StageNetwork until applied
 
-	Apply        Histogram `json:"apply"`         // of each run of entries that the state machine gets
-	ApplyEntries Histogram `json:"apply_entries"` // how many entries these runs have
+	Apply        Histogram `json:"apply"`         // duration of each batch of entries in the state machine
+	ApplyEntries Histogram `json:"apply_entries"` // how many entries these batches have
 
-	Sync           Histogram     `json:"sync"`                // of each write to the log, with its sync
-	WrittenBytes   uint64        `json:"written_bytes"`       // of entries in these writes
+	Sync           Histogram     `json:"sync"`                // duration of each write to the log, with its sync
+	WrittenBytes   uint64        `json:"written_bytes"`       // size of the entries in these writes
 	Segments       int           `json:"segments"`            // files of the log at present; 0 with Config.Storage
-	OldestEntryAge time.Duration `json:"oldest_entry_age_ns"` // roughly, and at most since the start
+	OldestEntryAge time.Duration `json:"oldest_entry_age_ns"` // approximate, and at most the time since the start
 
 	LeaderChanges uint64    `json:"leader_changes"` // terms in which this node has known a leader
 	ElectionsWon  uint64    `json:"elections_won"`
-	ElectionsLost uint64    `json:"elections_lost"` // without pre-elections
-	Election      Histogram `json:"election"`       // of each period without a known leader
+	ElectionsLost uint64    `json:"elections_lost"` // not counting pre-votes
+	Election      Histogram `json:"election"`       // duration of each period without a known leader
 
-	// Reads by the level that they asked for. Those under a lease count as ReadsByLease instead, if they waited for nothing.
+	// Reads by the level that they asked for. A read that a lease has answered without any wait counts as
+	// ReadsByLease instead.
 	ReadsLinearizable uint64    `json:"reads_linearizable"`
 	ReadsConfirmed    uint64    `json:"reads_confirmed"`
 	ReadsLocal        uint64    `json:"reads_local"`
@@ -87,8 +89,8 @@ func (n *Node) Metrics() Metrics {
 	return m
 }
 
-// Metrics returns the sums of the counters of all replicas since the start, also of those that were stopped or
-// deleted. Sync and Segments are those of the shared log, and OldestEntryAge is that of the oldest entry in it.
+// Metrics returns the sums of the counters of all replicas since the host's start, including replicas that were
+// stopped or deleted. Sync and Segments describe the shared log, and OldestEntryAge the oldest entry in that log.
 func (h *Host) Metrics() Metrics {
 	meters, replicas := h.engine.Meters()
 	sum, now := metricsOf(meters), h.engine.Now()

@@ -12,8 +12,8 @@ import (
 )
 
 // Node is one member of a cluster. Make it with [NewNode], start it with [Node.Start] or [Node.Run], and stop it
-// with [Node.Stop]. A [Host] makes and starts a Node for each of its groups. Its methods may be called from any
-// goroutine. The methods of the [StateMachine] must not call one that waits.
+// with [Node.Stop]. A [Host] makes and starts a Node for each of its groups. The methods of a Node may be called
+// from any goroutine, but the [StateMachine] must not call a method that waits.
 type Node struct {
 	// Immutable.
 	config    Config
@@ -65,9 +65,9 @@ func newNode(given *Config, config Config, sm StateMachine, t *transport.Transpo
 	return n
 }
 
-// Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets an error
-// that it cannot continue after. It returns that error, and nil after ctx or Stop, even if Stop was
-// called first. Run may be called once. Further calls return [ErrAlreadyRun].
+// Run starts the node and serves until ctx ends, [Node.Stop] is called, or the node meets a fatal error. Run
+// returns the fatal error. It returns nil if ctx ended or Stop was called, even if Stop was called before Run. Run
+// may be called once. Further calls return [ErrAlreadyRun].
 //
 // If ctx ends, the node stops without handing over leadership. When Run returns, every waiting call
 // has ended, and so has every goroutine of the node, except one that waits for a blocked logger.
@@ -77,14 +77,14 @@ func (n *Node) Run(ctx context.Context) error { return n.engine.Run(ctx) }
 // machine has caught up with what the node knew to be committed when it last stopped. It does not
 // wait for a leader, see [Node.WaitForLeader].
 //
-// If the node cannot start, Start returns the error that Run would return. ctx bounds the start
-// only: if it ends first, the node stops, and Start returns its error. Afterwards the node runs
-// until [Node.Stop] is called or it meets an error, see [Node.Done] and [Node.Err].
+// If the node cannot start, Start returns the error that Run would return. ctx bounds only the start: if ctx ends
+// first, the node stops, and Start returns the error of ctx. After a successful start the node runs until
+// [Node.Stop] is called or a fatal error occurs, see [Node.Done] and [Node.Err].
 func (n *Node) Start(ctx context.Context) error { return n.engine.Start(ctx) }
 
-// Stop stops the node and waits until Run has returned. If ctx ends first, Stop returns its error,
-// and the node continues to stop. A leader first hands over leadership, as
-// [Node.TransferLeadership] does, so that the other members need not wait for an election.
+// Stop stops the node and waits until Run has returned. A leader first hands over leadership, as
+// [Node.TransferLeadership] does, so that the other members need not wait for an election. If ctx ends first, Stop
+// returns the error of ctx, and the node continues to stop.
 //
 // Proposals that are not in the log yet fail with [ErrStopped]. Those that are in the log without
 // an outcome fail with [*OutcomeUnknownError]. Stop may be called several times. If it is called

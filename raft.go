@@ -25,10 +25,10 @@
 // A first program needs ten names:
 //
 //  1. [StateMachine] is your state, and how a command changes it.
-//  2. [NewConfig] names this node and the first members.
-//  3. [NewTCPTransport] connects them.
+//  2. [NewConfig] names this node and the initial members.
+//  3. [NewTCPTransport] connects the members.
 //  4. [NewNode] makes a node from these three.
-//  5. [Node.Start] runs it in the background. [Node.Run] does the same and blocks.
+//  5. [Node.Start] runs the node in the background. [Node.Run] does the same and blocks.
 //  6. [Node.WaitForLeader] waits for the first election, which even a cluster of one needs.
 //  7. [Node.Propose] replicates a command, and returns the response of the state machine.
 //  8. [NotLeaderError] names the leader if another node leads. With Config.ForwardProposals the
@@ -38,23 +38,28 @@
 //
 // # Guarantees
 //
-//   - Every member applies the same commands in the same order, each of them once. If
-//     [Node.Propose] returned no error, or an [*ApplyError], its command stays in that order.
-//   - An error that matches [ErrNotAccepted] means that the command is not in the log and never
-//     will be. One that matches [ErrOutcomeUnknown] means that this node does not know the outcome:
-//     call [Node.Resolve], or use a [Session], which retries a command and executes it once. No
-//     error matches both.
-//   - After [Node.ReadIndex] a read of the local state machine sees everything that was committed
-//     before the call.
-//   - Every call ends: with its context, with the loss of leadership, or with the node.
-//   - A node that cannot keep its promises stops. The first failed write ends [Node.Run] with that
-//     error. Damaged data is refused with a [*CorruptError] and not changed, unless Config.Repair
-//     lets the cluster replace it. A running node first saves the state of its state machine in a
-//     snapshot, and goes on with that if it may have the last copy.
+//   - Every member applies the same commands in the same order, each of them once. If [Node.Propose] returned no
+//     error, or an [*ApplyError], its command is part of that order for good.
+//   - An error that matches [ErrNotAccepted] means that the command is not in the log and never will be. An error
+//     that matches [ErrOutcomeUnknown] means that this node does not know the outcome: call [Node.Resolve], or use
+//     a [Session], which retries a command and executes it once. No error matches both.
+//   - After [Node.ReadIndex], a read of the local state machine sees everything that was committed before the
+//     call.
+//   - A call that waits ends at the latest with its context, with the loss of leadership, or with the node.
+//   - A node stops if it cannot keep its votes and its log durable. The first failed write ends [Node.Run] with
+//     that error.
+//   - Damaged data is refused with a [*CorruptError] and left unchanged, unless Config.Repair lets the cluster
+//     replace it. A node that finds damage while it runs first saves its state machine in a snapshot. If that
+//     snapshot may be the last good copy, the node keeps running with it.
 //
-// This holds if nodes fail only by stopping, and if a node returns with everything that its disk
-// has synced. Never start a node with less. Safety does not depend on clocks, except for reads with
-// Config.LeaseReads. Progress needs a majority that answers well within Config.ElectionTimeout.
+// These guarantees hold if nodes fail only by stopping, and if a restarted node has everything that it had synced
+// to disk. Never start a node with less, such as an older copy of its data. Safety does not depend on clocks,
+// except for reads with Config.LeaseReads. Progress needs a majority that answers well within
+// Config.ElectionTimeout.
+//
+// A member is identified by its ID and its incarnation. The incarnation is the random number that identifies a
+// data directory or [Storage], chosen at its first use. A node that lost its data has a new incarnation, and
+// counts in no majority until it is added again. Names such as [ErrOtherDisk] call an incarnation a "disk".
 //
 // # Beyond the first program
 //
@@ -63,7 +68,7 @@
 //   - large or stored states: [StreamingStateMachine], [DurableStateMachine], [BatchStateMachine]
 //   - retries that execute once: [Node.OpenSession], [Session], [Node.ProposeInSession]
 //   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
-//   - results and leaders' work: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
+//   - results, and work that only the leader does: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
 //   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
 //   - many groups in one process: [Host], [HostConfig]
 //   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], [Node.Tune], and package admin
@@ -78,9 +83,10 @@
 // To write a Storage, see [Storage], [CheckStorage], [SaveBatch], [StorageState], [HardState],
 // [Entries], [LogEntry], [SnapshotStore] and [ErrCompacted].
 //
-// example_test.go has an example of each use. The directory docs of the repository has a page for
-// each topic, with tables of errors and settings, the design, and the departures from the thesis
-// that comments cite as §3.4: Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014).
+// example_test.go has an example of each use. In the repository, docs/README.md is the index of the manual:
+// guides, operations, reference tables and internals, including the departures from the thesis.
+//
+// A citation such as §3.4 refers to that thesis: Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014).
 package raft
 
 import (
@@ -99,11 +105,11 @@ type NodeID = proto.NodeID
 // Term is a logical time with at most one leader (thesis §3.3).
 type Term = proto.Term
 
-// Index is a position in the log. The first entry stands at index 1.
+// Index is a position in the log. The first entry has index 1.
 type Index = proto.Index
 
-// NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if
-// that is nil. Levels, fields and callers arrive as slog has them, and namespaces as groups.
+// NewSlogLogger returns a logger for [Config.Logger] that writes to logger, or to slog.Default() if logger is nil.
+// Levels, fields and callers become their slog equivalents, and zap's namespaces become groups.
 func NewSlogLogger(logger *slog.Logger) *zap.Logger {
 	if logger == nil {
 		logger = slog.Default()

@@ -10,9 +10,9 @@ import (
 // ReadLevel says what a read may miss and what it relies on.
 type ReadLevel = proto.ReadLevel
 
-// The levels of reads. docs/reads.md has a table of what each guarantees and costs.
+// The levels of reads. docs/guide/reads.md has a table of what each guarantees and costs.
 const (
-	ReadLinearizable ReadLevel = proto.ReadLinearizable // sees everything committed when it began; relies on the leader's clock if that has Config.LeaseReads
+	ReadLinearizable ReadLevel = proto.ReadLinearizable // sees everything committed when it began; relies on the leader's clock if the leader has Config.LeaseReads
 	ReadConfirmed    ReadLevel = proto.ReadConfirmed    // the same, without relying on any clock
 	ReadLocal        ReadLevel = proto.ReadLocal        // sees what this member has applied, without a message
 )
@@ -22,8 +22,8 @@ const (
 type ReadOptions struct {
 	Level ReadLevel
 
-	// MinIndex makes the read wait until this member has applied this entry. With the Index of a
-	// Result, a client reads its own writes at any level.
+	// MinIndex makes the read wait until this member has applied the entry at this index. A client that passes the
+	// Index of its last Result reads its own writes at any level.
 	MinIndex Index
 
 	// MaxStaleness lets the read miss what was committed less than this long before it began. If
@@ -31,8 +31,8 @@ type ReadOptions struct {
 	// this member counts. ReadLocal ignores MaxStaleness.
 	MaxStaleness time.Duration
 
-	// Retry makes the read try again while there is no leader, or the leader changes or does not answer. It then
-	// fails only once its context has ended or the node has stopped.
+	// Retry makes the read try again if there is no leader, or if the leader changes or does not answer. The read
+	// then fails only once its context has ended or the node has stopped.
 	Retry bool
 }
 
@@ -40,21 +40,22 @@ type ReadOptions struct {
 // read of the local state machine after it is linearizable. ReadIndex works on any member, and
 // returns an index up to which the state machine has applied the log. It writes nothing.
 //
-// The leader confirms that it still leads by a round of heartbeats, which all reads share that came
-// before the round began (thesis §6.4). It first asks a majority, the members that answer soonest,
-// and then the others if these take long. With Config.LeaseReads it may rely on its lease instead.
-// Another member asks the leader, with one question for all reads that came before the question was
-// sent. If the two are a majority, no round is needed.
+// The leader confirms that it still leads with a round of heartbeats (thesis §6.4). All reads that arrived before
+// a round began share that round. The leader first asks only a majority, the members that answer soonest, and asks
+// the others if these are slow. With Config.LeaseReads it may rely on its lease instead.
 //
-// All errors except that of ctx match [ErrNotAccepted]. ReadOptions.Retry reads again after them. The error is a
-// [*NotLeaderError] if no leader is known or the leader changes meanwhile, and [ErrOverloaded] if
+// Any other member asks the leader, with one request for all reads that arrived before the request was sent. If
+// that member and the leader form a majority, no round of heartbeats is needed.
+//
+// All errors except that of ctx match [ErrNotAccepted], and ReadOptions.Retry repeats the read after them. The
+// error is a [*NotLeaderError] if no leader is known or the leader changes meanwhile, and [ErrOverloaded] if
 // 65,536 reads are already waiting. ReadIndex may notice the end of ctx up to 10 ms late.
 func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 	return n.Read(ctx, ReadOptions{})
 }
 
-// Read is [Node.ReadIndex] with options: for reads that may miss something, or must not rely on a
-// clock. At every level it waits while the state machine restores a snapshot or tries a backup.
+// Read is [Node.ReadIndex] with options, for reads that may be stale or must not rely on a clock. At every level,
+// Read waits while the state machine restores a snapshot or tries a backup for [Node.Restore].
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	return n.engine.Read(ctx, proto.ReadOptions(options))
 }

@@ -13,22 +13,25 @@ import (
 // How commands enter the log, and the messages that replicate them. The rules are in
 // internal/core/replication.go, and internal/engine/sender.go has the goroutines that send.
 
-// Propose replicates a command. It returns once the command is committed and applied on this node,
-// with the response of the state machine. While the queue of proposals is full, Propose waits for
-// room until ctx ends. The caller may reuse command after the call.
+// Propose replicates a command. It returns once the command is committed and applied on this node, with the
+// response of the state machine. While the queue of proposals is full, Propose waits until the queue has capacity
+// or ctx ends. The caller may reuse command after the call.
 //
 // Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
 // [*NotLeaderError], [ErrTooLarge], [ErrDiskFull], [ErrStopped], or the error of ctx if it ended before
 // the command was in the log. An [*OutcomeUnknownError] means that the command may or may not be
 // applied. An [*ApplyError] means that the command was applied and the state machine refused it.
 //
-// With Config.ForwardProposals, a member that does not lead forwards the command to the leader,
-// once. The same errors apply, but that of the state machine arrives as text: see Config.ApplyErrors.
-// [ErrUnreachable], and [ErrOverloaded] from a leader with too many
-// forwarded commands under way, also mean that the command is not in the log. If ctx has no
-// deadline, the leader has 10 election timeouts to answer. If this member then has no leader for as
-// long, and still lacks the entry, the outcome is unknown. A member whose disk is full returns the
-// leader's result without having applied the command.
+// With Config.ForwardProposals, a member that does not lead forwards the command to the leader, once. The same
+// errors apply, with these differences:
+//
+//   - The error of the state machine arrives as text, see Config.ApplyErrors.
+//   - [ErrUnreachable] and [ErrOverloaded] also mean that the command is not in the log. A leader returns
+//     ErrOverloaded while it serves too many forwarded commands.
+//   - If ctx has no deadline, the leader has 5 s by default (10 election timeouts) to answer. After the answer,
+//     this member waits until it has applied the entry. If it still lacks the entry and has no leader for the same
+//     time, the outcome is unknown.
+//   - A member whose disk is full returns the leader's result without having applied the command.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
@@ -103,19 +106,19 @@ func awaitAlone(ctx context.Context, w *replica.Waiter) error {
 	}
 }
 
-// ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done
-// exactly once, on one of its goroutines and never from inside ProposeAsync. It passes what Propose
-// would have returned, or [ErrOverloaded] if the queue of proposals is full. Successes arrive in
-// log order, and failures may overtake them. With Config.ForwardAll, a member that does not lead
-// forwards the command, and successes arrive in any order.
+// ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done exactly once,
+// on one of its goroutines and never from inside ProposeAsync. done gets what Propose would have returned, or
+// [ErrOverloaded] if the queue of proposals is full. Successes arrive in log order, and failures may overtake
+// them. With Config.ForwardAll, a member that does not lead forwards the command, and successes arrive in any
+// order.
 //
-// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If done
-// panics, the node stops with an error that says so. So it does if the callback of an applied command exits its
+// done must not wait for anything. It may call ProposeAsync. A nil done ignores the outcome. If done panics, the
+// node stops with an error that says so. The node also stops if the callback of an applied command exits its
 // goroutine, as runtime.Goexit and t.FailNow do.
 //
-// While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms,
-// unless a callback calls it. A callback should propose at most one command: if each proposes
-// several that are refused, ever more callbacks are pending.
+// While more than 16,384 callbacks with errors are pending, ProposeAsync blocks for up to 10 ms, unless it is
+// called from a callback. A callback should propose at most one command. If each callback proposes several
+// commands that are refused, the number of pending callbacks keeps growing.
 func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	if done == nil {
 		done = func(Result, error) {}
@@ -150,16 +153,17 @@ func (n *Node) checkCommand(command []byte) error {
 	return nil
 }
 
-// Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It
-// returns true if the entry is committed, and thus is or will be applied. It returns false if the
-// entry is not committed and never will be: then proposing the command again cannot apply it twice.
-// Resolve works on any member. It waits until the member knows the outcome, which takes a leader
-// that commits entries, or until ctx ends. It returns false for an entry that a recovery or a restore
-// has lost, and for one of another recovery or restore of the same log.
+// Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It returns true if
+// the entry is committed, and thus is or will be applied. It returns false if the entry is not committed and never
+// will be: proposing the command again then cannot apply it twice. An error whose Index is 0 cannot be resolved.
 //
-// The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show
-// the outcome. It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are
-// already waiting. Both say nothing about the entry. An error whose Index is 0 cannot be resolved.
+// Resolve works on any member. It waits until the member knows the outcome, or until ctx ends. The member learns
+// the outcome only from a leader that commits entries. Resolve returns false for an entry that was lost in a
+// recovery or a restore, and for an entry that belongs to another recovery or restore of the same log.
+//
+// The error matches [ErrCompacted] if the entry was compacted and the rest of the log does not show the outcome.
+// It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are already waiting. These last
+// two errors say nothing about the entry.
 func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
 	if index == 0 || term == 0 {
 		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
@@ -171,25 +175,25 @@ func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed b
 //
 // Its fields are:
 //
-//	Header
-//	Term          Term
-//	PrevLogIndex  Index
-//	PrevLogTerm   Term
-//	Entries       Entries
-//	LeaderCommit  Index
-//	LeaderAddress string
+//	Header                // the cluster, the leader and the receiver
+//	Term          Term    // the leader's term
+//	PrevLogIndex  Index   // the index of the entry just before Entries
+//	PrevLogTerm   Term    // the term of that entry
+//	Entries       Entries // consecutive entries, starting at PrevLogIndex+1; may be empty
+//	LeaderCommit  Index   // the leader's commit index
+//	LeaderAddress string  // where the leader listens
 type AppendEntries = proto.AppendEntries
 
 // AppendResponse answers an AppendEntries.
 //
 // Its fields are:
 //
-//	Term          Term
-//	Success       bool
-//	Match         Index
-//	PrevLogIndex  Index
-//	ConflictIndex Index
-//	ConflictTerm  Term
-//	Incarnation   uint64
-//	DiskFull      bool
+//	Term          Term   // the responder's current term
+//	Success       bool   // the responder's log agrees with the leader's up to Match
+//	Match         Index  // with Success: the last index that the request verified and the responder has on disk
+//	PrevLogIndex  Index  // without Success: the PrevLogIndex of the request
+//	ConflictIndex Index  // without Success: the last index at which the two logs may agree
+//	ConflictTerm  Term   // without Success: the term of the responder's entry at ConflictIndex
+//	Incarnation   uint64 // the responder's incarnation
+//	DiskFull      bool   // with Success: the responder has no disk space for the entries after Match
 type AppendResponse = proto.AppendResponse

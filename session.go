@@ -11,20 +11,19 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// Session is a client of the cluster whose commands are executed once each, however often they are
-// proposed. [Session.Propose] retries by itself when the leader changes. Make a Session with
-// [Node.OpenSession]. Its methods may be called from any goroutine. Several commands may be under
-// way in it at once, and are executed in any order.
+// Session is a client of the cluster whose commands are executed once each, however often they are proposed.
+// [Session.Propose] retries by itself when the leader changes. Make a Session with [Node.OpenSession]. Its methods
+// may be called from any goroutine. Several commands of a session may be under way at once, and are executed in
+// any order.
 //
-// The members remember what was executed in each session, and the replies that its client still
-// waits for, as part of the replicated state and its snapshots. Both are bounded. If
-// Config.MaxSessions sessions exist and one more is opened, the session that was not used for the
-// longest time expires. Later commands in it fail with [ErrSessionExpired] and are not executed. If
-// all replies take more than Config.SessionReplyBytes, the oldest are dropped, see
-// [ErrReplyDropped]. [Node.Restore] ends all sessions.
+// The members remember which commands each session has executed, and the replies that its client still waits for.
+// Both are part of the replicated state and its snapshots, and both are bounded. If Config.MaxSessions sessions
+// exist and one more is opened, the least recently used session expires. Later commands of that session fail with
+// [ErrSessionExpired] and are not executed. If the replies of all sessions exceed Config.SessionReplyBytes, the
+// oldest are dropped, see [ErrReplyDropped]. [Node.Restore] ends all sessions.
 //
-// A Session belongs to its node. While that node does not lead, commands wait until it does. With
-// Config.ForwardProposals they are forwarded to the leader once there is one.
+// A Session belongs to the node that opened it. While that node does not lead, commands wait until it does. With
+// Config.ForwardProposals they are forwarded to the leader instead, once there is one.
 type Session struct {
 	node   *Node
 	id     Index
@@ -32,10 +31,9 @@ type Session struct {
 	_      [0]func() // a Session is not comparable
 }
 
-// OpenSession opens a session for a client, by an entry of the log. Call it on the leader. With
-// Config.ForwardProposals any member can open one, and retries until ctx ends, even while there is
-// no leader. The errors are those of [Node.Propose]. An unknown outcome may leave an unused session
-// behind.
+// OpenSession opens a session for a client, by appending an entry to the log. Call it on the leader. With
+// Config.ForwardProposals it works on any member, and retries until ctx ends, even while there is no leader. The
+// errors are those of [Node.Propose]. An unknown outcome may leave an unused session behind.
 func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	data, err := n.sessionOpening()
 	if err != nil {
@@ -58,29 +56,28 @@ func (n *Node) sessionOpening() ([]byte, error) {
 	return opening.Marshal()
 }
 
-// ID returns the name of the session: the index of the entry that opened it, plus a multiple of 2^48 that
-// rises at random with each [RecoverCluster] and [RestoreBackup], and by one step with each [Node.Restore].
-// It is never used again in the cluster.
+// ID returns the number that identifies the session. The cluster never uses the same ID again. The ID is the index
+// of the entry that opened the session, plus a multiple of 2^48. That multiple rises by a random amount with each
+// [RecoverCluster] and [RestoreBackup], and by one step with each [Node.Restore].
 func (s *Session) ID() Index { return s.id }
 
-// SessionPlace is the place of a command in a session. It is for clients in other processes, which
-// number their own commands and may propose one again, as the same command, on any member.
+// SessionPlace is the position of a command in a session. It is for clients in other processes, which number their
+// own commands. Such a client may repeat a command on any member, with the same position.
 type SessionPlace struct {
 	Session      Index  // as [Session.ID] returned it
 	Sequence     uint64 // number of the command, unique in its session; the first is 1
 	FirstAwaited uint64 // the lowest number whose reply the client still waits for, at most Sequence
 }
 
-// Propose is like [Node.Propose], but the command is executed at most once. Propose retries until
-// ctx ends if leadership is lost or the outcome is unknown, also if a forwarded command gets no
-// answer for 10 election timeouts. The result is that of the one execution, as it was first given.
-// An [*ApplyError] holds the text of the state machine's error, and matches those in
-// Config.ApplyErrors that the error did.
+// Propose is like [Node.Propose], but the command is executed at most once. If leadership is lost or the outcome
+// is unknown, Propose retries until ctx ends. It also retries a forwarded command that gets no answer for 5 s by
+// default (10 election timeouts). The result is always that of the single execution. An [*ApplyError] holds the
+// text of the state machine's error. It matches the same errors in Config.ApplyErrors as the original error.
 //
-// If ctx ends or the node stops, the error matches either ErrNotAccepted or ErrOutcomeUnknown, as
-// that of Node.Propose does. After an [*OutcomeUnknownError] the command may still be executed,
-// once. Proposing it again would be another command. If the error has an Index, [Node.Resolve]
-// finds the outcome: a committed command was executed, unless the session had expired.
+// If ctx ends or the node stops, the error matches either ErrNotAccepted or ErrOutcomeUnknown, as for
+// Node.Propose. After an [*OutcomeUnknownError] the command may still be executed, once. A second call of Propose
+// would count as a different command. If the error has an Index, [Node.Resolve] finds the outcome: a committed
+// command was executed, unless the session had expired.
 //
 // [ErrSessionExpired] means that the session does not exist any more. The error also matches
 // [ErrNotAccepted] if the command was not executed and never will be, and otherwise
@@ -97,17 +94,17 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 	return s.node.ProposeInSession(ctx, place, command)
 }
 
-// ProposeInSession is [Session.Propose] for a client in another process, which keeps the numbers
-// itself. However often the client asks, and whichever members, a command with the same place is
-// executed once, and every call returns the same reply.
+// ProposeInSession is [Session.Propose] for a client in another process, which numbers its commands itself. A
+// command with a given Session and Sequence is executed once, and every call for it returns the same reply. That
+// holds however often the client asks, and whichever members it asks.
 //
-// The client must use each place for one command only. FirstAwaited must not exceed the number of
-// any command that the client may propose again: commands below it are not executed any more, and
-// their error matches [ErrReplyDropped], with an empty Result.
+// The client must use each Sequence for one command only. FirstAwaited must not exceed the number of any command
+// that the client may propose again. A command below FirstAwaited is not executed any more: its error matches
+// [ErrReplyDropped], and its Result is empty.
 //
-// A place with a zero, or with a Sequence 256 or more above FirstAwaited, is refused with
-// [ErrNotAccepted]. Errors are about this call. An earlier call with the same place may have had
-// another outcome.
+// The call is refused with [ErrNotAccepted] if a field of at is zero, or if Sequence is 256 or more above
+// FirstAwaited. An error describes only this call. An earlier call for the same command may have had another
+// outcome.
 func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []byte) (Result, error) {
 	place := proto.SessionPlace(at)
 	if err := place.Validate(); err != nil {
@@ -126,9 +123,9 @@ func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []
 // Close ends the session, as [Node.CloseSession] does.
 func (s *Session) Close(ctx context.Context) error { return s.node.CloseSession(ctx, s.id) }
 
-// CloseSession ends a session: no further command is executed in it. A session that is never
-// closed, because its client crashed, stays until its place is needed for another one. CloseSession
-// retries until ctx ends. If the session does not exist, it does nothing.
+// CloseSession ends a session: no further command is executed in it. CloseSession retries until ctx ends. If the
+// session does not exist, it does nothing. A session that is never closed, for example because its client crashed,
+// stays until a new session needs its slot, see Config.MaxSessions.
 func (n *Node) CloseSession(ctx context.Context, id Index) error {
 	data, err := (&proto.SessionClosing{Session: id}).Marshal()
 	if err != nil {
@@ -162,7 +159,7 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	}
 }
 
-// begin assigns the next place to a command. It waits while the session's window is full.
+// begin assigns the next position to a command. It waits while the session's window is full.
 func (s *Session) begin(ctx context.Context) (SessionPlace, error) {
 	for {
 		sequence, firstAwaited, full := s.client.Begin()

@@ -31,30 +31,33 @@ type Status struct {
 	// it may lie beyond the end of this node's log. It is 0 until the node has learned it from a leader.
 	LeaderCommitIndex Index `json:"leader_commit_index,omitempty"`
 
-	// Fingerprint and Founding identify the cluster, in hexadecimal. Fingerprint is a hash of its name
-	// and first members, and Founding a random number drawn when it was founded. Each is empty until the node
-	// knows it. Two nodes belong to different clusters if both know one of these, and it differs.
+	// Fingerprint and Founding identify the cluster, in hexadecimal. Fingerprint is a hash of the cluster's name
+	// and initial members. Founding is a random number that was drawn when the cluster was bootstrapped. Each is
+	// empty until the node knows it. Two nodes belong to different clusters if either field is set on both and
+	// differs.
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Founding    string `json:"founding,omitempty"`
 
-	// OtherCluster lists the nodes of Config.Peers that belong to another cluster. A leader lists such members too.
+	// OtherCluster lists the nodes in Config.Peers that belong to another cluster. A leader also lists members
+	// that belong to another cluster.
 	OtherCluster []NodeID `json:"other_cluster,omitempty"`
 
-	// LeaderSince is since when this node has known Leader in this term, without a break.
+	// LeaderSince is the time since which this node has known Leader as the leader of this term, without a break.
 	LeaderSince time.Time `json:"leader_since,omitzero"`
 
-	// LeaderContact is when this node last heard from its leader, and stays so once that is lost. On a leader it is when
-	// a majority last answered. It is zero until the first contact since the start.
+	// LeaderContact is when this node last heard from its leader. It keeps its value when the leader is lost. On a
+	// leader it is when a majority last answered. It is zero until the first contact after the node's start.
 	LeaderContact time.Time `json:"leader_contact,omitzero"`
 
-	// Asleep says that the node is on a [Host], and its group is idle. The pulses between the hosts then count as contact.
+	// Asleep says that the node is on a [Host], and its group is idle. The host heartbeats then count as contact
+	// with the leader.
 	Asleep bool `json:"asleep,omitempty"`
 
 	// ApplicationVersion is that of the node's Config. Releases up to 0.2.0 leave it empty.
 	ApplicationVersion string `json:"application_version,omitempty"`
 
-	// ConfigurationIndex is the entry that contains Members. While CommitIndex is less, they may
-	// still be rolled back.
+	// ConfigurationIndex is the index of the entry that contains Members. While CommitIndex is lower, that
+	// configuration may still be rolled back.
 	ConfigurationIndex Index `json:"configuration_index"`
 
 	// Joint says that the cluster is in a joint phase: a change of more than one voter has not
@@ -67,28 +70,30 @@ type Status struct {
 	// Receiving is the snapshot that a leader is sending to this node, or nil.
 	Receiving *SnapshotTransfer `json:"receiving,omitempty"`
 
-	// Backup is the progress of [Node.Backup], of the last call if there are several, or nil. Its Peer is empty.
+	// Backup is the progress of [Node.Backup], or nil. If several calls are running, it describes the latest. Its
+	// Peer is empty.
 	Backup *SnapshotTransfer `json:"backup,omitempty"`
 
-	// Scrub is the last pass over the files at rest, or nil if none has ended since the start.
+	// Scrub is the result of the last background check of the log and the snapshots, or nil if none has ended
+	// since the start.
 	Scrub *ScrubStatus `json:"scrub,omitempty"`
 
 	// Repairs counts how often the node has set damaged data aside since its start, see Config.Repair.
 	Repairs uint64 `json:"repairs,omitempty"`
 
-	// LastRepair is when it last did so.
+	// LastRepair is when the node last set damaged data aside.
 	LastRepair time.Time `json:"last_repair,omitzero"`
 
 	// Comparison is the result of the last comparison of the members' states, or nil.
 	Comparison *Comparison `json:"comparison,omitempty"`
 
 	// DiskFreeBytes and DiskBytes are the free space and the size of the volume of DataDir. Both are 0 with
-	// Config.Storage, and if the system does not state them.
+	// Config.Storage, or if the operating system does not report them.
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
-	// Refused counts the requests of peers that this node has refused since its start: from another
-	// cluster, for another node, for another disk, or malformed.
+	// Refused counts the requests of peers that this node has refused since its start: those from another cluster,
+	// for another node or for another incarnation, and malformed ones.
 	Refused uint64 `json:"refused"`
 
 	// Reason says in words why there is no leader, why entries are not committed or applied, or why
@@ -102,26 +107,26 @@ type Status struct {
 // Cause is a code for a part of Status.Reason. Codes keep their meaning, and later releases may add some.
 type Cause = proto.Cause
 
-// The causes. Under load CauseUncommitted and CauseUnapplied are normal while the indexes move.
+// The causes. Under load CauseUncommitted and CauseUnapplied are normal, as long as the indexes advance.
 const (
 	CauseStarting       Cause = proto.CauseStarting       // the node does not serve yet
 	CauseStopped        Cause = proto.CauseStopped        // see Node.Err
-	CauseRepairing      Cause = proto.CauseRepairing      // it is between a damaged disk and a new one
-	CauseNoLeader       Cause = proto.CauseNoLeader       // it knows none
-	CauseVoteUnanswered Cause = proto.CauseVoteUnanswered // a voter has not answered its campaign
-	CauseVoteRefused    Cause = proto.CauseVoteRefused    // a voter has refused it
-	CauseMajorityLost   Cause = proto.CauseMajorityLost   // too many voters have lost their disks, see RecoverCluster
+	CauseRepairing      Cause = proto.CauseRepairing      // it has given up damaged data, and has not rejoined yet
+	CauseNoLeader       Cause = proto.CauseNoLeader       // it knows no leader
+	CauseVoteUnanswered Cause = proto.CauseVoteUnanswered // a voter has not answered its request for a vote
+	CauseVoteRefused    Cause = proto.CauseVoteRefused    // a voter has refused it a vote
+	CauseMajorityLost   Cause = proto.CauseMajorityLost   // too many voters have lost their data, see RecoverCluster
 	CauseNotMember      Cause = proto.CauseNotMember      // it waits to be added, or was removed
 	CauseNotAdmitted    Cause = proto.CauseNotAdmitted    // its last request to join or to be repaired has failed
 	CauseDiskStalled    Cause = proto.CauseDiskStalled    // a write has taken an election timeout, or waits for a file descriptor
-	CauseDiskFull       Cause = proto.CauseDiskFull       // its disk has no room for commands, or it leads and no majority has
+	CauseDiskFull       Cause = proto.CauseDiskFull       // it lacks disk space for commands, or it leads and no majority has space
 	CauseUncommitted    Cause = proto.CauseUncommitted    // entries of this leader wait for a majority
 	CauseUnapplied      Cause = proto.CauseUnapplied      // committed entries wait for the state machine
-	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot replaces its log or its state, or it tries a backup
-	CauseSnapshotFailed Cause = proto.CauseSnapshotFailed // one could not be taken, stored or opened
-	CausePeerRefused    Cause = proto.CausePeerRefused    // a member is of another cluster, or has another disk
+	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot is replacing its log or its state, or it is trying a backup
+	CauseSnapshotFailed Cause = proto.CauseSnapshotFailed // a snapshot could not be taken, stored or opened
+	CausePeerRefused    Cause = proto.CausePeerRefused    // a member belongs to another cluster, or has another incarnation
 	CauseStatesDiffer   Cause = proto.CauseStatesDiffer   // see Status.Comparison
-	CauseApplyStalled   Cause = proto.CauseApplyStalled   // committed entries wait, and none was applied for 40 election timeouts
+	CauseApplyStalled   Cause = proto.CauseApplyStalled   // as CauseUnapplied, without progress for 20 s by default (40 election timeouts)
 	CauseCatchingUp     Cause = proto.CauseCatchingUp     // it has not applied all that was committed when it started
 	CauseNotVoting      Cause = proto.CauseNotVoting      // it is meant to vote, and does not yet
 	CauseOtherCluster   Cause = proto.CauseOtherCluster   // see Status.OtherCluster
@@ -131,9 +136,9 @@ const (
 //
 // Its fields are:
 //
-//	Ended time.Time
-//	Bytes uint64 // that were read
-//	Found string // the first damage, or why a file could not be checked; empty if all is well
+//	Ended time.Time // when the scrub ended
+//	Bytes uint64    // how many bytes it read
+//	Found string    // the first damage, or why a file could not be checked; empty if all is well
 type ScrubStatus = proto.ScrubStatus
 
 // Comparison is what a node has found when members last compared the checksums of their states, see
@@ -141,17 +146,20 @@ type ScrubStatus = proto.ScrubStatus
 //
 // Its fields are:
 //
-//	Index    Index    // the last entry that the states reflect
-//	Checksum uint64   // of this node's state
-//	Compared []NodeID // members of this node's ApplicationVersion whose checksum it knows, itself included
+//	Index    Index  // the last entry that the compared states reflect
+//	Checksum uint64 // the checksum of this node's state
 //
-//	// Differing are the members whose state is not that of a majority of the voters. A member stays
-//	// among them until it agrees with a majority, changes its ApplicationVersion or is removed. A node
-//	// keeps the finding about itself across restarts. After a restart only Index and Differing are set,
-//	// until the next comparison.
+//	// Compared lists the members whose checksums this node knows, including itself. They all have this node's
+//	// ApplicationVersion.
+//	Compared []NodeID
+//
+//	// Differing lists the members whose state is not that of a majority of the voters. A member stays listed until
+//	// it agrees with a majority, changes its ApplicationVersion or is removed. A node remembers across restarts
+//	// that its own state differs. After a restart only Index and Differing are set, until the next comparison.
 //	Differing []NodeID
 //
-//	// Split says that the states of other members differ and no majority agrees, so that none can be named.
+//	// Split says that the states of other members differ and no majority agrees, so that no member can be named as
+//	// the wrong one.
 //	Split bool
 type Comparison = proto.Comparison
 
@@ -159,17 +167,17 @@ type Comparison = proto.Comparison
 //
 // Its fields are:
 //
-//	ID            NodeID
-//	Match         Index // up to here its log is known to equal the leader's, durably
-//	Next          Index // the next entry to send to it
-//	Replicating   bool  // false while the leader looks for the point where the logs agree
-//	Inflight      int   // AppendEntries under way
-//	InflightBytes int
-//	LastContact   time.Duration // time since its last answer
-//	RoundTrip     time.Duration // of heartbeats, as a moving average
+//	ID            NodeID        // the member
+//	Match         Index         // up to here its log is known to be durable and equal to the leader's
+//	Next          Index         // the next entry to send to it
+//	Replicating   bool          // false while the leader looks for the point where the logs agree
+//	Inflight      int           // how many AppendEntries are in flight to it
+//	InflightBytes int           // the size of the entries in flight to it
+//	LastContact   time.Duration // the time since its last answer
+//	RoundTrip     time.Duration // the round-trip time of heartbeats, as a moving average
 //	Trouble       string        // what is wrong with it, in words; empty if nothing is known
 //
-//	// Snapshot is the snapshot that is being sent to it, or nil.
+//	// Snapshot is the snapshot that is being sent to the member, or nil.
 //	Snapshot *SnapshotTransfer
 type PeerStatus = proto.PeerStatus
 
@@ -177,11 +185,11 @@ type PeerStatus = proto.PeerStatus
 //
 // Its fields are:
 //
-//	Peer           NodeID // the other end
-//	Index          Index  // the last entry that it covers
-//	Done           uint64 // bytes
-//	Total          uint64 // bytes; 0 if not known yet
-//	BytesPerSecond int64
+//	Peer           NodeID // the node at the other end of the transfer
+//	Index          Index  // the last entry that the snapshot covers
+//	Done           uint64 // the bytes transferred so far
+//	Total          uint64 // the size of the snapshot in bytes; 0 if not known yet
+//	BytesPerSecond int64  // the average speed since the transfer began
 type SnapshotTransfer = proto.SnapshotTransfer
 
 // Status returns what the node knows at this moment. It waits for the event loop, which never
@@ -190,8 +198,8 @@ func (n *Node) Status() Status { return Status(n.engine.Status()) }
 
 // ReadyOptions adjust [Status.Readiness]. The zero value suits a readiness probe.
 type ReadyOptions struct {
-	// MaxLag is how many committed entries a ready node may have still to apply. By default that is
-	// 10,000, and none of those that were committed when the node started.
+	// MaxLag is how many committed entries a ready node may still have to apply. If it is 0, the limit is 10,000,
+	// and the node must also have applied everything that was committed when it started.
 	MaxLag uint64
 
 	// WithoutLeader leaves out the checks that need a leader: "member", "voter" and "leader". It suits
@@ -217,11 +225,11 @@ func (r Readiness) Err() error {
 	return checks.Err()
 }
 
-// Readiness judges whether the node can serve. Once it can, a rolling update may go on to the next
-// member. It looks at s alone, so s may come from another node. Later releases may add checks.
+// Readiness reports whether the node can serve. Once it can, a rolling update may continue with the next member.
+// Readiness uses only s, so s may come from another node. Later releases may add checks.
 //
-//	node      it runs, and is not between two disks
-//	disk      its disk answers, and has room for the entries that are committed
+//	node      the node is running, and is not in the middle of a repair
+//	disk      its disk responds, and has space for the committed entries
 //	snapshot  no snapshot is replacing its state
 //	applied   its state machine makes progress, and is near the leader's commit index
 //	state     its state is not known to differ from the majority's
@@ -262,7 +270,7 @@ func (m MemberStatus) MarshalJSON() ([]byte, error) {
 	return json.Marshal(j)
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote. Of Err only the text is left.
+// UnmarshalJSON reads what MarshalJSON wrote. Err keeps only its text.
 func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 	var j memberStatusJSON
 	if err := json.Unmarshal(data, &j); err != nil {
@@ -275,10 +283,10 @@ func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// ClusterStatus asks all members that this node knows for their status, at once and over the
-// transport. The result is sorted by ID, and empty while the node waits to be added. It works on any
-// member, also without a leader. A member has two election timeouts to answer, unless ctx ends
-// earlier. One of version 0.1.0 answers with [ErrUnsupported].
+// ClusterStatus asks all members that this node knows for their status, concurrently and over the transport. It
+// works on any member, even without a leader. The result is sorted by ID, and is empty while the node waits to be
+// added. Each member has 1 s by default (2 election timeouts) to answer, unless ctx ends earlier. A member that
+// runs version 0.1.0 answers with [ErrUnsupported].
 func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout)
 	defer cancel()

@@ -31,11 +31,11 @@ type Storage interface {
 	Snapshots() *SnapshotStore
 }
 
-// StorageState is what a Storage keeps. Of the entries it has only their positions and terms.
+// StorageState is what a Storage keeps. It has the indexes and terms of the entries, but not their data.
 //
 // Its fields are:
 //
-//	HardState HardState
+//	HardState HardState   // the last hard state saved
 //	Commit    Index       // the last commit index saved; at most Last
 //	Compacted EntryID     // the entry before the first one kept; zero if all are kept
 //	Last      Index       // the last entry; Compacted.Index if none is kept
@@ -46,73 +46,82 @@ type StorageState = proto.StorageState
 //
 // Its fields are:
 //
-//	First Index
-//	Term  Term
+//	First Index // the index of the first kept entry of the term
+//	Term  Term  // the term of that entry
 type TermStart = proto.TermStart
 
-// SaveBatch is what one Save makes durable. Its parts take effect in this order. A batch that does
-// not fit the log is an error and changes nothing.
+// SaveBatch is what one Save makes durable. Its fields take effect in the order below. A batch that is
+// inconsistent with the log is an error and changes nothing.
 //
 // Its fields are:
 //
-//	HardState *HardState // unchanged if nil
-//	// Compacted is the entry after which the log starts from now on. The entries up to it are
-//	// removed, and the commit index becomes at least as high. If the log has no entry with this
-//	// index and term, all of the log is removed, and a snapshot takes its place. This happens if
-//	// the log ends earlier, or has another entry there, which is never committed. If Compacted is
-//	// zero, or not above the previous one, nothing is compacted.
+//	// HardState replaces the saved hard state, unless it is nil.
+//	HardState *HardState
+//
+//	// Compacted is the entry after which the log starts from then on. The entries up to and including it are
+//	// removed, and the commit index rises to at least its index. If Compacted is zero, or not above the previous
+//	// Compacted, nothing is compacted.
+//	//
+//	// If the log has no entry with this index and term, a snapshot is replacing the log, and all entries are
+//	// removed. This happens if the log ends earlier, or has a different entry at that index. Such an entry was
+//	// never committed.
 //	Compacted EntryID
-//	// Entries replace all entries of the log from Entries.First() on. The replaced entries were never
-//	// committed.
-//	// First is at most one above the last entry. So if a snapshot has just taken the place of the
-//	// log, Entries start right after Compacted. If Entries is empty, the log is unchanged.
+//
+//	// Entries replace all entries of the log from Entries.First() on. The replaced entries were never committed.
+//	// First is at most one above the last entry. So if a snapshot has just replaced the log, Entries start right
+//	// after Compacted. If Entries is empty, the log is unchanged.
 //	Entries Entries
-//	// Commit is an index known to be committed. The saved commit index never falls, and never
-//	// exceeds the last entry.
+//
+//	// Commit is an index known to be committed. The saved commit index never falls, and never exceeds the last
+//	// entry.
 //	Commit Index
 type SaveBatch = proto.SaveBatch
 
-// HardState holds the promises of a node (thesis §3.8: term and vote), and the identities of its
-// disk, its cluster and the other members. It is always saved as a whole.
+// HardState holds the term and vote of a node (thesis §3.8), and the identities of its storage, its cluster and
+// the other members. It is always saved as a whole.
 //
 // Its fields are:
 //
-//	ID          NodeID // the node that owns the storage
-//	Term        Term
-//	VotedFor    NodeID   // in Term; empty if nobody
-//	Incarnation uint64   // of this storage; never 0 once something was saved
-//	Fingerprint [16]byte // of the cluster
-//	Contacts    []Contact
-//	Joined      bool // the storage was first used by a node that waited to be added, see Config.Join
-//	// Version 0.1.0 did not have the next two fields, and a Storage may lose them. Then the node
-//	// waits for a leader, or refuses a second request for the same vote.
+//	ID          NodeID    // the node that owns the storage
+//	Term        Term      // the latest term that the node has seen
+//	VotedFor    NodeID    // the candidate that it voted for in Term; empty if none
+//	Incarnation uint64    // the random number that identifies this storage; never 0 once something was saved
+//	Fingerprint [16]byte  // the fingerprint of the cluster, see Header
+//	Contacts    []Contact // the incarnations of other members, in the form of version 0.1.0
+//	Joined      bool      // the storage was first used by a node that waited to be added, see Config.Join
+//
+//	// Version 0.1.0 did not have the next two fields, and a Storage may lose them. Without Removed the node waits
+//	// for a leader. Without VotedDisk it refuses a second request for the same vote.
 //	Removed   bool   // the node has learned that this storage belongs to no member
-//	VotedDisk uint64 // the Incarnation of VotedFor
-//	// Learned is what else the node has found out, in an encoding of this package: which cluster it has
-//	// met, for example. If a Storage loses it, the node knows these facts only until it is restarted.
-//	// [Node.Found] is safe only with a Storage that keeps it.
+//	VotedDisk uint64 // the incarnation of VotedFor
+//
+//	// Learned holds other facts that the node has learned, such as which cluster it has met, in an encoding of
+//	// this package. If a Storage loses Learned, the node forgets these facts when it restarts. [Node.Found] is
+//	// safe only with a Storage that keeps Learned.
 //	Learned []byte
-//	// Configurations are the configuration in force, which is the last, and earlier ones that
-//	// entries or snapshots of this storage may still need. So the log need not be searched for
-//	// them. Configurations of entries that the log does not hold are not in force.
+//
+//	// Configurations ends with the configuration in force. Before it come earlier configurations that entries or
+//	// snapshots of this storage may still need, so that the log need not be searched for them. A configuration
+//	// whose entry the log does not hold is not in force.
 //	Configurations []ConfigurationEntry
 type HardState = proto.HardState
 
-// Contact names the disk of another member, in the form of version 0.1.0. Only nodes of that
-// version, and clusters that it founded, need it. Otherwise the configurations name the disks.
+// Contact names a member and its incarnation. Messages use it to list members. In a [HardState], only nodes of
+// version 0.1.0 and clusters that this version bootstrapped need it. In other clusters the configurations record
+// the incarnations.
 //
 // Its fields are:
 //
-//	ID          NodeID
-//	Incarnation uint64
+//	ID          NodeID // the member
+//	Incarnation uint64 // the random number that identifies the member's storage
 type Contact = proto.Contact
 
 // ConfigurationEntry is an entry of kind [EntryConfiguration].
 //
 // Its fields are:
 //
-//	Index Index
-//	Data  []byte
+//	Index Index  // the index of the entry in the log
+//	Data  []byte // the data of the entry: the configuration, in an encoding of this package
 type ConfigurationEntry = proto.ConfigurationEntry
 
 // MemoryStorage is a [Storage] in memory, for tests and for clusters whose data may vanish with
@@ -138,11 +147,12 @@ type MemoryStorage = store.MemoryStorage
 // NewMemoryStorage returns an empty MemoryStorage.
 func NewMemoryStorage() *MemoryStorage { return store.NewMemoryStorage() }
 
-// CheckStorage checks an implementation of [Storage]. Call it in a test. It saves, reads, replaces
-// and compacts entries, and checks the contents after each step and again after a restart. open
-// returns the storage as a starting node would find it, at first an empty one. Before CheckStorage
-// calls open again, it closes the storage, if that has a method Close() error, and does not use it
-// any more.
+// CheckStorage checks an implementation of [Storage]. Call it in a test. It saves, reads, replaces and compacts
+// entries, and checks the contents after each step and again after a restart.
+//
+// open returns the storage as a starting node would find it. The first call must return an empty storage. Before
+// CheckStorage calls open again, it stops using the previous storage, and closes it if it has a method Close()
+// error.
 //
 // The error lists every problem: the step, the expected result and the actual one. CheckStorage
 // does not find what only a crash shows: whether everything is on disk when Save returns, and

@@ -11,32 +11,31 @@ import (
 	"github.com/raft/raft/internal/transport/rpc"
 )
 
-// TCPTransport is the [Transport] between processes. It keeps two connections
-// to each peer that it calls: one for small and urgent requests, one for log
-// entries and snapshots, so that a heartbeat never waits behind these. It also
-// implements [AppendStreamer].
+// TCPTransport is the [Transport] between processes. It keeps two connections to each peer that it calls: one for
+// small and urgent requests, and one for log entries and snapshots. So a heartbeat never waits behind bulk data.
+// TCPTransport also implements [AppendStreamer].
 //
-// A connection is made when it is first needed, and again after it broke, with
-// an exponential back-off between failures of at most half the timeout and at
-// most 250 ms. While it lasts calls fail at once, with [ErrUnreachable]. A
-// side that has heard nothing for one and a half of its timeouts considers the
-// connection broken. The two sides exchange their timeouts, which may
-// differ, and each sends something at least every half of the shorter one; in
-// this a timeout below 50 ms counts as 50 ms.
+// A connection is made when it is first needed, and again after it breaks. Failed attempts back off exponentially,
+// up to half the timeout or 250 ms, whichever is less. During the back-off, calls fail at once with
+// [ErrUnreachable].
 //
-// A host name is looked up for each attempt. A slow lookup goes on after the attempt,
-// and the last good answer is used while the name service is slow or fails.
+// A side that has heard nothing for 1.5 times its own timeout considers the connection broken. The two sides may
+// have different timeouts, so they exchange them. Neither side stays silent for longer than half of the shorter
+// timeout. For this purpose a timeout below 50 ms counts as 50 ms.
 //
-// Each connection starts with a handshake. It refuses peers of another cluster,
-// connections meant for another node, and other versions of the protocol, with a
-// reason that both sides log, at most one line a minute for each peer.
+// A host name is looked up for each attempt to connect. A slow lookup continues after the attempt has ended, and
+// the last good answer is used while the name service is slow or fails.
 //
-// A follower keeps a connection to its leader, and so learns within milliseconds that
-// the leader's process has ended. Without Config.LeaseReads the election begins at once.
+// Each connection starts with a handshake. The handshake refuses peers of another cluster, connections meant for
+// another node, and other versions of the protocol. Both sides log the reason, at most once a minute for each
+// peer.
 //
-// A type may embed a *TCPTransport and override its calls. Entries travel through
-// OpenAppendStream, not through CallAppend. Behind any other kind of wrapper a node
-// notices the end of its leader only by the election timeout.
+// A follower keeps a connection to its leader, and so learns within milliseconds that the leader's process has
+// ended. Without Config.LeaseReads the election then begins at once.
+//
+// A type may embed a *TCPTransport and override its calls. Note that entries travel through OpenAppendStream, not
+// through CallAppend. If a wrapper does not embed the *TCPTransport, a node notices the end of its leader's
+// process only by the election timeout.
 //
 // Without [WithTLS], connections are neither encrypted nor authenticated.
 type TCPTransport struct {
@@ -56,24 +55,22 @@ type TCPOption func(*tcpOptions)
 
 type tcpOptions = transport.TCPOptions
 
-// WithTLS encrypts all connections, those that are accepted and those that are
-// made. The one config is used for both: Certificates for this node, RootCAs to
-// check the peers that it dials, ClientAuth and ClientCAs to check those that
-// dial it. A certificate is shown on both sides, so it needs both extended key usages,
-// for servers and for clients. Set ClientAuth to tls.RequireAndVerifyClientCert, else anyone may
-// connect.
+// WithTLS encrypts all connections, incoming and outgoing. The one config serves both: Certificates identify this
+// node, RootCAs verify the peers that this node dials, and ClientAuth and ClientCAs verify the peers that dial
+// this node. A node presents its certificate both as server and as client, so the certificate needs both extended
+// key usages. Set ClientAuth to tls.RequireAndVerifyClientCert, or anyone may connect.
 //
-// With that ClientAuth each certificate must be for the node that shows it, so that no
-// member can pose as another: the id of the node is among the DNS names of the
-// certificate, exactly, or is its common name if it has no DNS names. The
-// side that dials expects the id of the node that it looks for, in place of the host in
-// its address, and the other side the id by which the peer calls itself.
-// [WithoutCertificateNames] turns that off. A ServerName in the config is expected beside
-// it. With any other ClientAuth the host of the peer's address, or ServerName, is expected
-// in its certificate.
+// With that ClientAuth, each certificate must name the node that presents it, so that no member can pose as
+// another. The node's id must exactly equal one of the certificate's DNS names, or its common name if it has no
+// DNS names. The dialing side expects the id of the node that it wants to reach, instead of the host in that
+// node's address. The accepting side expects the id that the peer claims. If the config has a ServerName, the
+// dialing side expects that name as well. [WithoutCertificateNames] turns the check of ids off.
 //
-// A node with TLS and one without refuse each other. With a nil config Serve and all
-// calls fail, so that a request for TLS never results in plain text.
+// With any other ClientAuth, the dialing side expects the host of the peer's address, or ServerName, in the peer's
+// certificate.
+//
+// A node with TLS and a node without refuse each other. If config is nil, Serve and all calls fail, so that asking
+// for TLS never results in plain text.
 func WithTLS(config *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
 		o.TLS = func() *tls.Config { return config }
@@ -109,43 +106,44 @@ func WithListenAddress(address string) TCPOption {
 	return func(o *tcpOptions) { o.ListenAddress = address }
 }
 
-// WithListener makes Serve accept from listener in place of listening on the
-// node's address. The transport owns the listener and closes it. With WithTLS
-// the listener is a plain one: the transport does the TLS. Without it the
-// connections of other nodes begin with the byte 0x8c, which no text protocol
-// uses, so a port can be shared with clients. If closing the listener does not end
-// its Accept within a second, that one goroutine outlives the node.
+// WithListener makes Serve accept connections from listener instead of listening on the node's address. The
+// transport owns the listener and closes it. Pass a plain listener even with WithTLS, because the transport does
+// the TLS.
+//
+// Without TLS, the connections of other nodes begin with the byte 0x8c, which no text protocol uses. So a port can
+// be shared with clients.
+//
+// If closing the listener does not end its Accept within a second, the goroutine that calls Accept outlives the
+// node.
 func WithListener(listener net.Listener) TCPOption {
 	return func(o *tcpOptions) { o.Listener = listener }
 }
 
-// WithDialer makes the transport connect to peers with dial, which must return
-// when its ctx ends. With WithTLS it returns plain connections: the transport
-// does the TLS. An error that wraps the system's "connection refused" counts as
-// evidence that the peer's process has ended.
+// WithDialer makes the transport connect to peers with dial, which must return when its ctx ends. dial must return
+// plain connections even with WithTLS, because the transport does the TLS. An error that wraps the system's
+// "connection refused" counts as evidence that the peer's process has ended.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) TCPOption {
 	return func(o *tcpOptions) { o.Dial, o.HasDialer = dial, true }
 }
 
-// WithReceiveBudget bounds the bytes of requests that have been received and not
-// answered yet, over all connections. When it is used up, connections for log
-// entries and snapshots are read no further, and break if that lasts longer than
-// the timeout; small and urgent requests go on. One request is always accepted,
-// however large. Default 256 MiB. On a [Host], forwarded commands count towards
-// HostConfig.MemoryBytes instead once they have arrived.
+// WithReceiveBudget bounds the bytes of requests that have been received and not answered yet, over all
+// connections. Default 256 MiB. While the budget is used up, the transport stops reading the connections for log
+// entries and snapshots. These connections break if that lasts longer than the timeout. Small and urgent requests
+// continue. One request is always accepted, however large. On a [Host], forwarded commands that have arrived count
+// towards HostConfig.MemoryBytes instead.
 func WithReceiveBudget(bytes int) TCPOption {
 	return func(o *tcpOptions) { o.ReceiveBudget = bytes }
 }
 
-// WithSendQueue bounds the bytes that wait to be written on one connection or
-// append stream. When it is full, calls fail with [ErrUnreachable] and Send
-// returns false. One message is always accepted, however large. Default 32 MiB.
+// WithSendQueue bounds the bytes that wait to be written on one connection or append stream. While the queue is
+// full, calls fail with [ErrUnreachable] and Send returns false. One message is always accepted, however large.
+// Default 32 MiB.
 func WithSendQueue(bytes int) TCPOption {
 	return func(o *tcpOptions) { o.SendQueue = bytes }
 }
 
-// WithMaxConnections bounds the connections that peers may have to this node at
-// once. A peer uses two; more are closed as they come in. Default 1024.
+// WithMaxConnections bounds the connections that peers may have to this node at once. Each peer uses two.
+// Connections beyond the bound are closed as they come in. Default 1024.
 func WithMaxConnections(connections int) TCPOption {
 	return func(o *tcpOptions) { o.MaxConnections = connections }
 }
@@ -170,8 +168,8 @@ func NewTCPTransport(peers map[NodeID]string, timeout time.Duration, options ...
 	})}
 }
 
-// Serve listens on local.Address, unless the transport was made with
-// [WithListener] or [WithListenAddress], and returns. It may be called once. Its error says what to do
+// Serve starts listening and returns. It listens on local.Address, unless the transport was made with
+// [WithListener] or [WithListenAddress]. It may be called once. If it cannot listen, the error says what to do
 // about the address.
 func (t *TCPTransport) Serve(local Local, handler Handler) error {
 	var receive transport.Receiver
@@ -191,8 +189,8 @@ func (t *TCPTransport) Addr() net.Addr { return t.inner.Connections.Addr() }
 // address changed, or that has none any more, are closed. It does not block.
 func (t *TCPTransport) UpdatePeers(peers map[NodeID]string) { t.inner.UpdatePeers(peers) }
 
-// Close implements [Transport]. It waits for handlers that are running; their
-// ctx has ended. It may be called more than once.
+// Close implements [Transport]. It ends the ctx of running handlers, and waits for them to return. It may be
+// called more than once.
 func (t *TCPTransport) Close() error { return t.inner.Close() }
 
 // TCPStats are counters of a [TCPTransport] since it was made, and its present
@@ -200,16 +198,16 @@ func (t *TCPTransport) Close() error { return t.inner.Close() }
 type TCPStats struct {
 	Accepted          uint64 // connections of peers that passed the handshake
 	Dialed            uint64 // connections to peers that passed the handshake
-	DialsFailed       uint64 // attempts that did not get so far
+	DialsFailed       uint64 // attempts to connect that did not pass the handshake
 	HandshakesRefused uint64 // by this node or by a peer
-	MalformedFrames   uint64 // that made this node close a connection
+	MalformedFrames   uint64 // frames that made this node close a connection
 	Overloaded        uint64 // requests refused because too many of one connection were running
 	FramesSent        uint64
 	FramesReceived    uint64
 	BytesSent         uint64 // in frames
 	BytesReceived     uint64 // in frames
-	Connections       int    // open now, both ways
-	ReceivedBytes     int    // of the receive budget, taken now
+	Connections       int    // currently open, incoming and outgoing
+	ReceivedBytes     int    // currently in use of the receive budget
 }
 
 // Stats returns a copy of the counters.
@@ -240,14 +238,14 @@ func (t *TCPTransport) CallSnapshot(ctx context.Context, peer NodeID, request *I
 	return t.inner.CallSnapshot(ctx, peer, request)
 }
 
-// CallForward implements [Transport]. A large request uses the connection for
-// bulk, so that it does not delay votes.
+// CallForward implements [Transport]. A large request uses the connection for log entries and snapshots, so that
+// it does not delay votes.
 func (t *TCPTransport) CallForward(ctx context.Context, peer NodeID, request *ForwardRequest) (*ForwardResponse, error) {
 	return t.inner.CallForward(ctx, peer, request)
 }
 
-// OpenAppendStream implements [AppendStreamer]. One connection serves all
-// streams to a peer; it stays when they are closed.
+// OpenAppendStream implements [AppendStreamer]. One connection serves all streams to a peer, and stays open when
+// the streams are closed.
 func (t *TCPTransport) OpenAppendStream(peer NodeID, onResponse func(*AppendResponse), onClosed func(error)) AppendStream {
 	return t.inner.OpenStream(peer, onResponse, onClosed)
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/raft/raft/internal/transport"
 )
 
-// Transport carries requests to peers, and requests from peers to the [Handler], which is the Node.
-// Requests and responses are immutable once handed over. An in-process transport may pass on the
-// same value. Any other is a pipe for the bytes of AppendBinary and UnmarshalBinary. A message that
-// was read aliases these bytes, so they must not change afterwards.
+// Transport carries requests to peers, and requests from peers to the [Handler], which is the Node. Requests and
+// responses are immutable once handed over. An in-process transport may pass on the same value. Any other
+// transport encodes a message with AppendBinary, carries the bytes, and decodes them with UnmarshalBinary. A
+// decoded message aliases these bytes, so they must not change afterwards.
 //
 // A transport may lose messages: a call may fail, or its ctx may end, at any time. It may also
 // deliver late, because the Node recognizes stale messages. It must never answer for a peer, and
@@ -25,9 +25,9 @@ type Transport interface {
 	// Before that, calls to peers may fail.
 	Serve(local Local, handler Handler) error
 
-	// UpdatePeers replaces the addresses of peers. It is an address book and never an allowlist:
-	// the Node decides who may take part. The Node does not wait for UpdatePeers, and makes one
-	// such call at a time.
+	// UpdatePeers replaces the addresses of peers. The map is an address book and never an allowlist: the Node
+	// decides which nodes may take part. The Node does not wait for UpdatePeers, and makes one such call at a
+	// time.
 	UpdatePeers(peers map[NodeID]string)
 
 	// The calls return the peer's response or an error: [ErrUnreachable] only if the request was
@@ -46,8 +46,8 @@ type Transport interface {
 	Close() error
 }
 
-// Local describes the node that a transport serves, as it starts. Fingerprint and Incarnation may be
-// zero, and the node may get others when it joins a cluster or repairs its storage.
+// Local describes the node that a transport serves, at the time of the node's start. Fingerprint and Incarnation
+// may be zero, and may change when the node joins a cluster or repairs its storage.
 type Local struct {
 	ID          NodeID
 	Address     string
@@ -99,19 +99,24 @@ type AppendStream interface {
 	Close()
 }
 
-// Header opens every request. The Node checks it, so safety never depends on a transport's handshake.
+// Header is the first part of every request. The Node checks it, so safety never depends on a transport's
+// handshake.
 //
 // Its fields are:
 //
-//	Fingerprint [16]byte // of the cluster: first bytes of SHA-256 over its name and its first configuration; random once it was recovered
-//	Group       uint64   // the GroupID by which a Host routes it; 0 without one
-//	From, To    NodeID
-//	Incarnation uint64 // a random number made with the sender's storage: another number is another disk; 0: not told
+//	// Fingerprint identifies the cluster. It is the first bytes of a SHA-256 hash of the cluster's name and first
+//	// configuration, or random once the cluster was recovered.
+//	Fingerprint [16]byte
 //
-//	// Disk is the incarnation that the sender's configuration names for the receiver, or a mark if it
-//	// names none. Only that disk handles the request. Nodes of version 0.1.0 send 0.
+//	Group       uint64 // the GroupID by which a Host routes the request; 0 without a host
+//	From, To    NodeID // the sender and the receiver
+//	Incarnation uint64 // the random number that identifies the sender's storage; 0 if not stated
+//
+//	// Disk is the incarnation that the sender's configuration records for the receiver, or a special value if it
+//	// records none. Only that incarnation handles the request. Nodes of version 0.1.0 send 0.
 //	Disk uint64
-//	// Founding is the number that the cluster drew when it was founded; 0: not known.
+//
+//	// Founding is the random number that the cluster drew when it was bootstrapped, or 0 if it is not known.
 //	Founding uint64
 type Header = proto.Header
 
@@ -120,26 +125,32 @@ type Header = proto.Header
 //
 // Its fields are:
 //
-//	Header
-//	Kind       ForwardKind
-//	Payload    []byte
+//	Header              // the cluster, the sender and the receiver
+//	Kind    ForwardKind // which call this is
+//	Payload []byte      // the command for ForwardPropose; otherwise the arguments, in an encoding of this package
+//
+//	// SenderTerm is set for ForwardReadIndex. It is the sender's term after all the reads that the request stands
+//	// for had begun, or 0 if it is not sent.
 //	SenderTerm Term
-//	Stamp      []byte
+//
+//	// Stamp is set for a call that changes the members or the leader. It lets the leader refuse a request that
+//	// arrives late, after another such call may have succeeded. It is empty if it is not sent.
+//	Stamp []byte
 type ForwardRequest = proto.ForwardRequest
 
 // ForwardResponse answers a ForwardRequest.
 //
 // Its fields are:
 //
-//	Code    ErrorCode
-//	Index   Index
-//	Term    Term
-//	Leader  NodeID
-//	Address string
-//	Message string
-//	Payload []byte
-//	Wrapped []string
-//	DiskFull bool
+//	Code     ErrorCode // CodeOK, or the code of the error
+//	Index    Index     // the index that the call returns, or that its error names; 0 if there is none
+//	Term     Term      // the term that the call returns, or that its error names; 0 if there is none
+//	Leader   NodeID    // with CodeNotLeader: the leader that the responder knows
+//	Address  string    // where that leader listens
+//	Message  string    // the text of the error
+//	Payload  []byte    // the state machine's response to a command, or the encoded answer to another call
+//	Wrapped  []string  // with CodeApply: the texts of the errors in Config.ApplyErrors that the error wraps
+//	DiskFull bool      // with CodeNotAccepted: the error matches ErrDiskFull
 type ForwardResponse = proto.ForwardResponse
 
 // ForwardKind says what a ForwardRequest asks the leader to do. The numbers are part of the protocol.
@@ -161,8 +172,8 @@ const (
 	ForwardRepair         ForwardKind = proto.ForwardRepair
 	ForwardChecksum       ForwardKind = proto.ForwardChecksum // to any member
 	ForwardStatus         ForwardKind = proto.ForwardStatus   // to any member
-	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits
-	ForwardPulse          ForwardKind = proto.ForwardPulse    // from host to host; as urgent as a heartbeat
+	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits to be bootstrapped, see Node.Found
+	ForwardPulse          ForwardKind = proto.ForwardPulse    // a host heartbeat, from host to host; as urgent as a Heartbeat
 )
 
 // adaptTransport returns a transport in the form in which a node or a host uses it.
