@@ -2,7 +2,8 @@
 // checks, events and, if allowed, changes. The command raftctl is its client.
 //
 // The handler has no authentication. Serve it on loopback, or wrap it in a handler that authenticates.
-// docs/monitoring.md lists the endpoints and the metrics.
+//
+// docs/reference/http.md lists the endpoints, and docs/reference/metrics.md the metrics.
 package admin
 
 import (
@@ -24,9 +25,10 @@ type Options struct {
 	// It is independent of AllowChanges. Requests that a browser makes for another site are refused.
 	AllowRestore bool
 
-	// Hosts are the DNS names of the handler, without ports. They guard against a site that points its
-	// own name at the handler's address (DNS rebinding). IP addresses and localhost always work. Under
-	// any other name browsers cannot make changes, and if Hosts is set, nothing is served at all.
+	// Hosts are the DNS names under which the handler is reached, without ports. They guard against a site that
+	// points its own name at the handler's address (DNS rebinding). IP addresses and localhost always work. If
+	// Hosts is set, every request under any other name is refused. If Hosts is empty, only the changes that
+	// browsers request under another name are refused.
 	Hosts []string
 
 	// MaxReadyLag is how many committed entries a ready node may have left to apply. See [raft.ReadyOptions] for
@@ -37,20 +39,21 @@ type Options struct {
 	Actions []Action
 }
 
-// Action is a button on the page. One without Name or Do, or with the Name of an earlier one, is left out.
+// Action is a button on the page. An Action is ignored if it lacks Name or Do, or has the Name of an earlier
+// Action.
 type Action struct {
 	Name      string `json:"name"`
-	ForMember bool   `json:"for_member"` // each member has the button
+	ForMember bool   `json:"for_member"` // the page shows the button for each member
 
-	// Do runs the action, perhaps for several requests at once. With ForMember, member is the text
-	// that the client has sent, which need not name a member. Otherwise it is empty.
+	// Do runs the action. It may be called for several requests at once. With ForMember, member is the text that
+	// the client has sent, which need not name a member. Without ForMember, member is empty.
 	Do func(ctx context.Context, member raft.NodeID) error `json:"-"`
 
 	// Confirm is a question that the page asks first, if it is not empty.
 	Confirm string `json:"confirm,omitempty"`
 
-	// Enabled reports whether the page offers the button. If it is nil, the page always does. It is called
-	// often, and must not block. It does not keep a client from running Do.
+	// Enabled reports whether the page offers the button. If Enabled is nil, the page always offers it. Enabled is
+	// called often, and must not block. It does not keep a client from running Do.
 	Enabled func(member raft.NodeID) bool `json:"-"`
 }
 
@@ -61,9 +64,9 @@ type handler struct {
 
 // Handler returns the handler for a node. To mount it below a path, use [http.StripPrefix].
 //
-// The handler keeps the last 256 events. Call Handler once, and before the node starts to miss no event. Its
-// goroutine and all event streams end when the node stops. [http.Server.Shutdown] waits for these streams,
-// so stop the node first, or cancel the contexts of their requests.
+// The handler keeps the last 256 events. Call Handler once, before the node starts, so that it misses no event.
+// The handler's goroutine and all event streams end when the node stops. [http.Server.Shutdown] waits for these
+// streams, so stop the node first, or cancel the contexts of their requests.
 func Handler(node *raft.Node, options Options) http.Handler {
 	h, history := &handler{node, options.usable()}, newEventHistory()
 	go history.record(node.Events(context.Background()))

@@ -14,10 +14,11 @@ type hostHandler struct {
 	histories groupHistories
 }
 
-// HostHandler is [Handler] for a host. Its page and its metrics sum up all groups, and wake none. Below /groups/17/ it serves
-// the replica of group 17 as Handler would, without Actions. Their members are hosts.
+// HostHandler is [Handler] for a host. Its page and its metrics summarize all groups without waking any. Below
+// /groups/17/ it serves the replica of group 17 as Handler would, but without Actions. Actions appear only on the
+// page of the host, where the member of an Action is the ID of a host.
 //
-// Call HostHandler once, and before the host starts to miss no event.
+// Call HostHandler once, before the host starts, so that it misses no event.
 func HostHandler(host *raft.Host, options Options) http.Handler {
 	options = options.usable()
 	h := &hostHandler{host: host, options: options, history: newEventHistory()}

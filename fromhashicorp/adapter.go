@@ -11,16 +11,21 @@ import (
 	"github.com/raft/raft"
 )
 
-// Adapt returns a state machine that runs fsm. Each entry has its index, its term and a copy of the command,
-// which fsm may keep. It has no extensions and no time. A BatchingFSM gets batches of up to 64 entries, the
-// default of MaxAppendEntries. No configuration reaches fsm.
+// Adapt returns a state machine that runs fsm. Each log entry that fsm gets has its index, its term and a copy of
+// the command, which fsm may keep. Its Extensions and AppendedAt are not set. A BatchingFSM gets batches of up to
+// 64 entries, the default of MaxAppendEntries. fsm gets no configuration entries.
 //
-// A response that is an error reaches the proposer as a [*raft.ApplyError]. Any other response is Result.Value.
-// A nil pointer, or another nil whose type is an error, is a success: it is Result.Value, and is not encoded.
-// Only bytes reach other members and the memory of a session, so encode turns each other response, unless it
-// is nil, into Result.Response. encode must be deterministic. If encode is nil, Result.Response is empty.
+// The response of fsm reaches the proposer as follows:
 //
-// If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine] or [io.Closer], so does the result.
+//   - An error arrives as a [*raft.ApplyError].
+//   - Any other response arrives as Result.Value. Only bytes can reach other members or be remembered by a
+//     session, so encode also turns the response into Result.Response, unless the response is nil. encode must be
+//     deterministic. If encode is nil, Result.Response is empty.
+//   - A nil value of an error type, such as a nil *MyError, is a success. It arrives as Result.Value, and is not
+//     encoded.
+//
+// If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine] or [io.Closer], so does the returned
+// state machine.
 func Adapt(fsm hashicorp.FSM, encode func(response any) []byte) raft.StateMachine {
 	m := &machine{fsm: fsm, encode: encode}
 	durable, isDurable := fsm.(raft.DurableStateMachine)

@@ -18,8 +18,9 @@ import (
 // log is the file of raft-boltdb, in version 1 or 2, or the directory of raft-wal. snapshots is the directory
 // that was passed to NewFileSnapshotStore, which has a subdirectory "snapshots".
 //
-// OpenCopy checks the log for damage that its store would hide. If the log may have lost its last entries, [Import]
-// warns of that, and does not count the server towards a majority. A torn last write is no such loss.
+// OpenCopy checks the log for damage that its store would hide. If the log may have lost its last entries,
+// [Import] warns of that, and does not count the server towards a majority. A torn last write does not count as
+// such a loss.
 //
 // The error matches [raft.ErrDataDirInUse] if the server runs on this machine, and [raft.ErrCorrupt] if the log
 // cannot be opened or the metadata of a snapshot cannot be read.

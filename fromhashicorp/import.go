@@ -19,7 +19,7 @@ var ErrNoMajority = errors.New("the sources are no majority of the voters")
 
 // Options holds the settings of [Import].
 type Options struct {
-	// AllowLoss accepts sources that are no majority of the voters. Acknowledged writes may then be missing.
+	// AllowLoss accepts sources that are not a majority of the voters. Acknowledged writes may then be missing.
 	AllowLoss bool
 }
 
@@ -29,8 +29,8 @@ type Report struct {
 	Source  hashicorp.ServerID // the source whose snapshot and log were replayed
 	Members []raft.Member      // the last members of the old cluster; non-voters are learners
 
-	// LastEntries has the last usable entry of each source, or zero for an empty one. Compare them with what the old
-	// servers have reported, because some losses leave no trace in the files.
+	// LastEntries has the last usable entry of each source, or zero for an empty source. Compare these entries
+	// with what the old servers have reported, because some losses leave no trace in the files.
 	LastEntries map[hashicorp.ServerID]raft.EntryID
 
 	// MayLoseWrites is set if the import succeeded only through Options.AllowLoss.
@@ -40,23 +40,24 @@ type Report struct {
 	Warnings []string
 }
 
-// Import writes a backup of a cluster of hashicorp/raft to w. All servers must have stopped for good. Pass each
-// one that has its data. The stores have no cluster id, so the caller vouches that they belong together.
-// Two sources with the same files are refused.
+// Import writes a backup of a cluster of hashicorp/raft to w. All servers must have stopped for good. Pass a
+// source for each server that still has its data. The stores have no cluster id, so the caller must make sure that
+// they belong to the same cluster. Two sources with the same files are refused.
 //
 // Import chooses the source with the highest last term, then the highest last index. It restores that source's
-// snapshot into fsm, applies the rest of its log, and writes a snapshot of fsm. Entries have their old index,
-// term, extensions and time. The backup has every acknowledged write, and may have writes whose outcome was
-// unknown. A cluster that is restored from it goes on above Report.Last.
+// snapshot into fsm, applies the rest of that source's log, and writes a snapshot of fsm. The entries keep their
+// old index, term, extensions and time. The backup has every acknowledged write, and may have writes whose outcome
+// was unknown. In a cluster that is restored from the backup, the indexes continue above Report.Last.
 //
-// fsm is what the program passed to NewRaft, with any chunking layer, and with its outside effects turned off.
-// It must be empty, unless it implements [raft.DurableStateMachine]. Such an FSM may hold a copy of any server's
-// state, and continues after its own index. Configurations reach a BatchingFSM or a ConfigurationStore.
+// fsm is what the program passed to NewRaft, including any chunking layer, but with its external side effects
+// turned off. It must be empty, unless it implements [raft.DurableStateMachine]. A durable FSM may hold a copy of
+// any server's state, and Import continues after that FSM's own index. fsm gets the configuration entries if it is
+// a BatchingFSM or a ConfigurationStore.
 //
-// The error matches [ErrNoMajority] if too few voters are among the sources, and [raft.ErrCorrupt] if a source is
-// damaged or contradicts another. Leave such a source out. In both cases neither fsm nor w was used. After any
-// error what w has received is no backup. A panic in fsm, in w or in a store is returned as an error. Import does
-// not write to the stores.
+// The error matches [ErrNoMajority] if too few voters are among the sources. It matches [raft.ErrCorrupt] if a
+// source is damaged or contradicts another: leave that source out. In both cases neither fsm nor w was used. After
+// any error, what w has received is not a valid backup. A panic in fsm, in w or in a store is returned as an
+// error. Import does not write to the stores.
 func Import(ctx context.Context, w io.Writer, fsm hashicorp.FSM, sources []Source, options Options) (Report, error) {
 	winner, report, err := choose(ctx, sources, options)
 	if err == nil && (w == nil || fsm == nil) {

@@ -10,14 +10,15 @@ import (
 	"github.com/raft/raft"
 )
 
-// Source is the data of one stopped server. [OpenCopy] returns one for the usual stores. For other stores, fill
-// in the fields, and open them on copies of the files, because opening may repair or delete some.
+// Source is the data of one stopped server. [OpenCopy] returns a Source for the usual stores. For other stores,
+// fill in the fields yourself. Open such stores on copies of their files, because opening a store may repair or
+// delete files.
 type Source struct {
 	ID  hashicorp.ServerID // its LocalID
 	Log hashicorp.LogStore
 
-	// Snapshots must list every complete snapshot or return an error, and must check what it opens.
-	// A bare FileSnapshotStore omits those with unreadable metadata, so use OpenCopy for its files.
+	// Snapshots must list every complete snapshot or return an error, and must verify the snapshots that it opens.
+	// A bare FileSnapshotStore omits snapshots with unreadable metadata, so use [OpenCopy] for its files.
 	Snapshots hashicorp.SnapshotStore
 
 	// OpenCopy sets the rest.
@@ -31,7 +32,7 @@ type Source struct {
 // indexRange is the entries from first on, and before end.
 type indexRange struct{ first, end uint64 }
 
-// Close removes the copies that [OpenCopy] made. It does nothing for another Source.
+// Close removes the copies that [OpenCopy] made. It does nothing for a Source that does not come from OpenCopy.
 func (s Source) Close() error {
 	if s.release == nil {
 		return nil

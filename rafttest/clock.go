@@ -12,9 +12,9 @@ const commandPause = 150 * time.Millisecond
 // drawTimes has the simulated time of each command that is being drawn, by its *rand.Rand.
 var drawTimes sync.Map
 
-// Elapsed returns the simulated time to a function that draws commands, which passes its argument as r. Use it
-// for commands that carry a time. The time starts at 0 in each run of [Simulate] and in each sequence of
-// [TestStateMachine], and never goes back. Outside a call by one of these, Elapsed returns 0.
+// Elapsed returns the simulated time, for commands that carry a time. Call it in the function that generates
+// commands, and pass that function's argument as r. The time starts at 0 in each run of [Simulate] and in each
+// sequence of [TestStateMachine], and never goes back. Outside a call from one of these two, Elapsed returns 0.
 func Elapsed(r *rand.Rand) time.Duration {
 	stored, _ := drawTimes.Load(r)
 	now, _ := stored.(time.Duration)

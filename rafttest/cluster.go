@@ -18,9 +18,9 @@ const (
 	waitLimit  = time.Minute
 )
 
-// Cluster is a cluster of real nodes in one process. Members count from 0, and member 0 has the ID
-// "m0". Call its methods from the goroutine of the test, because they fail the test on an error, and
-// after a wait of a minute. The nodes may be used from any goroutine.
+// Cluster is a cluster of real nodes in one process. Members are numbered from 0, and member 0 has the ID "m0".
+// Call the methods of a Cluster from the goroutine of the test, because they fail the test on an error or after
+// waiting for a minute. The nodes may be used from any goroutine.
 type Cluster struct {
 	t        testing.TB
 	open     opener
@@ -35,7 +35,7 @@ type Cluster struct {
 type member struct {
 	storage raft.Storage // nil until it starts, and after Wipe
 	dir     string
-	joins   bool // it has lost a disk
+	joins   bool // it has lost its data
 	joining bool // and has not been seen as a voter since
 
 	node    *raft.Node
@@ -47,8 +47,8 @@ type member struct {
 // and their network are in memory. In a testing/synctest bubble time is virtual, so elections cost
 // nothing: pass the t of the bubble.
 //
-// The nodes have default settings, and admit members that return with a new disk. The view of a
-// streaming machine is written before the next command is applied.
+// The nodes have default settings, and admit members that return after losing their data. The view of a
+// [raft.StreamingStateMachine] is written before the next command is applied.
 //
 // With default settings a short test takes no snapshot, and so restores none, even after [Cluster.Wipe].
 // To test restores, set SnapshotEntries and TrailingEntries to a few entries with [WithConfig].
@@ -87,7 +87,8 @@ func (c *Cluster) Node(i int) *raft.Node {
 	return c.member(i).node
 }
 
-// Machine returns what open last returned for a member. Its node may be applying commands to it.
+// Machine returns the state machine that open last returned for a member. The member's node may be applying
+// commands to it.
 func (c *Cluster) Machine(i int) raft.StateMachine {
 	c.t.Helper()
 	return c.member(i).replica.user
@@ -103,8 +104,8 @@ func (c *Cluster) Leader() (leader int) {
 	return leader
 }
 
-// Propose proposes a command at the leader, again while leadership changes, and returns the result. It
-// never applies the command twice. Other errors fail the test, including those of the state machine.
+// Propose proposes a command at the leader, and returns the result. It retries while leadership changes, and never
+// applies the command twice. Other errors fail the test, including those of the state machine.
 func (c *Cluster) Propose(command []byte) raft.Result {
 	c.t.Helper()
 	result, refusal := c.TryPropose(command)
@@ -157,8 +158,8 @@ func (c *Cluster) Crash(i int) {
 	c.check(i, c.member(i).end(true))
 }
 
-// Wipe ends a member if it runs, and discards its log and its directory. After Restart it asks to join
-// again, which takes a majority without it.
+// Wipe ends a member if it is running, and discards its log and its directory. After Restart the member asks to
+// rejoin, which needs a majority of the voters without that member.
 func (c *Cluster) Wipe(i int) {
 	c.t.Helper()
 	m := c.member(i)
@@ -166,8 +167,8 @@ func (c *Cluster) Wipe(i int) {
 	m.storage, m.joins, m.joining = nil, true, true
 }
 
-// Restart starts a member with what it has kept, and waits until it has applied what it knew to be
-// committed. A member that runs is stopped first.
+// Restart starts a member with the data that it has kept, and waits until it has applied what it knew to be
+// committed. A running member is stopped first.
 func (c *Cluster) Restart(i int) {
 	c.t.Helper()
 	c.Stop(i)
@@ -232,9 +233,9 @@ func (c *Cluster) Cut(i, j int) {
 // Heal mends all links. It starts no member.
 func (c *Cluster) Heal() { c.network.Heal() }
 
-// WaitEqual waits until all running members have applied the leader's whole log, and wiped ones vote
-// again. So proposals must pause, and no running member may be cut off. It fails the test if the
-// checksums differ then, or if the replies to any command ever differed.
+// WaitEqual waits until all running members have applied the leader's whole log, and wiped members vote again. So
+// proposals must pause, and no running member may be cut off. WaitEqual fails the test if the checksums then
+// differ, or if the replies to any command ever differed.
 func (c *Cluster) WaitEqual() {
 	c.t.Helper()
 	c.await("a pause between proposals", func() bool {

@@ -48,7 +48,7 @@ func idOf(member int) raft.NodeID { return raft.NodeID(fmt.Sprint("m", member)) 
 // addressOf returns a name that only the networks of this package resolve.
 func addressOf(member int) string { return fmt.Sprintf("m%d.invalid:1", member) }
 
-// configOf returns the Config of a founding member, or of one that joins with a new disk.
+// configOf returns the Config of an initial member, or of one that joins after losing its data.
 func configOf(member, members int, joins bool) raft.Config {
 	config := raft.Config{ID: idOf(member), Address: addressOf(member), Peers: map[raft.NodeID]string{}, Join: joins}
 	for i := range members {

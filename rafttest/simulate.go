@@ -56,16 +56,18 @@ type Operation struct {
 	Err    error
 }
 
-// Simulate tests a state machine in simulated runs of a cluster of three or five. Clients propose what command
-// draws, while the network, processes, disks and clocks fail, restores are interrupted, and members are replaced. Then the faults
-// end. The test fails if replies or checksums ever differ, if the machine stops a node, if the members do not catch up, or
-// if the Judge returns an error. It also fails if the machine refuses every command of all runs, or if none changes
-// its state.
+// Simulate tests a state machine in simulated runs of a cluster of three or five nodes. Clients propose the
+// commands that command generates. Meanwhile the network, processes, disks and clocks fail, restores are
+// interrupted, and members are replaced. Then the faults end.
+//
+// The test fails if replies or checksums ever differ, if the state machine stops a node, if the members do not
+// catch up, or if Simulation.Judge returns an error. It also fails if the state machine refuses every command of
+// all runs, or if no command changes its state.
 //
 // A failure names the seed of its run. Everything happens on the calling goroutine, so with the same release of
-// this library that seed gives the same run again. That requires command to depend on its argument and [Elapsed]
-// alone. The machine's own randomness is not replayed: its replies, the sizes of its snapshots and the index that it
-// has made durable must depend only on the calls that it got.
+// this library that seed gives the same run again. For that, command must depend only on its argument and on
+// [Elapsed]. The state machine's own randomness is not replayed. Its replies, the sizes of its snapshots and the
+// index that it has made durable must depend only on the calls that it got.
 func Simulate(t testing.TB, open func(dir string) (raft.StateMachine, error), command func(*rand.Rand) []byte, s Simulation) {
 	t.Helper()
 	if command == nil || s.Lives < 0 {

@@ -55,7 +55,7 @@ func (f faults) Operate(sim.Fault) {
 	}
 }
 
-// Wipe takes one disk at a time, from a cluster that works, so that a majority always remains.
+// Wipe wipes one member at a time, in a cluster that works, so that a majority always remains.
 func (f faults) Wipe(i int, _ uint64) {
 	if f.replacing != nil || len(f.history.Log) == 0 {
 		return

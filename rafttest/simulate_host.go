@@ -23,7 +23,7 @@ type host struct {
 	disk    *vfs.Memory // of the node
 	dir     string      // of the user's machine
 	process *process    // nil while it is down
-	joins   bool        // it has lost a disk
+	joins   bool        // it has lost its data
 	lost    bool        // and stays down until its member is removed
 
 	isPartial bool // its last restore was interrupted

@@ -33,7 +33,7 @@ type run struct {
 	hosts   []*host
 	idle    bool // the clients have ended
 
-	replacing     *host      // from the loss of its disk until it votes again
+	replacing     *host      // from the loss of its data until it votes again
 	configuration raft.Index // the last one that the operator saw committed
 
 	ledger  *ledger
@@ -204,7 +204,7 @@ func (r *run) record(member *replica, commands []raft.Command, results []raft.Ap
 	}
 }
 
-// operate is the operator. It asks for snapshots, and replaces a member that has lost its disk.
+// operate is the operator. It asks for snapshots, and replaces a member that has lost its data.
 func (r *run) operate() {
 	r.world.After(pollInterval, r.operate)
 	if p := r.anyHost().process; p != nil && r.random.IntN(2) == 0 {

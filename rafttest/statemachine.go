@@ -23,7 +23,7 @@ const (
 	replays    = 2000
 )
 
-// TestStateMachine checks the requirements on a state machine, with commands that command draws:
+// TestStateMachine checks these requirements on a state machine, with the commands that command generates:
 //
 //   - equal replicas
 //   - no dependence on time, order or chance
@@ -35,15 +35,16 @@ const (
 //   - the index of a durable machine survives crashes
 //   - an interrupted restore can be repeated
 //
-// A failure names the requirement, and prints the shortest failing sequence that was found as a test to paste. The
-// commands are the same each time. A slow machine gets fewer of them, because no new round begins after four
-// seconds. The test also fails if the machine refuses every command, or if none changes its state.
+// A failure names the requirement, and prints the shortest failing sequence that was found, as a test that you can
+// paste. The commands are the same in every run. A slow state machine gets fewer commands, because no new round
+// begins after four seconds. The test also fails if the state machine refuses every command, or if no command
+// changes its state.
 //
-// The Apply of a machine that takes batches must agree with them, although no node calls it. It is exempt if it
-// panics, if it does nothing, or if the difference comes from indexes or terms.
+// If the state machine applies batches, its Apply must give the same results as the batches, although no node
+// calls Apply. Apply is exempt if it panics, if it does nothing, or if the difference comes from indexes or terms.
 //
-// To expose a clock, the test pauses twice for a second. In a testing/synctest bubble it pauses for
-// up to 32 days of virtual time instead, which also exposes dates and slow expiry.
+// To expose a dependence on the clock, the test pauses twice for a second. In a testing/synctest bubble it pauses
+// for up to 32 days of virtual time instead, which also exposes a dependence on dates and on slow expiry.
 func TestStateMachine(t testing.TB, open func(dir string) (raft.StateMachine, error), command func(*rand.Rand) []byte) {
 	t.Helper()
 	newChecker(t, open).test(t, command)
@@ -76,8 +77,8 @@ type Case struct {
 	Before, Between, After []string
 }
 
-// Replay checks one [Case]. It repeats the check up to 2,000 times within a second, because chance and
-// the order of a map do not show every time.
+// Replay checks one [Case]. It repeats the check up to 2,000 times within a second, because a dependence on
+// randomness or on the order of a map does not show every time.
 func Replay(t testing.TB, open func(dir string) (raft.StateMachine, error), c Case) {
 	t.Helper()
 	if c.requirement().check == nil {

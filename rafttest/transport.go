@@ -16,7 +16,8 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Endpoint is a transport that does not serve yet, with the argument for its Serve. Local.Logger may be nil.
+// Endpoint is a transport on which Serve has not been called yet, together with the Local to pass to Serve.
+// Local.Logger may be nil.
 type Endpoint struct {
 	raft.Transport
 	Local raft.Local
