@@ -81,31 +81,18 @@ func summary(rs results) string {
 	if settings := distinct(rs, func(r result) string { return cmp.Or(r.Settings, defaults) }); !slices.Equal(settings, []string{defaults}) {
 		fmt.Fprintf(&text, " With %s.", strings.Join(settings, " and "))
 	}
-	disturbed, failed := 0, []string{}
+	disturbed := 0
 	for _, r := range rs {
 		if others, ok := median(r.Samples[otherCores]); ok && others > quietCores {
 			disturbed++
-		}
-		for _, n := range r.Samples[failures] {
-			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %.0f operations", r.Peer, r.Row, r.Round, n))
-		}
-		if n, _ := median(r.Samples[newTerms]); n > 0 {
-			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %.0f elections under load", r.Peer, r.Row, r.Round, n))
-		}
-		for _, seconds := range r.Samples[gaveUp] {
-			failed = append(failed, fmt.Sprintf("%s in %s, round %d: not every group had taken a write after %.0f s", r.Peer, r.Row, r.Round, seconds))
-		}
-		if r.Error != "" && !rs.has(r.Row, r.Peer, r.Round) {
-			line, _, _ := strings.Cut(r.Error, "\n")
-			failed = append(failed, fmt.Sprintf("%s in %s, round %d: %s", r.Peer, r.Row, r.Round, line))
 		}
 	}
 	if disturbed > 0 {
 		fmt.Fprintf(&text, " In %d of %d cells other processes used more than %v CPUs.", disturbed, len(rs), quietCores)
 	}
 	text.WriteString("\n")
-	if len(failed) > 0 {
-		fmt.Fprintf(&text, "\nWhat failed:\n\n- %s\n", strings.Join(slices.Compact(failed), "\n- "))
+	if failed := describeFailures(rs); len(failed) > 0 {
+		fmt.Fprintf(&text, "\nWhat failed:\n\n- %s\n", strings.Join(failed, "\n- "))
 	}
 	return text.String()
 }

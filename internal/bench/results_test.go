@@ -136,6 +136,18 @@ func TestErrorsAreNotMeasurements(t *testing.T) {
 	require.NotContains(t, summary(rs), "crashed")
 }
 
+func TestRepeatedFailureIsStatedOnce(t *testing.T) {
+	var rs results
+	for round := 1; round <= 3; round++ {
+		rs = append(rs, measured("a", ours, round, gaveUp, 100), measured("b", ours, round, failures, float64(round/2+1)))
+	}
+	require.Equal(t, []string{
+		"ours in a, rounds 1, 2, 3: not every group had taken a write after 100 s",
+		"ours in b, round 1: 1 operations",
+		"ours in b, rounds 2, 3: 2 operations",
+	}, describeFailures(rs))
+}
+
 // Results with other settings name them, and do not enter the documentation.
 func TestSettingsAreNamed(t *testing.T) {
 	m := matrix{ours: `{"LogCacheBytes": 7}`, gogc: "400", profiles: true}
