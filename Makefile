@@ -1,7 +1,7 @@
-# Each check is one target, and runs alone. Outputs go to bin. See docs/checks.md.
+# Each check is one target, and runs alone. Outputs go to bin. See docs/internals/checks.md.
 
 # The steps of verify, which each change must pass.
-QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill upgrade
+QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill manual upgrade
 
 # The parts of long, which has all other checks. Each takes less than ten minutes on two cores.
 LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
@@ -48,7 +48,7 @@ DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./inter
 
 # The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
 SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum sim \
-	store/quarantine wire/crc32c test/conventions test/mutants test/simcover)
+	store/quarantine wire/crc32c test/conventions test/manual test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.
 LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|ProcessesHealUnderLoad|.*Are(Replaced|Upgraded)UnderLoad)$$
@@ -129,6 +129,10 @@ lincheck:
 
 kill:
 	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds 1
+
+manual:
+	@bash .ci/need curl curl
+	$(ONE_TEST) TestCommandsOfTheManual ./internal/test/manual
 
 upgrade:
 	bash .ci/release $(firstword $(RELEASES)) requirement nodes
@@ -245,18 +249,18 @@ bench-headline:
 
 # This library beside others, for ROUNDS rounds. When it is started again it goes on.
 bench-peers:
-	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/performance.md
-	grep . bin/bench/results.jsonl >docs/performance.jsonl
+	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/reference/performance.md
+	grep . bin/bench/results.jsonl >internal/bench/results/nodes.jsonl
 
 # Hosts beside dragonboat, likewise. A command may take a tenth of a second there, so the cells are longer. A shared
 # machine changes its speed between such cells, so there are more rounds.
 bench-groups: ROUNDS = 15
 bench-groups:
-	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/performance.md
-	grep . bin/groups/results.jsonl >docs/performance-groups.jsonl
+	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/reference/performance.md
+	grep . bin/groups/results.jsonl >internal/bench/results/groups.jsonl
 
 # Sleeping groups beside dragonboat with quiesce, likewise.
 bench-sleep: ROUNDS = 7
 bench-sleep:
-	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/performance.md
-	grep . bin/sleep/results.jsonl >docs/performance-sleep.jsonl
+	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/reference/performance.md
+	grep . bin/sleep/results.jsonl >internal/bench/results/sleep.jsonl

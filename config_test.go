@@ -14,20 +14,16 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// docs/configuration.md states the defaults that a node gets.
+// docs/reference/settings.md states the defaults that a node gets.
 func TestDefaultsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("docs/configuration.md")
+	page, err := os.ReadFile("docs/reference/settings.md")
 	require.NoError(t, err)
 	documented := map[string]string{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| ([^|]*) \\|").FindAllStringSubmatch(string(page), -1) {
-		if _, ok := documented[row[1]]; !ok { // further down are other tables
-			documented[row[1]] = row[2]
-		}
+		documented[row[1]] = row[2]
 	}
 	config := Config{}.withDefaults()
-	units := map[string]float64{
-		"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "ms": float64(time.Millisecond), "election timeouts": float64(config.ElectionTimeout),
-	}
+	units := map[string]float64{"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": float64(time.Second)}
 	for i, fields := 0, reflect.ValueOf(config); i < fields.NumField(); i++ {
 		field, value := fields.Type().Field(i), fields.Field(i)
 		if !value.CanInt() && !value.CanFloat() {

@@ -497,11 +497,7 @@ func TestNewCommandIsHeldBackUntilAllMembersKnowIt(t *testing.T) {
 		start := func(id raft.NodeID, version string, storage raft.Storage) *raft.Node {
 			config := raft.NewConfig(id, peers[id], peers)
 			config.Storage, config.ApplicationVersion = storage, version
-			node, err := raft.NewNode(config, new(counter), network.Transport(id))
-			require.NoError(t, err)
-			require.NoError(t, node.Start(t.Context()))
-			t.Cleanup(func() { require.NoError(t, node.Stop(context.Background())) })
-			return node
+			return startInTest(t, config, network)
 		}
 		storage := raft.NewMemoryStorage()
 		a, b := start("a", "2", raft.NewMemoryStorage()), start("b", "", storage)

@@ -89,9 +89,11 @@ func TestManualAndAlertsNameTheMetrics(t *testing.T) {
 		require.NoError(t, err)
 		return names.FindAllString(string(text), -1)
 	}
-	text, manual := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})), namesIn("../docs/monitoring.md")
-	text, manual = text+string(renderHostMetrics(raft.HostOverview{}, raft.Metrics{})), append(manual, namesIn("../docs/operating-hosts.md")...)
-	assert.Subset(t, names.FindAllString(text, -1), append(namesIn("alerts.yml"), manual...))
+	text := string(renderMetrics(raft.Status{}, raft.Metrics{}, raft.ReadyOptions{})) + string(renderHostMetrics(raft.HostOverview{}, raft.Metrics{}))
+	manual := namesIn("../docs/reference/metrics.md")
+	for _, named := range [][]string{manual, namesIn("alerts.yml"), namesIn("../docs/operations/troubleshooting.md")} {
+		assert.Subset(t, names.FindAllString(text, -1), named)
+	}
 	for _, family := range regexp.MustCompile(`# TYPE (\w+)`).FindAllStringSubmatch(text, -1) {
 		assert.Contains(t, manual, family[1])
 	}

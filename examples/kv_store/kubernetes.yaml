@@ -1,4 +1,4 @@
-# Three members of kv_store. docs/containers.md explains the settings.
+# Three members of kv_store. docs/operations/kubernetes.md explains the settings.
 
 # Members find each other here, also before they are ready.
 apiVersion: v1

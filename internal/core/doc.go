@@ -13,7 +13,7 @@
 //   - snapshot.go: followers that lack compacted entries (ch. 5).
 //   - read_index.go, lease.go: how a leader confirms reads (§6.4).
 //
-// docs/divergence.md explains what goes beyond it:
+// docs/internals/departures.md explains what goes beyond it:
 //
 //   - message_checks.go: which incarnations and clusters count. legacy_incarnations.go: members of version 0.1.0.
 //   - bootstrap.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.

@@ -8,7 +8,7 @@ import (
 )
 
 // failover is a follower's state for replacing a leader before the election timeout, once the
-// transport has seen that leader's process end. docs/divergence.md explains why this is safe.
+// transport has seen that leader's process end. docs/internals/departures.md explains why this is safe.
 type failover struct {
 	term    proto.Term    // of the last heartbeat
 	watches bool          // the leader of that term uses no lease

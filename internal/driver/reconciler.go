@@ -11,7 +11,7 @@ import (
 )
 
 // The reconciler makes the changes that the intents in the configuration call for, one at a time. It needs only
-// the log and what a leader sees of its peers, so each leader continues where the last one ended. docs/identity.md
+// the log and what a leader sees of its peers, so each leader continues where the last one ended. docs/internals/identity.md
 // has the rules.
 
 // reconciler is empty unless this node leads.

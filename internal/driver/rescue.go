@@ -11,7 +11,7 @@ import (
 
 // What a node does about damage in its files while its state machine has the state. Unless it can leave the damage to
 // other members, it rescues that state: it takes a snapshot, and drops the log that this covers. No damaged byte is
-// needed after that. docs/repair.md has the cases.
+// needed after that. docs/internals/repair.md has the cases.
 
 // rescue is the damage that a driver knows of, and how far it is in getting rid of it.
 type rescue struct {

@@ -11,7 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// How a node gives a damaged disk up. docs/repair.md has the steps, and why they are safe.
+// How a node gives a damaged disk up. docs/internals/repair.md has the steps, and why they are safe.
 
 // The actions on the data directory.
 type (

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// The payloads of the calls by which waiting nodes agree to bootstrap a cluster. docs/identity.md has the rules.
+// The payloads of the calls by which waiting nodes agree to bootstrap a cluster. docs/internals/identity.md has the rules.
 
 // Consent is what a waiting node has agreed to. It is comparable, and zero if there is none.
 type Consent struct {

@@ -15,7 +15,7 @@ func TestSessionNameEndsWithItsIndex(t *testing.T) {
 	}
 }
 
-// docs/recovery.md states these numbers.
+// docs/internals/formats.md states these numbers.
 func TestHistoriesInARow(t *testing.T) {
 	inARow := func(draw func(left Term) uint64) (n int) {
 		for last := (EntryID{1 << 40, 5}); HistoryOf(last.Term) < LastHistory; n++ {

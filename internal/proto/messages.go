@@ -411,7 +411,7 @@ func (m *InstallSnapshot) UnmarshalBinary(data []byte) error {
 type SnapshotResponse struct {
 	Term        Term
 	Next        uint64 // the offset that the responder wants next
-	Match       Index  // once installed: the last index of the responder's log that is settled
+	Match       Index  // up to here the responder's log is known to equal the leader's
 	Incarnation uint64
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // mayImport says which packages of this module each package may import, by the last element of their paths.
-// docs/design.md has the picture. Tests may import anything.
+// docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
 	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store backup scrub vfs wal transport rpc",

@@ -3,7 +3,6 @@ package conventions_test
 import (
 	"go/ast"
 	"go/doc/comment"
-	"io/fs"
 	"path"
 	"regexp"
 	"strings"
@@ -19,7 +18,7 @@ var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 // and run.
 func TestShownCodeRuns(t *testing.T) {
 	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "fromhashicorp/example_test.go") + read(t, "examples/kv_store/http.go")
-	examples += read(t, "admin/example_test.go") + read(t, "examples/many_groups/main.go")
+	examples += read(t, "example_start_test.go") + read(t, "admin/example_test.go") + read(t, "examples/many_groups/main.go")
 	for _, name := range []string{"clock.go", "service.go", "service_test.go", "table_test.go"} {
 		examples += read(t, "examples/lock_service/"+name)
 	}
@@ -59,10 +58,10 @@ func checkShown(t *testing.T, where, code, examples string) {
 	t.Errorf("%s shows code that is in no example:\n%s", where, code)
 }
 
-// docs/configuration.md has a row for every setting, and docs/outcomes.md explains every error.
+// docs/reference/settings.md has a row for every setting, and docs/reference/errors.md explains every error.
 // No page names a setting or an error that does not exist.
 func TestSettingsAndErrorsAreExplained(t *testing.T) {
-	configuration, outcomes := read(t, "docs/configuration.md"), read(t, "docs/outcomes.md")
+	configuration, outcomes := read(t, "docs/reference/settings.md"), read(t, "docs/reference/errors.md")
 	known := map[string]bool{}
 	for _, s := range sources(t, ".") {
 		ast.Inspect(s.File, func(node ast.Node) bool {
@@ -79,15 +78,15 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 			case *ast.ValueSpec:
 				if name := n.Names[0].Name; strings.HasPrefix(name, "Err") && ast.IsExported(name) {
 					known[name] = true
-					assert.Contains(t, outcomes, "`"+name+"`", "docs/outcomes.md does not explain the error %s", name)
+					assert.Contains(t, outcomes, "`"+name+"`", "docs/reference/errors.md does not explain the error %s", name)
 				}
 			}
 			return true
 		})
 	}
-	settings, _, _ := strings.Cut(configuration, "\n## ")
+	settings, _, _ := strings.Cut(configuration, "\n## Hosts")
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(settings, -1) {
-		assert.True(t, known[row[1]], "docs/configuration.md explains %s, which is no setting", row[1])
+		assert.True(t, known[row[1]], "docs/reference/settings.md explains %s, which is no setting", row[1])
 	}
 	for _, s := range sources(t, "fromhashicorp") {
 		for _, match := range regexp.MustCompile(`(?m)^var (Err\w+)`).FindAllStringSubmatch(read(t, s.name), -1) {
@@ -96,7 +95,7 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 	}
 	for _, name := range pages(t) {
 		page := read(t, name)
-		if name == "docs/from-hashicorp.md" { // the left columns are about another library
+		if name == "docs/guide/from-hashicorp.md" { // the left columns are about another library
 			page = regexp.MustCompile(`(?m)^\|[^|]*\|`).ReplaceAllString(page, "")
 		}
 		for _, err := range regexp.MustCompile(`\bErr[A-Z]\w+`).FindAllString(page, -1) {
@@ -117,50 +116,41 @@ func pages(t *testing.T) []string {
 	return names
 }
 
-// README.md links to every page.
-func TestReadmeListsThePages(t *testing.T) {
-	readme := read(t, "README.md")
+// The index of the manual links to every page.
+func TestIndexListsThePages(t *testing.T) {
+	index := read(t, "docs/README.md")
 	for _, name := range pages(t) {
-		if dir := path.Dir(name); dir == "docs" || dir == "." && name != "README.md" {
-			assert.Contains(t, readme, "]("+name+")")
+		if page, ok := strings.CutPrefix(name, "docs/"); ok && page != "README.md" {
+			assert.Contains(t, index, "]("+page+")")
+		} else if path.Dir(name) == "." && name != "README.md" {
+			assert.Contains(t, index, "](../"+name+")")
 		}
 	}
 }
 
-// Links between files point to existing files and headings.
-func TestLinksResolve(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	for _, name := range pages(t) {
-		for _, match := range link.FindAllStringSubmatch(read(t, name), -1) {
-			target, anchor, _ := strings.Cut(match[1], "#")
-			if strings.Contains(target, "://") {
-				continue
-			}
-			file := name
-			if target != "" {
-				file = path.Join(path.Dir(name), target)
-			}
-			if _, err := fs.Stat(project, file); !assert.NoError(t, err, "%s links to %s", name, match[1]) {
-				continue
-			}
-			if anchor != "" && strings.HasSuffix(file, ".md") {
-				assert.Contains(t, anchors(read(t, file)), anchor, "%s links to %s", name, match[1])
-			}
+// An operator looks an alert or a log line up by its exact name.
+func TestTroubleshootingHasTheAlertsAndRealLogLines(t *testing.T) {
+	_, page, _ := strings.Cut(read(t, "docs/operations/troubleshooting.md"), "\n## By log line\n")
+	lines, alerts, _ := strings.Cut(page, "\n## By alert\n")
+	assert.ElementsMatch(t, captures(`alert: (\w+)`, read(t, "admin/alerts.yml")), captures("`(Raft\\w+)`", alerts))
+
+	var code strings.Builder
+	walk(t, "internal", false, func(name string) {
+		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+			code.WriteString(read(t, name))
 		}
+	})
+	actions := captures("`([a-z]+ [a-z ]+)`", lines)
+	require.NotEmpty(t, actions)
+	for _, action := range actions {
+		assert.True(t, strings.Contains(code.String(), `"`+action+`"`), "no code logs %q", action)
 	}
 }
 
-var (
-	headingLine = regexp.MustCompile(`\n#+ (.*)`)
-	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N}_-]`)
-)
-
-// anchors returns the link anchors of the headings in a Markdown file.
-func anchors(markdown string) []string {
-	var names []string
-	for _, heading := range headingLine.FindAllStringSubmatch("\n"+markdown, -1) {
-		name := strings.ReplaceAll(strings.ToLower(heading[1]), " ", "-")
-		names = append(names, notInAnchor.ReplaceAllString(name, ""))
+// captures returns the first group of each match.
+func captures(pattern, text string) (found []string) {
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found = append(found, match[1])
 	}
-	return names
+	return found
 }

@@ -116,7 +116,7 @@ func request(method, url, body string) (answer string, ok bool) {
 	return string(data), err == nil && response.StatusCode == http.StatusOK
 }
 
-// The steps are those of docs/containers.md.
+// The steps are those of docs/operations/kubernetes.md.
 func TestPodsStartRollScaleAndRestore(t *testing.T) {
 	p := newPods(t)
 	replicas := int(*p.set.Spec.Replicas)

@@ -24,7 +24,7 @@ type historyState struct {
 }
 
 // draw returns the random numbers of the next recovery or restore. They never give two histories the same
-// number, which docs/recovery.md leaves to chance: sums of different powers of two differ.
+// number, which docs/internals/formats.md leaves to chance: sums of different powers of two differ.
 func (h *historyState) draw(n *node) func() uint64 {
 	step := uint64(1) << ((5*len(h.kept) + n.settings.nodes) % 11)
 	return func() uint64 { return (step-1)<<32 | n.salts.Uint64()>>32 }

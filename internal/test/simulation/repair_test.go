@@ -248,7 +248,7 @@ func (n *node) recordSetAside() {
 // isSilenced reports whether damage alone keeps a node from working, without a leader's consent.
 func (n *node) isSilenced() bool { return n.damage != nil && n.driver == nil && !n.hasConsent }
 
-// mayBeRepaired reports whether docs/repair.md promises the repair of a node. That takes a working majority
+// mayBeRepaired reports whether docs/internals/repair.md promises the repair of a node. That takes a working majority
 // without it, one of which can lead and has a good copy.
 func (s *simulation) mayBeRepaired(damaged *node) bool {
 	works := func(n *node) bool {

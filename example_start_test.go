@@ -1,0 +1,92 @@
+package raft_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+)
+
+// memberConfig is the configuration of every member, at every start.
+func memberConfig(id raft.NodeID, address, dataDir string, isOurs func(raft.NodeID) bool) raft.Config {
+	return raft.Config{
+		ID:      id,
+		Address: address,
+		DataDir: dataDir,
+		Cluster: "orders", // another name for each cluster
+		Peers:   map[raft.NodeID]string{"db1": "db1:7000", "db2": "db2:7000", "db3": "db3:7000"},
+		Join:    true, // join the cluster, or bootstrap it if no peer knows one
+		Admit: func(_ context.Context, request raft.JoinRequest) error {
+			if !isOurs(request.Member.ID) {
+				return errors.New("not in the inventory")
+			}
+			return nil
+		},
+		Repair:     true, // replace damaged files with data from the leader
+		ForwardAll: true, // any member takes any call
+	}
+}
+
+func TestRecommendedConfigurationBootstrapsRejoinsAndGrows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, nodes := raft.NewMemoryNetwork(), map[raft.NodeID]*raft.Node{}
+		startEmpty := func(ids ...raft.NodeID) {
+			for _, id := range ids {
+				config := memberConfig(id, string(id)+":7000", t.TempDir(), func(id raft.NodeID) bool { return id != "stranger" })
+				nodes[id] = startInTest(t, config, network)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		startEmpty("db1", "db2", "db3")
+		_, err := nodes["db3"].Propose(t.Context(), []byte("40"))
+		require.NoError(t, err)
+
+		require.NoError(t, nodes["db3"].Stop(t.Context()))
+		startEmpty("db3")
+		startEmpty("db4", "stranger")
+		require.ErrorContains(t, nodes["stranger"].Status().Readiness(raft.ReadyOptions{}).Err(), "not in the inventory")
+		for _, id := range []raft.NodeID{"db3", "db4"} {
+			require.NoError(t, nodes[id].Status().Readiness(raft.ReadyOptions{}).Err())
+		}
+		result, err := nodes["db3"].Propose(t.Context(), []byte("2"))
+		require.NoError(t, err)
+		require.Equal(t, "42", string(result.Response))
+	})
+}
+
+// bootstrap is what a program does once its nodes have discovered each other.
+func bootstrap(ctx context.Context, node *raft.Node, discovered []raft.Member) error {
+	if err := node.Found(ctx, discovered...); err != nil {
+		return err
+	}
+	_, err := node.WaitForLeader(ctx)
+	return err
+}
+
+func TestDiscoveredNodesBootstrap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, discovered := raft.NewMemoryNetwork(), []raft.Member{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}}
+		var nodes []*raft.Node
+		for _, m := range discovered {
+			nodes = append(nodes, startInTest(t, raft.Config{ID: m.ID, Address: m.Address, Join: true, Storage: raft.NewMemoryStorage()}, network))
+		}
+		for _, node := range nodes {
+			require.NoError(t, bootstrap(t.Context(), node, discovered))
+			require.Len(t, node.Status().Members, 2)
+		}
+	})
+}
+
+// startInTest runs a node with a counter until the test ends.
+func startInTest(t *testing.T, config raft.Config, network *raft.MemoryNetwork) *raft.Node {
+	node, err := raft.NewNode(config, new(counter), network.Transport(config.ID))
+	require.NoError(t, err)
+	require.NoError(t, node.Start(t.Context()))
+	t.Cleanup(func() { require.NoError(t, node.Stop(context.Background())) })
+	return node
+}

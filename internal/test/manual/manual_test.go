@@ -1,0 +1,196 @@
+// Package manual_test runs the commands that the pages in docs/operations show, on real processes.
+package manual_test
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+const (
+	root         = "../../.."
+	pagesDir     = root + "/docs/operations/"
+	practicePage = "practice.md"
+	script       = "examples/practice.sh"
+)
+
+var loopbackAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+// Each page gets its own practice cluster, as a reader starts it.
+func TestCommandsOfTheManual(t *testing.T) {
+	testenv.FullOnly(t, "it needs bash and curl, and runs real processes")
+	pages := pagesWithCommands(t)
+	ports, programs := freePorts(t, pages), t.TempDir()
+	for _, page := range pages {
+		t.Run(page, func(t *testing.T) {
+			steps := stepsOf(t, practicePage)
+			if page != practicePage { // which runs first and alone, and builds the programs for all
+				t.Parallel()
+				steps = append(steps, stepsOf(t, page)...)
+			}
+			dir := t.TempDir()
+			local := filepath.Join(dir, "practice.sh")
+			text := strings.ReplaceAll(ports[page].Replace(read(t, filepath.Join(root, script))), "$practice/bin", programs)
+			require.NoError(t, os.WriteFile(local, []byte(text), 0o600))
+			sh := startShell(t, dir)
+			for _, s := range steps {
+				s.command = strings.ReplaceAll(ports[page].Replace(s.command), script, local)
+				s.output = ports[page].Replace(s.output)
+				sh.follow(t, s)
+			}
+		})
+	}
+}
+
+func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
+	for _, test := range []struct {
+		shown, printed string
+		matches        bool
+	}{
+		{"a  voter  leader    2  5\n", "a  voter  follower  31  6\n", true},
+		{"a  voter  leader    2  5\n", "a  learner  follower  2  5\n", false},
+		{"It covers entry 6.\n", "It covers entry 14.\n", true},
+		{"...\nGroups: 64 healthy.\n", "1\n2\nGroups: 64 healthy.\n", true},
+		{"...\nGroups: 64 healthy.\n", "1\n2\nGroups: 63 healthy.\n", false},
+		{"world\n", "world", true},
+		{"", "Warning\n", false},
+	} {
+		require.Equal(t, test.matches, step{output: test.shown}.matches(test.printed), "%+v", test)
+	}
+}
+
+// step is a command, with the output that a page shows for it.
+type step struct{ command, output string }
+
+var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?) *```")
+
+func stepsOf(t *testing.T, page string) (steps []step) {
+	for _, block := range consoleBlock.FindAllStringSubmatch(read(t, pagesDir+page), -1) {
+		for line := range strings.Lines(block[1]) {
+			if command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ "); ok {
+				steps = append(steps, step{command: command})
+			} else {
+				steps[len(steps)-1].output += line
+			}
+		}
+	}
+	return steps
+}
+
+var (
+	lookingCommand = regexp.MustCompile(`^(raftctl (members|groups|status)|curl -s |grep )`)
+
+	// varying matches what differs between runs: indexes, terms, sizes, and which member leads.
+	varying = regexp.MustCompile(`(entry |term |"index":|\} |  )\d+|  (leader|follower)\b`)
+)
+
+func (s step) matches(printed string) bool {
+	normal := func(text string) string {
+		return strings.Join(strings.Fields(varying.ReplaceAllString(text, "$1 ?")), " ")
+	}
+	pattern := regexp.MustCompile(` ?\\\.\\\.\\\. ?`).ReplaceAllString(regexp.QuoteMeta(normal(s.output)), ".*")
+	return regexp.MustCompile("^" + pattern + "$").MatchString(normal(printed))
+}
+
+// pagesWithCommands returns the practice page first.
+func pagesWithCommands(t *testing.T) []string {
+	files, err := os.ReadDir(pagesDir)
+	require.NoError(t, err)
+	pages := []string{practicePage}
+	for _, file := range files {
+		if file.Name() != practicePage && len(stepsOf(t, file.Name())) > 0 {
+			pages = append(pages, file.Name())
+		}
+	}
+	require.Greater(t, len(pages), 1)
+	return pages
+}
+
+// freePorts returns, for each page, what replaces the addresses of the script by free ones.
+func freePorts(t *testing.T, pages []string) map[string]*strings.Replacer {
+	shown := slices.Compact(slices.Sorted(slices.Values(loopbackAddress.FindAllString(read(t, filepath.Join(root, script)), -1))))
+	var ids []string
+	for _, page := range pages {
+		for _, address := range shown {
+			ids = append(ids, page+address)
+		}
+	}
+	free, replacers := testenv.FreeAddresses(t, ids...), map[string]*strings.Replacer{}
+	for _, page := range pages {
+		var pairs []string
+		for _, address := range shown {
+			pairs = append(pairs, address, free[page+address])
+		}
+		replacers[page] = strings.NewReplacer(pairs...)
+	}
+	return replacers
+}
+
+// shell is a bash that reads commands as from a terminal.
+type shell struct {
+	input  io.Writer
+	output *bufio.Reader
+}
+
+// startShell starts bash in the root of the repository. It ends with the test, and so do its jobs.
+func startShell(t *testing.T, tempDir string) *shell {
+	bash := exec.Command("bash")
+	bash.Dir, bash.Env = root, append(os.Environ(), "TMPDIR="+tempDir, "no_proxy=127.0.0.1")
+	input, err := bash.StdinPipe()
+	require.NoError(t, err)
+	output, err := bash.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, bash.Start())
+	sh := &shell{input, bufio.NewReader(output)}
+	t.Cleanup(func() {
+		if t.Failed() {
+			logs, _ := sh.run(t, `tail -n 30 "$practice"/*.log`)
+			t.Log(logs)
+		}
+		sh.run(t, "kill -9 $(jobs -p); wait")
+		require.NoError(t, input.Close())
+		require.NoError(t, bash.Wait())
+	})
+	return sh
+}
+
+// run returns what a command prints, and whether it succeeds.
+func (sh *shell) run(t *testing.T, command string) (printed string, ok bool) {
+	_, err := fmt.Fprintf(sh.input, "{ %s\n} </dev/null 2>&1; printf '\\0%%d\\0' $?\n", command)
+	require.NoError(t, err)
+	printed, err = sh.output.ReadString(0)
+	require.NoError(t, err)
+	status, err := sh.output.ReadString(0)
+	require.NoError(t, err)
+	return strings.TrimSuffix(printed, "\x00"), status == "0\x00"
+}
+
+// follow runs a step. A command that changes something must succeed at once. One that only looks is repeated.
+func (sh *shell) follow(t *testing.T, s step) {
+	isLooking := lookingCommand.MatchString(s.command)
+	printed, ok := sh.run(t, s.command)
+	for end := time.Now().Add(time.Minute); isLooking && !s.matches(printed) && time.Now().Before(end); {
+		time.Sleep(200 * time.Millisecond)
+		printed, _ = sh.run(t, s.command)
+	}
+	require.True(t, ok || isLooking, "%s fails:\n%s", s.command, printed)
+	require.True(t, s.matches(printed), "%s prints\n%s\nand the page shows\n%s", s.command, printed, s.output)
+}
+
+func read(t *testing.T, name string) string {
+	text, err := os.ReadFile(name)
+	require.NoError(t, err)
+	return string(text)
+}
