@@ -354,7 +354,7 @@ func (c Config) problems() problems {
 	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
 	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
 	check(len(c.Peers) <= proto.MaxContacts, "Peers has %d members: want at most %d", len(c.Peers), proto.MaxContacts)
-	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the first members, this node included, or Join")
+	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the initial members, this node included, or Join")
 	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
 		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
 		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)

@@ -166,7 +166,7 @@ func (n *Node) checkCommand(command []byte) error {
 // two errors say nothing about the entry.
 func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
 	if index == 0 || term == 0 {
-		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the place of this command in the log is not known", index, term)
+		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the position of this command in the log is not known", index, term)
 	}
 	return n.engine.Resolve(ctx, EntryID{Index: index, Term: term})
 }

@@ -94,7 +94,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.exported_node $labels.node }} has no room for commands. Free space, or enlarge the volume."
+          summary: "{{ or $labels.exported_node $labels.node }} has no disk space for commands. Free space, or enlarge the volume."
       - alert: RaftSnapshotsFail
         expr: raft_cause{cause="snapshot_failed"}
         for: 5m

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNoMajority is matched by the error of an import whose sources may lack acknowledged writes.
-var ErrNoMajority = errors.New("the sources are no majority of the voters")
+var ErrNoMajority = errors.New("the sources are not a majority of the voters")
 
 // Options holds the settings of [Import].
 type Options struct {

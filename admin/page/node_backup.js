@@ -44,7 +44,7 @@ function saveFile(blob, name) {
 async function downloadBackup() {
   const { flags, response } = await requestBackup(), header = name => response.headers.get(name) ?? "";
   const node = decodeURIComponent(header("Raft-Node")) || "this node", blob = await response.blob().catch(() => null);
-  if (!blob || !await isComplete(blob)) throw new Error(`the download from ${node} broke off, and nothing was saved. Try again, or use raftctl backup.`);
+  if (!blob || !await isComplete(blob)) throw new Error(`the download from ${node} was interrupted, and nothing was saved. Try again, or use raftctl backup.`);
   const name = /filename="?([^";]+)/.exec(header("Content-Disposition"))?.[1] ?? "raft.backup";
   saveFile(blob, name);
   const warnings = [];

@@ -12,7 +12,7 @@ import (
 	"github.com/raft/raft/internal/store/backup"
 )
 
-const backupSummary = "The backup is whole. It covers entry %d of term %d, with %d bytes of state."
+const backupSummary = "The backup is intact. It covers entry %d of term %d, with %d bytes of state."
 
 // download is a backup that a node has begun to send.
 type download struct {
@@ -107,9 +107,9 @@ func (r *receiver) receive(ctx context.Context, d download) (retry bool, err err
 	case ctx.Err() != nil:
 		return false, context.Cause(ctx)
 	case body.err == nil:
-		return false, failf(exitFailed, "the backup has not arrived whole: %w", err)
+		return false, failf(exitFailed, "the backup arrived incomplete or damaged: %w", err)
 	}
-	err = fmt.Errorf("%s broke the transfer off (%w): it may be busy with another backup, or have stopped", d.from.host(), body.err)
+	err = fmt.Errorf("%s aborted the transfer (%w): it may be busy with another backup, or have stopped", d.from.host(), body.err)
 	file, isFile := r.destination.(tempFile)
 	return isFile && file.truncate() == nil, err
 }

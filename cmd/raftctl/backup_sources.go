@@ -67,7 +67,7 @@ func (r *receiver) try(ctx context.Context, n node, request func(context.Context
 		return ctx.Err() == nil, err
 	}
 	if retry, err = r.receive(ctx, d); retry {
-		r.tool.warnf("%s broke the transfer off.", n.host())
+		r.tool.warnf("%s aborted the transfer.", n.host())
 	}
 	return retry, err
 }

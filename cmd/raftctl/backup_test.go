@@ -47,7 +47,7 @@ func TestDivergedMemberIsTheLastResort(t *testing.T) {
 		s.checksums = map[raft.NodeID]uint64{"a": 1, "b": 1, "c": 2}
 		s.startThree()
 		time.Sleep(compareInterval + 5*time.Second)
-		s.run("backup f -diverged", 0, "^The backup is whole.*from b, and has every")
+		s.run("backup f -diverged", 0, "^The backup is intact.*from b, and has every")
 		s.run("backup f -diverged -addr pipe:3/raft -o json", 0, `(?s)the state of c differs from the majority's.*"diverged":true`)
 	})
 }
@@ -91,10 +91,10 @@ func TestBackupTriesAnotherNodeAfterABrokenTransfer(t *testing.T) {
 		}
 		b := raft.Status{ID: "b", Leader: "a", Fingerprint: "1"}
 		s.serve(scripted(b, raft.Status{}, breaks))
-		s.run("backup f", 0, "(?s)pipe:2 broke the transfer off.*from a")
-		s.run("verify f", 0, "is whole")
-		require.Equal(t, 1, strings.Count(s.run("backup -", exitFailed, "pipe:2 broke the transfer off"), "raft.bak"))
-		require.NotContains(t, s.run("backup f -addr pipe:2/raft", exitFailed, "raftctl: pipe:2 broke the transfer off"), "damaged")
+		s.run("backup f", 0, "(?s)pipe:2 aborted the transfer.*from a")
+		s.run("verify f", 0, "is intact")
+		require.Equal(t, 1, strings.Count(s.run("backup -", exitFailed, "pipe:2 aborted the transfer"), "raft.bak"))
+		require.NotContains(t, s.run("backup f -addr pipe:2/raft", exitFailed, "raftctl: pipe:2 aborted the transfer"), "damaged")
 
 		b.Backup = &raft.SnapshotTransfer{}
 		s.serve(scripted(b, raft.Status{}, breaks))
@@ -171,10 +171,10 @@ func TestTruncatedBackupDoesNotReplaceACompleteOne(t *testing.T) {
 		s.stdin = s.run("backup -", 0, "^raft.bak")[:500]
 		s.run("snapshot inspect -", exitDamaged, "damaged")
 		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, s.stdin) }))
-		s.run("backup file", exitFailed, "not arrived whole")
+		s.run("backup file", exitFailed, "arrived incomplete or damaged")
 		files, _ := filepath.Glob("file*")
 		assert.Equal(t, []string{"file"}, files)
-		s.run("snapshot inspect file", 0, "is whole")
+		s.run("snapshot inspect file", 0, "is intact")
 		s.run("restore file z z z:1", 0, "^Restored")
 		s.run("restore file y y host", 0, "not HOST:PORT")
 		assert.NotZero(t, s.start("z", false).Status().SnapshotIndex)

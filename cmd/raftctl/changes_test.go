@@ -28,7 +28,7 @@ func TestTokenForOneEndpointIsEnough(t *testing.T) {
 			})
 			s.run("backup f", exitFailed, "not for you")
 			for _, c := range []struct{ token, line, want string }{
-				{"/backup", "backup f", "^The backup is whole.*from a, and has every"},
+				{"/backup", "backup f", "^The backup is intact.*from a, and has every"},
 				{"/snapshot", "snapshot", "^The newest snapshot of a"},
 				{"/cluster", "members", "a +a:1"},
 				{"/events", "events", "snapshot taken"},

@@ -22,7 +22,7 @@ func (t *tool) findCluster(ctx context.Context) error {
 func (t *tool) oneCluster() ([]node, error) {
 	nodes := t.usable()
 	if clusters := byCluster(nodes); len(clusters) > 1 {
-		return nil, failf(exitUnhealthy, "%s, and nothing is done: give -addr those of one", describeClusters(clusters))
+		return nil, failf(exitUnhealthy, "%s, and nothing is done: give -addr the addresses of only one", describeClusters(clusters))
 	}
 	return nodes, nil
 }

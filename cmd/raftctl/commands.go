@@ -40,12 +40,12 @@ addresses belong to different clusters.`,
 	},
 	{
 		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: inCluster((*tool).add),
-		summary: "add a member, change it, or replace its lost disk",
+		summary: "add or change a member, or replace one that lost its data",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
 with Config.Join and no data. A host opens a new replica by itself, and keeps its other
-groups. The command may be repeated. To replace a disk it removes the member first: if
-it fails after that, start the node and repeat it.
--priority 0 and -metadata "" clear those settings.`,
+groups. The command may be repeated. A member that lost its data need not be removed
+first: the command does that. If it fails afterwards, start the node and repeat it.
+-priority 0 and -metadata "" clear those settings. See docs/operations/members.md.`,
 		example: "add node4 10.0.0.4:7000 -learner",
 	},
 	{
@@ -79,7 +79,8 @@ and "snapshot restore".`,
 		summary: "save the state of the cluster to a file",
 		details: `The backup comes from the first node that has every acknowledged write. Without a leader
 it comes from the most advanced node, with a warning. FILE is replaced only once the
-backup is complete and checked. It may be a link, a pipe, or - for standard output.`,
+backup is complete and checked. It may be a link, a pipe, or - for standard output.
+See docs/operations/backup.md.`,
 		example: "backup monday.backup",
 	},
 	{
@@ -89,7 +90,8 @@ backup is complete and checked. It may be a link, a pipe, or - for standard outp
 jump, and all sessions end. -addr must include the leader, whose handler needs AllowRestore.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input, which needs -yes.
 The command waits as long as the leader answers. Only after exit code 5 is it unknown
-whether the state is replaced. To start a new cluster instead, see "raftctl help restore".`,
+whether the state is replaced. To start a new cluster instead, see "raftctl help restore".
+See docs/operations/backup.md.`,
 		example: "replace-state monday.backup",
 	},
 	{
@@ -110,7 +112,8 @@ The other commands work on one group with -group.`,
 		names: []string{"drain"}, args: "[ID]", online: true, scope: wholeHosts, run: (*tool).drain,
 		summary: "make a host hand over all leadership",
 		details: `Waits until the host leads no group. It still votes and serves, and refuses new replicas,
-until "undrain" or a restart. With several addresses, ID says which host is meant.`,
+until "undrain" or a restart. With several addresses, ID says which host is meant.
+See docs/operations/rolling-update.md.`,
 		example: "drain host2 -timeout 5m",
 	},
 	{

@@ -26,20 +26,21 @@ checks it as a backup. What to do about damage:
     set a plain node's data aside, start it with Config.Join and "add" it. On a host,
     keep the directory, delete only that replica with Host.Delete, and "add" it.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
-  - This is the last copy: "salvage" its snapshot.`,
+  - This is the last copy: "salvage" its snapshot.
+See docs/operations/damage.md.`,
 		example: "verify node1.raft",
 	},
 	{
 		names: []string{"recover"}, args: "DIR ID", flags: "yes force new-address", run: (*tool).recover,
 		summary: "make a survivor the only member, after a majority is lost",
-		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost disks can come back, wait for them.
+		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost data can be brought back, do that instead.
   1. Stop all remaining nodes, and copy their directories.
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
   4. Start other plain nodes with Config.Join and no data, and "add" them. On hosts, keep
      the directories, delete only this group's replicas with Host.Delete, and "add" them.
 A directory that lacks its snapshot needs -force. That is right only for a state
-machine that keeps its own state.`,
+machine that keeps its own state. See docs/operations/lost-majority.md.`,
 		example: "recover node1.raft node1",
 	},
 	{
@@ -47,7 +48,7 @@ machine that keeps its own state.`,
 		summary: "make a backup from a directory's newest good snapshot",
 		details: `For the last survivor, if its log is damaged. The backup lacks all commands after the
 snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR, so FILE
-must be outside it.`,
+must be outside it. See docs/operations/lost-majority.md.`,
 		example: "salvage node1.raft last.backup",
 	},
 	{
@@ -58,7 +59,8 @@ Raft ADDRESS are those of the first member. Restore that one only: the others jo
 FILE is a backup or a .snap file, plain or gzip, or - for standard input.
 If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.
 For a group of a host, restore to a new directory outside its groups, and "adopt" that.
-For a cluster that runs, see "raftctl help replace-state".`,
+For a cluster that runs, see "raftctl help replace-state".
+See docs/operations/backup.md.`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",
 	},
 	{

@@ -52,7 +52,7 @@ func TestCommandsWorkOnOneGroup(t *testing.T) {
 		require.NoError(t, hosts.ByID["a"].Delete(t.Context(), 0))
 		s.run("members -group 0", 0, "skipped: this host runs no replica of group 0")
 		s.run("add a a:1 -group 0", 0, "a is a member")
-		s.run("backup file -group 004", 0, "The backup is whole")
+		s.run("backup file -group 004", 0, "The backup is intact")
 		s.run("replace-state file -yes -group 4", 0, "has the state of the backup")
 		s.run("status -group 9", exitFailed, "no replica of group 9\n$")
 	})

@@ -86,7 +86,7 @@ func TestNodeThatWaitsToBeAddedIsSkipped(t *testing.T) {
 		s.start("b", true)
 		s.run("backup file -addr pipe:2/raft", exitUnhealthy, "applied nothing")
 		s.run("snapshot", 0, "snapshot of a")
-		s.run("backup file", 0, "^The backup is whole")
+		s.run("backup file", 0, "^The backup is intact")
 		s.run("add b b:1", 0, "b is a member")
 	})
 }

@@ -49,18 +49,18 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.run("restore a z z z:1", exitFailed, "raftctl salvage")
 		s.run("log a", exitDamaged, fmt.Sprintf(`\n%d .*hello.*\nraftctl: .*damaged`, last-1))
 		s.run("salvage a file", 0, fmt.Sprint("lacks every command after entry ", last-2))
-		s.run("verify file", 0, "is whole")
-		s.run("snapshot inspect "+files[0], 0, "is whole")
+		s.run("verify file", 0, "is intact")
+		s.run("snapshot inspect "+files[0], 0, "is intact")
 		s.run("restore file z z z:1", 0, "^Restored")
 		require.Equal(t, last-2, s.start("z", false).Status().SnapshotIndex)
 		whole, err := os.ReadFile("file")
 		require.NoError(t, err)
 		s.stdin = string(whole) + "\x00\x00"
-		s.run("verify -", 0, "is whole")
+		s.run("verify -", 0, "is intact")
 		s.stdin = string(whole) + string(whole)
 		s.run("verify -", exitDamaged, "other bytes follow")
 		s.run("restore - y y y:1", exitDamaged, "other bytes follow")
-		s.run("verify a/0000000000000001.wal", exitFailed, "file of a log")
+		s.run("verify a/0000000000000001.wal", exitFailed, "it is a log file")
 		s.stdin = s.run("salvage a -", 0, "^raft.bak")[:100]
 		s.run("verify - -o json", exitDamaged, `^{"damage":\[{"file":"-"`)
 
@@ -70,7 +70,7 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.run("verify a", exitDamaged, `^FILE.*\n.*\.wal .*\n.*\.snap .*\n.*\.snap .*\n.*3 damaged files`)
 		s.run("verify a -o json", exitDamaged, `^{"damage":\[({"file":"[^"]+","offset":\d+,"reason":"[^"]+"},?){3}\]}\n`)
 		s.run("salvage a file", exitDamaged, "damaged")
-		s.run("inspect file", 0, "is whole")
+		s.run("inspect file", 0, "is intact")
 	})
 }
 
@@ -105,7 +105,7 @@ func TestInspectSaysWhichSurvivorToRecover(t *testing.T) {
 func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
 	withDataDirs(t, func(t *testing.T, s *shell) {
 		s.start("x", false)
-		s.run("backup file", 0, "is whole")
+		s.run("backup file", 0, "is intact")
 		s.run("restore file a a a:1", 0, "^Restored") // its log starts after a snapshot
 		clear(s.env)
 		b, a := s.start("b", true), s.start("a", false)
@@ -122,7 +122,7 @@ func TestWrittenBackupIsRestored(t *testing.T) {
 		var written strings.Builder
 		require.NoError(t, raft.WriteBackup(&written, raft.EntryID{Index: 5000, Term: 7}, strings.NewReader("state")))
 		s.stdin = written.String()
-		s.run("verify -", 0, "(?s)is whole.*5000")
+		s.run("verify -", 0, "(?s)is intact.*5000")
 		s.run("restore - z z z:1", 0, "^Restored")
 		require.Greater(t, s.start("z", false).Status().AppliedIndex, raft.Index(5000))
 	})

@@ -13,7 +13,7 @@ import (
 
 const mountHint = "-addr must include the path at which the admin handler is mounted"
 
-var errNoHandler = errors.New("it is no admin handler: " + mountHint)
+var errNoHandler = errors.New("it is not an admin handler: " + mountHint)
 
 // A handler of version 0.2.0 refuses these requests before it changes anything.
 var (

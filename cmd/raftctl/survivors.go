@@ -35,7 +35,7 @@ func (t *tool) compareSurvivors() error {
 		}
 		all, rows = append(all, candidate{Dir: dir, Error: err.Error()}), append(rows, row{dir, "", "", "", "", ""})
 		if errors.Is(err, raft.ErrCorrupt) {
-			t.warnf("%s is damaged and cannot be recovered. It may have had more than the others.", dir)
+			t.warnf("%s is damaged and cannot be recovered. It may have had more entries than the others.", dir)
 			damaged = cmp.Or(damaged, withSalvageHint(err))
 		} else {
 			unread = cmp.Or(unread, err)
@@ -48,7 +48,7 @@ func (t *tool) compareSurvivors() error {
 		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
 		for _, c := range all {
 			if c.survivorView != nil && c.Cluster == best.Cluster && c.compareLog(best) > 0 {
-				t.warnf(`%s has a later log than %s, but is no member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
+				t.warnf(`%s has a later log than %s, but is not a member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
 			}
 		}
 		if best.OlderCopy {

@@ -197,7 +197,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		// A fresh start in the parent directory would ignore the existing data.
 		inside := filepath.Join(o.data, *id+".raft")
 		if _, err := os.Stat(inside); err == nil {
-			problem("-data %s: node %s has its data in %s, from a start without -id: name that", o.data, *id, inside)
+			problem("-data %s: node %s has its data in %s, from a start without -id: pass that directory", o.data, *id, inside)
 		}
 	}
 	if len(problems) == 0 {
@@ -270,7 +270,7 @@ func (o options) localMembers(id raft.NodeID, raftAddress, httpAddress string) (
 		return o.members, nil
 	}
 	if !isFounder {
-		return nil, fmt.Errorf("-id %s: -peers has no such node; one that is to join the others takes -join", id)
+		return nil, fmt.Errorf("-id %s: -peers has no such node; a new node needs -join", id)
 	}
 	var problems []error
 	if raftAddress != "" && raftAddress != m.raft {

@@ -142,7 +142,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
 		refuse(w, http.StatusMethodNotAllowed, fmt.Errorf("%s is not for %s: want %s", r.Method, page, list(allowed)))
 	case r.Method != http.MethodGet && r.Header.Get(keyHeader) != "":
-		refuse(w, http.StatusBadRequest, fmt.Errorf("%s is for writes of /kv/{key}: %s would happen again if it is sent again", keyHeader, page))
+		refuse(w, http.StatusBadRequest, fmt.Errorf("%s is for writes of /kv/{key}: %s would be executed again if it is retried", keyHeader, page))
 	default:
 		serve(w, r)
 	}
@@ -202,7 +202,7 @@ func (a *api) serveWrite(w http.ResponseWriter, r *http.Request, key string) {
 	case noReply != nil:
 		a.fail(w, r, noReply)
 	case re.command != checksum(data):
-		refuse(w, http.StatusUnprocessableEntity, fmt.Errorf("%s %s was that of another write", keyHeader, r.Header.Get(keyHeader)))
+		refuse(w, http.StatusUnprocessableEntity, fmt.Errorf("%s %s was used for another write", keyHeader, r.Header.Get(keyHeader)))
 	default:
 		answerWrite(w, c.op, result.Index, re)
 	}

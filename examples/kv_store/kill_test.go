@@ -114,7 +114,7 @@ func TestThreeProcesses(t *testing.T) {
 		t.Helper()
 		for _, m := range c.members {
 			within(processLimit, "a stop", func() { require.NoError(t, c.running[m.id].interrupt()) })
-			require.Contains(t, c.running[m.id].output.String(), "the same command goes on with it")
+			require.Contains(t, c.running[m.id].output.String(), "the same command resumes from there")
 		}
 	}
 

@@ -104,7 +104,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return 1
 	}
 	if ctx.Err() != nil {
-		fmt.Fprintf(stdout, "Stopped. The data is in %s: the same command goes on with it.\n", list(o.dataDirs()))
+		fmt.Fprintf(stdout, "Stopped. The data is in %s: the same command resumes from there.\n", list(o.dataDirs()))
 	}
 	return 0
 }

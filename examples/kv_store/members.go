@@ -111,7 +111,7 @@ func readMember(r *http.Request) (m raft.Member, replaced raft.NodeID, err error
 	}
 	switch {
 	case m.ID == "":
-		err = errors.Join(err, errors.New("parameter id: want the new member's"))
+		err = errors.Join(err, errors.New("parameter id: want the id of the new member"))
 	case m.Role == raft.Leaving:
 		err = errors.Join(err, errors.New("parameter role: want voter or learner"))
 	case replaced != "" && m.Role != raft.Voter:
@@ -166,7 +166,7 @@ func (a *api) awaitCatchUp(ctx context.Context, id raft.NodeID) error {
 		case s.Role != raft.Leader:
 			return &raft.NotLeaderError{Leader: s.Leader, Address: s.LeaderAddress}
 		case i < 0:
-			return fmt.Errorf("%w: %q was taken out meanwhile", raft.ErrUnknownMember, id)
+			return fmt.Errorf("%w: %q was removed meanwhile", raft.ErrUnknownMember, id)
 		case s.Peers[i].Match >= want:
 			return nil
 		case s.Peers[i].LastContact > a.timeout:

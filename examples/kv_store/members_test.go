@@ -220,7 +220,7 @@ func TestReplacementWaitsForTheNewcomer(t *testing.T) {
 	}{
 		"it catches up":     {leads(9, 0), 200, "applied"},
 		"it is unreachable": {leads(0, time.Minute), 502, "x has not answered for 1m0s: connection refused"},
-		"it is removed":     {raft.Status{Role: raft.Leader, LastIndex: 9}, 404, "taken out meanwhile"},
+		"it is removed":     {raft.Status{Role: raft.Leader, LastIndex: 9}, 404, "removed meanwhile"},
 		"another leads":     {raft.Status{Leader: "c", Members: failingNode{}.Status().Members}, 307, "c leads"},
 	} {
 		t.Run(name, func(t *testing.T) {

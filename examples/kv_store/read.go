@@ -64,10 +64,10 @@ func readOptions(r *http.Request) (o raft.ReadOptions, err error) {
 	if query.Has("max-staleness") {
 		var e error
 		if o.MaxStaleness, e = time.ParseDuration(query.Get("max-staleness")); e == nil && o.MaxStaleness < 0 {
-			e = fmt.Errorf("%v is less than nothing", o.MaxStaleness)
+			e = fmt.Errorf("%v is negative", o.MaxStaleness)
 		}
 		if e == nil && o.Level == raft.ReadLocal {
-			e = errors.New("a stale read asks nobody, so nobody knows how stale it is")
+			e = errors.New("a stale read contacts no other node, so its staleness is unknown")
 		}
 		err = errors.Join(err, prefixError("parameter max-staleness", e))
 	}

@@ -32,7 +32,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags := flag.NewFlagSet("sharded_kv", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar((*string)(&s.id), "id", "", "run only the host with this `ID`")
-	flags.Func("founders", "with -id: the first hosts and their Raft addresses, as `ID=HOST:PORT,...`", s.setFounders)
+	flags.Func("founders", "with -id: the initial hosts and their Raft addresses, as `ID=HOST:PORT,...`", s.setFounders)
 	flags.StringVar(&s.raftAddress, "raft", "", "with -id: the Raft `address` (default: the one in -founders)")
 	flags.StringVar(&s.httpAddress, "http", "", "with -id: the `address` at which clients and other hosts reach it")
 	flags.StringVar(&s.dir, "dir", "", "with -id: the data `directory`")
@@ -72,7 +72,7 @@ func runOne(ctx context.Context, s settings, stdout io.Writer) error {
 		s.raftAddress = s.founders[s.id]
 	}
 	if len(s.founders) == 0 || s.raftAddress == "" || s.httpAddress == "" || s.dir == "" {
-		return errors.New("-id needs -founders, -http and -dir, and a host that is not a founder also -raft")
+		return errors.New("-id needs -founders, -http and -dir, and also -raft for a host that is not in -founders")
 	}
 	server, err := listen(s)
 	if err != nil {

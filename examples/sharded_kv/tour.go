@@ -21,7 +21,7 @@ func tour(ctx context.Context, servers []*server, out io.Writer) error {
 		}
 		addresses = append(addresses, s.httpAddress)
 	}
-	fmt.Fprintf(out, "Three hosts found %d groups. The page is at http://%s/raft/\n\n", groups, addresses[0])
+	fmt.Fprintf(out, "Three hosts bootstrap %d groups. The page is at http://%s/raft/\n\n", groups, addresses[0])
 	fmt.Fprintf(out, "Any host takes any key:\n  curl -X PUT -d blue http://%s/kv/colour\n  curl http://%s/kv/colour\n\n", addresses[1], addresses[2])
 	if err := showShares(ctx, founders, out); err != nil {
 		return err

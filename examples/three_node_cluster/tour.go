@@ -90,7 +90,7 @@ The two others take snapshots of their state machines, and forget the log before
 
 	s.step(ctx, `%s comes back with its data directory: it knows its term, its vote and its log.
 What it missed is in nobody's log any more. So it is sent the leader's snapshot: that
-takes the place of its own log, and its state machine restores it.`, leader)
+replaces its own log, and its state machine restores it.`, leader)
 	if err := s.start(leader); err != nil {
 		return err
 	}

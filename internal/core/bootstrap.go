@@ -80,7 +80,7 @@ func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested)
 	if e.HasPreVotes {
 		c.unanimousUntil = now + 2*c.settings.HeartbeatInterval
 	}
-	c.Info("found cluster", "", "no member of Peers knows one: %s", c.configuration)
+	c.Info("bootstrap cluster", "", "no node in Peers knows an existing cluster: %s", c.configuration)
 }
 
 // FirstTurnGiven follows a BootstrapRequested on the initial member that is to campaign before the others.
@@ -231,6 +231,6 @@ func (c *Core) abandonBootstrap(h proto.Header, members []proto.Contact) {
 	if isOut && h.Fingerprint == c.settings.Fingerprint && c.mayWaitToBeAdded() {
 		c.joined, c.isUndecided = true, false
 		c.NoteChange()
-		c.Info("wait to be added", h.From, "the cluster that this node was to found exists, and has other members")
+		c.Info("wait to be added", h.From, "this node was started as an initial member, but its cluster exists without it")
 	}
 }

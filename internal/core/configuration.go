@@ -52,7 +52,7 @@ func (c *Core) CheckAnswer(from proto.NodeID, incarnation uint64) error {
 	if incarnation == 0 || incarnation == named || named == proto.AnyInitialMember || c.settings.Incarnation == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s answers with disk %016x, and the configuration of entry %d names %016x: what it promised before is lost; remove the member, then add it with Join",
+	return fmt.Errorf("%w: %s has lost its data, or has another data directory (incarnation %016x, but configuration entry %d expects %016x): "+proto.AddAgain,
 		proto.ErrOtherDisk, from, incarnation, c.configuration.Index, named)
 }
 
@@ -197,7 +197,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
 	if c.configuration.Index == 0 && !c.settings.Join {
-		return fmt.Errorf("raft: storage of node %q holds no configuration, and has met a cluster that is to add it: start it with Join, or "+proto.DiscardData+" to found another cluster",
+		return fmt.Errorf("raft: node %q has no configuration, and was waiting for an existing cluster to add it: start it with Join, or "+proto.DiscardData+" to bootstrap another cluster",
 			c.settings.ID)
 	}
 	return nil

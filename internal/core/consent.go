@@ -73,7 +73,7 @@ func (c *Core) initialMember() proto.InitialMember {
 func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
 	id := c.settings.ID
 	if r.To != id || proto.GroupID(r.Group) != c.settings.Group {
-		return call, false, fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
+		return call, false, fmt.Errorf("%w: a request from %q to %q arrived at %q: check the addresses of the members", proto.ErrWrongNode, r.From, r.To, id)
 	}
 	if err := call.Unmarshal(r.Payload); err != nil || !c.IsNew() {
 		return proto.FoundCall{Step: proto.FoundAsk}, false, err
@@ -86,19 +86,19 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	case err != nil:
 		return call, false, err
 	case c.settings.AsksToJoin:
-		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or founds a cluster by itself", proto.ErrInvalidChange, id)
+		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or bootstraps a cluster by itself", proto.ErrInvalidChange, id)
 	case c.settings.NeverBootstraps:
-		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or take another number",
+		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or use another group number",
 			proto.ErrOtherDisk, id, c.settings.Group)
 	case len(c.learned.KnownMembers) > 0:
-		return call, false, fmt.Errorf("%w: %s was called by a cluster that knows it with another disk: have that cluster replace the member, or, if that cluster is gone for good, "+proto.DiscardData,
+		return call, false, fmt.Errorf("%w: %s has lost its data, and its cluster has contacted it: have that cluster add it again. If that cluster is gone for good, "+proto.DiscardData,
 			proto.ErrOtherDisk, id)
 	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
 	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
-		return call, false, fmt.Errorf("%w: %s has just started, and listens for a cluster that knows it", proto.ErrNotAccepted, id)
+		return call, false, fmt.Errorf("%w: %s has just started, and waits in case an existing cluster contacts it", proto.ErrNotAccepted, id)
 	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Unheard, first.Votes):
-		return call, false, fmt.Errorf("%w: %s has just returned, and groups on %v have not called it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
+		return call, false, fmt.Errorf("%w: %s has just restarted, and groups on %v have not contacted it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
 	isFirst = first.Members[0].ID == id
 	if first.Origins[id].Incarnation != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
@@ -126,5 +126,5 @@ func (c *Core) bootstrapByConsent(now time.Duration) {
 	if len(first.Members) == 1 { // see [Core.IsLoneInitialMember]
 		c.beganAlone, c.learned.IsAlone = true, true
 	}
-	c.Info("found cluster", "", "all have consented: %s", c.configuration)
+	c.Info("bootstrap cluster", "", "all initial members have consented: %s", c.configuration)
 }

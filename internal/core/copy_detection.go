@@ -115,7 +115,7 @@ func (c *Core) ClaimedName() string {
 // CheckName returns an error for a candidate that may be a copy, and has another name than this node.
 func (c *Core) CheckName(request proto.PeerRequest) error {
 	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
-		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is taken for a copy",
+		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is treated as a copy",
 			proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
 	}
 	return nil

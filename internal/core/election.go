@@ -20,12 +20,12 @@ func (c *Core) campaign(now time.Duration) {
 		c.waitWithoutVote(now)
 	case c.obstacle() != "":
 		c.restartTimer(now, usualWait)
-		c.Info("do not campaign", "", "the election wait is over, but %s", c.obstacle())
+		c.Info("do not campaign", "", "the election timeout has passed, but %s", c.obstacle())
 	case c.SoleVoter():
 		c.startElection(now)
 	case hadLeader && c.conditions.Reluctance > 0: // only once, since it has forgotten that leader by the next time
 		c.restartTimer(now, reluctantWait)
-		c.Info("let others campaign first", "", "the election wait is over, but this node could not serve at once")
+		c.Info("let others campaign first", "", "the election timeout has passed, but this node could not serve at once")
 	case !c.claimElection(): // it stays due, see Conditions.IsPostponed
 	case c.hasPreVotesOfInitialMembers(now): // they have just agreed to bootstrap the cluster
 		c.startElection(now)
@@ -37,7 +37,7 @@ func (c *Core) campaign(now time.Duration) {
 // obstacle returns why a voter cannot campaign at present, or "".
 func (c *Core) obstacle() string {
 	if c.conditions.Obstacle == "" && c.IsInstalling() {
-		return "a snapshot is taking the place of the log"
+		return "a snapshot is replacing the log"
 	}
 	return c.conditions.Obstacle
 }
@@ -80,7 +80,7 @@ func (c *Core) campaignInstead(now time.Duration, candidate proto.NodeID) {
 	if c.role != proto.Follower || c.MayLead() || isOtherIncarnation || c.ending != nil || c.conditions.Obstacle != "" {
 		return
 	}
-	c.Info("ask for pre-votes", candidate, "it counts on the vote of this node, which is no voter and has a more up-to-date log")
+	c.Info("ask for pre-votes", candidate, "it needs the vote of this node, which is not a voter but has a more up-to-date log")
 	c.becomePreCandidate()
 	c.restartTimer(now, usualWait)
 	c.postponeStop(now)
@@ -309,7 +309,7 @@ func (c *Core) checkDeadlock() {
 	if c.deadlock != "" || HasMajorityWithout(c.configuration, lost, 0) {
 		return
 	}
-	c.deadlock = fmt.Sprintf("no majority is left, because these voters came back with other disks: %v. Give them their disks back, or recover the cluster with RecoverCluster. If they work without %s, it was removed",
+	c.deadlock = fmt.Sprintf("no majority is left, because these voters have lost their data: %v. Bring their data back, or recover the cluster with RecoverCluster. If they form a working cluster without %s, it was removed",
 		lost, c.settings.ID)
 	c.Warn("cannot elect a leader", "", "%s", c.deadlock)
 }
@@ -373,7 +373,7 @@ func DescribeRefusal(r proto.VoteRefusal, leader proto.NodeID) string {
 	case proto.RefusalRestarted:
 		return "it restarted less than an election timeout ago"
 	case proto.RefusalInstalling:
-		return "a snapshot is taking the place of its log"
+		return "a snapshot is replacing its log"
 	default:
 		return fmt.Sprintf("reason %d", r)
 	}

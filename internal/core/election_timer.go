@@ -93,7 +93,7 @@ func (c *Core) handleProcessPaused(now time.Duration, e ProcessPaused) {
 	}
 	c.restartTimer(now, usualWait)
 	c.timer.extendedTo = c.timer.deadline
-	c.Warn("wait for a leader again", "", "this process stood still for %v or more", e.Late)
+	c.Warn("wait for a leader again", "", "this process was paused for %v or more", e.Late)
 }
 
 // letAskAgain records that this node has refused a voter only because it is quiet. The voter may have missed the

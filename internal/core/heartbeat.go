@@ -101,13 +101,13 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 // stopOlderCopy stops a node whose log ends before an entry that its incarnation has acknowledged to the
 // leader. The storage is an older copy of that incarnation's directory.
 func (c *Core) stopOlderCopy(r *proto.Heartbeat) error {
-	advice := "remove the member, " + proto.DiscardData + ", then add it with Join"
+	advice := proto.DiscardData + ", then " + proto.AddAgain
 	if c.settings.Repairs {
 		advice = "it asks to be repaired"
 	} else if c.settings.AsksToJoin {
-		advice = proto.DiscardData + " and start it again, and it asks to be taken in"
+		advice = proto.DiscardData + " and restart it, so that it asks to rejoin"
 	}
-	return c.abandonIncarnation(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, and its log ends at %d: %w; %s",
+	return c.abandonIncarnation(fmt.Errorf("%w: node %s has acknowledged entry %d to %s, but its log ends at %d: %w; %s",
 		proto.ErrOtherDisk, c.settings.ID, r.Match, r.From, c.log.Last(), proto.ErrOlderCopy, advice))
 }
 

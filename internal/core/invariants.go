@@ -24,7 +24,7 @@ func (c *Core) CheckInvariants() {
 	must(c.durableChange <= c.writingChange && c.writingChange <= c.lastChange, "changes durable %d <= writing %d <= remembered %d",
 		c.durableChange, c.writingChange, c.lastChange)
 	must(c.log.LastTerm() <= c.currentTerm, "last entry is of the later term %d", c.log.LastTerm())
-	must(!c.IsInstalling() || c.role == proto.Follower, "%s while a snapshot takes the log's place", c.role)
+	must(!c.IsInstalling() || c.role == proto.Follower, "%s while a snapshot replaces the log", c.role)
 	must(c.commitIndex >= c.log.Compacted().Index, "commit index %d is before the compacted entry %d", c.commitIndex, c.log.Compacted().Index)
 	c.log.CheckInvariants(must)
 	must((c.role == proto.Leader) == (c.leader == c.settings.ID), "role %s with leader %q", c.role, c.leader)
@@ -33,7 +33,7 @@ func (c *Core) CheckInvariants() {
 	for _, p := range c.peers {
 		must(p.match < p.next && p.match <= last && p.next <= last+1, "peer %s: match %d < next %d, last %d", p.id, p.match, p.next, last)
 		if p.removed == c.isMember(p.id, nil) || !p.removed && c.CheckAnswer(p.id, p.incarnation) != nil { // ReceiveResponse relies on both
-			must(false, "peer %s: removed %v, disk %016x, in configuration %s", p.id, p.removed, p.incarnation, c.configuration)
+			must(false, "peer %s: removed %v, incarnation %016x, in configuration %s", p.id, p.removed, p.incarnation, c.configuration)
 		}
 		bytes := 0
 		for _, f := range p.inflight {

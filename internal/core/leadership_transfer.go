@@ -47,7 +47,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 	case !proto.Votes(m.Role) || !c.configuration.MayLead(to):
 		return fmt.Errorf("%w: %s is a %s", proto.ErrTransferFailed, to, m.Role)
 	case to != c.settings.ID && c.Peer(to).otherIncarnation:
-		return fmt.Errorf("%w: %s came back with another disk, and does not count", proto.ErrTransferFailed, to)
+		return fmt.Errorf("%w: %s has lost its data, and does not count as a voter", proto.ErrTransferFailed, to)
 	default:
 		return nil
 	}
@@ -55,7 +55,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 
 func (c *Core) startHandover(now time.Duration, e HandoverRequested) {
 	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, deadline: now + c.settings.ElectionTimeout}
-	c.Info("hand over leadership", e.To, "it is to lead")
+	c.Info("hand over leadership", e.To, "it is the chosen successor")
 }
 
 // advanceHandover asks the successor to campaign once it has the whole log. It gives up after an

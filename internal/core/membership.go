@@ -116,7 +116,7 @@ func HasMajorityWithout(c proto.Configuration, dead []proto.NodeID, more int) bo
 func (c *Core) describeSilence(now time.Duration, dead []proto.NodeID) string {
 	p := c.Peer(dead[0])
 	if p.otherIncarnation {
-		return fmt.Sprintf("%s came back with another disk", p.id)
+		return fmt.Sprintf("%s has lost its data", p.id)
 	}
 	return fmt.Sprintf("%s has not answered for %v", p.id, (now - p.contact).Round(time.Millisecond))
 }

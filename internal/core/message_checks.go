@@ -70,7 +70,7 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
 		err = c.Fail(err)
 	} else if isBeat && invalid == nil && c.bootstrapsAgain(beat) {
-		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s knows node %s with another disk, so this node would found a second one: "+proto.DiscardData+", start it with Join, and replace the member",
+		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s has node %s as a member, which has lost its data and would bootstrap a second cluster: "+proto.DiscardData+", then "+proto.AddAgain,
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
 	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
@@ -101,7 +101,7 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 		c.abandonBootstrap(r.Header, proto.ListedMembers(r))
 	}
 	if err == nil && c.IsLoneInitialMember() { // it may give its incarnation up at any time
-		err = fmt.Errorf("%w: %s was started to found a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
+		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
 		c.answerVote(respond, &proto.VoteResponse{PreVote: true})
@@ -151,7 +151,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 			return
 		}
 		c.enterCluster(h.Fingerprint)
-		c.Info("join cluster", h.From, "it is of the cluster of fingerprint %x", h.Fingerprint)
+		c.Info("join cluster", h.From, "it belongs to the cluster with fingerprint %x", h.Fingerprint)
 	}
 }
 
@@ -172,24 +172,24 @@ func (c *Core) checkHeader(h proto.Header) error {
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherIncarnation:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits:
-		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were founded with other names, Peers or addresses, or one of them was recovered",
+		return fmt.Errorf("%w: %s has fingerprint %x, %s has %x: they were bootstrapped with other names, Peers or addresses, or one of them was recovered",
 			proto.ErrWrongCluster, h.From, h.Fingerprint, c.settings.ID, c.settings.Fingerprint)
 	case h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From):
-		return fmt.Errorf("%w: from %q to %q arrived at %q: look at the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
+		return fmt.Errorf("%w: a request from %q to %q arrived at %q: check the addresses in Peers", proto.ErrWrongNode, h.From, h.To, c.settings.ID)
 	case !IsSameBootstrap(h.Founding, founding) && !(otherIncarnation && c.IsLoneInitialMember()):
-		return fmt.Errorf("%w: %s belongs to founding %016x, %s to founding %016x: two clusters have the same name, Peers and addresses, and one calls at an address of the other",
+		return fmt.Errorf("%w: %s has bootstrap number %016x, %s has %016x: two clusters were bootstrapped with the same name, Peers and addresses, and one has contacted the other",
 			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
 	case otherIncarnation && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
-		return fmt.Errorf("%w: node %s has a new disk, and asks the cluster of %s to take it in", proto.ErrOtherDisk, c.settings.ID, h.From)
+		return fmt.Errorf("%w: node %s has a new data directory, and is asking to join the cluster of %s", proto.ErrOtherDisk, c.settings.ID, h.From)
 	case otherIncarnation && h.Disk == proto.AnyInitialMember && h.Founding == 0:
-		return fmt.Errorf("%w: %s counts on node %s to found a cluster, and this storage waits to be added: start all founders alike, with the same Peers, or stop %s, "+proto.DiscardData+", and start it with only itself in Peers",
+		return fmt.Errorf("%w: %s expects node %s to bootstrap a cluster with it, but that node waits to be added: start all initial members with the same Join and Peers, or stop %s, "+proto.DiscardData+", and start it with only itself in Peers",
 			proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
 	case otherIncarnation && h.Disk == proto.AnyInitialMember:
-		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since it was founded, and this storage waits to be added: remove the member, then add it",
+		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since its bootstrap, and that node waits to be added: add it again (raftctl add or EnsureMember)",
 			proto.ErrOtherDisk, h.From, c.settings.ID)
 	case otherIncarnation:
-		return fmt.Errorf("%w: the cluster of %s knows node %s with disk %016x, and its storage is %016x: give it that storage back, or remove the member, then add it with Join",
-			proto.ErrOtherDisk, h.From, c.settings.ID, h.Disk, c.settings.Incarnation)
+		return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): bring its data back, or "+proto.AddAgain,
+			proto.ErrOtherDisk, c.settings.ID, c.settings.Incarnation, h.From, h.Disk)
 	default:
 		return nil
 	}
@@ -277,7 +277,7 @@ func (c *Core) ReceiveResponse(now time.Duration, e *ResponseReceived) Receipt {
 		c.nameInitialMember(now, e.From, incarnation)
 		if p.incarnation == proto.AnyInitialMember {
 			if _, isOfChunk := e.Response.(*proto.SnapshotResponse); isOfChunk { // otherwise the transfer would wait for ever
-				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its disk is not named yet")})
+				c.handleAnswer(now, &ResponseReceived{From: e.From, Term: e.Term, Request: e.Request, Err: errors.New("its incarnation is not recorded yet")})
 			}
 			return Receipt{IsOfMember: true} // it does not count until the configuration names its incarnation
 		}

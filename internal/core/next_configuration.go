@@ -82,7 +82,7 @@ func updateIntent(s proto.Slot, change proto.MemberChange, intents map[proto.Nod
 	switch m := change.Member; {
 	case change.Kind != proto.ChangeUpdate || proto.Votes(s.Role) && proto.Votes(m.Role):
 	case proto.Votes(m.Role) && s.Incarnation == proto.AwaitedIncarnation:
-		return fmt.Errorf("%w: %s has not answered since it was added, so its disk is not known: start it with Join", proto.ErrCannotFollow, m.ID)
+		return fmt.Errorf("%w: %s has not answered since it was added, so its incarnation is unknown: start it with Join", proto.ErrCannotFollow, m.ID)
 	case proto.Votes(m.Role) && s.Intent.Stage == proto.StageMayRepair && !change.Force:
 		return fmt.Errorf("%w: %s is about to repair its storage", proto.ErrChangeInProgress, m.ID)
 	case proto.Votes(m.Role):
@@ -100,7 +100,7 @@ func CheckAmbiguousUpdates(c proto.Configuration, changes []proto.MemberChange) 
 		s := c.Slot(change.Member.ID)
 		if change.Kind == proto.ChangeUpdate && change.Member.Role == proto.Learner && s.Role == proto.Learner && s.HoldsVote() &&
 			!proto.EqualMembers(change.Member, s.Member) {
-			return fmt.Errorf("%w: %s is a learner until its disk is replaced: demote or update it with EnsureMember", proto.ErrChangeInProgress, s.ID)
+			return fmt.Errorf("%w: %s is a learner until its data is replaced: demote or update it with EnsureMember", proto.ErrChangeInProgress, s.ID)
 		}
 	}
 	return nil

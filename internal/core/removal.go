@@ -28,7 +28,7 @@ func (c *Core) depart() {
 	if _, member := c.configuration.Member(c.settings.ID); member || !c.belonged {
 		return
 	}
-	c.endRemoved(fmt.Errorf("%w: node %s led its own removal, entry %d", proto.ErrRemoved, c.settings.ID, c.configuration.Index))
+	c.endRemoved(fmt.Errorf("%w: node %s committed its own removal as leader, in entry %d", proto.ErrRemoved, c.settings.ID, c.configuration.Index))
 }
 
 // checkRemoved stops a node that is not a member, once its leader has confirmed that no later
@@ -72,7 +72,7 @@ func (c *Core) postponeStop(now time.Duration) {
 // leader or candidate has sent it a request.
 func (c *Core) removedError() error {
 	if _, member := c.configuration.Member(c.settings.ID); member {
-		return fmt.Errorf("%w: node %s gave this storage up, because the cluster knows it with another storage or a longer log; call RecoverCluster if nobody else has its data; otherwise remove the member, "+proto.DiscardData+", then add it with Join",
+		return fmt.Errorf("%w: node %s cannot use this storage, because its cluster expects another incarnation or a longer log; call RecoverCluster if no other member has the data; otherwise "+proto.DiscardData+", then "+proto.AddAgain,
 			proto.ErrOtherDisk, c.settings.ID)
 	}
 	return fmt.Errorf("%w: node %s is not in the configuration of entry %d; to have it added again, start it with Join",

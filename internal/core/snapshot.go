@@ -225,7 +225,7 @@ func (c *Core) noteProgress(now time.Duration, action string, t *Transfer) {
 		return
 	}
 	t.notedAt = now
-	c.Info(action, t.peer, "%d of %d bytes of the snapshot of entry %d are there, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
+	c.Info(action, t.peer, "%d of %d bytes of the snapshot of entry %d have arrived, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
 }
 
 // rate returns the speed of a transfer in bytes per second.
@@ -374,7 +374,7 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	}
 	if c.log.Matches(s.Index, s.Term) {
 		if !IsSameBootstrap(configuration.Founding, c.configuration.Founding) { // the storage would keep the entries that follow
-			return c.Fail(fmt.Errorf("%w: node %s has entries of an abandoned founding, which a snapshot of entry %d cannot replace: remove the member, "+proto.DiscardData+", then add it with Join",
+			return c.Fail(fmt.Errorf("%w: node %s has entries of an abandoned bootstrap, which a snapshot of entry %d cannot replace: "+proto.DiscardData+", then "+proto.AddAgain,
 				proto.ErrWrongCluster, c.settings.ID, s.Index))
 		}
 		c.commitTo(s.Index)

@@ -45,7 +45,7 @@ func (c *Core) ExplainElection(now time.Duration, s *proto.Status) {
 		s.Causes = append(s.Causes, proto.CauseNoLeader)
 		c.addBallots(s)
 	case c.leader == "" && c.MayLead():
-		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless one is heard from",
+		s.Addf(proto.CauseNoLeader, "no leader is known; this node campaigns in %v unless it hears from one",
 			max(0, c.timer.deadline-now).Round(time.Millisecond))
 	case c.leader == "":
 		s.Addf(proto.CauseNoLeader, "no leader is known, and this node does not campaign")

@@ -94,7 +94,7 @@ func TestJoinerIsNoFounder(t *testing.T) {
 		require.ErrorIs(t, r.ask("a", "c", request).err, proto.ErrOtherDisk)
 	}
 	require.Zero(t, r.core("c").Term())
-	require.Contains(t, r.reason("c"), "a is turned away")
+	require.Contains(t, r.reason("c"), "refuses messages from a")
 	require.True(t, r.up("c"), "it keeps waiting")
 	require.Equal(t, [16]byte{}, r.hardState("c").Fingerprint, "it belongs to no cluster yet")
 }

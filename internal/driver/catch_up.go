@@ -61,7 +61,7 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	case u.isReady: // its promotion had to wait
 		u.restart(now, c, 0)
 	case u.rounds+1 == maxRounds:
-		return fmt.Errorf("%w: %s needed %v for the last of %d rounds, in which it got what was new in the one before: an election timeout is %v",
+		return fmt.Errorf("%w: %s needed %v for the last of %d rounds of catching up: want at most the election timeout, %v",
 			proto.ErrCannotFollow, u.id, took, maxRounds, timeout)
 	default:
 		u.rounds++

@@ -73,7 +73,7 @@ func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[p
 	case errors.Is(err, core.ErrTooEarly) && len(r.queued) < MaxQueuedChanges:
 		r.queued = append(r.queued, e)
 	case errors.Is(err, core.ErrTooEarly):
-		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for it", proto.ErrChangeInProgress, MaxQueuedChanges))
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other changes are already waiting", proto.ErrChangeInProgress, MaxQueuedChanges))
 	case err != nil:
 		d.endWait(e.Done, 0, err)
 	case incarnations == nil && len(e.newcomers()) > 0 && c.Settings().Incarnation > 0:

@@ -137,8 +137,8 @@ func (d *Driver) AwaitsState() bool {
 // awaitSnapshot stops a node with a partial state and no snapshot, once a leader has sent it entries instead.
 func (d *Driver) awaitSnapshot() {
 	if c := d.core; d.compaction.isPartial && c.Snapshot().Index == 0 && c.Commit() > 0 {
-		_ = c.Fail(fmt.Errorf("raft: the state machine of node %s holds a part of a snapshot that is lost, and the leader sends "+
-			"entries in its place: discard its state, %s, and let it join again", c.ID(), proto.DiscardData))
+		_ = c.Fail(fmt.Errorf("raft: the state machine of node %s holds part of a lost snapshot, and the leader sends "+
+			"entries instead: discard its state, %s, and let it join again", c.ID(), proto.DiscardData))
 	}
 }
 
@@ -439,7 +439,7 @@ func (d *Driver) handleEntriesCompacted(e EntriesCompacted) {
 	d.applying = false
 	cause := ErrReplacedBySnapshot
 	if d.core.Log().Compacted().Index <= d.applied {
-		cause = d.core.Fail(fmt.Errorf("raft: node %s: entries from %d on of the log cannot be read to apply them: %w, and no snapshot has taken their place",
+		cause = d.core.Fail(fmt.Errorf("raft: node %s cannot read the log to apply entries from %d on: %w, and no snapshot has replaced them",
 			d.core.ID(), d.applied+1, proto.ErrCompacted))
 	}
 	d.Abandon(e.Waiting, cause)

@@ -45,7 +45,7 @@ func (d *Driver) applyDivergenceReport(now time.Duration, from proto.NodeID, at 
 		return
 	}
 	if !c.IsDiverged() {
-		c.Warn("withhold state", from, "it has found that this node's state differs from the majority's at entry %d", at)
+		c.Warn("stop sending snapshots", from, "it reports that this node's state differs from the majority's at entry %d", at)
 	}
 	d.noteDiffering(now, at)
 }
@@ -56,7 +56,7 @@ func (d *Driver) noteAgreeing(at proto.Index) {
 	if !c.WithholdsState() || at < v.At {
 		return
 	}
-	c.Info("state agrees", "", "it is that of the majority at entry %d", at)
+	c.Info("state agrees", "", "it matches the majority's at entry %d", at)
 	c.RecordDivergence(proto.Divergence{AgreedAt: max(v.AgreedAt, at), VoidUpTo: v.VoidUpTo})
 	d.comparison.recordedBy = 0
 }

@@ -70,7 +70,7 @@ func (d *Driver) stuckEntries(time.Duration) string {
 	if !d.admission.isStuck {
 		return ""
 	}
-	return fmt.Sprintf("no majority has room for the entries up to %d", d.core.Log().Last())
+	return fmt.Sprintf("no majority has disk space for the entries up to %d", d.core.Log().Last())
 }
 
 func (d *Driver) lostVote(time.Duration) string {

@@ -66,7 +66,7 @@ func (d *Driver) handleIncarnationRequested(now time.Duration, e IncarnationRequ
 func (d *Driver) startIncarnationQuery(now time.Duration, e ChangeRequested, purpose IncarnationQueryPurpose) {
 	r := &d.reconfiguration
 	if len(r.incarnationQueries) == MaxQueuedChanges {
-		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for newcomers", proto.ErrChangeInProgress, MaxQueuedChanges))
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for new members", proto.ErrChangeInProgress, MaxQueuedChanges))
 		return
 	}
 	q := &incarnationQuery{ChangeRequested: e, purpose: purpose, began: now}
@@ -208,6 +208,6 @@ func (d *Driver) advanceIncarnationQueries(now time.Duration) {
 }
 
 func silentNewcomer(id proto.NodeID, waited time.Duration, lastError string) error {
-	return fmt.Errorf("%w: %s has not answered for %v, so its disk is not known: %s; start it with Join, then add it",
+	return fmt.Errorf("%w: %s has not answered for %v, so its incarnation is unknown: %s; start it with Join, then add it",
 		proto.ErrCannotFollow, id, waited, proto.OrUnknown(lastError))
 }

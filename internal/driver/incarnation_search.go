@@ -64,7 +64,7 @@ func (d *Driver) advanceSearch(now time.Duration, q *incarnationSearch) {
 	case !s.IsVacant:
 		_ = d.tryChange(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found)
 	case q.incarnation != s.Intent.Incarnation:
-		q.lastError = "it has another disk than the one that was admitted"
+		q.lastError = "its data directory is not the one that was admitted"
 	default:
 		if err := d.tryChange(now, Addition(c.Configuration(), s.Member, c.ID(), c.Settings().Address), found); err != nil {
 			d.endIntentWaits(q.id, err)

@@ -42,7 +42,7 @@ func (d *Driver) handleIntentAwaited(now time.Duration, e *IntentAwaited) {
 	case d.core.Role() != proto.Leader:
 		d.endWait(e.Done, 0, d.notLeader())
 	case len(r.waits) == maxIntentWaits:
-		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for newcomers", proto.ErrChangeInProgress, maxIntentWaits))
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for new members", proto.ErrChangeInProgress, maxIntentWaits))
 	default:
 		r.waits = append(r.waits, intentWait{IntentAwaited: e, since: now})
 		for i := range r.catchUps {

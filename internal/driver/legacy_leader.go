@@ -51,7 +51,7 @@ func (d *Driver) shortened(r *proto.AppendEntries, last proto.Index, respond pro
 	if !d.oldLeader.isFollowed {
 		return &core.RequestReceived{Request: &short, Respond: respond}
 	}
-	refusal := fmt.Errorf("%w: node %s has no room for entry %d", proto.ErrDiskFull, d.core.ID(), last+1)
+	refusal := fmt.Errorf("%w: node %s has no disk space for entry %d", proto.ErrDiskFull, d.core.ID(), last+1)
 	return &core.RequestReceived{Request: &short, Respond: func(response proto.PeerResponse, err error) {
 		if ack, _ := response.(*proto.AppendResponse); ack != nil && ack.DiskFull {
 			response, err = nil, refusal

@@ -296,7 +296,7 @@ func TestFailedReadOfTheApplierStopsTheNode(t *testing.T) {
 		change(r.node("b"))
 		r.apply("b")
 		require.False(t, r.up("b"))
-		require.ErrorContains(t, r.node("b").failure, "of the log cannot be read to apply them")
+		require.ErrorContains(t, r.node("b").failure, "cannot read the log to apply entries")
 		require.ErrorContains(t, r.node("b").failure, words)
 	}
 }

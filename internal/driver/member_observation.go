@@ -44,7 +44,7 @@ func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequ
 	case d.core.Role() != proto.Leader:
 		d.endWait(e.Done, 0, d.notLeader())
 	case len(r.observations) == MaxQueuedChanges:
-		d.endWait(e.Done, 0, fmt.Errorf("%w: %d others wait for members", proto.ErrChangeInProgress, MaxQueuedChanges))
+		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for members", proto.ErrChangeInProgress, MaxQueuedChanges))
 	default:
 		o := observation{ObservationRequested: e, since: now, round: d.core.Round(), last: d.core.Log().Last()}
 		if !d.finishObservation(now, o) {
@@ -70,7 +70,7 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 	stillLeads := c.ConfirmedRound() > o.round // otherwise another leader may have changed what the caller has seen
 	switch p := d.follower(o.ID); {
 	case c.Configuration().Vacancy(o.ID).ID != "":
-		return true, fmt.Errorf("%w: the disk of %s is being replaced", proto.ErrChangeInProgress, o.ID)
+		return true, fmt.Errorf("%w: %s is being replaced", proto.ErrChangeInProgress, o.ID)
 	case o.Goal == IncarnationKnown && o.ID == c.ID():
 		return stillLeads, nil
 	case p == nil || p.IsRemoved():
@@ -83,13 +83,13 @@ func (d *Driver) observe(now time.Duration, o observation) (isKnown bool, err er
 		isSilent := now >= o.since+timeout && !p.IsNewAt(now-timeout, timeout) // the refusals of a new one do not count
 		return stillLeads && (p.Contact() > o.since || isSilent || p.Incarnation() == proto.AwaitedIncarnation), nil
 	case o.Goal == IncarnationSilent && p.Contact() > o.since:
-		return true, fmt.Errorf("%w: the disk that the cluster knows of %s still answers", proto.ErrMemberExists, o.ID)
+		return true, fmt.Errorf("%w: %s still answers with its old data directory", proto.ErrMemberExists, o.ID)
 	case o.Goal == IncarnationSilent:
 		return now >= o.since+2*timeout, nil
 	case d.isDispensable(now, o):
 		return true, nil
 	case now >= o.since+2*timeout:
-		return true, fmt.Errorf("%w: without %s no majority works and has the log up to entry %d", proto.ErrInvalidChange, o.ID, o.last)
+		return true, fmt.Errorf("%w: without %s, no working majority has the log up to entry %d", proto.ErrInvalidChange, o.ID, o.last)
 	default:
 		return false, nil
 	}
@@ -119,7 +119,7 @@ func (d *Driver) isDispensable(now time.Duration, o observation) bool {
 
 // RemovedError reports that another call has removed a member.
 func RemovedError(id proto.NodeID) error {
-	return fmt.Errorf("%w: %q was taken out meanwhile", proto.ErrUnknownMember, id)
+	return fmt.Errorf("%w: %q was removed meanwhile", proto.ErrUnknownMember, id)
 }
 
 func (d *Driver) otherIncarnationError(p *follower) error {

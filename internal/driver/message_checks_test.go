@@ -85,7 +85,7 @@ func TestWrongHeadersAreRefused(t *testing.T) {
 	require.ErrorIs(t, refusal, proto.ErrWrongNode)
 	require.Equal(t, proto.Term(2), r.core("c").Term())
 	require.Zero(t, r.core("c").Commit())
-	require.Contains(t, r.reason("c"), "a is turned away: request for another node: ")
+	require.Contains(t, r.reason("c"), "refuses messages from a: request for another node: ")
 
 	r.fillHeader("a", "c", heartbeat)
 	heartbeat.Fingerprint[0]++
@@ -173,7 +173,7 @@ func TestRefusedPeerIsLoggedOnceAMinute(t *testing.T) {
 	r.startAt("b", nodeState{log: "1", term: 2})
 	lines := func() (n int) {
 		for _, note := range r.node("b").logLines {
-			if note.Action == "turn peer away" {
+			if note.Action == "refuse peer" {
 				n++
 			}
 		}

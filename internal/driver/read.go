@@ -97,7 +97,7 @@ const MaxReads = 1 << 16
 const ReadDelay = 5 * time.Millisecond
 
 // ErrTooManyReads refuses a read beyond MaxReads.
-var ErrTooManyReads = fmt.Errorf("%w: %d reads wait", proto.ErrOverloaded, MaxReads)
+var ErrTooManyReads = fmt.Errorf("%w: %d reads are waiting", proto.ErrOverloaded, MaxReads)
 
 // handleRead starts a read.
 func (d *Driver) handleRead(now time.Duration, w *ReadWait) {

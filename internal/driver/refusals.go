@@ -42,7 +42,7 @@ func (d *Driver) reject(now time.Duration, from proto.NodeID, err error) {
 		return
 	}
 	d.loggedAt[from] = now
-	d.core.Warn("turn peer away", from, "%s", reason)
+	d.core.Warn("refuse peer", from, "%s", reason)
 }
 
 // isRelevantPeer reports whether it matters that a peer is refused. It does for another member, for the

@@ -38,9 +38,9 @@ func TestWipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 		leader := r.leader()
 		require.NotEmpty(t, leader)
 		if joins {
-			require.Contains(t, r.reason(leader), "d is turned away")
+			require.Contains(t, r.reason(leader), "refuses messages from d")
 			require.Contains(t, r.reason("d"),
-				string(leader)+" is turned away: peer came back with another disk: the cluster of "+string(leader)+" knows node d with disk ")
+				"this node refuses messages from "+string(leader)+": incarnation mismatch: node d has lost its data, or has another data directory (incarnation ")
 		} else {
 			require.ErrorIs(t, r.node("d").failure, proto.ErrOtherDisk)
 		}
@@ -435,8 +435,8 @@ func TestMemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	r.timeOut("b")
 	r.grantFrom("b", "c")
 	require.Equal(t, proto.PreCandidate, r.core("b").Role())
-	require.Contains(t, r.reason("b"), "c is turned away")
-	require.Contains(t, r.reason("b"), "came back with another disk")
+	require.Contains(t, r.reason("b"), "refuses messages from c")
+	require.Contains(t, r.reason("b"), "incarnation mismatch")
 	r.grantFrom("b", "a")
 	r.finishWrite("b")
 	r.grantFrom("b", "c")
@@ -449,7 +449,7 @@ func TestMemberWithAnotherDiskDoesNotCount(t *testing.T) {
 	takeSent[*proto.AppendEntries](r, "b", "c")
 	r.propose("b", "x")
 	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "c"), "it is sent nothing more")
-	require.Contains(t, r.node("b").driver.status(r.now).Peers[1].Trouble, "another disk")
+	require.Contains(t, r.node("b").driver.status(r.now).Peers[1].Trouble, "incarnation mismatch")
 
 	r.node("c").incarnation-- // the old disk is back
 	r.acknowledge("b", "c", 2)

@@ -173,7 +173,7 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	case r.IsUnderWay() && !r.IsDecided(): // it is about to be given up
 		return core.ErrTooEarly
 	case proto.HistoryOf(c.Term())+2 >= proto.LastHistory: // a recovery may need two more
-		return fmt.Errorf("%w: a cluster in term %d cannot begin anew once more", proto.ErrUnsupported, c.Term())
+		return fmt.Errorf("%w: the cluster is in term %d, which is too high for another restore", proto.ErrUnsupported, c.Term())
 	}
 	if err := c.CheckMayChange(0); err != nil {
 		return err
@@ -189,7 +189,7 @@ func (d *Driver) checkSpaceForState(now time.Duration, size int64) error {
 	}
 	fits := func(p *follower) bool { return p.space == 0 || p.space >= uint64(size) }
 	if slices.ContainsFunc(d.followers, func(p *follower) bool { return !fits(p) }) && !d.isMajority(now, true, fits) {
-		return fmt.Errorf("%w: no majority of the voters has room for a state of %d bytes", proto.ErrDiskFull, size)
+		return fmt.Errorf("%w: no majority of the voters has disk space for a state of %d bytes", proto.ErrDiskFull, size)
 	}
 	return nil
 }

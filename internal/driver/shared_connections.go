@@ -14,5 +14,5 @@ func (d *Driver) RefuseStalledRequests() []core.Reply {
 	if d.shortage.unsaved == nil {
 		return nil
 	}
-	return d.core.RefuseAcks(fmt.Errorf("%w: a write of node %s waits for room", proto.ErrDiskFull, d.core.ID()))
+	return d.core.RefuseAcks(fmt.Errorf("%w: a write of node %s is waiting for disk space", proto.ErrDiskFull, d.core.ID()))
 }

@@ -419,7 +419,7 @@ func TestNoSnapshotOfWhatIsCompacted(t *testing.T) {
 	}
 	before := disk.Files()
 	_, err := startOn(r, disk)
-	require.ErrorContains(t, err, "raft: node b has no snapshot of entry 9, and its log starts behind that: ")
+	require.ErrorContains(t, err, "raft: node b has no snapshot of entry 9, and its log starts after that entry: ")
 	require.Equal(t, before, disk.Files())
 }
 

@@ -34,7 +34,7 @@ func (d *Driver) endReadsWithoutSpace(now time.Duration) {
 	if now < r.delivery.movedAt+c.ElectionTimeout()/2 {
 		return
 	}
-	refusal := fmt.Errorf("%w: node %s has no room for committed entries: ask another member", proto.ErrDiskFull, c.ID())
+	refusal := fmt.Errorf("%w: node %s has no disk space for committed entries: ask another member", proto.ErrDiskFull, c.ID())
 	r.applies = slices.DeleteFunc(r.applies, func(a appliedWait) bool {
 		if a.promised <= c.Commit() {
 			return false
@@ -57,6 +57,6 @@ func (d *Driver) explainSpace(now time.Duration, s *proto.Status) {
 		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeSpace())
 	}
 	if c.Role() == proto.Leader && !d.majorityHasSpace(now, true) {
-		s.Addf(proto.CauseDiskFull, "no majority of the voters has room for commands")
+		s.Addf(proto.CauseDiskFull, "no majority of the voters has disk space for commands")
 	}
 }

@@ -114,12 +114,12 @@ func (d *Driver) refusalForSpace(now time.Duration, bytes int) error {
 
 func (d *Driver) diskFullError(now time.Duration) error {
 	if c := d.core; !d.majorityHasSpace(now, true) {
-		return fmt.Errorf("%w: no majority of the voters has room, says leader %s", proto.ErrDiskFull, c.ID())
+		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space", proto.ErrDiskFull, c.ID())
 	}
 	if d.exceedsLogShare() {
-		return fmt.Errorf("%w: leader %s has no room: %s", proto.ErrDiskFull, d.core.ID(), d.describeSpace())
+		return fmt.Errorf("%w: leader %s is out of disk space: %s", proto.ErrDiskFull, d.core.ID(), d.describeSpace())
 	}
-	return fmt.Errorf("%w: leader %s has no room, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.space.Disk().Free)
+	return fmt.Errorf("%w: leader %s is out of disk space, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.space.Disk().Free)
 }
 
 // admit reports whether a batch fits into what was granted before it was dequeued. Otherwise it refuses the batch.

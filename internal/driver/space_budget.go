@@ -106,7 +106,7 @@ func (d *Driver) logFullness(now time.Duration) {
 		c.Warn("disk is full", "", "%s", d.describeSpace())
 	case !d.space.IsFull() && s.isLogged:
 		s.isLogged = false
-		c.Info("disk has room", "", "%s", d.describeSpace())
+		c.Info("disk has space", "", "%s", d.describeSpace())
 		if !d.space.SnapshotLacksSpace() {
 			d.compaction.retryAt = 0 // a state machine on the same volume may have failed too
 		}
@@ -116,7 +116,7 @@ func (d *Driver) logFullness(now time.Duration) {
 func (d *Driver) describeSpace() string {
 	disk := d.space.Disk()
 	if d.exceedsLogShare() {
-		return "the group's log has more than its part of the host's LogBytes, and is not compacted yet"
+		return "the group's log exceeds its share of the host's LogBytes, and is not compacted yet"
 	}
 	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.space.NextSnapshot(d.usage()))
 }
@@ -162,9 +162,9 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 	c := d.core
 	d.space.Dropped()
 	if e.Err == nil {
-		c.Info("drop older snapshot", "", "room is short, and that of entry %d is intact", e.Than.Index)
+		c.Info("drop older snapshot", "", "disk space is low, and the snapshot of entry %d is intact", e.Than.Index)
 	} else if d.space.KeepOlder(e.Than.Index, now+4*c.ElectionTimeout()) {
-		c.Warn("keep older snapshot", "", "that of entry %d could not take its place: %s", e.Than.Index, proto.ErrorText(e.Err))
+		c.Warn("keep older snapshot", "", "the snapshot of entry %d cannot replace it: %s", e.Than.Index, proto.ErrorText(e.Err))
 	}
 }
 

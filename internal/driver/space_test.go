@@ -125,7 +125,7 @@ func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
 		r.pass(2 * heartbeatInterval)
 	}
 	require.ErrorIs(t, r.propose("a", "y")[0].err, proto.ErrDiskFull)
-	require.Contains(t, r.reason("a"), "no majority of the voters has room")
+	require.Contains(t, r.reason("a"), "no majority of the voters has disk space")
 }
 
 func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {

@@ -37,7 +37,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	c.Resume(found.Partial, found.Applied)
 	d.compaction.size, d.kept = found.SnapshotBytes, found.Kept
 	for _, snapshot := range found.Damaged {
-		c.Info("pass over snapshot", "", "that of entry %d is damaged: %v", snapshot.Index, snapshot.Err)
+		c.Info("pass over snapshot", "", "the snapshot of entry %d is damaged: %v", snapshot.Index, snapshot.Err)
 		d.compaction.wanted = d.core.Settings().DurableMachine // otherwise nothing on disk would hold its sessions
 	}
 	if d.core.Settings().DurableMachine {

@@ -71,7 +71,7 @@ func (d *Driver) lastErrorOf(p *follower) string {
 	}
 	lastError := p.Trouble()
 	if p.Incarnation() == proto.AnyInitialMember && !p.IsRemoved() {
-		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was founded", "; ")
+		return strings.TrimPrefix(lastError+"; it has not been heard from since the cluster was bootstrapped", "; ")
 	}
 	return lastError
 }
@@ -91,7 +91,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	}
 	switch _, member := c.Configuration().Member(c.ID()); {
 	case c.Configuration().Index == 0 && d.settings.Peers[c.ID()] != "" && len(d.MembershipView(now).Survivors) > 0:
-		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and founds no cluster, because it has met one with %v; if that is gone for good, "+proto.DiscardData+" and start it again",
+		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and does not bootstrap, because it has seen an existing cluster with %v; if that cluster is gone for good, "+proto.DiscardData+" and start it again",
 			d.MembershipView(now).Survivors)
 	case c.Configuration().Index == 0 && d.settings.Peers[c.ID()] != "":
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")
@@ -100,7 +100,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	case !member:
 		s.Addf(proto.CauseNotMember, "it is not a member according to entry %d, its last configuration", c.Configuration().Index)
 	case proto.IncarnationsDiffer(c.Configuration().Incarnation(c.ID()), c.Settings().Incarnation):
-		s.Addf(proto.CauseNotMember, "entry %d, its last configuration, knows it with another disk", c.Configuration().Index)
+		s.Addf(proto.CauseNotMember, "entry %d, its last configuration, lists it with another data directory", c.Configuration().Index)
 	}
 	s.AddReason(proto.CauseMajorityLost, c.Deadlock())
 	if applied < c.Commit() {
@@ -109,7 +109,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	d.explainReadiness(now, s)
 	d.explainSpace(now, s)
 	if c.IsInstalling() {
-		s.Addf(proto.CauseRestoring, "a snapshot is taking the place of the log")
+		s.Addf(proto.CauseRestoring, "a snapshot is replacing the log")
 	}
 	if d.isTrying {
 		s.Addf(proto.CauseRestoring, "the state machine is trying a backup")
@@ -117,7 +117,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	if index := d.compaction.restoring; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)
 	} else if d.compaction.isPartial {
-		s.Addf(proto.CauseRestoring, "the state machine holds a part of a snapshot, and waits for a whole one")
+		s.Addf(proto.CauseRestoring, "the state machine holds part of a snapshot, and waits for a complete one")
 	}
 	if reason := d.compaction.restoreError; reason != "" {
 		s.Addf(proto.CauseSnapshotFailed, "the state machine waits for its snapshot: %s", reason)
@@ -130,7 +130,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	}
 	for _, id := range proto.SortedKeys(d.rejected) {
 		if d.isRelevantPeer(id) {
-			s.Addf(proto.CausePeerRefused, "%s is turned away: %s", id, d.rejected[id])
+			s.Addf(proto.CausePeerRefused, "this node refuses messages from %s: %s", id, d.rejected[id])
 		}
 	}
 	s.AddReason(proto.CauseOtherCluster, d.survey.finding())

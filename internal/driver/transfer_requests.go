@@ -46,9 +46,9 @@ func (d *Driver) handleTransferRequested(now time.Duration, e TransferRequested)
 }
 
 func (d *Driver) handleLeaveRequested(now time.Duration, e LeaveRequested) {
-	d.endPostponed(fmt.Errorf("%w: %s stops", proto.ErrTransferFailed, d.core.ID()))
+	d.endPostponed(fmt.Errorf("%w: %s is stopping", proto.ErrTransferFailed, d.core.ID()))
 	if c := d.core; c.Handover() != nil && !c.Handover().IsSent() {
-		d.step(now, core.HandoverCancelled{Because: fmt.Sprintf("%s stops, and chooses its successor anew", c.ID())})
+		d.step(now, core.HandoverCancelled{Because: fmt.Sprintf("%s is stopping, and chooses its successor again", c.ID())})
 	}
 	if to, err := d.successorFor(now, ""); err != nil {
 		d.endWait(e.Done, 0, err)
@@ -104,7 +104,7 @@ func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.Node
 	case c.ID():
 		return to, nil
 	case "":
-		return "", fmt.Errorf("%w: %s has heard no other voter", proto.ErrTransferFailed, c.ID())
+		return "", fmt.Errorf("%w: %s has heard from no other voter", proto.ErrTransferFailed, c.ID())
 	default:
 		return to, c.CheckSuccessor(to, named != "")
 	}

@@ -54,7 +54,7 @@ func (h *Host) endPulses() {
 
 func (e hostEnv) ReportPeer(peer proto.NodeID, isLinked bool) {
 	if isLinked {
-		e.log.Info("regain peer", zap.String("peer", string(peer)), zap.String("because", "it answers pulses again"))
+		e.log.Info("regain peer", zap.String("peer", string(peer)), zap.String("because", "it answers host heartbeats again"))
 	} else {
 		e.log.Warn("lose peer", zap.String("peer", string(peer)), zap.String("because", "it is silent or has restarted, or a disk is stalled"))
 	}

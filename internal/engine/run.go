@@ -37,7 +37,7 @@ func (n *Node) claimRun() error {
 		return proto.StoppedError(n.settings.ID, nil)
 	}
 	n.ran = true
-	n.showStarting("the node is starting: it reads what its storage holds")
+	n.showStarting("the node is starting: it is reading its storage")
 	return nil
 }
 

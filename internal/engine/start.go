@@ -52,7 +52,7 @@ func (n *Node) separateCopy(ctx context.Context) (store.Storage, error) {
 	case recovery.ReturnedToCluster:
 		n.log.Info("return to cluster", zap.String("because", "it has its former name or address, and has done nothing as a copy"))
 	case recovery.LeftCluster:
-		n.log.Warn("leave cluster as a copy", zap.String("because", fmt.Sprintf("it has another Cluster name, %q, and another address, %s: a member changes one of them at a time", c.Cluster, c.Address)))
+		n.log.Warn("leave cluster as a copy", zap.String("because", fmt.Sprintf("it has another Cluster name, %q, and another address, %s: a member may change only one of them at a time", c.Cluster, c.Address)))
 	}
 	return storage, err
 }
@@ -80,7 +80,7 @@ func (n *Node) closeStorage() error {
 func (n *Node) checkAddress(c proto.Configuration) {
 	if m, ok := c.Member(n.settings.ID); ok && m.Address != n.settings.Address {
 		n.log.Info("listen at another address", zap.String("address", n.settings.Address),
-			zap.String("because", "the log has this node at "+m.Address+": the others are told"))
+			zap.String("because", "the log has this node at "+m.Address+": the other members are told the new address"))
 	}
 }
 
@@ -110,6 +110,6 @@ func (n *Node) comparePeers(c proto.Configuration) {
 	}
 	slices.Sort(members)
 	if peers := proto.SortedKeys(n.settings.Peers); len(peers) > 0 && len(members) > 0 && !n.settings.Join && !slices.Equal(peers, members) {
-		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("it has %v, and the members are %v by entry %d", peers, members, c.Index)))
+		n.log.Info("pass over Peers", zap.String("because", fmt.Sprintf("Peers lists %v, but the members are %v as of entry %d", peers, members, c.Index)))
 	}
 }

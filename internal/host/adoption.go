@@ -73,9 +73,9 @@ func (o *Offline) checkAdoption(source proto.StorageState) error {
 	id, incarnation := source.HardState.ID, source.HardState.Incarnation
 	switch owner, l := o.log.Owner(), o.label; {
 	case owner != nil && proto.NodeID(owner) != id:
-		return proto.WithSentinel(fmt.Errorf("the data is that of node %s, and the directory that of host %s: want the same ID", id, owner), proto.ErrInvalidChange)
+		return proto.WithSentinel(fmt.Errorf("the data belongs to node %s, and the directory to host %s: want the same ID", id, owner), proto.ErrInvalidChange)
 	case l.state == labelLive:
-		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: take another number, or delete that replica", id, o.group), iofs.ErrExist)
+		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: use another group number, or delete that replica", id, o.group), iofs.ErrExist)
 	case l.state == labelAdopting && l.adoption.incarnation != incarnation:
 		return proto.WithSentinel(fmt.Errorf("host %s has begun to adopt another directory as group %d: "+
 			"repeat that adoption, or discard its copy with Host.Delete", id, o.group), iofs.ErrExist)
@@ -83,8 +83,8 @@ func (o *Offline) checkAdoption(source proto.StorageState) error {
 		return proto.WithSentinel(fmt.Errorf("host %s has already run and deleted this incarnation in group %d: "+
 			"the directory is an older copy, which may have forgotten votes and entries", id, o.group), proto.ErrOtherDisk)
 	case l.state == labelDeleted && l.adoption.incarnation != incarnation && !source.HardState.Joined && !replica.HasBeenMember(source):
-		return proto.WithSentinel(fmt.Errorf("host %s has deleted a replica of group %d, and the node is a founder whose incarnation its log does not name: "+
-			"it could repeat a vote of that replica, so take another number", id, o.group), proto.ErrOtherDisk)
+		return proto.WithSentinel(fmt.Errorf("host %s has deleted a replica of group %d, and the node is an initial member whose incarnation is not in its log: "+
+			"it could repeat a vote of that replica, so use another group number", id, o.group), proto.ErrOtherDisk)
 	}
 	return nil
 }

@@ -289,7 +289,7 @@ func (r *run) Log(line core.LogLine, _ error) {
 	if w := r.machine.world; w.trace != nil {
 		w.trace("    %s: %s: %s", r.machine.id, line.Action, line.Fact)
 	}
-	if line.Action == "found cluster" {
+	if line.Action == "bootstrap cluster" {
 		r.machine.world.judge.checkFounder(r.machine)
 	}
 }

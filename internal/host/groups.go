@@ -36,7 +36,7 @@ func (h *Host) create(group proto.GroupID, peers map[proto.NodeID]string) (t *Te
 	}
 	l := last.successor()
 	if _, isInitialMember := peers[h.settings.ID]; last.state == labelDeleted && isInitialMember && len(peers) == 1 {
-		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and so never founds it again: take another number", proto.ErrOtherDisk, h.settings.ID, group)
+		return nil, false, fmt.Errorf("%w: host %s has deleted group %d, and never bootstraps it again: use another group number", proto.ErrOtherDisk, h.settings.ID, group)
 	}
 	l.peers, l.replacesLostDisk = maps.Clone(peers), false
 	return h.add(group, l, byCreate), true, nil

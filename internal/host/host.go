@@ -100,7 +100,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 	h := &Host{
 		settings: settings, env: env, log: log, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
-		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host found that before its last start",
+		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host detected that before its last start",
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
 			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},

@@ -148,7 +148,7 @@ func takesNoPulses(err error) bool {
 func (h *Host) answerPulse(request *proto.ForwardRequest) (proto.PeerResponse, error) {
 	from, id := request.From, h.settings.ID
 	if request.To != id || from == id || !proto.IsValidID(from) {
-		return nil, fmt.Errorf("%w: a pulse from %q to %q arrived at %q", proto.ErrWrongNode, from, request.To, id)
+		return nil, fmt.Errorf("%w: a host heartbeat from %q to %q arrived at %q", proto.ErrWrongNode, from, request.To, id)
 	}
 	var received proto.Pulse
 	if err := received.Unmarshal(request.Payload); err != nil {

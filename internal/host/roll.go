@@ -147,7 +147,7 @@ func (h *Host) hasRegainedGroupWith(peer proto.NodeID) bool {
 // CheckComplete returns an error while groups may count on replicas that the host lacks.
 func (h *Host) CheckComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
-		return fmt.Errorf("leaders may count on replicas that it does not open: %d in all, the first of group %d", len(missed), missed[0])
+		return fmt.Errorf("leaders may expect replicas that it has not opened: %d in all, the first of group %d", len(missed), missed[0])
 	}
 	if h.isIntroduced.Load() {
 		return nil
@@ -155,9 +155,9 @@ func (h *Host) CheckComplete() error {
 	h.pulses.mu.Lock()
 	defer h.pulses.mu.Unlock()
 	if peers := h.unheard(h.Budgets.Host.Load()); len(peers) > 0 {
-		return fmt.Errorf("groups on %v have not called it yet", peers)
+		return fmt.Errorf("groups on %v have not contacted it yet", peers)
 	}
-	return fmt.Errorf("it listens for groups that count on it, for %v after its start", listenTimeouts*h.settings.ElectionTimeout)
+	return fmt.Errorf("it waits for %v after its start, in case existing groups contact it", listenTimeouts*h.settings.ElectionTimeout)
 }
 
 // missedGroups returns the groups without a replica whose leaders have sent a heartbeat lately, or have had no time to.

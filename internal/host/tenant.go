@@ -256,7 +256,7 @@ func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.forwarded.Fits(len(request.Payload) + forwardedCallBytes) {
-		return nil, fmt.Errorf("%w: the forwarded calls of group %d have used its part of the MemoryBytes of host %s", proto.ErrOverloaded, group, h.settings.ID)
+		return nil, fmt.Errorf("%w: the forwarded calls of group %d have used its share of the MemoryBytes of host %s", proto.ErrOverloaded, group, h.settings.ID)
 	}
 	t.forwarded.Add(len(request.Payload) + forwardedCallBytes)
 	return t, nil

@@ -172,7 +172,7 @@ func checkTicket(m *StepContext, s proto.Slot, j *proto.JoinCall) error {
 	case s.ID == "":
 		return fmt.Errorf("%w: %s was removed during its repair", proto.ErrUnknownMember, j.Member.ID)
 	case s.Added > j.Generation && s.Incarnation != j.Incarnation && s.Intent.Incarnation != j.Incarnation && s.Incarnation != proto.AwaitedIncarnation:
-		return fmt.Errorf("%w: another node has become %s since its repair began", proto.ErrOtherDisk, s.ID)
+		return fmt.Errorf("%w: another node has replaced %s since its repair began", proto.ErrOtherDisk, s.ID)
 	default:
 		return nil
 	}

@@ -55,7 +55,7 @@ func (p *rejoin) Step(m *StepContext) Action {
 		m.warn("could not remove the ticket of a repair", "", proto.ErrorText(m.Result.Err))
 		return Finish{}
 	case p.state == rejoinDiscardingTicket:
-		m.LogLines = append(m.LogLines, core.LogLine{Action: "storage repaired", Fact: "the node is a member with its new disk", Term: m.Term})
+		m.LogLines = append(m.LogLines, core.LogLine{Action: "storage repaired", Fact: "the node is a member again, with a new incarnation", Term: m.Term})
 		return Finish{}
 	case p.state == rejoinAwaitingDurable && m.Durable >= p.added:
 		p.state = rejoinDiscardingTicket

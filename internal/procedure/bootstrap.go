@@ -57,12 +57,12 @@ func (f *initialMembers) record(self proto.Contact, id proto.NodeID, response pr
 	}
 	switch h := f.first.HardState; {
 	case h == nil && response.Incarnation > 0:
-		return fmt.Errorf("%s knows no cluster either: wait for one, or have Peers include this node, too", id)
+		return fmt.Errorf("%s knows no cluster either: wait for one, or add this node to Peers", id)
 	case h == nil || !slices.Contains(f.others, id):
 	case response.Incarnation == 0 || !f.wouldBootstrap(response.Fingerprint):
 		f.incarnations, f.agreed = nil, 0
 		if response.Incarnation > 0 {
-			return fmt.Errorf("%s knows no cluster either, and cannot found one with this node: its Peers, its addresses or its Cluster differ", id)
+			return fmt.Errorf("%s knows no cluster either, and cannot bootstrap one with this node: its Peers, its addresses or its Cluster differ", id)
 		}
 	case slices.Contains(response.Invited, self):
 		f.incarnations, f.isInvited = withContact(response.Invited, contact), true

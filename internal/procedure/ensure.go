@@ -211,11 +211,11 @@ func (p *ensureMember) askForIncarnation(state ensureState, purpose driver.Incar
 func (p *ensureMember) afterIncarnation(m *StepContext) Action {
 	switch incarnation := uint64(m.Result.Index); {
 	case p.consent != nil && incarnation != p.consent.incarnation && incarnation > 0:
-		return fail(fmt.Errorf("%w: another node than the one that was admitted answers for %s", proto.ErrOtherDisk, p.member.ID))
+		return fail(fmt.Errorf("%w: the node that answers as %s is not the one that was admitted", proto.ErrOtherDisk, p.member.ID))
 	case p.state == ensureAskingNewAddress && (incarnation == 0 || !proto.IncarnationsDiffer(p.original.Incarnation, incarnation)):
 		return p.update(m)
 	case incarnation == p.original.Incarnation:
-		return fail(fmt.Errorf("%w: %s answers with its known disk again", proto.ErrChangeInProgress, p.member.ID))
+		return fail(fmt.Errorf("%w: %s answers with its old data directory again", proto.ErrChangeInProgress, p.member.ID))
 	default:
 		p.newIncarnation = incarnation
 		return p.vacate(m)

@@ -104,10 +104,10 @@ func (p *bootstrapCluster) confirmMember(m *StepContext) Action {
 		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d lacks %s: have a member add it again",
 			proto.ErrRemoved, m.Configuration.Index, m.Self.ID))
 	case isKnown:
-		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d does not count the disk of %s: call EnsureMember on one of its members",
+		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d lists %s with another data directory: call EnsureMember on one of its members",
 			proto.ErrOtherDisk, m.Configuration.Index, m.Self.ID))
 	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt:
-		return fail(fmt.Errorf("%w: this cluster exists, and %s is no member yet: %w", proto.ErrNotAccepted, m.Self.ID, cmp.Or(m.Ended, proto.ErrCannotFollow)))
+		return fail(fmt.Errorf("%w: this cluster exists, and %s is not a member yet: %w", proto.ErrNotAccepted, m.Self.ID, cmp.Or(m.Ended, proto.ErrCannotFollow)))
 	default:
 		p.asked = ""
 		return m.pause(m.HeartbeatInterval / 2)
@@ -181,5 +181,5 @@ func (p *bootstrapCluster) giveUp(cause error) Action {
 	if p.mayHaveDone {
 		return fail(&proto.OutcomeUnknownError{Cause: cause})
 	}
-	return fail(fmt.Errorf("%w: no cluster was founded: %w", proto.ErrNotAccepted, cause))
+	return fail(fmt.Errorf("%w: no cluster was bootstrapped: %w", proto.ErrNotAccepted, cause))
 }

@@ -97,7 +97,7 @@ func (a *foundAttempt) record(answer proto.InitialMember, err error) (foundProgr
 		a.step, a.at, a.consent, a.isBootstrapped = proto.FoundCommit, 0, proto.Consent{Attempt: answer.Cluster.Founding}, true
 		return foundGoesOn, nil
 	case answer.Cluster != proto.ClusterID{}:
-		return foundEnds, fmt.Errorf("%w: %s belongs to a cluster with other first members or another name", proto.ErrWrongCluster, asked.ID)
+		return foundEnds, fmt.Errorf("%w: %s belongs to a cluster with other initial members or another name", proto.ErrWrongCluster, asked.ID)
 	case a.step == proto.FoundConsent:
 		return a.afterConsent(answer)
 	}
@@ -115,7 +115,7 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 	}
 	switch first, _ := firstOf(held); {
 	case answer.Incarnation != a.incarnations[a.at].Incarnation || first.ID == "":
-		return a.restart(fmt.Errorf("%s has lost its storage", a.members[a.at].ID))
+		return a.restart(fmt.Errorf("%s has lost its data", a.members[a.at].ID))
 	case answer.IsBound && held.Fingerprint != a.fingerprint:
 		return foundEnds, boundError(a.members[a.at].ID, first.ID)
 	case held != a.consent:
@@ -138,7 +138,7 @@ func (a *foundAttempt) afterRevoke(answer proto.InitialMember) (foundProgress, e
 	case answer.Incarnation != incarnation && a.rival.Fingerprint != a.fingerprint:
 		return foundEnds, boundError(held, first.ID)
 	case answer.Cluster.Founding == a.rival.Attempt && a.rival.Fingerprint != a.fingerprint:
-		return foundEnds, fmt.Errorf("%w: %s is among the first members of the cluster that %s has founded", proto.ErrWrongCluster, held, first.ID)
+		return foundEnds, fmt.Errorf("%w: %s is an initial member of the cluster that %s has bootstrapped", proto.ErrWrongCluster, held, first.ID)
 	case answer.Cluster.Founding == a.rival.Attempt, answer.Consent.Attempt == a.rival.Attempt:
 		return a.restart(fmt.Errorf("%s has consented to another call, which is still under way", held))
 	}
@@ -147,7 +147,7 @@ func (a *foundAttempt) afterRevoke(answer proto.InitialMember) (foundProgress, e
 }
 
 func boundError(held, first proto.NodeID) error {
-	return fmt.Errorf("%w: %s has consented to another list, whose first member %s has lost its storage since: repeat that call, or stop %s and "+proto.DiscardData,
+	return fmt.Errorf("%w: %s has consented to another list, whose first member %s has lost its data since: repeat that call, or stop %s and "+proto.DiscardData,
 		proto.ErrOtherDisk, held, first, held)
 }
 
@@ -165,13 +165,13 @@ func (a *foundAttempt) afterCommit(answer proto.InitialMember, err error) (found
 	case asked.ID == a.self && answer.Cluster != proto.ClusterID{}:
 		return foundEnds, fmt.Errorf("%w: another cluster has added %s meanwhile", proto.ErrWrongCluster, a.self)
 	case asked.ID == a.self:
-		return foundEnds, fmt.Errorf("%w: this cluster exists, and knows %s with another disk: call EnsureMember on one of its members", proto.ErrOtherDisk, a.self)
+		return foundEnds, fmt.Errorf("%w: this cluster exists, and lists %s with another data directory: call EnsureMember on one of its members", proto.ErrOtherDisk, a.self)
 	}
 	switch a.at++; {
 	case a.at < len(a.members):
 		return foundGoesOn, nil
 	case !a.hasVoter:
-		return a.restart(fmt.Errorf("no voter has learned that the cluster of %s is founded", a.self))
+		return a.restart(fmt.Errorf("no voter has learned that the cluster of %s is bootstrapped", a.self))
 	default:
 		return foundEnds, nil
 	}

@@ -34,7 +34,7 @@ func (p *nameSearch) Step(m *StepContext) Action {
 		return Finish{}
 	case len(p.unasked) == 0, m.Counts && m.Configuration.Origins[m.Self.ID].Added == 0:
 		// The first incarnation of an initial member knows the name.
-		return fail(fmt.Errorf("%w: %s belongs to a cluster with other first members", proto.ErrWrongCluster, m.Self.ID))
+		return fail(fmt.Errorf("%w: %s belongs to a cluster with other initial members", proto.ErrWrongCluster, m.Self.ID))
 	case m.Ended != nil:
 		return fail(m.Refusal())
 	}

@@ -20,5 +20,5 @@ func TestFoundIsRefusedBetweenTwoDisks(t *testing.T) {
 	next := found.Step(&StepContext{Settings: settings, Now: 10 * settings.ElectionTimeout})
 	require.IsType(t, Finish{}, next)
 	require.ErrorIs(t, next.(Finish).Err, proto.ErrNotAccepted)
-	require.ErrorContains(t, next.(Finish).Err, "repairs")
+	require.ErrorContains(t, next.(Finish).Err, "is repairing")
 }

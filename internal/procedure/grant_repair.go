@@ -101,7 +101,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	case s.ID == "" || s.Role == proto.Leaving || s.ID == m.Self.ID:
 		err = fmt.Errorf("%w: %q", proto.ErrUnknownMember, id)
 	case p.request.Incarnation > 0 && proto.IncarnationsDiffer(s.Incarnation, p.request.Incarnation):
-		err = fmt.Errorf("%w: the cluster knows %s with another disk than the one that asks", proto.ErrOtherDisk, id)
+		err = fmt.Errorf("%w: the cluster lists %s with another data directory than the one to be repaired", proto.ErrOtherDisk, id)
 	case m.WithholdsState:
 		m.emit(driver.ConsentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", proto.ErrNotAccepted)

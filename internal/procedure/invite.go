@@ -56,7 +56,7 @@ func (p *joinCluster) handleInvitationAnswer(m *StepContext) Action {
 func acceptInvitation(m *StepContext, from proto.NodeID, invitation proto.JoinResponse) error {
 	f, self := newInitialMembers(m.Settings), proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
 	if !m.Join || !m.KnowsNone || f.record(self, from, invitation) != nil || !f.isInvited {
-		return fmt.Errorf("%w: %s knows a cluster, or the invitation of %s is for another disk or other Peers", proto.ErrNotAccepted, self.ID, from)
+		return fmt.Errorf("%w: %s knows a cluster, or the invitation of %s is for another incarnation or other Peers", proto.ErrNotAccepted, self.ID, from)
 	}
 	m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations, HasListened: m.hasListened()})
 	m.setBlockedReason("")

@@ -92,7 +92,7 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 // takes over if there is a third member, whose repair may need a leader with a good copy.
 func (p *RequestRepair) handOver(m *StepContext) Action {
 	if len(driver.Without(m.Configuration.Incoming, m.Self.ID)) == 0 || len(m.Configuration.Members) < 3 {
-		return p.pause(m, errors.New("the other voters are no majority"))
+		return p.pause(m, errors.New("the other voters are not a majority"))
 	}
 	p.state = requestTransferring
 	return transferTo("")
@@ -233,9 +233,9 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 		return ExamineDisk{&p.found}
 	case replaceExamining:
 		p.giveUpAt = m.Now + 20*m.ElectionTimeout
-		p.refusal = errors.New("no leader has called, so this may be the last copy of something")
+		p.refusal = errors.New("no leader has contacted this node, so it may have the last copy of some data")
 	case replaceMovingFiles:
-		m.warn("set damaged data aside", "", "the leader has a good copy, and takes this node back")
+		m.warn("set damaged data aside", "", "the leader has a good copy, and lets this node rejoin")
 		p.state = replaceOpening
 		return OpenDisk{}
 	}
@@ -273,13 +273,13 @@ func (r DamagedDisk) check(c LeaderContact) error {
 	isNamed, knowsCluster := c.Disk != 0 && c.Disk != proto.AnyInitialMember, r.Cluster != proto.ClusterID{}
 	switch isProven := isNamed && r.Incarnation > 0; {
 	case isProven && c.Disk != r.Incarnation:
-		return fmt.Errorf("the cluster of %s knows this node with another disk", c.From)
+		return fmt.Errorf("the cluster of %s lists this node with another data directory", c.From)
 	case knowsCluster && (r.Cluster.Fingerprint != c.Fingerprint || !core.IsSameBootstrap(r.Cluster.Founding, c.Founding)):
 		return fmt.Errorf("%s belongs to another cluster than this node and its state machine", c.From)
 	case r.Applied == 0:
 		return nil
 	case !isProven && r.Cluster != proto.ClusterID{Fingerprint: c.Fingerprint, Founding: c.Founding}:
-		return errors.New("nothing tells which cluster its state machine belongs to: " + proto.DiscardData + " and its state, and start the node with Join")
+		return errors.New("it is unknown which cluster its state machine belongs to: " + proto.DiscardData + " and its state, and start the node with Join")
 	case c.Commit > 0 && c.Commit < r.Applied:
 		return fmt.Errorf("its state machine has applied entry %d, and %s has committed %d", r.Applied, c.From, c.Commit)
 	default:

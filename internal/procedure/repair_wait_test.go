@@ -17,7 +17,7 @@ func TestDamagedNodeGivesUpOnlyAfterAllSleepersHaveCalled(t *testing.T) {
 		require.Equal(t, Pause{}, p.Step(&StepContext{Settings: settings, Now: now, MayGetHeartbeatSoon: now <= time.Minute}), "at %v", now)
 	}
 	end, _ := p.Step(&StepContext{Settings: settings, Now: 80 * time.Second}).(Finish)
-	require.ErrorContains(t, end.Err, "no leader has called")
+	require.ErrorContains(t, end.Err, "no leader has contacted")
 }
 
 func TestDamagedLeaderStopsResigningOnceTheEntriesAreCompacted(t *testing.T) {

@@ -34,7 +34,7 @@ func (known ApplyErrors) Problems() (problems []error) {
 		case !ApplyErrors(nil).canExamine(err):
 			problems = append(problems, fmt.Errorf("ApplyErrors[%d], of type %T, has a method that panics", i, err))
 		case isTaken:
-			problems = append(problems, fmt.Errorf("ApplyErrors[%d] and [%d] have the same text %q: errors travel by their texts", first, i, text))
+			problems = append(problems, fmt.Errorf("ApplyErrors[%d] and [%d] have the same text %q: nodes tell them apart by their texts", first, i, text))
 		case len(text) > maxApplyErrorText:
 			problems = append(problems, fmt.Errorf("ApplyErrors[%d] has a text of %d bytes: want at most %d", i, len(text), maxApplyErrorText))
 		case Unclassified(err) == nil:

@@ -34,7 +34,7 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	}
 	r.Skip(fields - 3)
 	if r.Err() == nil && (m.Index == 0 || m.Term == 0 || m.Term > MaxTerm) {
-		r.Fail("not the place of an entry")
+		r.Fail("not the position of an entry")
 	}
 	return r.Err()
 }

@@ -24,7 +24,7 @@ func NotAcceptedError(cause error) error {
 }
 
 // ErrRepairing is the cause that calls get between two incarnations. The node has not stopped.
-var ErrRepairing = errors.New("the node repairs its damaged storage")
+var ErrRepairing = errors.New("the node is repairing its damaged storage")
 
 // IsRetryable reports whether a call that may be repeated can succeed later.
 func IsRetryable(err error) bool {
@@ -48,7 +48,7 @@ func OrStopped(cause error) error { return cmp.Or(cause, ErrNodeStopped) }
 var ErrNoChecksum = errors.New("the view of the state machine has no checksum")
 
 // ErrOlderCopy says that a storage lacks data that the node once had. It counts as damage.
-var ErrOlderCopy = errors.New("its storage is an older copy, or has lost something")
+var ErrOlderCopy = errors.New("its storage is an older copy, or has lost data")
 
 // OrUnknown returns reason, or a placeholder if reason is empty.
 func OrUnknown(reason string) string {

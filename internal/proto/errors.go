@@ -9,7 +9,7 @@ import (
 var (
 	ErrNotAccepted       = errors.New("raft: not accepted")
 	ErrNotLeader   error = &notAccepted{"raft: not the leader"}
-	ErrOverloaded  error = &notAccepted{"raft: overloaded: too many calls wait"}
+	ErrOverloaded  error = &notAccepted{"raft: overloaded: too many calls are waiting"}
 	ErrTooLarge    error = &notAccepted{"raft: command too large"}
 	ErrDiskFull    error = &notAccepted{"raft: disk full"}
 	ErrStopped     error = &notAccepted{"raft: node stopped"}
@@ -83,7 +83,7 @@ var (
 	ErrUnsupported    = errors.New("raft: this node does not serve requests of that kind")
 	ErrWrongCluster   = errors.New("raft: request from another cluster")
 	ErrWrongNode      = errors.New("raft: request for another node")
-	ErrOtherDisk      = errors.New("raft: peer came back with another disk")
+	ErrOtherDisk      = errors.New("raft: incarnation mismatch")
 	ErrInvalidMessage = errors.New("raft: invalid message")
 )
 

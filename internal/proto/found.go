@@ -25,7 +25,7 @@ func (k *Consent) fields(c *codec) {
 // Configuration returns the first configuration of the cluster.
 func (k Consent) Configuration() (Configuration, error) {
 	if len(k.Members) > MaxConfigurationBytes {
-		return Configuration{}, fmt.Errorf("%w: the first members take %d bytes", ErrInvalidMessage, len(k.Members))
+		return Configuration{}, fmt.Errorf("%w: the initial members take %d bytes", ErrInvalidMessage, len(k.Members))
 	}
 	first, err := DecodeConfiguration(1, []byte(k.Members))
 	first.Founding = k.Attempt
@@ -97,7 +97,7 @@ func (f *InitialMember) fields(c *codec) {
 
 // Marshal returns the payload of the answer.
 func (f InitialMember) Marshal() []byte {
-	c := newEncoder(nil, "founder")
+	c := newEncoder(nil, "initial member")
 	f.fields(&c)
 	data, _ := c.finishEncoding() // no field has a limit
 	return data
@@ -105,7 +105,7 @@ func (f InitialMember) Marshal() []byte {
 
 // Unmarshal reads what Marshal wrote, and ignores further fields.
 func (f *InitialMember) Unmarshal(data []byte) error {
-	c := newDecoder(data, "founder")
+	c := newDecoder(data, "initial member")
 	f.fields(&c)
 	return c.finishDecoding()
 }

@@ -120,7 +120,7 @@ func (c *codec) groups(all *[]GroupID) {
 
 // Marshal returns the payload of the request.
 func (p Pulse) Marshal() []byte {
-	c := newEncoder(nil, "pulse")
+	c := newEncoder(nil, "host heartbeat")
 	p.fields(&c)
 	data, err := c.finishEncoding()
 	if err != nil {
@@ -131,7 +131,7 @@ func (p Pulse) Marshal() []byte {
 
 // Unmarshal reads what Marshal wrote, and ignores further fields.
 func (p *Pulse) Unmarshal(data []byte) error {
-	c := newDecoder(data, "pulse")
+	c := newDecoder(data, "host heartbeat")
 	p.fields(&c)
 	return c.finishDecoding()
 }
@@ -149,7 +149,7 @@ func (a *PulseAnswer) fields(c *codec) {
 
 // Marshal returns the payload of the response.
 func (a PulseAnswer) Marshal() []byte {
-	c := newEncoder(nil, "answer to a pulse")
+	c := newEncoder(nil, "answer to a host heartbeat")
 	a.fields(&c)
 	data, _ := c.finishEncoding() // it has only numbers
 	return data
@@ -157,7 +157,7 @@ func (a PulseAnswer) Marshal() []byte {
 
 // Unmarshal reads what Marshal wrote, and ignores further fields.
 func (a *PulseAnswer) Unmarshal(data []byte) error {
-	c := newDecoder(data, "answer to a pulse")
+	c := newDecoder(data, "answer to a host heartbeat")
 	a.fields(&c)
 	return c.finishDecoding()
 }

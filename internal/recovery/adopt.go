@@ -131,7 +131,7 @@ func (a *adoption) withSource(do func(*openStorage, Survivor) error) (err error)
 	case err != nil:
 		return store.DiskError(err)
 	case ticket != nil || isMoving: // a start would continue the repair, and could set the notice aside
-		return proto.WithSentinel(errors.New("the node is in the middle of a repair: run it until that has ended"), proto.ErrChangeInProgress)
+		return proto.WithSentinel(errors.New("the node is in the middle of a repair: run it until the repair has ended"), proto.ErrChangeInProgress)
 	}
 	source, err := a.source.openToRead()
 	if errors.Is(err, wal.ErrShared) {

@@ -98,7 +98,7 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 		Incarnation: incarnation, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
 	}
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
-		return fmt.Errorf("%w: a log in term %d cannot begin anew once more", proto.ErrInvalidChange, m.Term)
+		return fmt.Errorf("%w: the backup is of term %d, which is too high for another restore", proto.ErrInvalidChange, m.Term)
 	}
 	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: offlineSegmentBytes, Inline: true, Random: draw})
 	if err != nil {

@@ -125,7 +125,7 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("entries %d to %d of the log cannot be read to apply them: %w", next, task.Last, err)
+			return fmt.Errorf("cannot read the log to apply entries %d to %d: %w", next, task.Last, err)
 		}
 		a.midChange = true
 		if err := a.applyInChunks(entries); err != nil || a.stopped.Load() {

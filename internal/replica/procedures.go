@@ -364,7 +364,7 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 // admit asks the application whether a node may join or come back.
 func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
 	if r.settings.Admit == nil {
-		return fmt.Errorf("%w: node %s takes in nobody who asks: set Config.Admit on all members, or add %s with AddVoter",
+		return fmt.Errorf("%w: node %s admits no node that asks to join: set Config.Admit on all members, or add %s with AddVoter",
 			proto.ErrNotAccepted, r.ID(), ask.Member.ID)
 	}
 	err := errors.New("Config.Admit panicked")

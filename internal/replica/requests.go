@@ -15,7 +15,7 @@ import (
 // Receive passes the request of a peer to the driver.
 func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 	if m, ok := request.(*proto.AppendEntries); ok && r.share != nil && !r.Inbox.admitEntries(m.Entries.Size()) {
-		respond(nil, fmt.Errorf("%w: group %d has more entries that wait for the disk of host %s than its part of MemoryBytes", proto.ErrOverloaded, m.Group, r.ID()))
+		respond(nil, fmt.Errorf("%w: group %d has more entries waiting for the disk of host %s than its share of MemoryBytes allows", proto.ErrOverloaded, m.Group, r.ID()))
 		return
 	}
 	r.tasks.noteCall(request)

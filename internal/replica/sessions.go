@@ -92,9 +92,9 @@ func recoverSessions(storage store.Storage, d *driver.Driver) (*session.Table, e
 	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("raft: node %s cannot find out which sessions its clients have: %w", id, err)
+		return nil, fmt.Errorf("raft: node %s cannot load its client sessions: %w", id, err)
 	case table == nil && v.Snapshot <= v.Applied:
-		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "no snapshot that is whole says which sessions clients have"}
+		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "no intact snapshot has the client sessions"}
 		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.Applied, missing)
 	case table == nil:
 		d.RestoreFirst()

@@ -187,7 +187,7 @@ func (r *Replica) admitChunk() error {
 	switch s := r.share; {
 	case s == nil:
 	case !s.receive.Try():
-		return fmt.Errorf("%w: host %s receives %d other snapshots", proto.ErrOverloaded, r.ID(), maxSnapshots)
+		return fmt.Errorf("%w: host %s is already receiving %d other snapshots", proto.ErrOverloaded, r.ID(), maxSnapshots)
 	default:
 		s.lastChunk = r.env.Now()
 	}

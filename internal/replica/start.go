@@ -36,7 +36,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	if incarnation := c.AbandonedIncarnation(); incarnation > 0 {
 		r.lastIncarnation = incarnation
-		return nil, fmt.Errorf("%w: node %s has given its disk up: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
+		return nil, fmt.Errorf("%w: node %s cannot use this data directory: %w", proto.ErrOtherDisk, r.ID(), proto.ErrOlderCopy)
 	}
 	if err := r.resumeDivergence(c); err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
 			return state, fmt.Errorf("%w: the directory of node %s was in the middle of a repair at %s, in cluster %q, "+
-				"and is taken for a copy: "+proto.DiscardData+" and its state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
+				"and is treated as a copy: "+proto.DiscardData+" and its state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
 		known := r.inheritedRecord()
@@ -184,14 +184,14 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	var err error
 	if machine.isDurable() {
 		if found.Applied, found.IsPartial, err = machine.keptState(snapshots.FS, snapshots.Dir); err != nil {
-			return nil, fmt.Errorf("raft: the state machine of node %s does not say what it has applied: %w", id, err)
+			return nil, fmt.Errorf("raft: the state machine of node %s cannot report its applied index: %w", id, err)
 		}
 	}
 	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.Applied, machine.isDurable() && !found.IsPartial); err != nil {
 		return nil, err
 	}
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
-		return nil, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds a part of one: %w", id, lackOfSnapshot(snapshots))
+		return nil, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
 	}
 	if last := c.LastApplicable(); found.Applied > last {
 		if settings.ReturnsAs == 0 {
@@ -200,7 +200,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 		found.Applied, found.Kept = 0, found.Applied
 	}
 	if err := snapshots.Clean(); err != nil {
-		return nil, fmt.Errorf("raft: node %s cannot clean up among its snapshots: %w", id, err)
+		return nil, fmt.Errorf("raft: node %s cannot clean up its snapshots: %w", id, err)
 	}
 	found.Partial = snapshots.Interrupted()
 	for _, file := range snapshots.Files.List() {
@@ -213,7 +213,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 	return d, nil
 }
 
-var errAheadOfLog = errors.New("one of them is another node's, or has lost something")
+var errAheadOfLog = errors.New("one of them belongs to another node, or has lost data")
 
 // aheadOfLog returns the error for a state machine that has applied more than the log holds.
 func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto.Index) error {
@@ -251,8 +251,8 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", and add it again",
 			id, applied, first-1)
 	default:
-		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts behind that: "+
-			"its state machine would never see what came before: %w", id, first-1, lackOfSnapshot(snapshots))
+		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts after that entry: "+
+			"its state machine would miss the earlier entries: %w", id, first-1, lackOfSnapshot(snapshots))
 	}
 }
 

@@ -66,7 +66,7 @@ func (r *Replica) leaveDisk(damage error) {
 	last := r.finalStatus(proto.ErrRepairing)
 	r.env.Log(core.LogLine{Action: "repair storage", Fact: proto.ErrorText(damage), Term: last.Term, IsWarning: true}, nil)
 	r.identity.Store(new(proto.Header))
-	r.ShowInactive(last, proto.CauseRepairing, "it asks a leader to take it back with a new disk: "+proto.ErrorText(damage))
+	r.ShowInactive(last, proto.CauseRepairing, "it asks a leader to let it rejoin without its damaged data: "+proto.ErrorText(damage))
 	r.env.PublishLeadership(Leadership{Term: last.Term})
 	r.state = stateBetweenDisks
 	if wasServing {

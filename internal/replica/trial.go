@@ -60,7 +60,7 @@ func (m MachineFuncs) tryState(ctx context.Context, call *driver.RestoreCall) (a
 		applied, err = guard.Get(theMachine, m.AppliedIndex)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("the state machine refuses its state: %w", err)
+		return 0, fmt.Errorf("the state machine refuses the backup's state: %w", err)
 	}
 	return applied, nil
 }

@@ -84,7 +84,7 @@ func (s *Snapshots) CheckNoOrphans() error {
 	}
 	return &proto.CorruptError{File: s.Dir + "/" + names[0],
 		Reason: "the log of this snapshot is missing: bring it back. If it is lost, " +
-			"salvage this snapshot unless other members have the data. To replace this member or found a new cluster, " + proto.DiscardData}
+			"salvage this snapshot unless other members have the data. To replace this member or bootstrap a new cluster, " + proto.DiscardData}
 }
 
 // SetFingerprint sets the fingerprint of the cluster that the node has joined. Until then the store is empty

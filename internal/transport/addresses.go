@@ -29,7 +29,7 @@ func (t *Transport) CheckAddress(address string, others []string) error {
 	_, _, isHostPort := splitAddress(address)
 	isAlone := !slices.ContainsFunc(others, func(other string) bool { return other != address })
 	if !isHostPort || !isAlone && !isDialable(address) { // a sole member is never dialed, and may listen on port 0
-		return fmt.Errorf("nobody can dial address %q: want host:port", address)
+		return fmt.Errorf("address %q cannot be dialed: want host:port", address)
 	}
 	for _, other := range others {
 		for _, pair := range [][2]string{{address, other}, {other, address}} {
@@ -98,11 +98,11 @@ func (t *Transport) ListenWarning(address string, others []string) (listening, b
 		return "", ""
 	}
 	if len(others) == 0 && !isThisHost(address) {
-		return listening, fmt.Sprintf("its address %q leads to this machine alone: members on other machines cannot reach it", address)
+		return listening, fmt.Sprintf("its address %q resolves to loopback: members on other machines cannot reach it", address)
 	}
 	for _, other := range others {
 		if !isThisHost(other) {
-			return listening, fmt.Sprintf("its address %q leads to this machine alone, and another member is at %q", address, other)
+			return listening, fmt.Sprintf("its address %q resolves to loopback, and another member is at %q", address, other)
 		}
 	}
 	return "", ""

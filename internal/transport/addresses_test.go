@@ -62,7 +62,7 @@ func TestAddressesThatCannotBeDialed(t *testing.T) {
 	} {
 		_, err := raft.NewNode(raft.Config{ID: "a", Address: "db1:7000", Peers: map[raft.NodeID]string{"a": "db1:7000", "b": address}}, testenv.NoMachine{}, tcp)
 		require.ErrorIs(t, err, raft.ErrConfig, address)
-		require.ErrorContains(t, err, "nobody can dial", address)
+		require.ErrorContains(t, err, "cannot be dialed", address)
 		require.ErrorIs(t, n.AddVoter(t.Context(), raft.Member{ID: "b", Address: address}), raft.ErrInvalidChange, address)
 	}
 	for _, address := range []string{"db2:7000", "db2:https", "[2001:db8::1]:7000", "[fe80::1%eth0]:7000", "db_2:7000", "db-2.example.:7000", "127.1:7000", "1.2.3.4.example:7000", "123456789012:7000", "bücher:7000"} {
@@ -91,7 +91,7 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 		address, other string
 		because        string
 	}{
-		"a host name that is loopback":  {"db1:7000", "db2:7000", `its address "db1:7000" leads to this machine alone, and another member is at "db2:7000"`},
+		"a host name that is loopback":  {"db1:7000", "db2:7000", `its address "db1:7000" resolves to loopback, and another member is at "db2:7000"`},
 		"no host":                       {":7000", ":7001", `its address ":7000" names no host`},
 		"all members share the machine": {"db1:7000", "localhost:7001", ""},
 	} {

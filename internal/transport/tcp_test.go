@@ -265,7 +265,7 @@ func TestTCPTextOfARefusal(t *testing.T) {
 	first, second = newTCPPair(t, 5*time.Second)
 	a, b = startTCP(t, first), startTCP(t, second)
 	b.handler.heartbeat = func(context.Context, *raft.Heartbeat) (*raft.HeartbeatResponse, error) { return nil, raft.ErrOtherDisk }
-	assert.EqualError(t, a.heartbeat(t, b), "raft: peer b answered: peer came back with another disk")
+	assert.EqualError(t, a.heartbeat(t, b), "raft: peer b answered: incarnation mismatch")
 }
 
 // A request for TLS never results in plain text.
@@ -335,7 +335,7 @@ func TestTCPAnswersThatFindNoRoom(t *testing.T) {
 	}
 	for range calls {
 		if err := testenv.Await(t, errs, "an answer"); err != nil {
-			assert.ErrorContains(t, err, "no room for the answer")
+			assert.ErrorContains(t, err, "too full for the answer")
 			assert.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 			assert.NotErrorIs(t, err, raft.ErrNotAccepted)
 		}

@@ -86,7 +86,7 @@ func (c queueCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 
 func (c queueCore) Sync() error {
 	if !c.lines.Flush() {
-		return errors.New("raft: the logger takes no lines")
+		return errors.New("raft: the logger accepts no lines")
 	}
 	return guard.Call("the logger", c.Core.Sync)
 }
@@ -120,7 +120,7 @@ func (q *Queue) nextBatch() bool {
 	q.batch, q.lines = q.lines, nil
 	if q.dropped > 0 {
 		warning := zapcore.Entry{Level: zap.WarnLevel, Time: q.last.entry.Time, LoggerName: q.last.entry.LoggerName, Message: "drop log lines"}
-		because := zap.String("because", "the logger did not take them in time")
+		because := zap.String("because", "the logger did not accept them in time")
 		q.batch = append(q.batch, queuedLine{q.last.core, warning, []zapcore.Field{because, zap.Int("lines", q.dropped)}})
 		q.dropped, q.last = 0, queuedLine{}
 	}

@@ -28,7 +28,7 @@ type GroupStatus struct {
 }
 
 // LongLogReason is the trouble of a replica for which [host.Tenant.HasUsedLogShare] holds.
-const LongLogReason = "its log has more than its part of LogBytes, and is not compacted yet"
+const LongLogReason = "its log exceeds its share of LogBytes, and is not compacted yet"
 
 // urgency sorts the groups. What concerns one replica comes before what a lost host does to thousands.
 type urgency uint8
@@ -124,7 +124,7 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 func (v *groupView) addShortfall() {
 	s := v.node.Replica.Shortfall()
 	if s.Vacant != "" {
-		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the disk that was admitted")
+		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the data directory that was admitted")
 	}
 	if s.NewVoter != "" {
 		v.addRisk(urgencyPeerTrouble, "voter "+string(s.NewVoter)+" is not known to have caught up")

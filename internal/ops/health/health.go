@@ -106,7 +106,7 @@ const KeepOneCluster = "Keep one cluster. For each node of the other, " + proto.
 
 const (
 	diskAdvice     = "Writes to the disk hang on %s. Check the disk, and the limit of open files."
-	spaceAdvice    = "There is no room for commands on %s. Read the reason, and free space or enlarge the volumes."
+	spaceAdvice    = "There is no disk space for commands on %s. Read the reason, and free space or enlarge the volumes."
 	snapshotAdvice = "Snapshots fail on %s. Read the reason, and check the free disk space and the state machine."
 	stopNoOther    = " Stop no other member meanwhile."
 )
@@ -134,6 +134,9 @@ func (t tally) adviceForUnready() string {
 	if len(t.unreachable) > 0 {
 		advice = append(advice, "Start or reconnect "+list(t.unreachable)+".")
 	}
+	for _, id := range t.empty {
+		advice = append(advice, fmt.Sprintf(`Add %s again with "raftctl add", unless it rejoins by itself.`, id))
+	}
 	rest := slices.DeleteFunc(slices.Clone(t.waiting), func(id raft.NodeID) bool { return slices.Contains(t.diverged, id) })
 	for _, remedy := range remedies {
 		lacksCause := func(id raft.NodeID) bool { return !slices.Contains(t.byCause[remedy.cause], id) }
@@ -151,7 +154,7 @@ func (t tally) adviceForUnready() string {
 func (t tally) adviceWithoutLeader(own raft.Status) string {
 	switch stalled := t.byCause[raft.CauseDiskStalled]; {
 	case len(t.byCause[raft.CauseMajorityLost]) > 0:
-		return `A majority of the voters has lost its data. Bring those disks back, or see "raftctl help recover".`
+		return `A majority of the voters has lost its data. Bring that data back, or see "raftctl help recover".`
 	case t.running < quorum.Majority(t.voters) && len(t.unreachable) > 0:
 		return fmt.Sprintf(`Start or reconnect %s. If only %s is cut off, ask another member. `+
 			`If a majority is lost for good, see "raftctl help recover".`, list(t.unreachable), own.ID)

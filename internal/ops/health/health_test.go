@@ -60,6 +60,7 @@ func dead(members string) fault {
 
 func TestReportOfAFollower(t *testing.T) {
 	receiving := each("b", func(m *raft.MemberStatus) { m.Status.Receiving = new(raft.SnapshotTransfer) })
+	wiped := each("c", func(m *raft.MemberStatus) { m.Status, m.Err = raft.Status{}, errors.New("c has no data") })
 	laterTerm := each("b", func(m *raft.MemberStatus) { m.Status.Term++ })
 	behind := each("c", func(m *raft.MemberStatus) { m.Status.LeaderCommitIndex++ })
 	damaged := each("c", func(m *raft.MemberStatus) { m.Status.Scrub = &raft.ScrubStatus{Found: "a checksum"} })
@@ -71,6 +72,7 @@ func TestReportOfAFollower(t *testing.T) {
 		"no fault":        {nil, `^healthy: 3 of 3 voters are ready\. $`},
 		"load":            {[]fault{has("a", raft.CauseUncommitted), has("abc", raft.CauseUnapplied)}, `^healthy`},
 		"dead voter":      {[]fault{dead("c")}, `^degraded: 2 of 3 voters are ready. Start or reconnect c. Stop no other`},
+		"wiped voter":     {[]fault{wiped}, `^degraded: 2 of 3 voters are ready. Add c again with "raftctl add", unless it rejoins by itself. Stop no other`},
 		"dead learner":    {[]fault{dead("d")}, `^degraded: 3 of 3 voters are ready, but not d. Start or reconnect d.$`},
 		"returning voter": {[]fault{has("d", raft.CauseNotVoting)}, `^degraded: .* Wait for d.* Stop no other`},
 		"dead majority": {[]fault{dead("acd"), has("b", raft.CauseNoLeader)},
@@ -83,9 +85,9 @@ func TestReportOfAFollower(t *testing.T) {
 		"dead and hung":        {[]fault{dead("c"), has("b", raft.CauseDiskStalled)}, `^down: .* reconnect c.* disk hang on b`},
 		"dead and receiving":   {[]fault{dead("c"), receiving}, `^down: .* reconnect c. Wait for b`},
 		"unreached and hung":   {[]fault{unreached("c"), has("b", raft.CauseDiskStalled)}, `^degraded`},
-		"one full disk":        {[]fault{has("c", raft.CauseDiskFull)}, `^degraded: 3 of 3 voters are ready, and disks are full. .* no room for commands on c`},
-		"full and behind":      {[]fault{has("c", raft.CauseDiskFull), behind}, `^degraded: 2 of 3 voters are ready. There is no room for commands on c`},
-		"full disks":           {[]fault{has("abc", raft.CauseDiskFull)}, `^down: .* no room for commands on a, b, c`},
+		"one full disk":        {[]fault{has("c", raft.CauseDiskFull)}, `^degraded: 3 of 3 voters are ready, and disks are full. .* no disk space for commands on c`},
+		"full and behind":      {[]fault{has("c", raft.CauseDiskFull), behind}, `^degraded: 2 of 3 voters are ready. There is no disk space for commands on c`},
+		"full disks":           {[]fault{has("abc", raft.CauseDiskFull)}, `^down: .* no disk space for commands on a, b, c`},
 		"own link to leader": {[]fault{unreached("a"), has("b", raft.CauseNoLeader)},
 			`^degraded: b does not reach the leader a, which c follows.* link between b and a`},
 		"leader of an old term": {[]fault{unreached("a"), has("b", raft.CauseNoLeader), laterTerm}, `^down`},

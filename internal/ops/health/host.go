@@ -47,7 +47,7 @@ func OfHost(o raft.HostOverview) Report {
 	case o.Readiness[0].Failure != "":
 		return Report{State: Down, Headline: fmt.Sprintf("%s does not run", s.ID), Advice: "The groups may be fine: ask another host. Here " + o.Readiness[0].Failure + "."}
 	case len(o.Groups) == 0:
-		r.Headline, r.Advice = fmt.Sprintf("%s has no replicas", s.ID), "Create groups, or add it to some. If it has lost its disk, check that the other hosts reach it."
+		r.Headline, r.Advice = fmt.Sprintf("%s has no replicas", s.ID), "Create groups, or add it to some. If it has lost its data, check that the other hosts reach it."
 	case counts[raft.GroupLeaderless] > 0:
 		r.Headline = share(raft.GroupLeaderless, "has", "have") + " no leader"
 	case counts[raft.GroupStopped] > 0:

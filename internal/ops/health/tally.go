@@ -14,10 +14,10 @@ type tally struct {
 	voters, running, ready int
 	unable                 int // voters that are known not to store new entries
 
-	unreachable, waiting, diverged, damaged, foreign []raft.NodeID
-	byCause                                          map[raft.Cause][]raft.NodeID
-	isSplit                                          bool
-	reasons                                          map[raft.NodeID]string // for the unreachable and the waiting members
+	unreachable, empty, waiting, diverged, damaged, foreign []raft.NodeID
+	byCause                                                 map[raft.Cause][]raft.NodeID
+	isSplit                                                 bool
+	reasons                                                 map[raft.NodeID]string // for the unreachable, the empty and the waiting members
 }
 
 func newTally(members []raft.MemberStatus, options raft.ReadyOptions) tally {
@@ -30,7 +30,7 @@ func newTally(members []raft.MemberStatus, options raft.ReadyOptions) tally {
 		t.voters += votes
 		switch err := s.Readiness(options).Err(); {
 		case IsEmpty(m):
-			t.waiting, t.reasons[id] = append(t.waiting, id), string(id)+" has no data, and waits to be added"
+			t.empty, t.reasons[id] = append(t.empty, id), string(id)+" has no data, and waits to be added"
 		case m.Err != nil:
 			t.unreachable, t.reasons[id] = append(t.unreachable, id), strings.TrimPrefix(m.Err.Error(), "raft: ")
 		case HasStopped(s):

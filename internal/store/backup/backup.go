@@ -167,7 +167,7 @@ func (b *Reader) next(limit uint32) (kind uint32, content []byte, err error) {
 	}
 	b.sum = crc32c.Extend(crc32c.Extend(b.sum, head[:8]), content)
 	if b.sum != binary.BigEndian.Uint32(head[8:]) {
-		return 0, nil, damaged(nil, "a checksum does not fit")
+		return 0, nil, damaged(nil, "a checksum does not match")
 	}
 	return kind, content, nil
 }

@@ -14,7 +14,7 @@ import (
 var ErrPacked = errors.New("unpack it first")
 
 // ErrLogFile is returned for a file of a log.
-var ErrLogFile = errors.New("it is a file of a log, and no backup: use the data directory that it belongs to")
+var ErrLogFile = errors.New("it is a log file, not a backup: use the data directory that it belongs to")
 
 // Entire is a stream that holds a backup and nothing else, so all of it is checked. Any other stream may
 // stay open or continue after the backup.

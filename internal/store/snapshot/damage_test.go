@@ -143,7 +143,7 @@ func TestFileOfAnotherClusterOrSnapshot(t *testing.T) {
 
 	f.bytes[11] = 0
 	corrupt, _ := checkDamaged(t, f, f.bytes)
-	require.Equal(t, "it has format version 0, which there never was", corrupt.Reason)
+	require.Equal(t, "it has format version 0, which does not exist", corrupt.Reason)
 	f.bytes[11] = version
 	f.Term++
 	corrupt, _ = checkDamaged(t, f, f.bytes)

@@ -73,7 +73,7 @@ func decodeHeader(b []byte) (header, error) {
 	get := binary.BigEndian
 	switch v := get.Uint32(b[8:]); {
 	case v == 0:
-		return header{}, errors.New("it has format version 0, which there never was")
+		return header{}, errors.New("it has format version 0, which does not exist")
 	case v != version:
 		newer, known := vfs.NewerError{Have: v, Known: version}, bytes.Clone(b)
 		get.PutUint32(known[8:], version)
@@ -91,7 +91,7 @@ func decodeHeader(b []byte) (header, error) {
 		chunk: int64(get.Uint32(b[56:])), metadata: int64(get.Uint32(b[60:])),
 	}
 	if h.id.Index == 0 || h.chunk == 0 || h.chunk > maxChunkBytes || h.metadata > maxMetadataBytes {
-		return header{}, errors.New("its header has numbers that there cannot be")
+		return header{}, errors.New("its header has impossible values")
 	}
 	return h, nil
 }
@@ -111,7 +111,7 @@ func newLayout(h header, size int64) (layout, error) {
 	rest := size - headerBytes - trailerBytes - chunks*chunkHeadBytes - h.metadata
 	full, tail := rest/whole, rest%whole
 	if rest < 0 || tail > 0 && tail <= chunkHeadBytes {
-		return layout{}, fmt.Errorf("it has %d bytes, which no snapshot with such a header has", size)
+		return layout{}, fmt.Errorf("it has %d bytes, which does not match its header", size)
 	}
 	p := layout{h, size, full * h.chunk, chunks + full}
 	if tail > 0 {

@@ -48,6 +48,6 @@ func TestImpossibleHeaders(t *testing.T) {
 		h := good
 		change(&h)
 		_, err := decodeHeader(h.encode())
-		require.ErrorContains(t, err, "numbers that there cannot be")
+		require.ErrorContains(t, err, "impossible values")
 	}
 }

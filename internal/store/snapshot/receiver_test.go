@@ -318,7 +318,7 @@ func TestWrongFileIsRefused(t *testing.T) {
 	for reason, f := range map[string]remoteFile{
 		"it belongs to another cluster":                              other,
 		"it is the snapshot at entry 13 of term 2, where the one at": renamed,
-		"which no snapshot with such a header has":                   resized,
+		"which does not match its header":                            resized,
 		"it is not the file that was announced":                      disguised,
 		"it has format version 2":                                    newer,
 	} {

@@ -78,7 +78,7 @@ func (o *Options) applyDefaults() error {
 
 // ErrNotNewer is returned by Create, Receive and Commit if there is already a
 // snapshot that is as new, or newer.
-var ErrNotNewer = errors.New("there is a snapshot that is as new")
+var ErrNotNewer = errors.New("a snapshot that is at least as new exists")
 
 // ErrBusy is returned by Create while another snapshot is being written, and by
 // Receive while another one is being received.

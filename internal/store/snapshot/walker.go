@@ -66,7 +66,7 @@ func (w *walker) next(limit int64) (content []byte, ok bool, err error) {
 }
 
 func corruptTrailer(name string, offset int64) error {
-	return vfs.Corruptf(name, offset, "it does not end there, or not like this")
+	return vfs.Corruptf(name, offset, "its trailer is wrong or misplaced")
 }
 
 // readFull fills b. A file that ends earlier is damaged.

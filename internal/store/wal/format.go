@@ -141,13 +141,13 @@ func headerLength(b []byte) (int64, error) {
 	}
 	switch v := binary.BigEndian.Uint32(b[8:]); {
 	case v == 0:
-		return 0, errors.New("it has format version 0, which there never was")
+		return 0, errors.New("it has format version 0, which does not exist")
 	case v > sharedVersion:
 		return 0, vfs.NewerError{Have: v, Known: sharedVersion}
 	}
 	state := binary.BigEndian.Uint32(b[92:])
 	if state > maxStateBytes {
-		return 0, fmt.Errorf("its header has a state of %d bytes, more than the %d that there may be", state, maxStateBytes)
+		return 0, fmt.Errorf("its header has a state of %d bytes, more than the limit of %d", state, maxStateBytes)
 	}
 	return align(headerBytes + int64(state)), nil
 }
@@ -174,11 +174,11 @@ func decodeHeader(b []byte) (header, error) {
 		h.base.state = append([]byte{}, b[headerBytes:headerBytes+get.Uint32(b[92:])]...)
 	}
 	if !bytes.Equal(h.encode(), b) {
-		return header{}, errors.New("its header has bytes that mean nothing")
+		return header{}, errors.New("its header has unexpected bytes")
 	}
 	if h.number > maxNumber || h.firstBatch == 0 || h.firstBatch > maxNumber || h.base.last.Index > maxNumber ||
 		h.base.firstSegment > h.number {
-		return header{}, errors.New("its header has numbers that there cannot be")
+		return header{}, errors.New("its header has impossible values")
 	}
 	if base := h.base; base.compacted.Index > base.commit || base.commit > base.last.Index {
 		return header{}, fmt.Errorf("its header has a log that is compacted up to %d, committed up to %d and ends at %d",

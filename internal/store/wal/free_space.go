@@ -14,7 +14,7 @@ import (
 
 // ErrNoSpace is returned by Append, with Options.KeepsReserve, if the volume has no space for a batch. Nothing was
 // written, and the call may be repeated.
-var ErrNoSpace = errors.New("the log has no room")
+var ErrNoSpace = errors.New("the log is out of disk space")
 
 // Room describes the space of a log, in bytes. It is zero if the size of the volume is unknown.
 type Room struct {

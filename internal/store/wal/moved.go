@@ -107,7 +107,7 @@ func movedError(file vfs.File) error {
 	if notice, _ := readNotice(file); notice != nil {
 		return notice
 	}
-	return &MovedError{Destination: "a place that this file does not tell, because it cannot be read"}
+	return &MovedError{Destination: "an unknown location, because this file cannot be read"}
 }
 
 // withoutFile is a file system that does not list one name.

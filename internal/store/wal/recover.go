@@ -97,7 +97,7 @@ func (r *recovery) list() error {
 	}
 	for _, name := range r.spares {
 		if len(r.files) == 0 && name != fileName(1, spareSuffix) {
-			return vfs.Corruptf(r.journal.path(name), 0, "it is left of a log of which everything else is missing")
+			return vfs.Corruptf(r.journal.path(name), 0, "it is all that remains of a log")
 		}
 	}
 	return nil
@@ -264,7 +264,7 @@ func (r *recovery) readBatch(s *segment, isLast bool) (bool, error) {
 		return corrupt("it stands where batch %d should be", j.next)
 	}
 	if r.end+h.length()+sealBytes > s.size {
-		return corrupt("it leaves no room for a seal")
+		return corrupt("it leaves no space for a seal")
 	}
 	if err := r.replayer.apply(r.end + headBytes + int64(h.recordsLength)); err != nil {
 		return corrupt("%v", err)

@@ -184,7 +184,7 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 			f.write(1, 1, make([]byte, 16<<10))
 			named, reasons = append(named, f.host("c").Status().Troubled...), reasons+f.node("c", 1).Status().Reason
 		}
-		require.Equal(t, []raft.GroupTrouble{{Group: 1, Reason: "its log has more than its part of LogBytes, and is not compacted yet"}}, slices.Compact(named))
+		require.Equal(t, []raft.GroupTrouble{{Group: 1, Reason: "its log exceeds its share of LogBytes, and is not compacted yet"}}, slices.Compact(named))
 		require.Contains(t, reasons, "LogBytes")
 
 		f.makeLeader(2, "c")

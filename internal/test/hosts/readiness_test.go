@@ -56,7 +56,7 @@ func TestWipedHostIsNotReadyWhileAPeerDoesNotFindIt(t *testing.T) {
 		require.EqualError(t, f.unready("c"), "replicas: it is not a member of any group")
 		aFindsIt.Store(true)
 		time.Sleep(convergeTime)
-		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not called it yet")
+		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not contacted it yet")
 		f.network.Intercept(nil)
 		f.awaitReady("c")
 		require.Equal(t, "1:healthy 2:healthy ", f.states("c"))
@@ -77,7 +77,7 @@ func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
 			require.Error(t, f.unready("c"))
 			time.Sleep(heartbeat)
 		}
-		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not called it yet")
+		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not contacted it yet")
 		f.network.Intercept(nil)
 		f.awaitReady("c")
 		require.Equal(t, 2, f.host("c").Status().Groups)

@@ -87,7 +87,7 @@ func TestBrokenDownloadIsNotSaved(t *testing.T) {
 	} {
 		next <- broken
 		b.click(button("backup"))
-		b.awaitText("#notice.failed", "broke off, and nothing was saved")
+		b.awaitText("#notice.failed", "was interrupted, and nothing was saved")
 	}
 	next <- func(w http.ResponseWriter, backup []byte) { w.Write(backup) }
 	b.click(button("backup"))

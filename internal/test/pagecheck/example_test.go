@@ -170,7 +170,7 @@ func TestRaftctlWorksWithTheExample(t *testing.T) {
 	require.Contains(t, raftctl("members"), id)
 	require.Contains(t, raftctl("status"), "leader")
 	require.Contains(t, raftctl("events"), "become leader")
-	require.Contains(t, raftctl("backup", filepath.Join(t.TempDir(), "backup")), "whole")
+	require.Contains(t, raftctl("backup", filepath.Join(t.TempDir(), "backup")), "intact")
 	raftctl("remove", id)
 	b.awaitHeadline("Healthy", "2 of 2")
 	require.NotContains(t, raftctl("members"), id)

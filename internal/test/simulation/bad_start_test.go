@@ -99,7 +99,7 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 		m.settings.RequireExisting, m.refusal = true, "has RequireExisting set"
 	case p == 4:
 		hasApplied(state.Last+1<<20, nil)
-		m.refusal = "one of them is another node's"
+		m.refusal = "one of them belongs to another node"
 	case p == 5:
 		hasApplied(0, errMachine)
 		m.refusal = errMachine.Error()

@@ -91,7 +91,7 @@ func (e env) Log(note core.LogLine, _ error) {
 	switch note.Action {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
-	case "found cluster":
+	case "bootstrap cluster":
 		n.checkFounding()
 	}
 	n.world.Log(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})

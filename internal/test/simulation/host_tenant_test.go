@@ -224,7 +224,7 @@ func (e tenantEnv) applyAfter(blocked time.Duration, task driver.ApplyTask) {
 func (e tenantEnv) Log(line core.LogLine, shortage error) {
 	e.env.Log(line, shortage)
 	switch {
-	case line.Action == "found cluster":
+	case line.Action == "bootstrap cluster":
 		e.n.checkHostFounding()
 	case line.Action == "join cluster" && e.n.isHealing:
 		e.n.world.Count("wiped replicas that healed")

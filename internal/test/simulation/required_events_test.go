@@ -34,13 +34,13 @@ var requiredEvents = []string{
 	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
-	"found cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
+	"bootstrap cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
 	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
 	"foundings after faults of a disk", "foundings over a bad network",
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
-	"disks filled", "disk is full", "disk has room", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
+	"disks filled", "disk is full", "disk has space", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
 	"reads amid a restore", "nodes updated", "heartbeats without reports",
 }
 
@@ -65,12 +65,12 @@ var requiredRareEvents = []string{
 
 // requiredHostEvents must all occur within a hundred runs of hosts.
 var requiredHostEvents = []string{
-	"found cluster", "become leader", "operations done", "commands in sessions done", "forwarded commands done", "reads, confirmed",
+	"bootstrap cluster", "become leader", "operations done", "commands in sessions done", "forwarded commands done", "reads, confirmed",
 	"messages cut off", "messages lost", "messages doubled", "streams broken", "requests replayed", "hosts that moved",
 	"hosts that crashed", "hosts that stopped", "hosts that crashed while starting", "hosts whose log failed", "writes cut short",
 	"power cut, lose", "power cut, keep", "power cut, tear", "power cut, scatter", "crashes at a file operation",
 	"writes of several groups", "writes that only cleaned", "logs that were cleaned", "logs that were too long", "suffixes truncated",
-	"disks filled", "disk is full", "disk has room", "waits for room",
+	"disks filled", "disk is full", "disk has space", "waits for room",
 	"hosts wiped", "replicas opened by a heartbeat", "wiped replicas that healed", "requests that Admit granted", "requests that Admit refused",
 	"records corrupted", "starts refused over damaged records",
 	"replicas created", "calls of Create that found a replica", "replicas that Open refused", "replicas deleted", "deletions cut short",

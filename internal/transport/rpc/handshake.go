@@ -81,11 +81,11 @@ func (t *Transport) checkHello(hello *wire.Hello, local *Node) (version uint64, 
 		return 0, fmt.Errorf("%w: peer %s looks for node %s, and this is %s: correct the address of %s in its configuration",
 			t.errs.WrongNode, hello.From, hello.To, local.ID, hello.To)
 	case hello.From == "" || hello.From == local.ID:
-		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a name of its own",
+		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a unique ID",
 			t.errs.WrongNode, hello.From, local.ID)
 	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.acceptsAnyCluster.Load():
 		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: "+
-			"they were founded with other names, Peers or addresses, or one of them was recovered",
+			"they were bootstrapped with other names, Peers or addresses, or one of them was recovered",
 			t.errs.WrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)
 	case hello.Purpose != wire.PurposeControl && hello.Purpose != wire.PurposeBulk:
 		return 0, fmt.Errorf("%w: peer %s wants a connection for purpose %d, which node %s does not know",
@@ -105,7 +105,7 @@ func refuse(conn net.Conn, refusal *wire.Refusal) {
 func explainTLSAlert(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
-		return fmt.Errorf("the peer broke off TLS, look at the certificates of both: %w", err)
+		return fmt.Errorf("the peer aborted the TLS handshake, check the certificates of both nodes: %w", err)
 	}
 	return err
 }
@@ -157,7 +157,7 @@ func (t *Transport) sendHello(
 	welcome, err := wire.ReadWelcome(reader)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, nil, nil, errors.New("handshake: the peer closed the connection without a word")
+		return nil, nil, nil, errors.New("handshake: the peer closed the connection without answering")
 	case err != nil:
 		return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err)) // under TLS 1.3 the peer checks this side's certificate only now
 	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:

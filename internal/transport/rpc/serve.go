@@ -188,7 +188,7 @@ func (c *conn) enqueueResponse(out outgoing) bool {
 	c.mu.Lock()
 	err := c.enqueue(out)
 	if err == errQueueFull && large {
-		c.push(outgoing{kind: kindError, id: out.id, code: codeInternal, text: "there is no room for the answer", size: messageOverhead})
+		c.push(outgoing{kind: kindError, id: out.id, code: codeInternal, text: "the send queue is too full for the answer", size: messageOverhead})
 		err = nil // the number of running requests bounds these errors
 	}
 	c.mu.Unlock()

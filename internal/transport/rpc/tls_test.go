@@ -106,7 +106,7 @@ func TestImpersonationIsRefused(t *testing.T) {
 		assert.ErrorIs(t, err, errWrongNode)
 		assert.ErrorContains(t, err, wantText)
 		testenv.Eventually(t, func() bool { return impostor.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
-		assert.Contains(t, impostor.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], "look at the certificates of both")
+		assert.Contains(t, impostor.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], "check the certificates of both")
 		stream := a.open("b")
 		defer stream.Close()
 		assert.ErrorIs(t, testenv.Await(t, stream.closed, "the end of the stream"), errWrongNode)
@@ -317,11 +317,11 @@ func TestTLSRefusesUntrustedPeers(t *testing.T) {
 		asked, askedBy     string // the error when a member dials the outsider, and what the outsider logs
 	}{
 		"no certificate": {
-			bare, "the peer broke off TLS", "client didn't provide a certificate",
-			"the peer broke off TLS", "no certificates configured",
+			bare, "the peer aborted the TLS handshake", "client didn't provide a certificate",
+			"the peer aborted the TLS handshake", "no certificates configured",
 		},
 		"foreign": {
-			outsider, "the peer broke off TLS", "certificate signed by unknown authority",
+			outsider, "the peer aborted the TLS handshake", "certificate signed by unknown authority",
 			"certificate signed by unknown authority", "bad certificate",
 		},
 	} {

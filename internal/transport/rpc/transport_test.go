@@ -70,7 +70,7 @@ func TestPeerThatSendsAndDoesNotRead(t *testing.T) {
 		defer stream.Close()
 		began := time.Now()
 		require.True(t, stream.send(1, 1))
-		require.ErrorContains(t, testenv.Await(t, stream.closed, "the end of the connection"), "took nothing")
+		require.ErrorContains(t, testenv.Await(t, stream.closed, "the end of the connection"), "read nothing")
 		require.LessOrEqual(t, time.Since(began), 2*time.Second)
 		unread.Close() // a further dial is refused
 		<-ended

@@ -355,7 +355,7 @@ func (w *frameWriter) writeSome() (n int64, err error) {
 	case late && w.isSocket && n >= writePiece:
 		return n, nil
 	case late:
-		err = fmt.Errorf("the peer took nothing, or too little, for %v: %w", c.transport.options.Timeout, err)
+		err = fmt.Errorf("the peer read nothing, or too little, for %v: %w", c.transport.options.Timeout, err)
 	}
 	return n, err
 }

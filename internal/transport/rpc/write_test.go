@@ -283,7 +283,7 @@ func TestLargeFrameOverASlowLink(t *testing.T) {
 		require.NotEmpty(t, w.external)
 		w.flush()
 		if takes < writePiece {
-			require.ErrorContains(t, w.err, "took nothing")
+			require.ErrorContains(t, w.err, "read nothing")
 			continue
 		}
 		require.NoError(t, w.err)

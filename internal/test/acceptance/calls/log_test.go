@@ -151,7 +151,7 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 		c.Start(leader) // to apply its log it has to read it
 		c.AwaitEnd(leader)
 		require.ErrorIs(t, c.Node(leader).Err(), fixture.ErrDisk)
-		require.ErrorContains(t, c.Node(leader).Err(), "cannot be read to apply them")
+		require.ErrorContains(t, c.Node(leader).Err(), "cannot read the log to apply entries")
 		c.Stop(leader)
 		c.Disk(leader).FailReads(nil)
 		c.Start(leader)
@@ -186,7 +186,7 @@ func TestCompactedLogWithoutASnapshotIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 1, fixture.Options{Ended: func(t *testing.T, _ raft.NodeID, err error) {
 			if err != nil {
-				require.ErrorContains(t, err, "raft: node a has no snapshot of entry 2, and its log starts behind that: ")
+				require.ErrorContains(t, err, "raft: node a has no snapshot of entry 2, and its log starts after that entry: ")
 			}
 		}})
 		c.Propose("a", "x")

@@ -152,7 +152,7 @@ func TestSlowReaderOfEventsLearnsHowManyItMissed(t *testing.T) {
 		if fixture.IsHosted() {
 			fields["group"] = fmt.Sprint(fixture.TestedGroup)
 		}
-		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is to lead",
+		require.Equal(t, raft.Event{Time: e.Time, Node: "a", Level: "info", Action: "hand over leadership", Because: "it is the chosen successor",
 			Peer: "b", Term: term, Fields: fields}, e)
 		for range brief { // until it is closed
 		}

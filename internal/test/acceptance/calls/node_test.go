@@ -66,7 +66,7 @@ func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
 		}
 		lines := logs.FilterMessage("pass over Peers").All()
 		require.Len(t, lines, 1)
-		require.Contains(t, lines[0].ContextMap()["because"], "it has [a b], and the members are [a]")
+		require.Contains(t, lines[0].ContextMap()["because"], "Peers lists [a b], but the members are [a]")
 	})
 }
 

@@ -435,7 +435,7 @@ func TestWipedMajorityThatMovedIsNamed(t *testing.T) {
 		require.NotContains(t, a.Status().Reason, "RecoverCluster", "c may return with its disk")
 		startEmpty(m, "c", "c:2", peers)
 		fixture.Idle(time.Minute)
-		require.Contains(t, a.Status().Reason, "other disks: [b c]")
+		require.Contains(t, a.Status().Reason, "have lost their data: [b c]")
 		require.Contains(t, a.Status().Reason, "RecoverCluster")
 	})
 }

@@ -52,17 +52,17 @@ func TestFoundersDisagree(t *testing.T) {
 				c.Propose(leader, "without c")
 				time.Sleep(10 * electionTimeout)
 				require.Contains(t, c.Status("c").Reason, "refused by b: request from another cluster: c has fingerprint ")
-				require.Contains(t, c.Status("c").Reason, "they were founded with other names, Peers or addresses")
+				require.Contains(t, c.Status("c").Reason, "they were bootstrapped with other names, Peers or addresses")
 				require.Empty(t, c.Status("c").Leader)
 				require.Empty(t, c.Applied("c"))
 				peers := c.Status(leader).Peers
 				i := slices.IndexFunc(peers, func(p raft.PeerStatus) bool { return p.ID == "c" })
 				require.GreaterOrEqual(t, i, 0)
-				require.Contains(t, peers[i].Trouble, "they were founded with other names, Peers or addresses")
+				require.Contains(t, peers[i].Trouble, "they were bootstrapped with other names, Peers or addresses")
 				require.Positive(t, c.Status("b").Refused)
 				require.Positive(t, c.Status("c").Refused)
 				require.True(t, c.IsLeader(leader), "the leader is undisturbed")
-				require.NotZero(t, logs["b"].FilterMessage("turn peer away").Len())
+				require.NotZero(t, logs["b"].FilterMessage("refuse peer").Len())
 			})
 		})
 	}
@@ -80,7 +80,7 @@ func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 		c.Start(c.IDs...)
 		leader := c.LeaderOf("a", "b")
 		c.RequireStableLeader(leader, 20*electionTimeout, "without c")
-		require.Contains(t, c.Status(leader).Reason, "c is turned away")
+		require.Contains(t, c.Status(leader).Reason, "refuses messages from c")
 		require.Contains(t, c.Status("c").Reason, "fingerprint")
 		require.Empty(t, c.Status("c").Leader)
 		require.Empty(t, c.Applied("c"))
@@ -143,7 +143,7 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrUnreachable)
 		c.RequireStableLeader(leader, 2*electionTimeout, "after all this")
 		for _, id := range c.IDs {
-			require.NotContains(t, c.Status(id).Reason, "turned away", "the real leader is heard again")
+			require.NotContains(t, c.Status(id).Reason, "refuses messages", "the real leader is heard again")
 		}
 	})
 }
@@ -157,7 +157,7 @@ func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 		_, err := c.Node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{Header: raft.Header{From: "b", To: "a", Fingerprint: [16]byte{1}}})
 		require.ErrorIs(t, err, raft.ErrWrongCluster)
 		synctest.Wait()
-		require.Equal(t, 1, logs.FilterMessage("turn peer away").Len())
+		require.Equal(t, 1, logs.FilterMessage("refuse peer").Len())
 	})
 }
 
@@ -191,8 +191,8 @@ func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 			}
 			return "not a peer"
 		}
-		require.Contains(t, fault(), "peer came back with another disk")
-		require.Contains(t, c.Status(leader).Reason, string(wiped)+" is turned away")
+		require.Contains(t, fault(), "incarnation mismatch")
+		require.Contains(t, c.Status(leader).Reason, "refuses messages from "+string(wiped))
 		require.ErrorIs(t, c.Node(wiped).Err(), raft.ErrOtherDisk, "it learns it too")
 		require.Empty(t, c.Applied(wiped))
 
@@ -214,7 +214,7 @@ func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
 		c.Start(wiped)
 		c.Eventually(convergeTime, "its return", func() bool { return slices.Contains(c.Applied(wiped), "after") })
 		require.Equal(t, again, c.Leader())
-		require.NotContains(t, c.Status(again).Reason, "turned away")
+		require.NotContains(t, c.Status(again).Reason, "refuses messages")
 		c.AwaitEqual()
 	})
 }
@@ -306,7 +306,7 @@ func TestWipedMemberIsAddedAgain(t *testing.T) {
 		c.IDs = slices.DeleteFunc(c.IDs, func(id raft.NodeID) bool { return id == out })
 		c.Join(out)
 		c.Eventually(convergeTime, "the leader to tell of the other disk", func() bool {
-			return strings.Contains(c.Status(leader).Reason+fmt.Sprint(c.Status(leader).Peers), "other disk")
+			return strings.Contains(c.Status(leader).Reason+fmt.Sprint(c.Status(leader).Peers), "incarnation mismatch")
 		})
 		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), out))
 		require.NoError(t, c.Node(leader).AddVoter(fixture.TimeoutContext(t), fixture.Member(out)))

@@ -206,7 +206,8 @@ func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
 		for len(events) > 0 {
 			advice += (<-events).Because
 		}
-		require.Contains(t, advice, "to take it in")
+		require.Contains(t, advice, "is asking to join")
 		require.NotContains(t, advice, "remove")
+		require.NotContains(t, advice, "add it again")
 	})
 }

@@ -191,7 +191,7 @@ func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 		c.Start("c")
 		fixture.Idle(time.Minute)
 		require.Equal(t, before, c.Status("a").ConfigurationIndex)
-		require.Contains(t, c.Status("c").Reason, "another node has become c")
+		require.Contains(t, c.Status("c").Reason, "another node has replaced c")
 		require.Empty(t, c.Applied("c"))
 	})
 }
@@ -282,7 +282,7 @@ func TestRepairWaitsForTheRepairOfAnother(t *testing.T) {
 		c.Kill("c")
 		c.Corrupt("b", fixture.LogFiles, "command 7")
 		fixture.Idle(20 * time.Second)
-		require.Contains(t, c.Status("b").Reason, "without b no majority")
+		require.Contains(t, c.Status("b").Reason, "without b, no working majority")
 		require.Zero(t, c.Status("b").Repairs)
 		c.Start("c")
 		c.AwaitRepair(c.Applied("a"), "b", "c")

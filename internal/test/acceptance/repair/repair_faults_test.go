@@ -145,7 +145,7 @@ func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 		c.Network.Cut("a", "b")
 		c.Start("c")
 		time.Sleep(3 * heartbeat)
-		require.Contains(t, c.Status("c").Reason, "asks a leader to take it back")
+		require.Contains(t, c.Status("c").Reason, "asks a leader to let it rejoin")
 		c.Kill("c")
 		c.Network.Heal()
 		c.Start("c")

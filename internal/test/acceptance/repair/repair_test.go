@@ -86,7 +86,7 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 		had := c.AwaitEqual()
 		c.Corrupt("b", fixture.LogFiles, "command 7")
 		c.Eventually(time.Minute, "b to fall silent", func() bool { return c.Status("b").Leader == "" })
-		require.Contains(t, c.Status("b").Reason, "asks a leader to take it back")
+		require.Contains(t, c.Status("b").Reason, "asks a leader to let it rejoin")
 		_, err = c.Node("b").Propose(t.Context(), nil)
 		require.ErrorIs(t, err, raft.ErrNotLeader)
 		_, err = c.Node("b").Backup(fixture.TimeoutContext(t), new(bytes.Buffer))
@@ -193,20 +193,20 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
 	for because, prepare := range fixture.ExceptOnHosts(fixture.Sample(map[string]func(c *fixture.Cluster, allowed *bool){
-		"no leader has called":  func(c *fixture.Cluster, _ *bool) { c.Stop("b"); time.Sleep(convergeTime) },
-		"c may not join":        func(_ *fixture.Cluster, allowed *bool) { *allowed = false },
-		"the leader's own copy": func(c *fixture.Cluster, _ *bool) { c.Corrupt("a", fixture.LogFiles, "command 9") },
+		"no leader has contacted": func(c *fixture.Cluster, _ *bool) { c.Stop("b"); time.Sleep(convergeTime) },
+		"c may not join":          func(_ *fixture.Cluster, allowed *bool) { *allowed = false },
+		"the leader's own copy":   func(c *fixture.Cluster, _ *bool) { c.Corrupt("a", fixture.LogFiles, "command 9") },
 		"this is the storage of node b": func(c *fixture.Cluster, _ *bool) {
 			require.NoError(c.T, os.RemoveAll(c.Config("c").DataDir))
 			require.NoError(c.T, os.CopyFS(c.Config("c").DataDir, os.DirFS(c.Config("b").DataDir)))
 		},
-		"with another disk": func(c *fixture.Cluster, _ *bool) {
+		"with another data directory": func(c *fixture.Cluster, _ *bool) {
 			twin := fixture.StartFilled(c.T, 3, fixture.Directories(c.T))
 			twin.StopAll()
 			require.NoError(c.T, os.RemoveAll(c.Config("c").DataDir))
 			require.NoError(c.T, os.Rename(twin.Config("c").DataDir, c.Config("c").DataDir))
 		},
-	}, "no leader has called", "c may not join"), "this is the storage of node b") { // that host does not start
+	}, "no leader has contacted", "c may not join"), "this is the storage of node b") { // that host does not start
 		t.Run(because, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				allowed := true
@@ -243,7 +243,7 @@ func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 		c := fixture.StartFilled(t, 3, options)
 		waits := func() {
 			fixture.Idle(20 * time.Second)
-			require.Contains(t, c.Status("b").Reason, "without b no majority")
+			require.Contains(t, c.Status("b").Reason, "without b, no working majority")
 			require.Zero(t, c.Status("b").Repairs)
 		}
 		c.Stop("c")
@@ -269,7 +269,7 @@ func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
 		began := time.Now()
 		c.Stop("a")
 		require.Zero(t, time.Since(began))
-		c.RequireStartFails("a", "no leader has called")
+		c.RequireStartFails("a", "no leader has contacted")
 	})
 }
 

@@ -264,7 +264,7 @@ func TestPartialStateGetsNoEntries(t *testing.T) {
 		m.Applied = nil
 		c.Start("c")
 		c.AwaitEnd("c")
-		require.ErrorContains(t, c.Node("c").Err(), "holds a part of a snapshot that is lost")
+		require.ErrorContains(t, c.Node("c").Err(), "holds part of a lost snapshot")
 		require.Empty(t, m.Applied)
 	})
 }

@@ -75,7 +75,7 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, v := startWithOldSession(t, 1)
 		loseSnapshots(c, "a")
-		c.RequireStartFails("a", "which sessions")
+		c.RequireStartFails("a", "no intact snapshot has the client sessions")
 		_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
 		require.NoError(t, err)
 		c.Start("a")
@@ -92,6 +92,6 @@ func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
 		_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
 		require.NoError(t, err)
 		removeSnapshots(c, "a")
-		c.RequireStartFails("a", "which sessions")
+		c.RequireStartFails("a", "no intact snapshot has the client sessions")
 	})
 }

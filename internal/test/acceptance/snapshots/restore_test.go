@@ -182,7 +182,7 @@ func TestOtherArchiveFormatsAreNamed(t *testing.T) {
 	require.NoError(t, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "raft.bak"}))
 	for words, file := range map[string][]byte{
 		"a tar": archive.Bytes(), "tar archive": gzipped(t, archive.Bytes()), "twice": gzipped(t, gzipped(t, goldenBackup(t))),
-		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"), "file of a log": []byte("raft.wal\x00\x00\x00\x01"),
+		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"), "it is a log file": []byte("raft.wal\x00\x00\x00\x01"),
 	} {
 		_, _, err := raft.InspectBackup(bytes.NewReader(file))
 		require.ErrorIs(t, err, raft.ErrUnsupported)
