@@ -104,7 +104,7 @@ func (hs *hosts) found(ctx context.Context, groups int) error {
 	return hs.spread(ctx, groups)
 }
 
-// spread returns once each group is led by the host that [homeOf] names.
+// spread returns once each group is led by the host that [row.homeOf] names.
 func (hs *hosts) spread(ctx context.Context, groups int) error {
 	for {
 		answers, err := hs.ask(ctx, stepSpread)

@@ -184,7 +184,7 @@ func onlyRemovedMembersStop(p *process) *violation {
 	return nil
 }
 
-// onlyDurablePromises is the rule of [promise] (§3.8), checked against the disk when a message leaves.
+// onlyDurablePromises is the rule of the core's outbox (§3.8), checked against the disk when a message leaves.
 func onlyDurablePromises(p *process, l *envelope) *violation {
 	disk, self := p.storage.hardState, exploredIDs[l.from]
 	has := func(index proto.Index, term proto.Term) bool {

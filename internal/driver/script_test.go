@@ -448,7 +448,7 @@ func (s *script) link(wild bool) link {
 	return link{from, end()}
 }
 
-// messages reads LINK [KIND] [#N] and takes what it means out of the network.
+// messages reads a link, an optional kind and an optional number, and takes those messages out of the network.
 func (s *script) messages() []*packet {
 	l := s.link(true)
 	kind, nth := "", 0

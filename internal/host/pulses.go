@@ -46,7 +46,7 @@ func (h *Host) Pulse() (alarm time.Duration) {
 	return alarm
 }
 
-// stall returns [replica.HostState.Stall]. The lock of the pulses is held.
+// stall returns [driver.HostState.Stall]. The lock of the pulses is held.
 func (h *Host) stall() time.Duration {
 	if wait := h.pulses.stall.wait; wait >= h.settings.DiskStallLimit {
 		return wait

@@ -82,7 +82,7 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 	return &session.Reply{Response: r.Response}
 }
 
-// recoverSessions returns the table of sessions as of the last entry that a [DurableStateMachine]
+// recoverSessions returns the table of sessions as of the last entry that a [raft.DurableStateMachine]
 // has applied. It takes the table of a snapshot and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.

@@ -8,7 +8,7 @@ import (
 )
 
 // tcpErrors gives each error of a connection its class. The class decides whether a retry is
-// safe, see [ErrNotAccepted].
+// safe, see [proto.ErrNotAccepted].
 var tcpErrors = rpc.Errors{
 	NotSent: func(peer, address string, cause error) error { return unreachable(proto.NodeID(peer), address, cause) },
 	Lost: func(what string, cause error) error {

@@ -1,6 +1,7 @@
 package conventions_test
 
 import (
+	"go/ast"
 	"io/fs"
 	"path"
 	"regexp"
@@ -35,6 +36,65 @@ func TestPagesNamedInAnyFileExist(t *testing.T) {
 			}
 		}
 	})
+}
+
+// docLink matches a name in brackets, as go doc links it: with a package, a type, or both before it.
+var docLink = regexp.MustCompile(`(?:^|[\s(])\[\*?((?:\w+\.){0,2}[A-Za-z]\w\w+)\](?:$|[\s.,;:)'])`)
+
+// A name in brackets is declared in the package of the comment, or in the package of this module that it names.
+func TestNamesInCommentsExist(t *testing.T) {
+	var files []source
+	declared, packages := map[string]bool{}, map[string]bool{}
+	walk(t, ".", true, func(name string) {
+		if strings.HasSuffix(name, ".go") {
+			s, pkg := parseFile(t, name), shortName(path.Dir(name))
+			files, packages[pkg] = append(files, s), true
+			for _, declaration := range declarations(s) {
+				declared[pkg+"."+declaration] = true
+			}
+		}
+	})
+	for _, s := range files {
+		for _, group := range s.Comments {
+			for _, match := range docLink.FindAllStringSubmatch(group.Text(), -1) {
+				link, pkg := match[1], shortName(path.Dir(s.name))
+				first, _, isQualified := strings.Cut(link, ".")
+				isForeign := isQualified && !ast.IsExported(first) && !packages[first] && !declared[pkg+"."+first]
+				assert.True(t, isForeign || packages[link] || declared[link] || declared[pkg+"."+link], "%s: [%s] does not exist", s.at(group), link)
+			}
+		}
+	}
+}
+
+// declarations returns the names that a file declares, with methods and fields as Type.Name.
+func declarations(s source) (names []string) {
+	ast.Inspect(s.File, func(node ast.Node) bool {
+		switch n := node.(type) {
+		case *ast.FuncDecl:
+			if n.Recv == nil {
+				names = append(names, n.Name.Name)
+			} else {
+				names = append(names, receiver(n)+"."+n.Name.Name)
+			}
+			return false
+		case *ast.ValueSpec:
+			for _, name := range n.Names {
+				names = append(names, name.Name)
+			}
+		case *ast.TypeSpec:
+			names = append(names, n.Name.Name)
+			ast.Inspect(n.Type, func(node ast.Node) bool {
+				if field, ok := node.(*ast.Field); ok {
+					for _, name := range field.Names {
+						names = append(names, n.Name.Name+"."+name.Name)
+					}
+				}
+				return true
+			})
+		}
+		return true
+	})
+	return names
 }
 
 // checkLink checks a path from the root, with or without an anchor.

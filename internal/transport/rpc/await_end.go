@@ -106,7 +106,7 @@ func (t *Transport) isRefused(ctx context.Context, peer, address string) bool {
 	return false
 }
 
-// identifyMessage is the request and response of kindIdentify: [incarnation], which is 0 in the request.
+// identifyMessage is the request and response of kindIdentify: an array with the incarnation, which is 0 in the request.
 type identifyMessage struct{ incarnation uint64 }
 
 func (d *identifyMessage) AppendBinary(dst []byte) ([]byte, error) {
