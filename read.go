@@ -27,8 +27,8 @@ type ReadOptions struct {
 	MinIndex Index
 
 	// MaxStaleness lets the read miss what was committed less than this long before it began. If
-	// this member has confirmed a read within that time, it asks no other member. Only the clock of
-	// this member counts. ReadLocal ignores MaxStaleness.
+	// this member has confirmed a read within that time, it asks no other member. That relies on this
+	// member's clock, and with Config.LeaseReads on the leader's too. ReadLocal ignores MaxStaleness.
 	MaxStaleness time.Duration
 
 	// Retry makes the read try again if there is no leader, or if the leader changes or does not answer. The read

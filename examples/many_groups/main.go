@@ -64,7 +64,7 @@ func main() {
 		defer host.Stop(ctx)
 		hosts = append(hosts, host)
 		for group := range raft.GroupID(groups) {
-			must(host.Create(ctx, group, peers)) // only to found the group; later its replica starts with the host
+			must(host.Create(ctx, group, peers)) // only to bootstrap the group; later its replica starts with the host
 		}
 	}
 	for i, word := range []string{"to", "be", "or", "not", "to", "be"} {
