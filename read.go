@@ -55,7 +55,8 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 }
 
 // Read is [Node.ReadIndex] with options, for reads that may be stale or must not rely on a clock. At every level,
-// Read waits while the state machine restores a snapshot or tries a backup for [Node.Restore].
+// Read waits while the state machine restores a snapshot or tries a backup for [Node.Restore]. On a [Host] it also
+// waits until the durable state of an earlier replica is discarded.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	return n.engine.Read(ctx, proto.ReadOptions(options))
 }
