@@ -62,6 +62,7 @@ func (n *node) checkUnderstood(before, next proto.Configuration) {
 		}
 	}
 	n.world.Count("first ids with a colon")
+	n.world.After(0, n.updateAll) // version 0.1.0 would stop at this entry, so no such machine is added any more
 }
 
 // finishUpdate requires that a restore is refused while a follower awaits the update. Then it updates all machines.
@@ -75,12 +76,18 @@ func (s *simulation) finishUpdate(stop func() bool) error {
 		}
 		s.world.Count("restores refused amid an update")
 	}
+	s.updateAll()
+	return nil
+}
+
+// updateAll updates the remaining machines, and restarts their processes.
+func (s *simulation) updateAll() {
 	for _, n := range s.nodes {
-		if n.awaitsUpdate {
-			n.awaitsUpdate = false
+		needsRestart := n.awaitsUpdate && n.replica != nil
+		n.awaitsUpdate = false
+		if needsRestart {
 			n.kill()
 			n.start()
 		}
 	}
-	return nil
 }
