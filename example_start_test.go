@@ -3,6 +3,9 @@ package raft_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"net"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,9 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
 )
 
-// memberConfig is the configuration of every member, at every start.
+// memberConfig is the configuration of every member, at every start. isOurs reports whether an id is one of your machines.
 func memberConfig(id raft.NodeID, address, dataDir string, isOurs func(raft.NodeID) bool) raft.Config {
 	return raft.Config{
 		ID:      id,
@@ -28,8 +32,50 @@ func memberConfig(id raft.NodeID, address, dataDir string, isOurs func(raft.Node
 			return nil
 		},
 		Repair:     true, // replace damaged files with data from the leader
-		ForwardAll: true, // any member takes any call
+		ForwardAll: true, // includes ForwardProposals: any member takes any call
 	}
+}
+
+// serve runs a member until ctx ends or the node fails. Take ctx from signal.NotifyContext, for SIGTERM.
+func serve(ctx context.Context, config raft.Config, machine raft.StateMachine, adminPort net.Listener) error {
+	config.Logger = raft.NewSlogLogger(slog.Default())
+	transport := raft.NewTCPTransport(config.Peers, 500*time.Millisecond) // the timeout for reaching a peer
+	node, err := raft.NewNode(config, machine, transport)
+	if err != nil {
+		return err
+	}
+	handler := admin.Handler(node, admin.Options{AllowChanges: true}) // on loopback, or behind authentication
+	go http.Serve(adminPort, http.StripPrefix("/raft", handler))
+	if err := node.Start(ctx); err != nil {
+		return err
+	}
+	select {
+	case <-node.Done():
+		return node.Err()
+	case <-ctx.Done():
+		stopping, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		return node.Stop(stopping) // a leader hands over first
+	}
+}
+
+func TestServeRunsUntilItsContextEnds(t *testing.T) {
+	t.Parallel()
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer port.Close()
+	peers := freeAddresses("a")
+	config := raft.Config{ID: "a", Address: peers["a"], Peers: peers, Storage: raft.NewMemoryStorage()}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- serve(ctx, config, new(counter), port) }()
+	require.Eventually(t, func() bool {
+		response, err := http.Get("http://" + port.Addr().String() + "/raft/readyz")
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	}, time.Minute, 10*time.Millisecond)
+	cancel()
+	require.NoError(t, <-ended)
 }
 
 func TestRecommendedConfigurationBootstrapsRejoinsAndGrows(t *testing.T) {

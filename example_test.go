@@ -118,7 +118,7 @@ func (c *storedCounter) ApplyBatch(commands []raft.Command, results []raft.Apply
 	*c.database = database{sum.sum, commands[len(commands)-1].Index}
 }
 
-// AppliedIndex returns up to where nothing is to be applied again.
+// AppliedIndex returns the index of the last stored command.
 func (c *storedCounter) AppliedIndex() (raft.Index, error) { return c.database.applied, nil }
 
 // Sync is where a database that does not sync each transaction syncs them all.

@@ -19,8 +19,9 @@ raftctl uses the first that can do the job. Changes and backups need AllowChange
 On hosts, which serve admin.HostHandler, -group chooses the group of a command.
 Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
 
-Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader
-or a member not ready, 5 outcome of a change unknown, 6 damaged data.
+Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader,
+a member not ready, a troubled group or two clusters, 5 outcome of a change unknown,
+6 damaged data.
 `
 
 func printOverview(out io.Writer) error {

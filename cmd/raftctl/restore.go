@@ -48,5 +48,5 @@ func (t *tool) restore(context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s with itself as its only peer. %s", member.ID, dir, addTheOthers)
+	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s. Without Config.Join, its Peers must list only itself. %s", member.ID, dir, addTheOthers)
 }

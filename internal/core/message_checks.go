@@ -188,7 +188,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since its bootstrap, and that node waits to be added: add it again (raftctl add or EnsureMember)",
 			proto.ErrOtherDisk, h.From, c.settings.ID)
 	case otherIncarnation:
-		return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): bring its data back, or "+proto.AddAgain,
+		return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): mount its original directory (never a copy), or "+proto.AddAgain,
 			proto.ErrOtherDisk, c.settings.ID, c.settings.Incarnation, h.From, h.Disk)
 	default:
 		return nil
