@@ -49,3 +49,14 @@ func TestReplicaThatRefusesCommandsTriesAgainSoonAfterAFailedSnapshot(t *testing
 	r.measureShare(true)
 	require.EqualValues(t, 20, r.core("b").Snapshot().Index)
 }
+
+// A durable state machine can start with files of snapshots that its log has left behind, so that the core has none.
+func TestUnusedSnapshotFilesOnATightDiskBlockNoSnapshot(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.inFiles()
+	r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 20)), term: 2, commit: 20})
+	r.drain()
+	r.do("b", SpaceMeasured{Total: 1 << 20, Free: 1 << 10, Reserve: 4 << 10, Newest: 100, Older: 100})
+	r.drain()
+	require.EqualValues(t, 20, r.takeSnapshot("b"))
+}

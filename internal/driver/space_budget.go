@@ -130,8 +130,8 @@ func (d *Driver) freeSpace(now time.Duration) {
 	if !d.space.IsTight() && !d.logShare().IsLong && !d.exceedsLogShare() {
 		return
 	}
-	if d.space.DropOlder(now) {
-		d.work.Space.DropOlderThan = c.Snapshot()
+	if inUse := c.Snapshot(); inUse.Index > 0 && d.space.DropOlder(now) { // a durable machine may have files, and use none
+		d.work.Space.DropOlderThan = inUse
 	}
 	before := c.Log().Compacted()
 	if covered := min(max(p.covered, c.Snapshot().Index), d.applied, c.Log().Durable()); covered > before.Index && !d.isAhead() {
