@@ -73,6 +73,12 @@ func (n *node) isNamelessAt(other *node) bool {
 // isNamed reports whether a configuration that is committed names the disk of a machine.
 func (s *simulation) isNamed(n *node) bool {
 	return slices.ContainsFunc(s.inForce(), func(one proto.Configuration) bool {
+		if one.Index == core.BootstrapIndex { // a node that restarts fills its blanks from a later entry, which may be uncommitted
+			var err error
+			if one, err = proto.DecodeConfiguration(one.Index, one.Data); err != nil {
+				panic(err)
+			}
+		}
 		return n.durable.Incarnation > 0 && one.Index <= s.committed() && one.Origins[n.id].Incarnation == n.durable.Incarnation
 	})
 }
