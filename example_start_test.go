@@ -44,11 +44,12 @@ func serve(ctx context.Context, config raft.Config, machine raft.StateMachine, a
 	if err != nil {
 		return err
 	}
-	handler := admin.Handler(node, admin.Options{AllowChanges: true}) // on loopback, or behind authentication
+	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: true}) // on loopback, or behind authentication
 	go http.Serve(adminPort, http.StripPrefix("/raft", handler))
 	if err := node.Start(ctx); err != nil {
 		return err
 	}
+	// Start your own service here, with node.
 	select {
 	case <-node.Done():
 		return node.Err()

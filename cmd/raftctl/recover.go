@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft"
 )
 
-const addTheOthers = "Then add the others, with Config.Join and without their old data. On a host, discard only this group's replica, with Host.Delete."
+const addTheOthers = "Then start the others with Config.Join and without their old data, and add those that do not join by themselves. If they are hosts, discard only this group's replica, with Host.Delete."
 
 func (t *tool) recover(context.Context) error {
 	dir, id := t.args[0], raft.NodeID(t.args[1])

@@ -38,7 +38,7 @@ func main() {
 	peers := map[raft.NodeID]string{"node1": "127.0.0.1:5001", "node2": "127.0.0.1:5002", "node3": "127.0.0.1:5003"}
 	flag.Parse()
 	config := raft.NewConfig(raft.NodeID(*id), peers[raft.NodeID(*id)], peers) // data in <id>.raft
-	config.ForwardProposals = true                                             // any member takes commands, and sessions wait for a leader
+	config.ForwardProposals = true                                             // followers forward commands to the leader
 	node, err := raft.NewNode(config, new(counter), raft.NewTCPTransport(peers, 500*time.Millisecond))
 	if err != nil {
 		log.Fatal(err)

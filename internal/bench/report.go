@@ -52,8 +52,8 @@ func writeReport(out, page string, progress io.Writer) error {
 // howToRead explains the last two columns of each table that compares.
 const howToRead = "\nThe best library is bold. `ours / best` is this library divided by the best of the others, `ours / limit` by the log " +
 	"without Raft. More than 1 is better for rates, less than 1 for times, CPU and memory. Both are medians of the ratios of " +
-	"each round, not ratios of the medians beside them. For failovers the ratio is that of the medians of all trials. For latencies the best " +
-	"is the library with the highest rate.\n"
+	"each round, not ratios of the medians beside them. For failovers the ratio is that of the medians of all trials. For latencies the ratio " +
+	"compares with the other library that has the highest rate.\n"
 
 func writeTables(w io.Writer, rs results, comparisons []table) {
 	fmt.Fprintf(w, "\n![Commands per second, as a part of the limit](%s)\n\n%s%s", pictureFile, summary(rs), howToRead)

@@ -128,10 +128,10 @@ func TestIndexListsThePages(t *testing.T) {
 	}
 }
 
-// An operator looks an alert or a log line up by its exact name.
-func TestTroubleshootingHasTheAlertsAndRealLogLines(t *testing.T) {
-	_, page, _ := strings.Cut(read(t, "docs/operations/troubleshooting.md"), "\n## By log line\n")
-	lines, alerts, _ := strings.Cut(page, "\n## By alert\n")
+// An operator looks an alert, a log line or a reason up by its exact words.
+func TestTroubleshootingQuotesTheAlertsAndTheCode(t *testing.T) {
+	advice, rest, _ := strings.Cut(read(t, "docs/operations/troubleshooting.md"), "\n## By log line\n")
+	lines, alerts, _ := strings.Cut(rest, "\n## By alert\n")
 	assert.ElementsMatch(t, captures(`alert: (\w+)`, read(t, "admin/alerts.yml")), captures("`(Raft\\w+)`", alerts))
 
 	var code strings.Builder
@@ -144,6 +144,11 @@ func TestTroubleshootingHasTheAlertsAndRealLogLines(t *testing.T) {
 	require.NotEmpty(t, actions)
 	for _, action := range actions {
 		assert.True(t, strings.Contains(code.String(), `"`+action+`"`), "no code logs %q", action)
+	}
+	reasons := captures("(?m)^\\| `([a-z]+ [^`]+)` \\|", advice)
+	require.NotEmpty(t, reasons)
+	for _, reason := range reasons {
+		assert.True(t, strings.Contains(code.String(), reason), "no reason says %q", reason)
 	}
 }
 
