@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/driver"
@@ -172,6 +173,21 @@ func (m *stateMachine) endStep() error {
 		return errProcessEnded
 	}
 	return nil
+}
+
+// lacksSnapshotForGood reports whether a node stops in the case that docs/internals/repair.md lists: its repair has set aside
+// the snapshot of an unfinished restore, and a leader that has all entries sends none.
+func (n *node) lacksSnapshotForGood(cause error) bool {
+	return n.settings.durable && n.ticket != nil && strings.Contains(cause.Error(), "holds part of a lost snapshot")
+}
+
+// discardPartialState does what that error advises.
+func (n *node) discardPartialState() {
+	n.markLost()
+	n.eraseDisk()
+	n.joins = true
+	n.start()
+	n.world.Count("members replaced over a lost snapshot")
 }
 
 // checkUsable requires that the state is whole, and not that of a backup on trial.
