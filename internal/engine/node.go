@@ -62,7 +62,7 @@ type Node struct {
 	// Set by Run before anything else uses them.
 	storage          store.Storage
 	committedAtStart proto.Index // the last entry that the storage has as committed
-	startedEmpty     bool        // see [replica.Replica.AwaitsState]
+	awaitsState      bool        // see [replica.Replica.AwaitsState]
 
 	hasJobs atomic.Bool // WhileLeading was called, so a context may name a term
 

@@ -59,7 +59,7 @@ func (n *Node) Start(ctx context.Context) error {
 func (n *Node) awaitStart(ctx context.Context) error {
 	select {
 	case <-n.started:
-		if n.startedEmpty {
+		if n.awaitsState {
 			return nil
 		}
 	case <-n.done:
@@ -181,11 +181,11 @@ func (n *Node) release(ctx context.Context, err error) error {
 }
 
 // noteServing records the first start. known is the last entry that the storage has as committed.
-func (n *Node) noteServing(known proto.Index, isEmpty bool) {
+func (n *Node) noteServing(known proto.Index, awaitsState bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.serving {
-		n.serving, n.committedAtStart, n.startedEmpty = true, known, isEmpty
+		n.serving, n.committedAtStart, n.awaitsState = true, known, awaitsState
 		close(n.started)
 	}
 }
