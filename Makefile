@@ -44,10 +44,10 @@ HOSTS      = ./internal/test/hosts
 SIMULATION = ./internal/test/simulation
 
 # The packages that decide. The simulation must execute most of each of their files.
-DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse
+DECIDING = ./internal/core,./internal/core/raftlog,./internal/driver/...,./internal/procedure,./internal/replica,./internal/host,./internal/host/pulse,./internal/reach
 
 # The packages whose goroutines share nothing of the library. Only race-small gives them to the race detector.
-SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum sim \
+SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... host/pulse ops/health procedure proto proto/quorum reach sim \
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.
@@ -63,7 +63,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep mutants mutants-quick
+	bench bench-headline bench-peers bench-groups bench-sleep bench-sick mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -81,6 +81,8 @@ need-cc:
 
 need-programs:
 	@bash .ci/need prometheus prometheus
+	@bash .ci/need tc iproute2
+	@bash .ci/need strace strace
 	@bash .ci/need chromium,chromium-browser,google-chrome chromium fonts-dejavu-core
 
 fix:
@@ -264,3 +266,8 @@ bench-sleep: ROUNDS = 7
 bench-sleep:
 	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/reference/performance.md
 	grep . bin/sleep/results.jsonl >internal/bench/results/sleep.jsonl
+
+# Lasting faults of the leader, beside the other libraries, likewise.
+bench-sick:
+	cd internal/bench && $(GO) run . -rows '^sick' -rounds $(ROUNDS) -seconds 12 -out ../../bin/sick -page ../../docs/reference/performance.md
+	grep . bin/sick/results.jsonl >internal/bench/results/sick.jsonl

@@ -157,6 +157,10 @@ type VoteRequest = proto.VoteRequest
 //	Incarnation   uint64      // the responder's incarnation
 //	Address       string      // where the responder listens
 //	LeaderAddress string      // where Leader listens
+//
+//	// Dismissal is the commit index of a leader whose members do not include the sender of a pre-vote. Otherwise it
+//	// is 0.
+//	Dismissal Index
 type VoteResponse = proto.VoteResponse
 
 // VoteRefusal says why a vote was refused. The numbers are part of the protocol.
@@ -274,6 +278,17 @@ type Heartbeat = proto.Heartbeat
 //	// Version is a digest of the responder's Config.ApplicationVersion, or 0 if that is empty. Releases up to
 //	// 0.3.0 send 0.
 //	Version uint64
+//
+//	// Reach is how many nanoseconds the responder needs to probe a majority, or the largest int64 if it cannot.
+//	// Releases up to 0.3.0 send 0.
+//	Reach uint64
+//
+//	// SaveWait and ApplyWait are how many nanoseconds entries have lately waited for its disk and its state machine.
+//	SaveWait  uint64
+//	ApplyWait uint64
+//
+//	// CannotCall says that the responder's probes of the leader fail.
+//	CannotCall bool
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).
@@ -286,6 +301,9 @@ type HeartbeatResponse = proto.HeartbeatResponse
 //	// Named says that a caller chose the receiver as successor. The receiver then keeps the leadership even if it
 //	// has a backlog of entries to apply.
 //	Named bool
+//
+//	// HasFailed says that the leader hands over because it serves badly, so it should not get the leadership back soon.
+//	HasFailed bool
 type TimeoutNow = proto.TimeoutNow
 
 // TimeoutNowResponse answers a TimeoutNow.

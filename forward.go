@@ -24,7 +24,7 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	switch p := procedure.ForRequest(request, response); {
 	case p != nil:
 		return proto.NewForwardResponse(n.engine.RunProcedure(ctx, p)), nil
-	case response.Code != CodeOK || request.Kind == ForwardReadIndex || request.Kind == ForwardChecksum || request.Kind == ForwardFound:
+	case response.Code != CodeOK, request.Kind == ForwardReadIndex, request.Kind == ForwardChecksum, request.Kind == ForwardFound, request.Kind == ForwardProbe:
 		return response, nil
 	case request.Kind == ForwardStatus && len(request.Payload) > 0:
 		return respond(Result{}, fmt.Errorf("%w: a call of kind %d has a payload", ErrInvalidMessage, request.Kind)), nil

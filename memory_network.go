@@ -110,7 +110,8 @@ func (n *MemoryNetwork) Delay(from, to NodeID, min, max time.Duration) {
 
 // Bandwidth limits how many bytes of AppendEntries and InstallSnapshot the link carries per second.
 // 0 means no limit. These messages queue in the order of sending. All others are control messages:
-// they overtake the queue, and their size costs no time.
+// they overtake the queue, and their size costs no time. A probe, by which a member measures its link,
+// overtakes the queue too, and takes as long as its size would on an idle link.
 func (n *MemoryNetwork) Bandwidth(from, to NodeID, bytesPerSecond int) {
 	if bytesPerSecond < 0 {
 		panic(fmt.Sprintf("raft: a bandwidth of %d", bytesPerSecond))

@@ -53,6 +53,10 @@ type Metrics struct {
 	SnapshotBytesReceived uint64    `json:"snapshot_bytes_received"`
 
 	PeerErrors map[NodeID]uint64 `json:"peer_errors"` // failed requests to each member
+
+	// CertificateExpiry is when the first of the certificates expires that a [TCPTransport] presents, intermediate ones
+	// included. It is zero without TLS.
+	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
 }
 
 // Histogram counts values in buckets, as Prometheus does.
@@ -86,6 +90,7 @@ func shortHistogram(h *meter.Histogram) Histogram { return histogram(h, 4, 23, 1
 func (n *Node) Metrics() Metrics {
 	m := metricsOf(&n.replica.Meters)
 	m.addPresent(n.replica, n.engine.Now())
+	m.CertificateExpiry = n.engine.CertificateExpiry()
 	return m
 }
 
@@ -97,6 +102,7 @@ func (h *Host) Metrics() Metrics {
 	for _, r := range replicas {
 		sum.addPresent(r, now)
 	}
+	sum.CertificateExpiry = h.engine.CertificateExpiry()
 	if shared := h.engine.Shared(); shared != nil {
 		sum.Sync, sum.Segments = shortHistogram(shared.Syncs()), shared.Log().Segments()
 	}

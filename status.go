@@ -130,6 +130,8 @@ const (
 	CauseCatchingUp     Cause = proto.CauseCatchingUp     // it has not applied all that was committed when it started
 	CauseNotVoting      Cause = proto.CauseNotVoting      // it is meant to vote, and does not yet
 	CauseOtherCluster   Cause = proto.CauseOtherCluster   // see Status.OtherCluster
+	CauseCutOff         Cause = proto.CauseCutOff         // it cannot call its leader, a majority, or a voter that others can call
+	CauseLogBehind      Cause = proto.CauseLogBehind      // its log lacks committed entries, and gets none
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.
@@ -235,7 +237,7 @@ func (r Readiness) Err() error {
 //	state     its state is not known to differ from the majority's
 //	member    it is a member
 //	voter     it votes, if it is meant to
-//	leader    it is in contact with a leader
+//	leader    it hears from a leader, and can call it and the other voters
 func (s Status) Readiness(options ReadyOptions) Readiness {
 	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))
 }

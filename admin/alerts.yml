@@ -136,3 +136,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.exported_node $labels.node }} does not hear from the host {{ $labels.peer }}."
+      - alert: RaftCertificateExpires
+        expr: raft_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ or $labels.exported_node $labels.node }} expires within a week. Renew it."

@@ -29,6 +29,7 @@ func renderHostMetrics(o raft.HostOverview, m raft.Metrics) []byte {
 	e.disk(m, s.DiskFreeBytes, s.DiskBytes)
 	e.requests(m)
 	e.snapshotWork(m)
+	e.certificate(m)
 	return e.text.Bytes()
 }
 

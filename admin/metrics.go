@@ -32,6 +32,7 @@ func renderMetrics(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byt
 	e.snapshots(s, m)
 	e.transfers(s)
 	e.integrity(s)
+	e.certificate(m)
 	return e.text.Bytes()
 }
 
@@ -62,6 +63,13 @@ func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
 	e.gauge("raft_members", "Members in the node's configuration.")
 	for role := raft.Voter; role <= raft.Leaving; role++ {
 		e.add(members[role], label("role", role.String()))
+	}
+}
+
+func (e *exposition) certificate(m raft.Metrics) {
+	e.gauge("raft_certificate_expiry_timestamp_seconds", "When the first of the certificates expires that the node presents to its peers, absent without TLS.")
+	if !m.CertificateExpiry.IsZero() {
+		e.add(m.CertificateExpiry.Unix())
 	}
 }
 

@@ -9,10 +9,10 @@ import (
 
 // Counts reports whether a configuration names this node's incarnation. For an initial member it may name
 // none yet. The incarnation then counts unless it began by waiting to be added, because such an incarnation may
-// have replaced that of an initial member, whose promises are lost.
+// have replaced that of an initial member, whose promises are lost. The configurations of a dismissed node are outdated.
 func (c *Core) Counts(configuration proto.Configuration) bool {
 	own, member := configuration.Origins[c.settings.ID]
-	return member && (own.Incarnation == c.settings.Incarnation || own.Incarnation == 0 && own.Added == 0 && !c.joined)
+	return member && c.learned.DismissedAt == 0 && (own.Incarnation == c.settings.Incarnation || own.Incarnation == 0 && own.Added == 0 && !c.joined)
 }
 
 // IsVoterOf reports whether this node, with its incarnation, is a voter of a configuration.
@@ -64,6 +64,8 @@ func (c *Core) adopt(next proto.Configuration) {
 	if c.configuration.Index > 0 {
 		c.earlier = append(slices.Clip(c.earlier), c.configuration)
 	}
+	c.removals.record(c.configuration, next)
+	c.endDismissal(next)
 	c.putInForce(next)
 	c.NoteChange()
 }
@@ -192,6 +194,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	}
 	c.fillLegacyIncarnations(contacts)
 	c.removed = state.Removed && !c.Counts(c.configuration)
+	c.removals.since = c.configuration.Index
 	c.forgetConfigurations(c.commitIndex)
 	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {
 		c.belonged = false // it was removed, and waits until it is added again

@@ -8,11 +8,15 @@ import (
 
 // Each switch here asserts its last type, so a message without a rule panics with the name of its type.
 
-// handleRequest dispatches a request to its rule. It returns the response to entries or to a heartbeat, unless that is an error.
+// handleRequest dispatches a request to its rule. It returns the response to entries, a heartbeat or a vote request, if there is one yet.
 func (c *Core) handleRequest(now time.Duration, e *RequestReceived) proto.PeerResponse {
 	switch r := e.Request.(type) {
 	case *proto.VoteRequest:
+		before := len(c.held.replies)
 		c.handleVoteRequest(now, r, e.Respond)
+		if len(c.held.replies) > before {
+			return c.held.replies[before].Response
+		}
 	case *proto.Heartbeat:
 		c.handleHeartbeat(now, r, e.Respond)
 		return c.held.replies[len(c.held.replies)-1].Response

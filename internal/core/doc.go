@@ -9,7 +9,8 @@
 //   - replication.go, progress.go: entries and the commit rule (§3.5, §3.6.2). Package raftlog has the log.
 //   - outbox.go: what must be durable before a message leaves (§3.8).
 //   - leadership_transfer.go: handing over (§3.10).
-//   - configuration.go, next_configuration.go, membership.go, removal.go: the members (ch. 4).
+//   - configuration.go, next_configuration.go, membership.go, removal.go: the members (ch. 4). dismissal.go,
+//     past_removals.go: removals that the log does not show.
 //   - snapshot.go: followers that lack compacted entries (ch. 5).
 //   - read_index.go, lease.go: how a leader confirms reads (§6.4).
 //

@@ -202,7 +202,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 // There are two exceptions: the leader itself asked for the election (§3.10), or the process of a leader without
 // leases has ended, see [failover].
 func (c *Core) earlyRefusal(now time.Duration, r *proto.VoteRequest) proto.VoteRefusal {
-	sticky := c.role == proto.Leader || c.hasLeaderContact && now < c.leaderContact+c.settings.ElectionTimeout
+	sticky := c.role == proto.Leader || c.HasLeaderContact() && now < c.leaderContact+c.settings.ElectionTimeout
 	switch {
 	case r.Term < c.currentTerm:
 		return proto.RefusalStaleTerm

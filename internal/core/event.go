@@ -114,6 +114,7 @@ func (ProcessPaused) IsEvent()         {}
 func (Tick) IsEvent()                  {}
 func (Rebuilt) IsEvent()               {}
 func (SaveDone) IsEvent()              {}
+func (Dismissed) IsEvent()             {}
 func (LeaderHeard) IsEvent()           {}
 func (FollowerHeard) IsEvent()         {}
 func (EntriesDeclined) IsEvent()       {}

@@ -84,6 +84,9 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
+		if c.removed { // a heartbeat has made its host start it again
+			c.noteInviter(r.From, r.LeaderAddress)
+		}
 		if r.Match > c.log.Last() {
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
@@ -139,7 +142,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 	}
 	c.noteAdded(h.Disk)
 	c.leaderAddress, c.leaderIncarnation, c.deadlock, c.claimed = address, h.Incarnation, "", nil
-	c.leaderContact, c.hasLeaderContact = now, true
+	c.leaderContact, c.followedTerm = now, term
 	c.failover.end()
 	c.restartTimer(now, usualWait)
 	return true
@@ -208,5 +211,5 @@ func (c *Core) LeaderContact(now time.Duration) (time.Duration, bool) {
 	if c.role == proto.Leader {
 		return c.majorityContact(now), true
 	}
-	return max(c.leaderContact, c.ledUntil), c.hasLeaderContact || c.ledUntil > 0
+	return max(c.leaderContact, c.ledUntil), c.HasLeaderContact() || c.ledUntil > 0
 }

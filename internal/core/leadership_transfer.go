@@ -12,16 +12,22 @@ import (
 
 // Handover is a transfer of leadership under way.
 type Handover struct {
-	to       proto.NodeID
-	isNamed  bool
-	deadline time.Duration // when the leader gives up and stays
-	sent     bool          // the successor was asked to campaign
+	to        proto.NodeID
+	isNamed   bool
+	hasFailed bool
+	since     time.Duration
+	deadline  time.Duration // when the leader gives up and stays
+	sent      bool          // the successor was asked to campaign
 }
 
 // HandoverRequested makes the leader hand over to another voter.
 type HandoverRequested struct {
 	To      proto.NodeID
 	IsNamed bool // a caller has named it; otherwise it is the best successor
+
+	// HasFailed says that this leader serves badly. It may be unable to send the rest of its log, so it waits only a heartbeat interval
+	// for that. The successor wins if no majority has a longer log, and this node lets the others try first if it does not.
+	HasFailed bool
 }
 
 // HandoverCancelled makes the leader give up the handover under way.
@@ -54,7 +60,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 }
 
 func (c *Core) startHandover(now time.Duration, e HandoverRequested) {
-	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, deadline: now + c.settings.ElectionTimeout}
+	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, hasFailed: e.HasFailed, since: now, deadline: now + c.settings.ElectionTimeout}
 	c.Info("hand over leadership", e.To, "it is the chosen successor")
 }
 
@@ -73,9 +79,9 @@ func (c *Core) advanceHandover(now time.Duration) {
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout,
 			p.match, c.log.Last()))
 	case c.conditions.HoldsHandover:
-	case !h.sent && p.match == c.log.Last():
+	case !h.sent && (p.match == c.log.Last() || h.hasFailed && max(p.Waited(now), now-h.since) >= c.settings.HeartbeatInterval):
 		h.sent, c.lease.void = true, true
-		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed}, promise{})
+		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed, HasFailed: h.hasFailed}, promise{})
 	}
 }
 

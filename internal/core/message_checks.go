@@ -17,7 +17,7 @@ import (
 // ReceiveRequest handles a request if it is meant for this node and its incarnation. Otherwise it returns why not, and leaves the
 // answer to its caller. So it does with the forwarded calls that it accepts, except those of Node.Found.
 //
-// response is the answer to entries or to a heartbeat that waits in the outbox, or nil. The driver may add reports to it.
+// response is the answer to entries, a heartbeat or a vote request that waits in the outbox, or nil. The driver may add reports to it.
 func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
 	vote, isVote := e.Request.(*proto.VoteRequest)
 	call, isCall := e.Request.(*proto.ForwardRequest)
@@ -104,6 +104,7 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil {
+		c.noteInviter(h.From, r.Address)
 		c.answerVote(respond, &proto.VoteResponse{PreVote: true})
 	}
 	return err

@@ -38,8 +38,9 @@ type Core struct {
 	configuration    proto.Configuration   // in force
 	earlier          []proto.Configuration // earlier ones that are still needed, oldest first
 	belonged         bool                  // this node was a member in a configuration that was in force
-	isUndecided      bool                  // see [Core.suspendBootstrap]
-	reconfigured     uint64                // counts the changes of the configuration in force
+	removals         Removals
+	isUndecided      bool   // see [Core.suspendBootstrap]
+	reconfigured     uint64 // counts the changes of the configuration in force
 
 	log          raftlog.Log
 	commitIndex  proto.Index
@@ -57,7 +58,7 @@ type Core struct {
 	leaderAddress     string
 	leaderIncarnation uint64
 	leaderContact     time.Duration // when the leader was last heard from
-	hasLeaderContact  bool          // since the start, so leaderContact is valid
+	followedTerm      proto.Term    // of that leader; 0: none since the start, so leaderContact is not valid
 	ledUntil          time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil        time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt         time.Duration
@@ -112,6 +113,7 @@ type Settings struct {
 	MaxInflightBytes    int
 	MaxInflightMessages int
 	Join                bool // the node may start without a configuration and wait until it is added
+	IsInvited           bool // with Join: it runs only because a leader has asked for it, so it stops if that addition fails
 	AsksToJoin          bool // with a new incarnation it asks to be added
 	NeverBootstraps     bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
@@ -188,6 +190,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.handleLeaderEnded(now, e)
 	case LeaderHeard:
 		c.handleLeaderHeard(e)
+	case Dismissed:
+		c.handleDismissed(now, e)
 	case FollowerHeard:
 		c.handleFollowerHeard(e)
 	case EntriesDeclined:
@@ -248,6 +252,7 @@ func (c *Core) Finish(now time.Duration) ImmediateEffects {
 	}
 	c.endObsoleteTransfer()
 	c.forgetLearned()
+	c.followInviter()
 	c.recordName()
 	out := c.out
 	c.out = ImmediateEffects{}
@@ -346,6 +351,9 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 	if c.role == proto.Leader {
 		c.ledUntil = c.majorityContact(now)
 		c.restartTimer(now, usualWait)
+		if c.handover != nil && c.handover.hasFailed {
+			c.restartTimer(now, abstainingWait)
+		}
 	}
 	if term > c.currentTerm {
 		c.currentTerm, c.votedFor, c.votedIncarnation = term, "", 0

@@ -22,7 +22,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	c.currentTerm = term
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
-	c.learned.IsAlone = false
+	c.learned.IsAlone, c.learned.DismissedAt = false, 0
 	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.lacksSessions() // those that it lacks end
 	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index

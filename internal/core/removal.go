@@ -71,6 +71,9 @@ func (c *Core) postponeStop(now time.Duration) {
 // removedError returns the error with which a node stops if its incarnation belongs to no member and no
 // leader or candidate has sent it a request.
 func (c *Core) removedError() error {
+	if at := c.learned.DismissedAt; at > 0 {
+		return fmt.Errorf("%w: node %s is no member as of entry %d; to have it added again, start it with Join", proto.ErrRemoved, c.settings.ID, at)
+	}
 	if _, member := c.configuration.Member(c.settings.ID); member {
 		return fmt.Errorf("%w: node %s cannot use this storage, because its cluster expects another incarnation or a longer log; call RecoverCluster if no other member has the data; otherwise "+proto.DiscardData+", then "+proto.AddAgain,
 			proto.ErrOtherDisk, c.settings.ID)

@@ -391,6 +391,8 @@ func (c *Core) Install(now time.Duration, s proto.SnapshotMetadata) error {
 	}
 	c.log.Compact(s.EntryID)
 	c.learned.KeepsSessions = c.learned.KeepsSessions && len(s.Sessions) > 0 // a restore ends them
+	c.removals = Removals{since: configuration.Index}
+	c.endDismissal(configuration)
 	c.putInForce(configuration)
 	c.commitIndex, c.earlier = s.Index, nil
 	c.installing = c.NoteChange()

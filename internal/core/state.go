@@ -91,7 +91,7 @@ func (c *Core) LeaderIncarnation() uint64 { return c.leaderIncarnation }
 func (c *Core) LeaderHeardAt() time.Duration { return c.leaderContact }
 
 // HasLeaderContact reports whether it has done so since its start.
-func (c *Core) HasLeaderContact() bool { return c.hasLeaderContact }
+func (c *Core) HasLeaderContact() bool { return c.followedTerm > 0 }
 
 // ElectionDeadline returns when this node campaigns, unless it leads.
 func (c *Core) ElectionDeadline() time.Duration { return c.timer.deadline }

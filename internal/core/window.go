@@ -79,6 +79,15 @@ func (w *window) Waited(now time.Duration) time.Duration {
 	return now - w.inflight[0].sent
 }
 
+// OldestInflight returns the size of the oldest AppendEntries under way, or zeros.
+func (w *window) OldestInflight() (bytes, entries int) {
+	if !w.AwaitsAck() {
+		return 0, 0
+	}
+	first := w.inflight[0]
+	return first.bytes, int(first.last - first.prev)
+}
+
 // inflightAppend is an AppendEntries that was sent and is not answered.
 type inflightAppend struct {
 	prev  proto.Index // PrevLogIndex
@@ -197,8 +206,13 @@ func (c *Core) handleAppendUnsent(now time.Duration, e AppendUnsent) {
 // as large and chunks of snapshots half as large, up to maxSlow times. A stream may also be stuck instead of slow,
 // so small messages never wait for much longer.
 func (c *Core) ackTimeout(p *Progress, bytes int) time.Duration {
+	return 2*c.settings.ElectionTimeout + SlowLinkTime(bytes)<<p.slow
+}
+
+// SlowLinkTime returns how long a slow link needs for some bytes.
+func SlowLinkTime(bytes int) time.Duration {
 	const slowLink = 512 << 10 // bytes per second
-	return 2*c.settings.ElectionTimeout + time.Duration(bytes)*time.Second/slowLink<<p.slow
+	return time.Duration(bytes) * time.Second / slowLink
 }
 
 const maxSlow = 6

@@ -75,6 +75,9 @@ func (d *Driver) findLeader(beat *proto.Heartbeat) {
 func (d *Driver) pingLeader(id proto.NodeID, incarnation uint64) {
 	c := d.core
 	question := &proto.VoteRequest{Header: c.Header(id, incarnation), Term: c.Term() + 1, PreVote: true, Address: c.Settings().Address}
+	if question.Fingerprint == [16]byte{} { // it was invited, and has heard no more
+		question.Fingerprint = c.Learned().AskedBy
+	}
 	d.work.Requests = append(d.work.Requests, core.Request{To: id, Message: question, Term: c.Term()})
 }
 
@@ -93,19 +96,25 @@ func (d *Driver) UpdateAddresses() map[proto.NodeID]string {
 	for _, p := range d.followers {
 		v.Followers = append(v.Followers, p.ID())
 	}
-	for _, q := range d.reconfiguration.incarnationQueries {
-		for _, change := range q.Changes {
-			if change.Kind == proto.ChangeAdd {
-				v.Newcomers = append(v.Newcomers, change.Member)
-			}
-		}
-	}
+	v.Newcomers = d.newcomers()
 	book := d.addresses.Update(v)
 	if book != nil && c.Configuration().Index > 0 {
 		maps.DeleteFunc(d.rejected, func(id proto.NodeID, _ string) bool { return book[id] == "" })
 		maps.DeleteFunc(d.loggedAt, func(id proto.NodeID, _ time.Duration) bool { return book[id] == "" })
 	}
 	return book
+}
+
+// newcomers returns the nodes that this leader asks for their incarnations, in order to add them.
+func (d *Driver) newcomers() (members []proto.Member) {
+	for _, q := range d.reconfiguration.incarnationQueries {
+		for _, change := range q.Changes {
+			if change.Kind == proto.ChangeAdd {
+				members = append(members, change.Member)
+			}
+		}
+	}
+	return members
 }
 
 // proposeMovedAddresses makes a leader append the new addresses of members that have moved, if no other change is under way.

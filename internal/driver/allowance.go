@@ -1,12 +1,14 @@
 package driver
 
 import (
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 )
 
 // What a replica may use of its host. After each step the driver states its demand, and before the next one it
@@ -17,6 +19,7 @@ type Allowance struct {
 	CacheBytes    int // of entries in memory, applied or not
 	InflightBytes int // under way to one follower
 	SnapshotRate  int
+	ProposedBytes int // of all replicas, which share the links of the host
 
 	OthersSpace int64 // the sum of the other replicas' Demand.Space
 	LogBytes    int64 // of all replicas, with the entries that are not written yet
@@ -42,6 +45,8 @@ type HostState struct {
 	// Unasked are the peers whose groups have not all contacted this host since it returned. One of them may be the
 	// group that a replica is about to bootstrap.
 	Unasked []proto.NodeID
+
+	Reach reach.Table
 }
 
 // SeeHost sets what the next steps know of the host. It must be at least as new as their events.
@@ -59,6 +64,7 @@ type Demand struct {
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
+	SendsToVoter  bool
 	WritesLater   bool // a snapshot is due, and the state machine has been busy for too long to wait in line
 
 	Elects   bool // it uses an election slot, or waits for one
@@ -89,7 +95,9 @@ func (d *Driver) Demand(now time.Duration) Demand {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
 	for _, p := range d.followers {
-		demand.Sends = demand.Sends || p.Transfer() != nil || p.AwaitsTransfer()
+		if p.Transfer() != nil || p.AwaitsTransfer() {
+			demand.Sends, demand.SendsToVoter = true, demand.SendsToVoter || c.Configuration().Slot(p.ID()).HoldsVote()
+		}
 		demand.IsFeeding = demand.IsFeeding || p.Transfer() != nil || p.IsReading() || p.IsPaced()
 	}
 	return demand
@@ -163,14 +171,20 @@ func (d *Driver) evictNeedless() {
 }
 
 // yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
-// The follower keeps what has arrived.
+// It also ends one to a learner while a voter waits. The follower keeps what has arrived.
 func (d *Driver) yieldStuckTransfer(now time.Duration, p *follower) {
 	c := d.core
 	t, timeout := p.Transfer(), c.ElectionTimeout()
 	if t == nil || !d.isHosted || t.IsBusy() {
 		return
 	}
-	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherIncarnation() || p.IsRemoved() {
+	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherIncarnation() || p.IsRemoved() || d.delaysVoter(p) {
 		d.step(now, core.TransferAbandoned{To: p.ID(), RetryAt: now + timeout})
 	}
+}
+
+// delaysVoter reports whether a learner has the group's only transfer while a voter waits for it.
+func (d *Driver) delaysVoter(p *follower) bool {
+	holdsVote := func(q *follower) bool { return d.core.Configuration().Slot(q.ID()).HoldsVote() }
+	return !holdsVote(p) && slices.ContainsFunc(d.followers, func(q *follower) bool { return q.AwaitsTransfer() && holdsVote(q) })
 }

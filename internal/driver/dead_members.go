@@ -19,7 +19,15 @@ func (d *Driver) isDead(now time.Duration, p *follower) bool {
 }
 
 func (d *Driver) deadAt(p *follower) time.Duration {
-	return max(p.Contact(), d.awakeSince) + min(max(d.settings.RemoveDeadAfter, d.core.ElectionTimeout()), core.Never/2)
+	return max(p.Contact(), p.excusedUntil) + min(max(d.settings.RemoveDeadAfter, d.core.ElectionTimeout()), core.Never/2)
+}
+
+// excusePause keeps a time in which this process stood still from counting against the followers, or against this leader.
+func (d *Driver) excusePause(now, pause time.Duration) {
+	for _, p := range d.followers {
+		p.excusedUntil = min(now, max(p.Contact(), p.excusedUntil)+pause)
+	}
+	d.service.Since = min(now, d.service.Since+pause)
 }
 
 // deadMembers returns the members that are to be removed. A replacement may have the address of one of them, and

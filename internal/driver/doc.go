@@ -6,9 +6,11 @@
 //   - need.go: when it is advanced next, and whether it is idle.
 //   - handover.go: the table of reasons to give up leadership. successor.go, rank.go: who follows. readiness.go,
 //     disk_stall.go: how fit this node is. transfer_requests.go: callers that want another leader.
+//   - lateness.go: whether another voter would serve faster. probes.go: which members this node can call.
 //   - read.go, resolve.go: callers that wait for the log.
 //   - change_requests.go, incarnation_query.go, member_observation.go: callers that change the members.
 //   - reconciler.go, catch_up.go, incarnation_search.go, dead_members.go, intent_wait.go: intents, which outlast a leader.
+//     dismissal.go: members that have missed their removal.
 //   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
 //     place of damaged files.
 //   - restore_call.go, restore_support.go, rebuild.go: a backup replaces the state of the running cluster.

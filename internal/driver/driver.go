@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/driver/sleep"
 	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 )
 
 // Driver is the deterministic layer between the core and the goroutines of a node. It decides what is
@@ -54,7 +55,10 @@ type Driver struct {
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise
 
-	tenure                            // zero unless this node leads
+	tenure                  // zero unless this node leads
+	record   fitness.Record // of the members that have failed as leaders, this node among them
+	followed proto.NodeID   // the last leader, unless it has handed over
+	staging  staging
 	attempts map[string]time.Duration // when it last gave up leadership, by the name of the reason
 
 	isHosted  bool
@@ -73,6 +77,10 @@ type Driver struct {
 	rollCalls []rollCall
 
 	backlog         fitness.Backlog
+	saves, applies  fitness.Wait
+	probes          probes
+	toldOfLinks     linkReport    // as it was last sent
+	inquireAt       time.Duration // see [Driver.advanceInquiry]; 0: there is no need
 	survey          clusterSurvey
 	compaction      compaction
 	rescue          rescue
@@ -108,6 +116,7 @@ type Settings struct {
 	DiskStallLimit    time.Duration
 	SnapshotRate      int  // bytes per second to one follower
 	Balances          bool // leadership goes to the voter with the first rank
+	SkipsProbes       bool // for tests that name each message
 
 	Checksums        ChecksumSource
 	CompareInterval  time.Duration
@@ -248,6 +257,7 @@ func New(c *core.Core, settings Settings) *Driver {
 		comparison: comparison{source: settings.Checksums}, peerTimeouts: map[proto.NodeID]timeouts{},
 		admission: admission{granted: math.MaxInt64},
 	}
+	d.probes.Prober = reach.New(reach.Settings{HeartbeatInterval: c.HeartbeatInterval(), ElectionTimeout: c.ElectionTimeout()})
 	d.version = digestOf(settings.Version)
 	d.holdsCalls = d.isAboutToServe(0)
 	return d
@@ -275,6 +285,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	for _, b := range batches {
 		d.propose(now, b)
 	}
+	d.advanceService(now)
 	d.advanceAdmission(now)
 	d.advanceRescue(now)
 	d.advanceSpace(now)
@@ -284,6 +295,8 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceReads(now)
 	d.askForCommit(now)
 	d.advanceSurvey(now)
+	d.advanceProbes(now)
+	d.advanceInquiry(now)
 	d.renewSupportReport()
 	d.advanceComparison(now)
 	d.finishResolutions(now)
@@ -337,7 +350,7 @@ func (d *Driver) finish(now time.Duration) {
 		d.work.Save = placed(&d.spareSave, batch)
 	}
 	c.Release(&d.work.Messages)
-	d.writeReports(&d.work.Messages)
+	d.writeReports(now, &d.work.Messages)
 }
 
 // Reuse takes back the work that Advance returned, once it is carried out. Later work reuses its memory.
@@ -388,6 +401,9 @@ func (d *Driver) endStep(now time.Duration, before *beforeStep) {
 	if d.verify {
 		c.CheckInvariants()
 		core.CheckStep(before.summary, c)
+	}
+	if leader := c.Leader(); leader != d.followed && leader != "" {
+		d.noteLeader(now, leader)
 	}
 	switch isLeader := c.Role() == proto.Leader; {
 	case isLeader && !before.wasLeader:

@@ -71,6 +71,7 @@ func (StateSynced) IsEvent()          {}
 func (TransferRequested) IsEvent()    {}
 func (*RestoreCall) IsEvent()         {}
 func (RestoreCancelled) IsEvent()     {}
+func (StagingChanged) IsEvent()       {}
 func (TrialEnded) IsEvent()           {}
 func (PieceRead) IsEvent()            {}
 
@@ -86,9 +87,7 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case core.BootstrapRequested:
 		d.handleBootstrapRequested(now, e)
 	case core.ProcessPaused:
-		if d.core.Role() == proto.Leader && e.Late >= d.core.ElectionTimeout()/2 {
-			d.awakeSince = now
-		}
+		d.excusePause(now, e.Late)
 		d.step(now, event)
 	case core.SaveDone:
 		d.handleSaveDone(now)
@@ -172,6 +171,9 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleRestoreCall(e)
 	case RestoreCancelled:
 		d.failRestore(e.Call, e.Cause)
+	case StagingChanged:
+		d.staging.count = max(0, d.staging.count+e.By) // it may have begun on an earlier disk
+		d.staging.until = now + d.core.ElectionTimeout()
 	case TrialEnded:
 		d.handleTrialEnded(e)
 	case PieceRead:

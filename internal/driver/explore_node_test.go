@@ -297,7 +297,7 @@ func (x *explorer) reboot(p *process) {
 	if err != nil {
 		panic(err)
 	}
-	p.driver = New(raftCore, Settings{MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * electionTimeout})
+	p.driver = New(raftCore, Settings{SkipsProbes: true, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * electionTimeout})
 	p.driver.verify = true
 	p.saving, p.applied = nil, p.driver.applied
 }
@@ -353,7 +353,7 @@ func stopTime(c *core.Core) {
 	if c.Departure() > 0 {
 		inside.Set(c, "departure", never)
 	}
-	inside.Clear(c, "leaderContact", "hasLeaderContact", "quietUntil", "failover", "round", "lease")
+	inside.Clear(c, "leaderContact", "followedTerm", "quietUntil", "failover", "round", "lease")
 	inside.Set(c, "writingSince", stepTime)
 	inside.Set(c, "random", *rand.NewPCG(1, c.Settings().Incarnation)) // the number of a founding depends on its leader
 	for _, p := range c.Peers() {

@@ -14,12 +14,14 @@ type tenure struct {
 	followers []*follower // one for each progress of the core, in its order
 	electedAt time.Duration
 
+	service service
+	offered core.HandoverRequested // the last handover that no caller has asked for, until that has failed
+
 	notice commitNotice // when followers learn the commit index
 	spare  spareBatch   // when followers get entries that a commit does not need them for
 
-	awakeSince  time.Duration // when the last long pause of this process ended
-	recompare   bool          // a diverged member may have been healed by a restart, so states are compared early
-	hasNewState bool          // a follower may have restarted since the last mark
+	recompare   bool // a diverged member may have been healed by a restart, so states are compared early
+	hasNewState bool // a follower may have restarted since the last mark
 }
 
 // follower is what a leader knows about a member beyond its progress.
@@ -27,18 +29,24 @@ type follower struct {
 	*core.Progress
 
 	// As it last reported.
-	penalty  fitness.Penalty
-	isFull   bool            // it has no disk space for commands
-	space    uint64          // see HeartbeatResponse.Room
-	lastKind proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
-	version  versionDigest
-	isHasty  bool // it has a shorter election timeout than this leader
+	penalty    fitness.Penalty
+	isFull     bool            // it has no disk space for commands
+	space      uint64          // see HeartbeatResponse.Room
+	lastKind   proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
+	version    versionDigest
+	isHasty    bool // it has a shorter election timeout than this leader
+	pace       pace
+	cannotCall bool // this leader
 
 	mayHaveRestarted bool          // a message to it has failed since
 	shortUntil       time.Duration // see [Driver.sharesShortage]
 	pausedUntil      time.Duration // it had no disk space for the last entries
 	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
+	advancedAt       time.Duration // when its match index last grew
+	excusedUntil     time.Duration // its silence counts from then, see [Driver.deadAt]
 	isSpare          bool          // the last commit did not need it, see [spareBatch]
+
+	isAbsent, hasReturned bool // see [Driver.noteAbsences]
 }
 
 func (d *Driver) follower(id proto.NodeID) *follower {

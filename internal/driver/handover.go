@@ -31,6 +31,7 @@ type handoverReason struct {
 
 	outlastsTerm bool // the pause goes on if this node is elected again
 	abstains     bool // after stepping down it lets the others elect a leader
+	isFailure    bool // this node serves badly, so it waits for nothing, and goes on probation
 	isRoutine    bool // operators get no warning
 	needsSlot    bool // it waits for an election slot, because all groups of a host may have it at once, see [electionSlot]
 }
@@ -43,9 +44,11 @@ var handoverReasons = []handoverReason{
 	{name: "divergence", fact: (*Driver).divergence, accepts: (*Driver).needsNoSnapshot, pause: 2},
 	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasSpace, pause: 1, outlastsTerm: true},
 	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasSpace, pause: 10, outlastsTerm: true},
+	{name: "lateness", fact: (*Driver).lateness, accepts: (*Driver).isFaster, pause: 2, isFailure: true, needsSlot: true},
+	{name: "no calls", fact: (*Driver).uncallability, accepts: (*Driver).reachesMajority, first: 2, pause: 2, isFailure: true, needsSlot: true},
 	{name: "unready", fact: (*Driver).unreadiness, accepts: (*Driver).isFit, first: 1, pause: 10},
 	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isBest, among: (*Driver).isPreferredToSelf, pause: 2, isRoutine: true, needsSlot: true},
-	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isBest, among: (*Driver).isPreferredToSelf, first: 10, pause: 10, isRoutine: true, needsSlot: true},
+	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isTrusted, among: (*Driver).isPreferredToSelf, first: 10, pause: 10, isRoutine: true, needsSlot: true},
 }
 
 // forLargeCommand names the reason whose pause decides how long such a command waits.
@@ -99,7 +102,15 @@ func (d *Driver) drain(time.Duration) string {
 }
 
 func (d *Driver) preference(time.Duration) string {
-	return factIf(!d.host.IsDraining && d.isOutranked(), "another voter is preferred")
+	return factIf(!d.host.IsDraining && d.isOutranked() && !d.hasOperation(), "another voter is preferred")
+}
+
+// hasOperation reports whether a change of the leader would fail a caller's operation, or begin a transfer anew.
+func (d *Driver) hasOperation() bool {
+	r := &d.reconfiguration
+	return d.restore != nil || d.staging.count > 0 || d.advancedAt < d.staging.until ||
+		len(r.queued)+len(r.incarnationQueries)+len(r.observations)+len(d.reconciler.waits) > 0 || r.postponed != nil ||
+		slices.ContainsFunc(d.followers, func(p *follower) bool { return p.Transfer() != nil && d.isHeard(d.advancedAt, p) })
 }
 
 func (d *Driver) isAnyVoter(time.Duration, *follower) bool { return true }
@@ -123,6 +134,11 @@ func (d *Driver) isFit(now time.Duration, p *follower) bool {
 // isBest accepts only the best successor, so that leadership does not move twice.
 func (d *Driver) isBest(now time.Duration, p *follower) bool {
 	return d.isFit(now, p) && d.keepsVote(p.ID()) && p.ID() == d.bestSuccessor(now)
+}
+
+// isTrusted accepts the best successor, unless that is on probation.
+func (d *Driver) isTrusted(now time.Duration, p *follower) bool {
+	return now >= d.record.Until(p.ID()) && d.isBest(now, p)
 }
 
 // considers reports whether a follower may succeed for a reason, now or later.
@@ -150,6 +166,15 @@ func (d *Driver) considerHandover(now time.Duration) {
 	if d.core.Role() != proto.Leader {
 		return
 	}
+	if o := d.offered; o.To != "" && d.core.Handover() == nil { // it has not taken over
+		d.offered = core.HandoverRequested{}
+		if o.HasFailed {
+			d.step(now, core.ResignationRequested{Because: fmt.Sprintf("it serves badly, and %s has not taken over", o.To), Abstains: true})
+			return
+		}
+		d.record.Add(now, o.To, d.core.ElectionTimeout())
+	}
+	d.noteAbsences(now)
 	for i := range handoverReasons {
 		r := &handoverReasons[i]
 		if fact := r.fact(d, now); fact != "" && now >= d.nextAttempt(r) && d.giveUp(now, r, fact) {
@@ -175,10 +200,14 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		d.step(now, core.ResignationRequested{Because: fact, Abstains: r.abstains})
 		return true
 	}
-	if !d.mayHandOver() {
+	if d.core.Handover() != nil || !r.isFailure && !d.mayHandOver() {
 		return false
 	}
-	to := d.bestSuccessorAmong(now, func(p *follower) bool { return d.considers(r, p) && r.accepts(d, now, p) })
+	accepts := func(p *follower) bool { return d.considers(r, p) && r.accepts(d, now, p) }
+	to := d.bestSuccessorAmong(now, accepts)
+	if r.isFailure {
+		to = d.longestLogAmong(now, accepts)
+	}
 	if to == "" || r.needsSlot && !d.takeSlot(now) {
 		return false
 	}
@@ -186,7 +215,11 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		d.core.Warn("give up leadership", to, "%s", fact)
 	}
 	d.noteAttempt(now)
-	d.step(now, core.HandoverRequested{To: to})
+	if r.isFailure {
+		d.record.Add(now, d.core.ID(), d.core.ElectionTimeout())
+	}
+	d.offered = core.HandoverRequested{To: to, HasFailed: r.isFailure}
+	d.step(now, d.offered)
 	return true
 }
 
@@ -219,4 +252,5 @@ func (d *Driver) addHandoverNeed(n *need) {
 			n.wakeAt(n.now + c.ElectionTimeout())
 		}
 	}
+	n.wakeIfLater(d.staging.until)
 }

@@ -23,7 +23,8 @@ type MembershipView struct {
 	Committed          proto.Configuration
 	LedSince           proto.Index  // the earliest configuration in which it has had a leader since its start; 0 if none
 	NewLeader          proto.NodeID // a leader that the log does not name; empty if none is known
-	FirstName          string       // see [proto.Learned]
+	Removals           core.Removals
+	FirstName          string // see [proto.Learned]
 
 	// This node knows no cluster. It waits to be added, or for the first candidate since the bootstrap.
 	KnowsNone bool
@@ -38,7 +39,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s := MembershipView{Counts: c.Counts(c.Configuration()), IsSettled: c.IsConfigurationFinal(), NewLeader: d.addresses.NewLeader()}
 	s.HasCommittedInTerm, s.Committed = c.CommittedInTerm(), c.ConfigurationAt(c.Commit())
 	s.WithholdsState, s.MayBeCopy = c.WithholdsState(), c.ClaimedName() != ""
-	s.FirstName = c.Learned().FirstName
+	s.FirstName, s.Removals = c.Learned().FirstName, c.Removals()
 	s.Follows = c.HasLeaderContact() && now < max(c.LeaderHeardAt(), d.lastPulse())+c.ElectionTimeout()
 	s.IsCurrent = c.Role() == proto.Leader || s.Follows && d.reconfiguration.announced == c.Configuration().Index
 	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil

@@ -42,7 +42,10 @@ func (d *Driver) need() need {
 	d.addHandoverNeed(&n)
 	d.addComparisonNeed(&n)
 	d.addSlotNeed(&n)
+	d.addLatenessNeed(&n)
 	d.survey.addNeed(&n)
+	n.wakeAt(d.probes.Alarm())
+	n.wakeAt(d.inquireAt)
 	return n
 }
 

@@ -28,9 +28,10 @@ func (d *Driver) isPreferredToSelf(id proto.NodeID) bool {
 	return d.ranking().ComparePreferences(d.asMember(id), d.asMember(d.core.ID())) < 0
 }
 
-// electionPenalty makes a replica on a draining host campaign after those that are as fit.
+// electionPenalty makes a replica on a draining host campaign after those that are as fit. So does one that cannot call
+// a majority.
 func (d *Driver) electionPenalty() fitness.Penalty {
-	return d.penalty + fitness.Penalty(proto.BoolToUint(d.host.IsDraining))
+	return d.penalty + fitness.Penalty(proto.BoolToUint(d.host.IsDraining || d.probes.hasLostMajority))
 }
 
 // isOutranked reports whether another voter is preferred to this leader. That counts once the configuration is committed,

@@ -13,6 +13,7 @@ import (
 func (d *Driver) advanceReadiness(now time.Duration) {
 	position := d.position(now)
 	d.backlog.Update(now, position)
+	d.advanceWaits(now, position)
 	d.advanceDivergence(now)
 	d.updateDiverged()
 	d.penalty = max(d.backlog.Penalty(now, position, d.wasElectedBehind()), d.penaltyForTrouble(now))
@@ -21,7 +22,7 @@ func (d *Driver) advanceReadiness(now time.Duration) {
 func (d *Driver) position(now time.Duration) fitness.Position {
 	c := d.core
 	p := fitness.Position{
-		Applied: d.applied, Commit: c.Commit(), HasLeader: c.Leader() != "", LeaderHeardAt: c.LeaderHeardAt(),
+		Applied: d.applied, Commit: c.Commit(), Last: c.Log().Last(), HasLeader: c.Leader() != "", LeaderHeardAt: c.LeaderHeardAt(),
 		IsRestoring: d.isRestoring(), ElectionTimeout: c.ElectionTimeout(),
 	}
 	if c.Role() == proto.Leader {
@@ -98,6 +99,10 @@ func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
 	if stall > 0 {
 		s.Addf(proto.CauseApplyStalled, "entry %d is committed, and nothing has been applied for %v", d.applied+1, stall.Round(time.Second))
 	}
+	if d.backlog.IsLogStuck(now, position) && !position.IsRestoring {
+		s.Addf(proto.CauseLogBehind, "its log ends at entry %d, its leader has committed entry %d, and no entries arrive", position.Last, d.backlog.Reachable(position))
+	}
+	s.AddReason(proto.CauseCutOff, d.cutOff())
 	if d.awaitsPromotion() {
 		s.Addf(proto.CauseNotVoting, "it is meant to vote, and is not a voter yet")
 	}

@@ -24,6 +24,8 @@ func (d *Driver) receiveRequest(now time.Duration, e *core.RequestReceived) {
 		d.receiveVoteRequest(now, r, e)
 	case *proto.ForwardRequest:
 		d.receiveCall(now, r, e)
+	case *proto.TimeoutNow:
+		d.receiveTimeoutNow(now, r, e)
 	default:
 		d.deliver(now, e)
 	}
@@ -149,8 +151,15 @@ func (d *Driver) receiveHeartbeat(now time.Duration, beat *proto.Heartbeat, e *c
 func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *core.RequestReceived) {
 	c := d.core
 	if r.Disk != proto.WhichIncarnation {
-		if _, isAccepted := d.deliver(now, e); isAccepted {
+		response, isAccepted := d.deliver(now, e)
+		if isAccepted {
 			d.sleep.Resume(now, c.Round(), r.From)
+		}
+		if answer, ok := response.(*proto.VoteResponse); ok {
+			d.addDismissal(r, answer)
+		}
+		if isAccepted && r.Transfer {
+			d.followed = "" // its successor knows why it has handed over
 		}
 		return
 	}
@@ -160,11 +169,20 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 	}
 }
 
+func (d *Driver) receiveTimeoutNow(now time.Duration, r *proto.TimeoutNow, e *core.RequestReceived) {
+	isOfLeader := d.follows(r.From, r.Term)
+	if _, isAccepted := d.deliver(now, e); isAccepted && isOfLeader && !r.HasFailed {
+		d.followed = ""
+	}
+}
+
 func (d *Driver) receiveCall(now time.Duration, call *proto.ForwardRequest, e *core.RequestReceived) {
 	switch s := d.core.Settings(); {
 	case call.Kind == proto.ForwardStatus && s.Fingerprint == [16]byte{}:
 		err := fmt.Errorf("%w: %s has no data, and waits to be added", proto.ErrOtherDisk, s.ID)
 		d.work.Replies = append(d.work.Replies, core.Reply{Respond: e.Respond, Err: err})
+	case call.Kind == proto.ForwardProbe:
+		d.answerProbe(now, call, e.Respond)
 	case call.Kind == proto.ForwardFound:
 		_, _ = d.offer(now, e) // the core answers it
 	default:
@@ -182,6 +200,8 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 	switch {
 	case isCall && call.Kind == proto.ForwardChecksum:
 		d.handleChecksumAnswer(now, e)
+	case isCall && call.Kind == proto.ForwardProbe:
+		d.handleProbeAnswer(now, call, e)
 	case isCall && call == d.oldLeader.question:
 		d.handleCommitAnswer(e)
 	case isCall && call.Kind == proto.ForwardStatus:
@@ -224,6 +244,9 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 		answered = p.Answered()
 		if ack, ok := e.Response.(*proto.AppendResponse); ok && ack.Success {
 			d.timeRoundTrip(now, p, ack.Match)
+			if ack.Match > p.Match() {
+				p.advancedAt = now
+			}
 		}
 	}
 	receipt := d.report(now, e)
@@ -249,9 +272,10 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 			d.readFollowerReport(now, p, r, answered)
 		}
 	case *proto.VoteResponse:
-		if receipt.IsOfMember {
+		if receipt.IsOfMember || e.From == d.core.Inviter().ID && r.Leader != e.From {
 			d.recordReportedLeader(r)
 		}
+		d.readDismissal(now, e.From, r)
 	}
 }
 

@@ -59,7 +59,25 @@ func TestRemovedMemberDoesNotCampaign(t *testing.T) {
 	r.skipQuietPeriod()
 	r.timeOut("d")
 	require.Equal(t, proto.Follower, r.core("d").Role())
-	require.Empty(t, takeSent[*proto.VoteRequest](r, "d", "a"))
+	for _, question := range takeSent[*proto.VoteRequest](r, "d", "a") { // for a dismissal
+		require.True(t, question.PreVote && question.LastLogIndex == 0, "no voter may grant it")
+	}
+}
+
+func TestDismissalOfADeposedLeaderIsIgnored(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	late := core.Dismissed{By: "a", At: proto.EntryID{Index: r.core("a").Commit(), Term: r.core("a").Term()}}
+	r.isolate("c")
+	r.crash("a")
+	r.restart("a")
+	r.elect("b")
+	b := r.core("b")
+	r.do("c", &core.RequestReceived{Request: &proto.Heartbeat{Header: b.Header("c", 0), Term: b.Term()}, Respond: func(proto.PeerResponse, error) {}})
+	require.Equal(t, proto.NodeID("b"), r.core("c").Leader())
+	r.timeOut("c")
+	r.do("c", late)
+	require.Zero(t, r.core("c").Learned().DismissedAt)
 }
 
 // M2, M5: the response of a removed member changes no term.

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"math"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -12,7 +13,7 @@ import (
 // reads them once the core has accepted a message.
 
 // writeReports completes the heartbeats and the answers that are about to leave.
-func (d *Driver) writeReports(m *core.Messages) {
+func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 	c := d.core
 	interval, timeout := uint64(c.HeartbeatInterval()), uint64(c.ElectionTimeout())
 	for i := range m.Requests {
@@ -28,6 +29,9 @@ func (d *Driver) writeReports(m *core.Messages) {
 			answer.Interval, answer.Timeout = interval, timeout
 			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
 			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.space.IsFull(), d.space.Stated()
+			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(d.reachDelay()), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
+			d.toldOfLinks = d.linkReport()
+			answer.CannotCall = d.toldOfLinks.hasLostLeader
 		}
 	}
 }
@@ -51,7 +55,8 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 	if answer.Round >= answered {
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
-		p.space = answer.Room
+		p.space, p.cannotCall = answer.Room, answer.CannotCall
+		p.pace = pace{durationOf(answer.Reach), durationOf(answer.SaveWait), durationOf(answer.ApplyWait)}
 	}
 	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
 	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
@@ -61,6 +66,10 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 	if d.core.IsAfterReads(answer.Round) {
 		p.pausedUntil = 0
 	}
+}
+
+func durationOf(nanoseconds uint64) time.Duration {
+	return time.Duration(min(nanoseconds, math.MaxInt64))
 }
 
 // statedCommit returns Heartbeat.LeaderCommit. A new leader's commit index may lie far behind the

@@ -41,6 +41,9 @@ type (
 		Call  *RestoreCall
 		Cause error
 	}
+	// StagingChanged reports that a caller begins to copy a backup, or has ended that.
+	StagingChanged struct{ By int }
+
 	// TrialEnded reports that the state machine has its own state again.
 	TrialEnded struct {
 		Call    *RestoreCall
@@ -55,6 +58,12 @@ type (
 		Err    error
 	}
 )
+
+// staging counts the callers that copy their backups, and have not begun a RestoreCall yet.
+type staging struct {
+	count int
+	until time.Duration // one is about to begin its next step
+}
 
 // restoreWindow is how many pieces may be in a leader's log before they are durable, committed and applied.
 const restoreWindow = 8
@@ -155,6 +164,7 @@ func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 	case err != nil:
 		d.failRestore(call, err)
 	case call.Source == nil:
+		d.staging.until = now + d.core.ElectionTimeout()
 		d.endRestore(0, nil)
 	default:
 		d.finishChange() // its caller is to learn the index of its own configuration

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
@@ -16,6 +17,8 @@ import (
 
 // emptySource is a backup of the empty state.
 type emptySource struct{}
+
+func (emptySource) Context() context.Context { return context.Background() }
 
 func (emptySource) Open() (io.Reader, error) { return strings.NewReader(""), nil }
 

@@ -365,7 +365,7 @@ func (n *rigNode) boot(restarted bool) {
 	require.GreaterOrEqual(n.rig.t, c.Term(), n.used, "G6: %s comes back in a term before one that it has used", n.id)
 	store.SnapshotsOf(n).Options.SyncBytes = n.rig.syncBytes
 	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), Settings{
-		MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.maxUnappliedBytes, LogCacheBytes: n.rig.cache,
+		SkipsProbes: true, MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.maxUnappliedBytes, LogCacheBytes: n.rig.cache,
 		DiskStallLimit: 5 * electionTimeout, SnapshotRate: math.MaxInt,
 		SnapshotEntries: n.rig.snapshotEntries, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trailingEntries,
 	})

@@ -51,10 +51,10 @@ func (d *Driver) catchUpWithFollower(now time.Duration, p *follower) {
 		d.step(now, core.FollowerHeard{ID: p.ID(), At: pulses.HeardAt})
 		p.slack = d.links().Period
 		if now >= pulses.HeardAt+timeout { // a link outlasts such silence only if this process was paused
-			d.awakeSince = now
+			p.excusedUntil = now
 		}
 	case pulses.WasUnasked:
-		d.awakeSince = now
+		p.excusedUntil = now
 	}
 }
 
@@ -75,7 +75,7 @@ func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
 func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderIncarnation() == n.LeaderIncarnation && !c.IsLeaderGone()
-	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index
+	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index && d.linkReport() == d.toldOfLinks
 	return follows && isInformed && c.Settings().Incarnation == n.FollowerIncarnation && c.Log().Last() == n.Last && !d.need().isUnsettled
 }
 

@@ -171,8 +171,10 @@ func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
 // isFreeingSpace reports whether work is under way that frees space.
 func (d *Driver) isFreeingSpace(now time.Duration) bool {
 	c, p := d.core, &d.compaction
-	awaitsCommit := c.Role() == proto.Leader && d.applied < c.Log().Last() // a snapshot follows
-	return d.space.IsFull() && !d.space.SnapshotLacksSpace() && (d.space.IsChanging() || p.capturing || p.writing || awaitsCommit || d.awaitsTurnToWrite(now))
+	awaitsCommit := c.Role() == proto.Leader && d.applied < c.Log().Last()                                      // a snapshot follows
+	awaitsFollowers := c.Role() == proto.Leader && p.covered > c.Log().Compacted().Index && !c.WithholdsState() // see boundsWhileFull
+	isUnderWay := d.space.IsChanging() || p.capturing || p.writing || awaitsCommit || awaitsFollowers || d.awaitsTurnToWrite(now)
+	return d.space.IsFull() && !d.space.SnapshotLacksSpace() && isUnderWay
 }
 
 // isCompactionUrgent reports whether the log must be compacted before its usual time.

@@ -57,6 +57,9 @@ func (d *Driver) lastErrorOf(p *follower) string {
 	if reason := d.rejected[p.ID()]; reason != "" {
 		return reason
 	}
+	if finding := d.reach().To(p.ID()).Finding(); finding != "" {
+		return finding
+	}
 	if p.isFull && p.LastError() == "" {
 		return "its disk is full"
 	}
@@ -97,6 +100,8 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, or until all of Peers run and know no cluster")
 	case c.Configuration().Index == 0:
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it")
+	case c.Learned().DismissedAt > 0:
+		s.Addf(proto.CauseNotMember, "a leader has said that it is no member as of entry %d", c.Learned().DismissedAt)
 	case !member:
 		s.Addf(proto.CauseNotMember, "it is not a member according to entry %d, its last configuration", c.Configuration().Index)
 	case proto.IncarnationsDiffer(c.Configuration().Incarnation(c.ID()), c.Settings().Incarnation):

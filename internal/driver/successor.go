@@ -1,11 +1,13 @@
 package driver
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 )
 
 // recordPenalty records what a follower reports. isFirst says that it has not answered this leader before.
@@ -32,16 +34,43 @@ func (d *Driver) isWorse(id proto.NodeID) bool {
 	return p != nil && d.knownPenalty(p) > max(d.penalty, fitness.Slow)
 }
 
+// isHeard reports whether a follower has answered just now, so that its reports are current.
+func (d *Driver) isHeard(now time.Duration, p *follower) bool {
+	return now < p.Contact()+2*d.core.HeartbeatInterval()+p.slack
+}
+
+// noteLeader puts the last leader on probation, because it has not handed over to this one.
+func (d *Driver) noteLeader(now time.Duration, leader proto.NodeID) {
+	if d.followed != "" && d.followed != d.core.ID() {
+		d.record.Add(now, d.followed, d.core.ElectionTimeout())
+	}
+	d.followed = leader
+}
+
+// noteAbsences puts a follower on probation that returns from its second silence under this leader. The first may be a restart.
+func (d *Driver) noteAbsences(now time.Duration) {
+	for _, p := range d.followers {
+		isAbsent := now >= p.Contact()+d.core.ElectionTimeout()+p.slack
+		if p.isAbsent && !isAbsent {
+			if p.hasReturned {
+				d.record.Add(now, p.ID(), d.core.ElectionTimeout())
+			}
+			p.hasReturned = true
+		}
+		p.isAbsent = isAbsent
+	}
+}
+
 // penaltyOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
 // report nothing.
 func (d *Driver) penaltyOf(now time.Duration, p *follower) fitness.Penalty {
 	c := d.core
-	seen, interval := fitness.None, c.HeartbeatInterval()
+	seen := fitness.None
 	isOverdue := p.Waited(now) >= c.ElectionTimeout()/2
 	switch {
-	case p.LastError() != "" || now >= p.Contact()+2*interval+p.slack:
+	case p.LastError() != "" || !d.isHeard(now, p):
 		seen = fitness.Silent
-	case d.lacksCompacted(p):
+	case d.lacksCompacted(p), p.pace.reach == reach.Never:
 		seen = fitness.Unready
 	case p.mayHaveRestarted, p.Match() < c.Commit() && (isOverdue || p.IsProbing() || p.Next() < c.Log().CachedFrom()):
 		seen = fitness.Slow
@@ -61,6 +90,20 @@ func (d *Driver) bestSuccessorAmong(now time.Duration, accepts func(*follower) b
 	for _, p := range d.followers {
 		isInContact := !p.HasOtherIncarnation() && now < p.Contact()+c.ElectionTimeout() && (p.Match() > 0 || p.HasVoted())
 		if c.MaySucceed(p.ID()) && isInContact && accepts(p) && (best == nil || d.compareSuccessors(now, p, best) < 0) {
+			best = p
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	return best.ID()
+}
+
+// longestLogAmong returns the successor of a leader that may be unable to send more: the one that the others would vote for.
+func (d *Driver) longestLogAmong(now time.Duration, accepts func(*follower) bool) proto.NodeID {
+	var best *follower
+	for _, p := range d.followers {
+		if accepts(p) && (best == nil || cmp.Or(cmp.Compare(best.Match(), p.Match()), d.compareSuccessors(now, p, best)) < 0) {
 			best = p
 		}
 	}

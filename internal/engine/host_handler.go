@@ -46,7 +46,7 @@ func (h *HostHandler) HandleTimeoutNow(ctx context.Context, request *proto.Timeo
 }
 
 func (h *HostHandler) HandleForward(ctx context.Context, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
-	if proto.IsPulse(request) {
+	if proto.IsForHost(request) {
 		return transport.Await[*proto.ForwardResponse](ctx, h.Receive, request)
 	}
 	t, err := h.host.shared.BeginForwarded(request)

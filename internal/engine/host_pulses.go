@@ -73,3 +73,7 @@ func (h *Host) watchSpace(ctx context.Context) {
 		}
 	}
 }
+
+func (e hostEnv) ReportLink(peer proto.NodeID, finding string) {
+	e.log.Warn("link is unfit", zap.String("peer", string(peer)), zap.String("because", finding))
+}

@@ -21,6 +21,9 @@ func (h *Host) Shared() *host.Host {
 // Now returns the time on the clock of the replicas.
 func (h *Host) Now() time.Duration { return time.Since(h.epoch) }
 
+// CertificateExpiry returns raft.Metrics.CertificateExpiry.
+func (h *Host) CertificateExpiry() time.Time { return h.transport.CertificateExpiry() }
+
 // Meters returns the sums of what all replicas have counted, also those that are gone, and the present replicas.
 func (h *Host) Meters() (*replica.Meters, []*replica.Replica) {
 	var meters replica.Meters

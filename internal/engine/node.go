@@ -119,3 +119,6 @@ func (n *Node) showStarting(reason string) {
 
 // Now returns the time on the replica's clock.
 func (n *Node) Now() time.Duration { return n.loop.Now() }
+
+// CertificateExpiry returns raft.Metrics.CertificateExpiry.
+func (n *Node) CertificateExpiry() time.Time { return n.transport.CertificateExpiry() }

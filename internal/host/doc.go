@@ -14,7 +14,7 @@
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
 //   - pulses.go: the links on which idle groups sleep. roll.go: how they send heartbeats to a host that has returned.
-//     disk_watch.go: what they miss of the disk.
+//     disk_watch.go: what they miss of the disk. probes.go: which peers this host can call.
 //
 // # The directory
 //

@@ -66,6 +66,8 @@ func TestExplorationOfSleep(t *testing.T) { exploreAll(t, sleepScopes()) }
 func (m *machine) WakePulser()                   { m.pulseAt = 0 }
 func (m *machine) ReportPeer(proto.NodeID, bool) {}
 
+func (m *machine) ReportLink(proto.NodeID, string) {}
+
 func (m *machine) SendPulse(request *proto.ForwardRequest, timeout time.Duration, done proto.Responder) {
 	sender := m.host
 	m.world.send(m, request, 0, timeout, func(response proto.PeerResponse, err error) {
@@ -204,5 +206,5 @@ func classOfNotices(link uint64, notices []proto.SleepNotice) uint64 {
 
 func isPulse(request proto.PeerRequest) bool {
 	r, ok := request.(*proto.ForwardRequest)
-	return ok && proto.IsPulse(r)
+	return ok && r.Kind == proto.ForwardPulse
 }

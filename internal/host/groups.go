@@ -65,7 +65,7 @@ func (h *Host) drainingError(group proto.GroupID) error {
 func (h *Host) add(group proto.GroupID, l label, o origin) *Tenant {
 	t := h.newTenant(group, l, o)
 	t.isAddition, t.replaced = h.isUnexpected(group), h.tenants[group]
-	h.tenants[group] = t
+	h.setTenant(group, t)
 	return t
 }
 
@@ -97,7 +97,7 @@ func (h *Host) Delete(group proto.GroupID) error {
 	defer h.mu.Unlock()
 	t.state = stopped
 	if isDeleted {
-		delete(h.tenants, group)
+		h.setTenant(group, nil)
 		if !errors.Is(t.err, proto.ErrRemoved) { // its leader may take a moment to send a heartbeat
 			h.noteMissed(group)
 		}

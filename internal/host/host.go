@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft/internal/host/pulse"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
@@ -77,10 +78,13 @@ type Env interface {
 	WakeWriter()
 	// WakePulser has [Host.Pulse] called soon.
 	WakePulser()
-	// SendPulse makes a call, and passes its outcome to done, later.
+	// SendPulse sends a pulse or a probe, and passes its outcome to done, later.
 	SendPulse(request *proto.ForwardRequest, timeout time.Duration, done proto.Responder)
 	// ReportPeer logs that the link to a peer has ended, or that there is one again.
 	ReportPeer(peer proto.NodeID, isLinked bool)
+	// ReportLink logs what probes have found wrong with the link to a peer.
+	ReportLink(peer proto.NodeID, finding string)
+
 	// UpdatePeers replaces the addresses of other hosts. It must not call the host.
 	UpdatePeers(map[proto.NodeID]string)
 	// Fail stops the host with all its replicas, because its log has failed.
@@ -103,6 +107,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host detected that before its last start",
 		pulses: pulses{
 			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
+			prober:   reach.New(reach.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}),
 			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},
 		},
 	}
@@ -158,7 +163,7 @@ func (h *Host) load() error {
 			return err
 		}
 		if l.hasReplica() {
-			h.tenants[proto.GroupID(key)] = h.newTenant(proto.GroupID(key), l, byStart)
+			h.setTenant(proto.GroupID(key), h.newTenant(proto.GroupID(key), l, byStart))
 		}
 		if l.outdated != (identity{}) {
 			h.outdated[proto.GroupID(key)] = l.outdated
@@ -205,6 +210,15 @@ func (h *Host) Tenant(group proto.GroupID) *Tenant {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return h.tenants[group]
+}
+
+// setTenant replaces the tenant of a group, or removes it if t is nil. mu is held.
+func (h *Host) setTenant(group proto.GroupID, t *Tenant) {
+	h.tenants[group] = t
+	if t == nil {
+		delete(h.tenants, group)
+	}
+	h.Budgets.SetReplicas(len(h.tenants))
 }
 
 // Tenants returns all tenants, in the order of their groups.

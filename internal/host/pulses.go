@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/host/pulse"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 	"github.com/raft/raft/internal/replica"
 )
 
@@ -15,6 +16,8 @@ import (
 type pulses struct {
 	mu            sync.Mutex // guards what follows; taken before the host's other locks
 	exchange      *pulse.Exchange
+	prober        reach.Prober
+	reach         reach.Table          // a copy of the prober's, for the replicas
 	shared        map[proto.NodeID]int // how many groups have each peer as a member
 	hasOtherPeers bool                 // than the exchange knows
 	rolls         map[proto.NodeID]*roll
@@ -39,6 +42,7 @@ func (h *Host) Pulse() (alarm time.Duration) {
 		if p.hasOtherPeers {
 			p.hasOtherPeers = false
 			p.exchange.SetPeers(proto.SortedKeys(p.shared))
+			p.prober.SetPeers(now, proto.SortedKeys(p.shared))
 		}
 		p.stall.sample(now, &h.writer, h.settings.ElectionTimeout)
 		alarm = p.exchange.Tick(now, h.stall() > 0)
@@ -64,8 +68,9 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 	}
 	now := h.env.Now()
 	change(p, now)
+	probes, isNews := p.advanceProbes(now) // ticks come often enough for them
 	e := p.exchange.TakeEffects()
-	state := &replica.HostState{Links: p.exchange.Links(), IsDraining: p.isDraining, Stall: h.stall(), Unasked: p.exchange.Unasked()}
+	state := &replica.HostState{Links: p.exchange.Links(), IsDraining: p.isDraining, Stall: h.stall(), Unasked: p.exchange.Unasked(), Reach: p.reach}
 	h.Budgets.Host.Store(state)
 	for _, n := range e.Notices {
 		if t := h.serving(n.Group); t != nil {
@@ -81,6 +86,12 @@ func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 	p.mu.Unlock()
 	for _, c := range e.Calls {
 		h.sendPulse(c)
+	}
+	for _, c := range probes {
+		h.sendProbe(c)
+	}
+	if isNews {
+		e.Woken = h.groups()
 	}
 	h.wake(e.Woken)
 	if e.NeedsTick {

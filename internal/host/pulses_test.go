@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 )
 
 // pulseFromB passes a pulse of b to host a, and returns the answer.
@@ -54,14 +55,18 @@ func TestAnswerIsOneWayWhileNoGroupHasTheSender(t *testing.T) {
 	require.True(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
 }
 
-// answeringEnv is a [bookEnv] that keeps the responder of the last pulse.
+// answeringEnv is a [bookEnv] that keeps the responders of the last pulse and the last probe.
 type answeringEnv struct {
 	*bookEnv
-	respond proto.Responder
+	respond, respondToProbe proto.Responder
 }
 
-func (e *answeringEnv) SendPulse(_ *proto.ForwardRequest, _ time.Duration, done proto.Responder) {
-	e.respond = done
+func (e *answeringEnv) SendPulse(request *proto.ForwardRequest, _ time.Duration, done proto.Responder) {
+	if request.Kind == proto.ForwardPulse {
+		e.respond = done
+	} else {
+		e.respondToProbe = done
+	}
 }
 
 func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
@@ -74,6 +79,17 @@ func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
 		env.respond(&proto.ForwardResponse{Payload: proto.PulseAnswer{Link: 1, IsOneWay: isOneWay}.Marshal()}, nil)
 		require.Equal(t, want, h.unheard(h.Budgets.Host.Load()))
 	}
+}
+
+// Release 0.3.0 passes the probe of a host to its replica of group 0.
+func TestProbeThatAReplicaRefusesHasArrived(t *testing.T) {
+	h, tenant, book := openWithOldAddress(t)
+	env := &answeringEnv{bookEnv: book}
+	h.env = env
+	tenant.SetMembers([]proto.NodeID{"a", "b"})
+	h.Pulse()
+	env.respondToProbe(nil, proto.ErrWrongCluster)
+	require.Empty(t, h.Reach().CutOff(reach.Seat{Self: "a", Leader: "b"}))
 }
 
 func TestEpochIsAlignedAndStaysMonotonic(t *testing.T) {

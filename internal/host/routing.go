@@ -9,8 +9,12 @@ import (
 
 // Receive passes the request of a peer to the replica of its group, or refuses it. It does not block.
 func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
-	if call, ok := request.(*proto.ForwardRequest); ok && proto.IsPulse(call) {
-		respond(h.answerPulse(call))
+	if call, ok := request.(*proto.ForwardRequest); ok && proto.IsForHost(call) {
+		if call.Kind == proto.ForwardProbe {
+			respond(h.answerProbe(call))
+		} else {
+			respond(h.answerPulse(call))
+		}
 		return
 	}
 	group := proto.GroupID(proto.HeaderOf(request).Group)

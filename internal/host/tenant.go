@@ -50,8 +50,9 @@ type Tenant struct {
 	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
 	members      []proto.NodeID          // guarded by the lock of the pulses
 
-	mu        sync.Mutex // guards forwarded
+	mu        sync.Mutex // guards what follows
 	forwarded budget.Loan
+	calls     int // forwarded ones under way
 }
 
 type tenantState uint8
@@ -140,6 +141,8 @@ func (t *Tenant) Configure(s *replica.Settings) {
 		s.Procedures.HasWaited = len(t.label.peers) == 0 // so Node.Found may be repeated
 	}
 	s.Procedures.MayHaveLostDisk = s.Procedures.Join && len(t.label.peers) == 0 && t.label.generation == 1 // a deleted one does not return unasked
+	s.Core.IsInvited = s.Core.Join && len(t.label.peers) == 0 && t.origin != byCreate
+	s.Procedures.IsHosted = true
 	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
 }
 
@@ -210,7 +213,7 @@ func (t *Tenant) End(err error) {
 	t.state, t.held, t.err = stopped, heldRequest{}, err
 	refusal := t.stoppedError()
 	if t.IsNew() {
-		delete(h.tenants, t.Group)
+		h.setTenant(t.Group, nil)
 	}
 	if held.request != nil && err != nil && h.closed == nil {
 		refusal = finalRefusal(err)
@@ -233,8 +236,14 @@ func (t *Tenant) stoppedError() error {
 	return fmt.Errorf("%w: the replica of group %d on host %s does not run", proto.ErrStopped, t.Group, t.host.settings.ID)
 }
 
-// forwardedCallBytes is what a forwarded call counts beside its payload, for the goroutine that serves it.
-const forwardedCallBytes = 8 << 10
+// forwardedCallBytes is what a forwarded call counts beside its payload, for the goroutine that serves it. The first
+// freeCalls of a group count only their payloads, so that even the floor of a replica lets some through.
+const forwardedCallBytes, freeCalls = 8 << 10, 32
+
+// callBytes returns what a call counts that is under way beside the tenant's others. mu is held.
+func (t *Tenant) callBytes(request *proto.ForwardRequest) int {
+	return len(request.Payload) + forwardedCallBytes*int(proto.BoolToUint(t.calls >= freeCalls))
+}
 
 // BeginForwarded returns the tenant that serves a forwarded call, or the refusal. The call has then borrowed
 // memory, and [Tenant.EndForwarded] must follow.
@@ -255,10 +264,11 @@ func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.forwarded.Fits(len(request.Payload) + forwardedCallBytes) {
+	if !t.forwarded.Fits(t.callBytes(request)) {
 		return nil, fmt.Errorf("%w: the forwarded calls of group %d have used its share of the MemoryBytes of host %s", proto.ErrOverloaded, group, h.settings.ID)
 	}
-	t.forwarded.Add(len(request.Payload) + forwardedCallBytes)
+	t.forwarded.Add(t.callBytes(request))
+	t.calls++
 	return t, nil
 }
 
@@ -266,5 +276,6 @@ func (h *Host) BeginForwarded(request *proto.ForwardRequest) (*Tenant, error) {
 func (t *Tenant) EndForwarded(request *proto.ForwardRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.forwarded.Add(-len(request.Payload) - forwardedCallBytes)
+	t.calls--
+	t.forwarded.Add(-t.callBytes(request))
 }

@@ -153,7 +153,7 @@ func (p *ensureMember) slot(m *StepContext) (proto.Slot, error) {
 	isLater := p.overruledAfter > 0 && s.Generation > p.overruledAfter
 	switch {
 	case err != nil:
-	case s.ID == "" && (isLater || p.original.ID != ""):
+	case s.ID == "" && (isLater && m.Removals.MayHaveRemoved(id, p.overruledAfter) || p.original.ID != ""):
 		err = driver.RemovedError(id)
 	case isLater && proto.Votes(p.member.Role) && s.Intent.Role == proto.Learner:
 		err = driver.DemotedError(id)

@@ -27,6 +27,7 @@ type Settings struct {
 	HasWaited         bool // it has dropped Join as a member, and had no Peers
 	ReplacesLostDisk  bool // it asks to join only as the member that it was
 	MayHaveLostDisk   bool // it has no Peers, and does that once a leader misses it
+	IsHosted          bool // no supervisor restarts it if it stops
 	ForwardsAll       bool
 	HasAdmit          bool
 	ApplyErrors       proto.ApplyErrors

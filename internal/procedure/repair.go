@@ -193,10 +193,11 @@ type ReplaceDisk struct {
 	Damage error
 	state  replaceState
 
-	found    DamagedDisk
-	leader   proto.NodeID
-	giveUpAt time.Duration
-	refusal  error // the last reason why there is no ticket
+	found     DamagedDisk
+	leader    proto.NodeID
+	giveUpAt  time.Duration
+	refusal   error // the last reason why there is no ticket
+	isForeign bool  // that reason is that the files do not fit the cluster
 }
 
 type replaceState uint8
@@ -244,18 +245,25 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 
 // listen asks a leader that has contacted this node, if the request was for its incarnation. It gives up after 20 election
 // timeouts, without counting the time in which a leader checks its files, or may be asleep until its turn to send a heartbeat.
+// The next process tries again. A replica on a host has no next process, so it only warns, unless its files do not
+// fit the cluster.
 func (p *ReplaceDisk) listen(m *StepContext) Action {
 	p.state = replaceAwaitingLeader
 	if p.leader == "" && m.MayGetHeartbeatSoon {
 		p.giveUpAt = m.Now + 20*m.ElectionTimeout
 	}
-	if m.Now >= p.giveUpAt {
+	if m.Now >= p.giveUpAt && (!m.IsHosted || p.isForeign) {
 		return p.giveUp(p.refusal)
+	}
+	if m.Now >= p.giveUpAt {
+		p.giveUpAt = m.Now + driver.LogInterval
+		m.setBlockedReason("its repair has to wait: " + proto.ErrorText(p.refusal) + "; " + proto.ErrorText(p.Damage))
+		m.warn("repair has to wait", p.leader, proto.ErrorText(p.refusal))
 	}
 	i := slices.IndexFunc(m.LeaderContacts, func(c LeaderContact) bool { return p.found.check(c) == nil })
 	if i < 0 {
 		for _, c := range m.LeaderContacts {
-			p.refusal = p.found.check(c)
+			p.refusal, p.isForeign = p.found.check(c), true
 		}
 		return m.pause(m.HeartbeatInterval)
 	}
@@ -290,7 +298,7 @@ func (r DamagedDisk) check(c LeaderContact) error {
 func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 	granted, err := m.ticket(p.leader)
 	if err != nil {
-		p.state, p.refusal = replaceAwaitingLeader, err
+		p.state, p.refusal, p.isForeign = replaceAwaitingLeader, err, false
 		if errors.Is(err, proto.ErrOverloaded) {
 			p.giveUpAt = m.Now + 20*m.ElectionTimeout
 		}

@@ -33,6 +33,14 @@ type Learned struct {
 
 	// FirstName is the first cluster name that this node has given up; empty: none. The fingerprint may rest on it.
 	FirstName string
+
+	// DismissedAt is an entry at which a leader has said that this node is no member; 0: none has since it was last added.
+	DismissedAt Index
+
+	// Inviter is the last leader that has dealt with a replica which runs only because a leader has asked for it. It is
+	// empty once the replica knows that it is a member.
+	Inviter        NodeID
+	InviterAddress string
 }
 
 func (l *Learned) fields(c *codec) {
@@ -46,7 +54,8 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasName := c.reading || l.FirstName != ""
+	hasRemoval := c.reading || l.DismissedAt > 0 || l.Inviter != ""
+	hasName := hasRemoval || l.FirstName != ""
 	hasConsent := hasName || l.Consent != Consent{}
 	if hasConsent || l.askedBefore != nil {
 		c.fingerprints(&l.askedBefore)
@@ -57,6 +66,11 @@ func (l *Learned) fields(c *codec) {
 	}
 	if hasName {
 		c.text(&l.FirstName, math.MaxInt)
+	}
+	if hasRemoval {
+		number(c, &l.DismissedAt)
+		c.node(&l.Inviter)
+		c.address(&l.InviterAddress)
 	}
 }
 

@@ -113,6 +113,9 @@ type VoteResponse struct {
 	Address     string      // where the responder listens
 
 	LeaderAddress string // where that leader listens
+
+	// Dismissal is the commit index of a leader whose members do not include the sender of a pre-vote; otherwise 0.
+	Dismissal Index
 }
 
 func (m *VoteResponse) fields(c *codec) {
@@ -125,6 +128,7 @@ func (m *VoteResponse) fields(c *codec) {
 	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.LeaderAddress)
+	c.trailingNumbers((*uint64)(&m.Dismissal))
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -252,6 +256,14 @@ type HeartbeatResponse struct {
 	Room uint64
 	// Version is a digest of its ApplicationVersion, or 0 if that is empty. Releases up to 0.3.0 send 0.
 	Version uint64
+
+	// How fast the responder is, in nanoseconds. Reach is how long a probe of a majority takes, the largest int64 if that
+	// fails, and 0 in releases up to 0.3.0. SaveWait and ApplyWait are how long entries have lately waited for its disk and
+	// its state machine.
+	Reach, SaveWait, ApplyWait uint64
+
+	// CannotCall says that the responder's probes of the leader fail.
+	CannotCall bool
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -264,14 +276,22 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 {
+	hasPace := m.Reach|m.SaveWait|m.ApplyWait != 0 || m.CannotCall
+	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 && !hasPace {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
 		return
 	}
 	number(c, &m.Interval)
 	number(c, &m.Timeout)
 	c.flag(&m.DiskFull)
-	c.trailingNumbers(&m.Room, &m.Version)
+	if !c.reading && !hasPace {
+		c.trailingNumbers(&m.Room, &m.Version)
+		return
+	}
+	for _, n := range [...]*uint64{&m.Room, &m.Version, &m.Reach, &m.SaveWait, &m.ApplyWait} {
+		number(c, n)
+	}
+	c.lastFlag(&m.CannotCall)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -441,6 +461,8 @@ type TimeoutNow struct {
 	Header
 	Term  Term
 	Named bool // a caller has named the receiver, so it keeps leadership although it has entries to apply
+
+	HasFailed bool // the leader hands over because it serves badly
 }
 
 func (m *TimeoutNow) fields(c *codec) {
@@ -448,6 +470,7 @@ func (m *TimeoutNow) fields(c *codec) {
 	number(c, &m.Term)
 	c.headerTail(&m.Header)
 	c.flag(&m.Named)
+	c.lastFlag(&m.HasFailed)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -513,6 +536,7 @@ const (
 	ForwardStatus         ForwardKind = 14 // to any member
 	ForwardFound          ForwardKind = 15 // to a node that waits
 	ForwardPulse          ForwardKind = 16 // from host to host
+	ForwardProbe          ForwardKind = 17 // to any member, or from host to host
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

@@ -241,7 +241,8 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
 // ifSet are the fields that are written only if they, or later ones, are set.
-var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp"}
+var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
+	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "HasFailed"}
 
 // withAllFields sets the fields in ifSet, as a later release does that writes further ones.
 func withAllFields(m anyMessage) anyMessage {
@@ -695,7 +696,7 @@ func TestClaimedLengthsAllocateLittle(t *testing.T) {
 // Scenario W4.
 func TestDeeplyNestedUnknownFields(t *testing.T) {
 	deep := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<18, 8<<20)), 0xc0)
-	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
+	data := withExtraFields(t, testenv.Encode(t, withAllFields(&VoteResponse{})), 1, deep)
 	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
 
 	deep = deep[len(deep)-1<<14:]

@@ -10,9 +10,6 @@ import (
 
 // Pulses (host heartbeats) are what hosts exchange in place of the heartbeats of idle groups. Package pulse has the rules.
 
-// IsPulse reports whether a call is meant for a host, and not for one of its groups.
-func IsPulse(r *ForwardRequest) bool { return r.Kind == ForwardPulse && r.Group == 0 }
-
 // Pulse is the payload of a ForwardPulse. It speaks for the leaders on its sender.
 type Pulse struct {
 	Link    uint64 // 0 asks for a new one

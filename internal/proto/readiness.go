@@ -84,7 +84,7 @@ func (s Status) Readiness(options ReadyOptions) Readiness {
 		newCheck("node", s.Has(CauseStarting) || s.Has(CauseStopped) || s.Has(CauseRepairing), s.Reason),
 		newCheck("disk", c.DiskStalled || s.Has(CauseDiskFull) && s.LeaderCommitIndex > s.LastIndex, s.Reason),
 		newCheck("snapshot", c.Restoring, "a snapshot is replacing the state"),
-		newCheck("applied", c.IsBehind(options.MaxLag), behind),
+		newCheck("applied", c.IsBehind(options.MaxLag) || options.MaxLag == 0 && s.Has(CauseLogBehind), behind),
 		newCheck("state", c.Diverged, "it differs from the majority's"),
 	}
 	if options.WithoutLeader {
@@ -93,7 +93,7 @@ func (s Status) Readiness(options ReadyOptions) Readiness {
 	return append(r,
 		newCheck("member", s.Has(CauseNotMember), s.Reason),
 		newCheck("voter", s.Has(CauseNotVoting), s.Reason),
-		newCheck("leader", s.Leader == "" && s.Role != Leader, s.Reason),
+		newCheck("leader", s.Leader == "" && s.Role != Leader || s.Has(CauseCutOff), s.Reason),
 	)
 }
 

@@ -118,6 +118,8 @@ type ChecksumView interface {
 
 // RestoreSource is the checked state of a backup. The driver only passes it on.
 type RestoreSource interface {
+	// Context ends when the state is not wanted any more.
+	Context() context.Context
 	// Open returns a reader of the whole state.
 	Open() (io.Reader, error)
 	// NextPiece returns up to size further bytes, and whether they are the last.

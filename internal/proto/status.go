@@ -72,6 +72,8 @@ const (
 	CauseCatchingUp     Cause = "catching_up"     // it has not applied all that was committed when it started
 	CauseNotVoting      Cause = "not_voting"      // it is meant to vote, and does not yet
 	CauseOtherCluster   Cause = "other_cluster"   // see Status.OtherCluster
+	CauseCutOff         Cause = "cut_off"         // it cannot call its leader, a majority, or a voter that others can call
+	CauseLogBehind      Cause = "log_behind"      // its log lacks committed entries, and gets none
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -80,7 +80,7 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	settings := Settings{
 		Core: core.Settings{ID: "a", Address: "a:1", Repairs: true, HeartbeatInterval: heartbeat,
 			ElectionTimeout: timeout},
-		Driver:         driver.Settings{Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
+		Driver:         driver.Settings{SkipsProbes: true, Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
 		Procedures:     procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
 		InitialMembers: peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
 	}

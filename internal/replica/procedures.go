@@ -277,8 +277,12 @@ func (r *Replica) applyStepOutput(t *Task, m *procedure.StepContext) {
 	for _, note := range m.LogLines {
 		r.env.Log(note, nil)
 	}
-	if m.BlockedReason != nil && r.state == stateServing {
+	switch {
+	case m.BlockedReason == nil:
+	case r.state == stateServing:
 		r.blockedReason = *m.BlockedReason
+	case t == r.replacement:
+		r.ShowInactive(r.LastStatus(), proto.CauseRepairing, *m.BlockedReason)
 	}
 }
 

@@ -23,20 +23,31 @@ func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause
 // Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
 // CheckRestore has succeeded.
 func (r *Replica) Stage(ctx context.Context, state io.Reader) (*store.StagedState, error) {
-	return r.stagingArea.Load().Stage(stagedReader{ctx, &r.Inbox, state})
+	r.Post(driver.StagingChanged{By: 1})
+	defer r.Post(driver.StagingChanged{By: -1})
+	return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
 }
 
-// stagedReader fails once its context has ended, or the replica has stopped.
-type stagedReader struct {
+// contextReader fails once its context has ended.
+type contextReader struct {
 	ctx   context.Context
+	state io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, ContextError(r.ctx)
+	}
+	return r.state.Read(p)
+}
+
+// stagedReader fails once the replica has stopped.
+type stagedReader struct {
 	inbox *Inbox
 	state io.Reader
 }
 
 func (r stagedReader) Read(p []byte) (int, error) {
-	if r.ctx.Err() != nil {
-		return 0, ContextError(r.ctx)
-	}
 	if stopped := r.inbox.ClosedBecause(); stopped != nil {
 		return 0, stopped
 	}
@@ -45,8 +56,20 @@ func (r stagedReader) Read(p []byte) (int, error) {
 
 // Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.
 func (r *Replica) Restore(state *store.StagedState, last proto.Index, done func(proto.Index, error)) (cancel func(cause error)) {
-	return r.beginRestore(&driver.RestoreCall{Done: done, Source: state, Last: last, Size: state.Size})
+	ctx, end := context.WithCancel(context.Background())
+	return r.beginRestore(&driver.RestoreCall{Source: wantedState{state, ctx}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {
+		end()
+		done(index, err)
+	}})
 }
+
+// wantedState is the state of a backup, with a context that ends when its call does.
+type wantedState struct {
+	*store.StagedState
+	ctx context.Context
+}
+
+func (s wantedState) Context() context.Context { return s.ctx }
 
 func (r *Replica) beginRestore(call *driver.RestoreCall) (cancel func(error)) {
 	r.await(call, call.Done)

@@ -48,10 +48,18 @@ func NewBudgets(memoryBytes, snapshotRate int) *Budgets {
 	b := &Budgets{snapshotRate: snapshotRate}
 	b.Proposals.Size, b.Received.Size, b.Caches.Size = int64(memoryBytes/4), int64(memoryBytes/4), int64(memoryBytes/2)
 	b.Writes.Size, b.Sends.Size, b.Receives.Size = maxSnapshots, maxSnapshots, maxSnapshots
+	b.Sends.Parts, b.Receives.Parts = maxSnapshots, maxSnapshots // one of each is kept for voters
 	b.Elections.Size, b.Bootstraps.Size = MaxElections, maxBootstraps
 	b.Elections.Parts = 4 // idle groups keep their slots long, and those with callers and no majority campaign for ever
 	b.Host.Store(new(HostState))
 	return b
+}
+
+// SetReplicas gives each of that many replicas a floor in each pool. Its own commands and the forwarded ones have one each.
+func (b *Budgets) SetReplicas(count int) {
+	b.Proposals.SetUsers(2 * count)
+	b.Received.SetUsers(count)
+	b.Caches.SetUsers(count)
 }
 
 // MemoryBytes returns how much memory the replicas have borrowed.
@@ -93,7 +101,7 @@ func newShare(b *Budgets, wake func()) *share {
 func (r *Replica) allowance() driver.Allowance {
 	s := r.share
 	if s.writesLater { // this step may be the only one between two long tasks
-		s.write.Try()
+		s.write.Try(false)
 	}
 	logBytes := s.unwritten.Load() + s.LogBytes.Load() // in this order, so that no write slips between them
 	feeding := max(1, s.feeding.Load())
@@ -101,6 +109,7 @@ func (r *Replica) allowance() driver.Allowance {
 		CacheBytes:    s.cache.Limit(),
 		InflightBytes: int(max(1, s.Received.Size/4/feeding)), // well within what a host like this one takes
 		SnapshotRate:  max(1, s.snapshotRate/int(feeding)),
+		ProposedBytes: int(s.Proposals.Used()),
 		OthersSpace:   s.space.Load() - s.ownSpace,
 		LogBytes:      logBytes,
 		LogCeiling:    r.settings.LogCeiling(logBytes, s.ownUnwritten),
@@ -120,6 +129,9 @@ func (s *share) hold(demand driver.Demand) {
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
+	if demand.SendsToVoter && !s.send.IsHeld() {
+		s.send.Hurry()
+	}
 	s.election.Want(demand.Elects)
 	if demand.IsUrgent {
 		s.election.Hurry()
@@ -186,8 +198,8 @@ func (r *Replica) returnShare() {
 func (r *Replica) admitChunk() error {
 	switch s := r.share; {
 	case s == nil:
-	case !s.receive.Try():
-		return fmt.Errorf("%w: host %s is already receiving %d other snapshots", proto.ErrOverloaded, r.ID(), maxSnapshots)
+	case !s.receive.Try(r.core.IsVoterOf(r.core.Configuration())):
+		return fmt.Errorf("%w: host %s is already receiving %d other snapshots", proto.ErrOverloaded, r.ID(), s.Receives.Taken())
 	default:
 		s.lastChunk = r.env.Now()
 	}

@@ -93,6 +93,7 @@ func (r *Replica) Serve() {
 func (s Settings) withTicket(returning *proto.Ticket) Settings {
 	if returning != nil {
 		s.Core.Join, s.Core.AsksToJoin, s.Core.Founding = true, true, returning.Founding
+		s.Core.IsInvited = false
 		s.Driver.ReturnsAs = returning.Slot(s.Core.ID).Role
 		s.Driver.Peers, s.Driver.TicketAddresses = returning.PeersOf(s.Core.ID, s.Driver.Peers), returning.PeersOf(s.Core.ID, nil)
 	}

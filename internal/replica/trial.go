@@ -30,7 +30,7 @@ func (a *applier) try(call *driver.RestoreCall) error {
 		return nil
 	}
 	a.midChange = true
-	applied, refusal := a.machine.tryState(a.ctx, call)
+	applied, refusal := a.machine.tryState(call.Source.Context(), call) // a stop ends the call too
 	if err := a.machine.undoTrial(a.ctx, trial); err != nil {
 		if a.stopped.Load() {
 			return nil
@@ -54,7 +54,7 @@ func (a *applier) keepOwnState() (*snapshot.Trial, error) {
 func (m MachineFuncs) tryState(ctx context.Context, call *driver.RestoreCall) (applied proto.Index, err error) {
 	state, err := call.Source.Open()
 	if err == nil {
-		err = m.restoreWhole(ctx, state, call.Size)
+		err = m.restoreWhole(ctx, contextReader{ctx, state}, call.Size)
 	}
 	if err == nil && m.isDurable() {
 		applied, err = guard.Get(theMachine, m.AppliedIndex)

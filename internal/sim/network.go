@@ -15,6 +15,9 @@ type Network struct {
 
 	// Base is the quality of links without faults.
 	Base Quality
+
+	// SizeOf returns the size of a message. Only links with a [Handicap] need it.
+	SizeOf func(message any) int
 }
 
 // Quality is how a link behaves.
@@ -30,6 +33,9 @@ type link struct {
 	cuts    int       // faults that cut it
 	bad     []Quality // faults that make it worse
 	clogged time.Duration
+
+	handicap                   Handicap
+	callsFreeAt, streamsFreeAt time.Duration // when it has sent what waits
 }
 
 // NewNetwork returns a full mesh of n nodes.
@@ -114,12 +120,13 @@ func (n *Network) travel(from, to int) time.Duration {
 func (n *Network) Send(from, to int, message any, deliver func()) {
 	q := n.quality(from, to)
 	copies := 1
+	queued, passes := n.transmit(from, to, message, false)
 	switch p := n.random.Float64(); {
 	case n.IsCut(from, to):
 		n.world.Count("messages cut off")
 		n.trace.message(from, to, message).ends(cutOff)
 		return
-	case p < q.Loss:
+	case p < q.Loss || !passes:
 		n.world.Count("messages lost")
 		n.trace.message(from, to, message).ends(lost)
 		return
@@ -130,7 +137,7 @@ func (n *Network) Send(from, to int, message any, deliver func()) {
 	for i := range copies {
 		traced := n.trace.message(from, to, message)
 		traced.double(i > 0)
-		n.world.After(n.travel(from, to), func() {
+		n.world.After(queued+n.travel(from, to), func() {
 			if n.IsCut(from, to) {
 				n.world.Count("messages cut off")
 				traced.ends(cutOff)
@@ -171,12 +178,13 @@ func (s *Stream) carry(direction, from, to int, message any, deliver func()) {
 	}
 	traced := n.trace.message(from, to, message)
 	q := n.quality(from, to)
-	if n.IsCut(from, to) || n.random.Float64() < q.Loss/4 { // a connection retransmits, so it breaks only rarely
+	queued, passes := n.transmit(from, to, message, true)
+	if !passes || n.IsCut(from, to) || n.random.Float64() < q.Loss/4 { // a connection retransmits, so it breaks only rarely
 		traced.ends(lostWithStream)
 		s.Break()
 		return
 	}
-	at := max(n.world.now+n.travel(from, to), s.last[direction])
+	at := max(n.world.now+queued+n.travel(from, to), s.last[direction])
 	s.last[direction] = at
 	n.world.After(at-n.world.now, func() {
 		switch {

@@ -84,10 +84,10 @@ func (r *tcpRequest) Read(f *rpc.Frame) (from string, err error) {
 	return string(proto.HeaderOf(r.message).From), err
 }
 
-// Class lets reads and pulses pass forwarded commands. They are few, since the reads of a follower share
+// Class lets reads, pulses and probes pass forwarded commands. They are few, since the reads of a follower share
 // one question.
 func (r *tcpRequest) Class() rpc.Class {
-	if forward, ok := r.message.(*proto.ForwardRequest); ok && (forward.Kind == proto.ForwardReadIndex || forward.Kind == proto.ForwardPulse) {
+	if forward, ok := r.message.(*proto.ForwardRequest); ok && (forward.Kind == proto.ForwardReadIndex || forward.Kind == proto.ForwardPulse || forward.Kind == proto.ForwardProbe) {
 		return rpc.Urgent
 	}
 	return r.class

@@ -44,6 +44,14 @@ func (t *Transport) SetOwner(fail func(panicked error)) { t.fail = fail }
 // TCP returns the TCP that the transport is or embeds, or nil.
 func (t *Transport) TCP() *TCP { return t.parts.TCP }
 
+// CertificateExpiry returns raft.Metrics.CertificateExpiry.
+func (t *Transport) CertificateExpiry() time.Time {
+	if t.parts.TCP == nil {
+		return time.Time{}
+	}
+	return t.parts.TCP.Connections.CertificateExpiry()
+}
+
 // HasStreams reports whether OpenStream may be called.
 func (t *Transport) HasStreams() bool { return t.parts.OpenStream != nil }
 

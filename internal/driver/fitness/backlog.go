@@ -12,6 +12,7 @@ const StallTimeouts = 40
 // Position is where a node stands in its log.
 type Position struct {
 	Applied, Commit proto.Index
+	Last            proto.Index
 	HasLeader       bool
 	LeaderHeardAt   time.Duration // the present moment on a leader
 	LeadsCommitted  bool          // it leads, and has committed an entry of its term
@@ -29,12 +30,16 @@ type Backlog struct {
 	targetAt     time.Duration // when the leader had it
 	currentUntil time.Duration // an election timeout after the leader had the last target that is applied
 
-	applied proto.Index   // at the last update
-	movedAt time.Duration // when that last grew, or had nothing to wait for
+	applied   proto.Index   // at the last update
+	movedAt   time.Duration // when that last grew, or had nothing to wait for
+	appliedAt time.Duration // when it last grew
+
+	last   proto.Index   // of the log, at the last update
+	grewAt time.Duration // when that last grew, or the leader had committed no more
 }
 
 // Start makes the waits count from now.
-func (b *Backlog) Start(now time.Duration) { b.movedAt = now }
+func (b *Backlog) Start(now time.Duration) { b.movedAt, b.grewAt = now, now }
 
 // Raise records a leader's commit index.
 func (b *Backlog) Raise(commit proto.Index) { b.stated = max(b.stated, commit) }
@@ -56,8 +61,8 @@ func (b *Backlog) LeaderCommit(p Position) proto.Index {
 // highest returns the highest index that the node knows to be committed.
 func (b *Backlog) highest(p Position) proto.Index { return max(p.Commit, b.stated) }
 
-// reachable returns how far the node can expect to apply. Without a leader no entries arrive.
-func (b *Backlog) reachable(p Position) proto.Index {
+// Reachable returns how far the node can expect to apply. Without a leader no entries arrive.
+func (b *Backlog) Reachable(p Position) proto.Index {
 	if !p.HasLeader {
 		return p.Commit
 	}
@@ -66,7 +71,15 @@ func (b *Backlog) reachable(p Position) proto.Index {
 
 // Update records where the node stands.
 func (b *Backlog) Update(now time.Duration, p Position) {
-	commit := b.reachable(p)
+	commit := b.Reachable(p)
+	if p.Applied != b.applied {
+		b.appliedAt = now
+	}
+	if p.Last != b.last {
+		b.last, b.grewAt = p.Last, now
+	} else if p.HasLeader && p.Last >= commit {
+		b.grewAt = max(b.grewAt, p.LeaderHeardAt)
+	}
 	if p.Applied != b.applied || p.Applied >= commit || p.IsRestoring {
 		b.applied, b.movedAt = p.Applied, now
 	}
@@ -89,15 +102,24 @@ func (b *Backlog) IsCatchingUp(p Position) bool {
 	if b.first == 0 {
 		return p.HasLeader || p.Applied < p.Commit
 	}
-	return p.Applied < min(b.first, b.reachable(p))
+	return p.Applied < min(b.first, b.Reachable(p))
 }
 
 // Stall returns for how long committed entries have waited and none was applied, once that is long. Otherwise it returns 0.
 func (b *Backlog) Stall(now time.Duration, p Position) time.Duration {
-	if waited := now - b.movedAt; p.Applied < b.reachable(p) && waited >= StallTimeouts*p.ElectionTimeout {
+	if waited := now - b.movedAt; p.Applied < b.Reachable(p) && waited >= StallTimeouts*p.ElectionTimeout {
 		return waited
 	}
 	return 0
+}
+
+// AppliedAt returns when the applied index last grew.
+func (b *Backlog) AppliedAt() time.Duration { return b.appliedAt }
+
+// IsLogStuck reports whether the log lacks committed entries, and has got none for four election timeouts. Its leader cannot
+// count on it for a majority.
+func (b *Backlog) IsLogStuck(now time.Duration, p Position) bool {
+	return p.Last < b.Reachable(p) && now >= b.grewAt+4*p.ElectionTimeout
 }
 
 // Penalty returns what a node's backlog counts against it. Under heavy load a healthy node lags by many entries for a moment.
@@ -110,7 +132,7 @@ func (b *Backlog) Penalty(now time.Duration, p Position, isElectedBehind bool) P
 		CatchingUp: b.IsCatchingUp(p) && p.Applied < b.highest(p),
 		Stalled:    b.Stall(now, p) > 0,
 	}
-	switch isSlow, isBehind := p.Applied < b.reachable(p) && now >= b.currentUntil, lag.IsBehind(0); {
+	switch isSlow, isBehind := p.Applied < b.Reachable(p) && now >= b.currentUntil, lag.IsBehind(0); {
 	case isSlow && (isBehind || isElectedBehind):
 		return Unready
 	case isSlow, isBehind:

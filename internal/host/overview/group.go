@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/reach"
 	"github.com/raft/raft/internal/store"
 )
 
@@ -148,13 +149,16 @@ func viewOfEnded(t *host.Tenant, err error, options proto.ReadyOptions) groupVie
 }
 
 // addHostFindings adds what may change while a replica sleeps.
-func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, now time.Duration) {
+func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, table reach.Table, now time.Duration) {
 	if v.node == nil {
 		return
 	}
 	v.EntriesPerSecond = v.node.Replica.Meters.EntriesPerSecond(now)
 	if i := slices.IndexFunc(v.members, func(id proto.NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
 		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
+	}
+	if i := slices.IndexFunc(v.members, func(id proto.NodeID) bool { return table.To(id).Finding() != "" }); i >= 0 {
+		v.worsen(urgencyPeerTrouble, string(v.members[i])+": "+table.To(v.members[i]).Finding())
 	}
 	if t.HasUsedLogShare() {
 		v.worsen(urgencyOwnTrouble, LongLogReason)

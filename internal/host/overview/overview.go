@@ -121,7 +121,7 @@ func (h *Viewer) viewGroups(tenants []*host.Tenant) []groupView {
 		}
 	}
 	for i, t := range tenants {
-		views[i].addHostFindings(t, &links, h.Now)
+		views[i].addHostFindings(t, &links, h.Host.Reach(), h.Now)
 	}
 	return views
 }

@@ -16,6 +16,7 @@ type inbound struct {
 	number  uint64            // of the last pulse
 	answer  proto.PulseAnswer // to that pulse, which may come again
 	unasked uint64
+	askedAt time.Duration // since when the peer has asked for links, and has used none
 }
 
 const (
@@ -35,13 +36,16 @@ func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) 
 	if p.Link == 0 && !x.isStalled && len(x.in) < maxInbound {
 		x.lastLink++
 		p.Link = x.lastLink
-		x.in = append(x.in, inbound{Link: proto.Link{Peer: from, ID: p.Link}})
+		x.in = append(x.in, inbound{Link: proto.Link{Peer: from, ID: p.Link}, askedAt: x.askingSince(now, from)})
 	}
 	i := x.inboundFrom(from, p.Link)
 	if i == nil || p.Number != i.number && p.Number != i.number+1 {
 		return proto.PulseAnswer{}
 	}
 	i.HeardAt, i.unasked = now, p.Unasked
+	if p.Number == 0 && now >= i.askedAt+x.settings.ElectionTimeout { // no answer reaches it in time, so it is as good as absent
+		i.unasked = 0
+	}
 	if p.Number > i.number {
 		i.number = p.Number
 		i.answer.Notices, i.answer.HasMore = i.mail.take()
@@ -53,6 +57,20 @@ func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) 
 		i.answer.Window = 1
 	}
 	return i.answer
+}
+
+// askingSince returns when a peer has asked for its last link, if it has not used that. Otherwise it returns now.
+func (x *Exchange) askingSince(now time.Duration, peer proto.NodeID) time.Duration {
+	for _, i := range slices.Backward(x.in) {
+		if i.Peer != peer {
+			continue
+		}
+		if i.number == 0 {
+			return i.askedAt
+		}
+		break
+	}
+	return now
 }
 
 func (x *Exchange) tickInbound(now time.Duration) {

@@ -19,15 +19,27 @@ func TestGreedyUsersLeaveRoom(t *testing.T) {
 			}
 		}
 		for i := range users {
-			require.InDelta(t, 1200/(users+1), loans[i].bytes, 2)
+			require.InDelta(t, 3600/(4*users+2), loans[i].bytes, 2)
 		}
-		require.InDelta(t, 1200*users/(users+1), pool.Used(), 2)
+		require.InDelta(t, 3600*users/(4*users+2), pool.Used(), 3)
 	}
 	for i := range loans {
 		loans[i].End()
 		loans[i].Add(7)
 	}
 	require.Zero(t, pool.Used())
+}
+
+func TestEachUserHasItsFloorBesideGreedyOnes(t *testing.T) {
+	const users = 30
+	pool := &Pool{Size: 12000}
+	pool.SetUsers(users)
+	for range users {
+		loan := Loan{Pool: pool}
+		require.GreaterOrEqual(t, loan.Limit(), 100)
+		loan.Set(loan.Limit())
+	}
+	require.LessOrEqual(t, pool.Used(), pool.Size)
 }
 
 func TestOneAmountAlwaysFits(t *testing.T) {
@@ -51,7 +63,7 @@ func TestSlotsAreGivenInOrder(t *testing.T) {
 		claims[i].Want(true)
 		claims[i].Want(true)
 	}
-	require.False(t, claims[5].Try())
+	require.False(t, claims[5].Try(false))
 	claims[2].Want(false) // it leaves the line
 	claims[1].Want(false)
 	claims[0].Want(false)
@@ -59,6 +71,6 @@ func TestSlotsAreGivenInOrder(t *testing.T) {
 	require.Equal(t, []bool{false, false, true, true}, []bool{claims[1].IsHeld(), claims[2].IsHeld(), claims[3].IsHeld(), claims[4].IsHeld()})
 	claims[3].Want(false)
 	require.False(t, claims[5].IsHeld(), "it has not waited in line")
-	require.True(t, claims[5].Try())
+	require.True(t, claims[5].Try(false))
 	require.Equal(t, 2, slots.Taken())
 }

@@ -3,12 +3,17 @@ package budget
 
 import "sync/atomic"
 
-// Pool is a number of bytes that users borrow. Each may hold half of what the others have left. So n greedy
-// users hold n/(n+1) of the pool, and a further one always finds capacity. A user waits only for its own bytes.
+// Pool is a number of bytes that users borrow. One alone may hold half of it. Each byte that others hold lowers that by two
+// thirds of a byte, so greedy users never hold more than three quarters. The last quarter is divided equally, and is the floor
+// of each user. A user waits only for its own bytes.
 type Pool struct {
-	Size int64
-	used atomic.Int64
+	Size  int64
+	used  atomic.Int64
+	floor atomic.Int64
 }
+
+// SetUsers says how many users there may be.
+func (p *Pool) SetUsers(users int) { p.floor.Store(p.Size / 4 / int64(max(1, users))) }
 
 // Used returns how much is borrowed.
 func (p *Pool) Used() int64 { return p.used.Load() }
@@ -20,7 +25,10 @@ type Loan struct {
 }
 
 // Limit returns how much the user may hold at present. There must be a pool.
-func (l *Loan) Limit() int { return int(max(0, l.Pool.Size-l.Pool.Used()+int64(l.bytes)) / 2) }
+func (l *Loan) Limit() int {
+	p, others := l.Pool, l.Pool.Used()-int64(l.bytes)
+	return int(max(p.floor.Load(), (p.Size-others*4/3)/2))
+}
 
 // Fits reports whether the user may borrow more. One that holds nothing may borrow any amount.
 func (l *Loan) Fits(more int) bool { return l.Pool == nil || l.bytes == 0 || l.bytes+more <= l.Limit() }

@@ -90,7 +90,7 @@ func (s *Slots) serveAndUnlock() {
 func (s *Slots) firstInLine() *list.Element {
 	urgent, other := s.urgent.Front(), s.others.Front()
 	switch {
-	case s.Parts > 0 && s.taken-s.hurried >= s.Size-s.Size/s.Parts:
+	case s.isRestReserved():
 		return urgent
 	case s.Parts > 0 && s.passed+1 >= s.Parts:
 		return cmp.Or(other, urgent)
@@ -116,15 +116,24 @@ func (c *Claim) Hurry() {
 	s.serveAndUnlock()
 }
 
-// Try takes a slot if one is free, and reports whether the claim has one. It neither joins the line nor calls Wake.
-func (c *Claim) Try() bool {
+// Try takes a slot if one is free for its kind of claim, and reports whether the claim has one. It neither joins the line
+// nor calls Wake.
+func (c *Claim) Try(isUrgent bool) bool {
 	s := c.Slots
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.isWanted && s.taken < s.Size { // without Parts the line is then empty
-		c.isWanted = true
+	if !c.isWanted && s.taken < s.Size && (isUrgent || !s.isRestReserved()) {
+		c.isWanted, c.isUrgent = true, isUrgent
 		c.isHeld.Store(true)
 		s.taken++
+		if isUrgent {
+			s.hurried++
+		}
 	}
 	return c.IsHeld()
+}
+
+// isRestReserved reports whether the free slots are only for hurried claims. mu is held.
+func (s *Slots) isRestReserved() bool {
+	return s.Parts > 0 && s.taken-s.hurried >= s.Size-s.Size/s.Parts
 }

@@ -54,6 +54,7 @@ func scenarios() []string {
 		T1 T3 T4 T5
 		F1 F2 F4 F5 F6 F7
 		N1 N2 N3 N4 N6 N8 N10
+		H1 H2 H3 H4 H5 H6
 		V1`)
 }
 

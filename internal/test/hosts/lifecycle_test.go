@@ -160,7 +160,7 @@ func TestMetricsOfAHostWithOneGroupAreThoseOfItsNode(t *testing.T) {
 		want.Sync = got.Sync
 		require.Equal(t, want, got)
 	})
-	require.Equal(t, 30, reflect.TypeFor[raft.Metrics]().NumField(), "does Host.Metrics know the new field?")
+	require.Equal(t, 31, reflect.TypeFor[raft.Metrics]().NumField(), "does Host.Metrics know the new field?")
 }
 
 func TestTuneOnAHostLeavesTheRatesToIt(t *testing.T) {

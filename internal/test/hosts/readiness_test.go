@@ -77,7 +77,7 @@ func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
 			require.Error(t, f.unready("c"))
 			time.Sleep(heartbeat)
 		}
-		require.EqualError(t, f.unready("c"), "replicas: groups on [b] have not contacted it yet")
+		require.ErrorContains(t, f.unready("c"), "replicas: groups on [b] have not contacted it yet")
 		f.network.Intercept(nil)
 		f.awaitReady("c")
 		require.Equal(t, 2, f.host("c").Status().Groups)
@@ -206,7 +206,7 @@ func TestHostStaysReadyWhenItDeletesARemovedReplica(t *testing.T) {
 	})
 }
 
-func TestHostIsReadyAfterItDeletesAReplicaThatMissedItsRemoval(t *testing.T) {
+func TestReplicaThatMissedItsRemovalFindsOut(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(2))
@@ -214,8 +214,7 @@ func TestHostIsReadyAfterItDeletesAReplicaThatMissedItsRemoval(t *testing.T) {
 		require.NoError(t, f.leading(2).RemoveMember(f.context(), "c"))
 		time.Sleep(convergeTime)
 		f.start("c")
-		time.Sleep(convergeTime)
-		require.ErrorContains(t, f.unready("c"), "group 2")
+		f.awaitReady("c")
 		f.remove("c", 2)
 		f.awaitReady("c")
 	})

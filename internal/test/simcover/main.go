@@ -24,7 +24,7 @@ const (
 
 // patterns select the files that the simulation must execute.
 var patterns = []string{"internal/core/*.go", "internal/core/raftlog/*.go", "internal/driver/*.go", "internal/driver/*/*.go",
-	"internal/procedure/*.go", "internal/replica/*.go", "internal/host/*.go", "internal/host/pulse/*.go"}
+	"internal/procedure/*.go", "internal/replica/*.go", "internal/host/*.go", "internal/host/pulse/*.go", "internal/reach/*.go"}
 
 func main() {
 	if len(os.Args) != 2 {

@@ -16,12 +16,13 @@ func blocks(name string, executed, missed int) string {
 
 var enough = "mode: count\n" + blocks("internal/core/raft.go", 85, 15) + blocks("internal/replica/replica.go", 9, 1) + blocks("internal/replica/turn.go", 1, 0) +
 	blocks("internal/procedure/procedure.go", 2, 0) + blocks("internal/host/host.go", 1, 0) + blocks("internal/host/pulse/mail.go", 1, 0) +
-	blocks("internal/core/raftlog/log.go", 1, 0) + blocks("internal/driver/driver.go", 1, 0) + blocks("internal/driver/sleep/leader.go", 1, 0)
+	blocks("internal/core/raftlog/log.go", 1, 0) + blocks("internal/driver/driver.go", 1, 0) + blocks("internal/driver/sleep/leader.go", 1, 0) +
+	blocks("internal/reach/table.go", 1, 0)
 
 func TestOnlySelectedFilesCount(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, check(&out, enough+blocks("replication.go", 0, 9)+blocks("admin/page.go", 0, 9)+blocks("internal/core/event.go", 0, 0)))
-	require.Equal(t, 9, strings.Count(out.String(), "\n"))
+	require.Equal(t, 10, strings.Count(out.String(), "\n"))
 	require.Regexp(t, `internal/core/raft.go +85.0 %, 85 of 100 statements`, out.String())
 }
 
@@ -53,5 +54,5 @@ func TestEveryPatternMustMatch(t *testing.T) {
 
 func TestWhatIsNoProfileIsRefused(t *testing.T) {
 	require.ErrorContains(t, check(io.Discard, ""), "want its mode")
-	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/raft.go:5.1,6"), "line 20")
+	require.ErrorContains(t, check(io.Discard, enough+root+"internal/core/raft.go:5.1,6"), "line 22")
 }

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"encoding"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -53,6 +54,8 @@ type simulation struct {
 	stepsSeen  map[replica.TaskStep]bool
 	stepCounts map[string]int // how often each step was taken
 
+	wardCheck func(*ward) error // if set, the run ends in a ward, with this check
+
 	lies func(*node) bool // reports whether a disk drops the write that it acknowledges
 }
 
@@ -87,10 +90,21 @@ func newEmptyCluster(w *sim.World, name string, settings runSettings) *simulatio
 // goodLink is the quality of a link without faults.
 var goodLink = sim.Quality{Delay: 50 * time.Microsecond, Jitter: time.Millisecond}
 
+func newNetwork(w *sim.World, machines int) *sim.Network {
+	network := w.NewNetwork(machines, goodLink)
+	network.SizeOf = func(message any) int {
+		if m, ok := message.(encoding.BinaryAppender); ok {
+			return len(mustEncode(m))
+		}
+		return 100 // an error
+	}
+	return network
+}
+
 // newCluster returns the machines of a cluster.
 func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 	s := newEmptyCluster(w, name, settings)
-	s.network, s.faults = w.NewNetwork(s.settings.nodes+spareNodes, goodLink), injector{s}
+	s.network, s.faults = newNetwork(w, s.settings.nodes+spareNodes), injector{s}
 	for i := range s.settings.nodes + spareNodes {
 		id := settings.firstID(i)
 		founds := i < s.settings.nodes

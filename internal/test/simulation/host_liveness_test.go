@@ -43,12 +43,8 @@ func (r *hostRun) checkHostLiveness() error {
 			return err
 		}
 	}
-	if r.random.IntN(8) == 0 {
-		if err := r.foundByCalls(); err != nil {
-			return err
-		}
-	} else {
-		r.loseSoleFounder()
+	if err := r.checkEnding(); err != nil {
+		return err
 	}
 	for _, m := range r.machines {
 		if err := m.checkMeters(); err != nil {
@@ -60,6 +56,19 @@ func (r *hostRun) checkHostLiveness() error {
 	}
 	pick(r.random, r.machines...).checkInspection()
 	return nil
+}
+
+// checkEnding makes one of the checks after which no other can follow.
+func (r *hostRun) checkEnding() error {
+	switch ending := r.random.IntN(8); {
+	case ending < 2 || r.wardCheck != nil:
+		return r.checkWard(r.groups, r.hasFailed)
+	case ending == 2:
+		return r.foundByCalls()
+	default:
+		r.loseSoleFounder()
+		return nil
+	}
 }
 
 // checkComplete requires that each host finds out that it has all its replicas, and that its sleeping voters count.

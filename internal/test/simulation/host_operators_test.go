@@ -105,6 +105,7 @@ func (n *node) create(peers map[proto.NodeID]string) {
 	switch {
 	case err == nil && t == n.tenant && before == nil:
 		m.note("replicas created", fmt.Sprint(n.name, peers))
+		n.isCreated = true
 	case err == nil && t == before:
 		n.world.Count("calls of Create that found a replica")
 	case errors.Is(err, proto.ErrOverloaded) && m.shared.Groups() >= m.maxGroups:

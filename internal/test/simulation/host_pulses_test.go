@@ -65,15 +65,21 @@ func (e hostEnv) SendPulse(request *proto.ForwardRequest, timeout time.Duration,
 	if to == nil {
 		return
 	}
+	if m.network.RefusesDials(m.number, to.number) {
+		m.world.After(time.Millisecond, func() { end(nil, errRefused) })
+		return
+	}
 	respond := func(response proto.PeerResponse, err error) {
-		m.network.Send(to.number, m.number, "answer to a pulse", func() {
+		m.network.Send(to.number, m.number, response, func() {
 			timer.Cancel()
 			end(response, asReceived(request, err))
 		})
 	}
-	m.network.Send(m.number, to.number, "pulse", func() {
+	m.network.Send(m.number, to.number, request, func() {
 		if to.shared != nil {
 			to.unlessFrozen(func() { to.shared.Receive(request, respond) })
 		}
 	})
 }
+
+func (e hostEnv) ReportLink(peer proto.NodeID, _ string) { e.m.note("link is unfit", string(peer)) }

@@ -41,7 +41,8 @@ func (h hostInjector) LoseMajority(i int) {
 
 // startRecovered starts the host of a survivor, whose replica opens at once and begins a new history.
 func (n *node) startRecovered() {
-	n.lastWriteUnknown, n.failing = true, failingNone
+	n.lastWriteUnknown, n.failing, n.isRecovering = true, failingNone, true
+	defer func() { n.isRecovering = false }()
 	n.host.start()
 	if n.tenant != nil {
 		n.runTenant()

@@ -62,7 +62,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	if late := w.Random("late group"); late.IntN(3) == 0 { // on hosts that have listened, and often amid the faults
 		r.sizes.lateGroupAt = foundingTime + time.Duration(2+late.IntN(3))*electionTimeout
 	}
-	r.seed, r.plan, r.hosts, r.network = seed, plan, r, w.NewNetwork(r.sizes.hosts, goodLink)
+	r.seed, r.plan, r.hosts, r.network = seed, plan, r, newNetwork(w, r.sizes.hosts)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
 	}

@@ -25,7 +25,7 @@ func TestHostSimulation(t *testing.T) {
 	for _, kind := range hostFaults {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulateHosts, required, requiredRareHostEvents)
+	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, wardEvents()))
 }
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {

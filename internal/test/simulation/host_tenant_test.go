@@ -129,6 +129,8 @@ func (n *node) failHosted(cause error) {
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():
 		n.world.Count("members that learned of their other disk")
+	case strings.Contains(cause.Error(), "no leader has contacted"):
+		n.judge.Failf("a repair keeps trying", "%v", cause)
 	case store.IsDamage(cause) && n.isDamaged():
 		n.world.Count("repairs given up")
 	case !n.host.isFaultOfDisk(cause):
@@ -287,6 +289,7 @@ func (n *node) route(request proto.PeerRequest, respond proto.Responder) {
 		}
 		respond(response, err)
 	})
+	n.isCreated = n.isCreated && n.tenant == before
 	switch {
 	case n.tenant == before:
 	case m.isInvited:

@@ -23,7 +23,7 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 	}
 	s.undoHopelessDamage()
 	var away []*node
-	if s.random.IntN(2) == 0 && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
+	if s.random.IntN(2) == 0 && s.wardCheck == nil && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
 		away = s.minority()
 	}
 	for _, n := range away {
@@ -53,6 +53,9 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 	}
 	if err == nil {
 		err = s.awaitCalls(stop)
+	}
+	if err == nil && len(away) == 0 && (s.random.IntN(2) == 0 || s.wardCheck != nil) {
+		return s.checkWard([]*simulation{s}, stop)
 	}
 	if err == nil {
 		s.loseFounders(stop)
@@ -92,6 +95,9 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 			try(lastCopyTime)
 		}
 		try(10 * electionTimeout)
+		if m := s.nodes[0].host; m != nil && m.sizes.slots == 1 && s.leader() == nil { // each group ahead may keep it for three timeouts
+			try(time.Duration(3*(m.sizes.groups-1)) * electionTimeout)
+		}
 	}
 	tryAfterStart()
 	if !done() && s.restartWithAddresses() {

@@ -147,7 +147,7 @@ func (m *stateMachine) beginRestore(ctx context.Context, r io.Reader) ([]byte, e
 
 // readState reads what a state machine is to restore. Now and then the disk fails that.
 func (n *node) readState(r io.Reader) ([]byte, error) {
-	if n.faultsOver || n.random.IntN(16) > 0 {
+	if n.faultsOver || n.isRecovering || n.random.IntN(16) > 0 {
 		return io.ReadAll(r)
 	}
 	n.disk.Inject(vfs.Nth(vfs.OpRead, 1, vfs.ErrIO))

@@ -143,9 +143,10 @@ func (n *node) isDamaged() bool {
 	return n.damage != nil || n.isOutdated || n.snapshotCorrupted && n.settings.repairs
 }
 
-// isUnsound reports whether the disk is lost, or may be given up at any moment.
+// isUnsound reports whether the disk is lost, has missed the founding, or may be given up at any moment.
 func (n *node) isUnsound() bool {
-	return n.lost || n.isDamaged() || n.world.Now() < n.repairAskedUntil && !n.faultsOver
+	awaitsAdmission := n.durable.Joined && n.last == 0 && n.committed() > core.BootstrapIndex && n.members.committed.Incarnation(n.id) == proto.AnyInitialMember
+	return n.lost || awaitsAdmission || n.isDamaged() || n.world.Now() < n.repairAskedUntil && !n.faultsOver
 }
 
 // readUncorrupted reads entries for the judge as they were written, without the flipped bit.

@@ -101,4 +101,17 @@ var requiredRareHostEvents = []string{
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
 	"calls of Found that succeeded", "calls of Found that failed", "older copies with a state ahead of its log", "starts refused over nodes among its groups",
+	"newcomers that found out that their addition failed",
+}
+
+// wardEvents must all occur within a thousand runs of either kind.
+func wardEvents() []string {
+	events := []string{
+		"majorities that served beside sick members", "sick leaders replaced", "illnesses that readiness showed", "link is unfit",
+		"members stopped after all were ready", "members that missed their removal and found out",
+	}
+	for _, ill := range illnesses {
+		events = append(events, ill.name)
+	}
+	return events
 }

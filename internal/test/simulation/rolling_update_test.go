@@ -47,6 +47,7 @@ func withoutReports[M any](message *M, sender, receiver *node) *M {
 		sender.world.Count("heartbeats without reports")
 	case *proto.HeartbeatResponse:
 		m.LastKind, m.Version, m.Handicap, m.Interval, m.Timeout, m.DiskFull, m.Room = 0, 0, 0, 0, 0, false, 0
+		m.Reach, m.SaveWait, m.ApplyWait, m.CannotCall = 0, 0, 0, false
 	}
 	return message
 }

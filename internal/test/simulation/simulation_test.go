@@ -26,6 +26,7 @@ var (
 	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
 	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
 	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
+	reducesFlag   = flag.Bool("sim.reduce", true, "look for a smaller variant of the first runs that fail")
 	historiesFlag = flag.String("sim.histories", "", "the `directory` for the history of each run, as its clients saw it")
 )
 
@@ -45,7 +46,7 @@ func TestSimulation(t *testing.T) {
 	for kind := range sim.FaultKinds {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulate, required, requiredRareEvents)
+	sweep(t, simulate, required, slices.Concat(requiredRareEvents, wardEvents()))
 }
 
 // sweep simulates the seeds that the flags select, and requires that the runs have had certain events.
@@ -120,7 +121,7 @@ func (w *workload) check(t *testing.T, seed uint64, total *totals) *simulation {
 	if err := s.runGuarded(); err != nil {
 		f := failureOf(w.fullVariant(seed), s, err)
 		t.Error(f.explain())
-		if total.worthReducing() {
+		if *reducesFlag && total.worthReducing() {
 			t.Error(f.explainSmaller(f.reduce(func(*simulation) {})))
 		}
 	}

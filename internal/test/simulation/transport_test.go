@@ -1,8 +1,8 @@
 package simulation
 
 import (
+	"context"
 	"encoding"
-	"errors"
 	"fmt"
 	"time"
 
@@ -91,6 +91,10 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 			answer(response, err)
 		}
 	}
+	if n.network.RefusesDials(n.number, to.number) {
+		n.world.After(time.Millisecond, func() { end(nil, errRefused) })
+		return
+	}
 	timer := n.world.After(timeout, func() { end(nil, errTimeout) })
 	n.network.Send(n.number, to.number, message, func() {
 		if _, isForward := message.(*proto.ForwardRequest); to.listener() == 0 || arrived && isForward {
@@ -177,6 +181,10 @@ func (n *node) stream(id proto.NodeID, m *proto.AppendEntries) {
 		n.peers[id] = p
 	}
 	b, to := mustEncode(m), p.to
+	if n.network.RefusesDials(n.number, to.number) {
+		n.world.After(time.Millisecond, func() { lose(errRefused) })
+		return
+	}
 	p.stream.Send(m, func() {
 		if to.listener() == 0 || to.host == nil && to.driver == nil {
 			p.stream.Break()
@@ -242,4 +250,7 @@ func (s *simulation) scheduleProxyOutage() {
 	})
 }
 
-var errTimeout = errors.New("no answer in time")
+var (
+	errTimeout = fmt.Errorf("no answer in time: %w", context.DeadlineExceeded)
+	errRefused = fmt.Errorf("%w: the connection is refused", proto.ErrUnreachable)
+)

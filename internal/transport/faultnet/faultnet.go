@@ -81,6 +81,10 @@ type Packet struct {
 	Size    int // 0: it takes no bandwidth, and overtakes packets with a size
 	Owner   Owner
 
+	// Gauge is the size of a packet that measures its link. It overtakes like one without a size, and takes as long as
+	// that many bytes would on an idle link.
+	Gauge int
+
 	delay time.Duration
 }
 

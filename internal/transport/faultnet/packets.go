@@ -24,6 +24,9 @@ func (n *Network) Depart(p *Packet, verdict Verdict) {
 		if l.faults.MaxDelay > l.faults.MinDelay {
 			p.delay += time.Duration(l.random.Int64N(int64(l.faults.MaxDelay-l.faults.MinDelay) + 1))
 		}
+		if l.faults.Bandwidth > 0 {
+			p.delay += time.Duration(p.Gauge) * time.Second / time.Duration(l.faults.Bandwidth)
+		}
 		if p.Size == 0 || l.faults.Bandwidth == 0 {
 			n.deliverAfterDelay(p)
 			return

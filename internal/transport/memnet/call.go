@@ -45,6 +45,9 @@ func roundTrip[Response any](ctx context.Context, t *Transport, peer proto.NodeI
 		result:    make(chan callResult, 1),
 	}
 	p := envelope{Packet: faultnet.Packet{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
+	if probe, ok := request.(*proto.ForwardRequest); ok && probe.Kind == proto.ForwardProbe {
+		p.Gauge = len(probe.Payload)
+	}
 	second := p
 	second.copied = true
 	twice := duplicates(c.out, verdict, request)

@@ -103,6 +103,7 @@ func New(peers map[string]string, options Options) *Transport {
 
 // Serve starts accepting connections and returns. It may be called once.
 func (t *Transport) Serve(local Node, handler Handler) error {
+	t.checkOwnCertificates(local)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {

@@ -163,7 +163,7 @@ func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 		c.Network.Cut("b", "c")
 		c.Network.Cut("c", "b")
 		time.Sleep(fixture.RareComparison + 2*convergeTime)
-		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
+		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{WithoutLeader: true}))
 		require.False(t, c.Status("c").Comparison.Split)
 	})
 }

@@ -277,3 +277,12 @@ tests:
           - {labels: '{alertname="RaftHostAbsent",node="b"}', value: 1}
           - {labels: '{alertname="RaftLeaderFlapping",node="b"}', value: 1}
           - {labels: '{alertname="RaftStatesDiffer",node="b"}', value: 1}
+  # The clock of a test begins at 0.
+  - interval: 1m
+    input_series:
+      - {series: 'raft_certificate_expiry_timestamp_seconds{node="a"}', values: 518400x30}
+      - {series: 'raft_certificate_expiry_timestamp_seconds{node="b"}', values: 691200x30}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftCertificateExpires",node="a"}', value: 1}]

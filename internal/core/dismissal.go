@@ -1,0 +1,82 @@
+package core
+
+import (
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// How a node learns of a removal that its log does not show. Nothing here is needed for safety: a dismissed node only stops
+// campaigning, or stops.
+
+// Dismissed reports that a leader, with the log committed up to At, does not have this node as a member.
+type Dismissed struct {
+	By proto.NodeID
+	At proto.EntryID
+}
+
+// handleDismissed believes a leader whose log is later than this node's configuration, unless it has followed a later one. A
+// node with Join that may be on its way in goes on waiting to be added, unless a leader has invited it.
+func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
+	isLater := e.At.Term > c.log.LastTerm() || e.At.Term == c.log.LastTerm() && e.At.Index >= c.configuration.Index
+	isInvited, wasMember := c.settings.IsInvited, c.Counts(c.ConfigurationAt(c.commitIndex))
+	if !isLater || e.At.Term < c.followedTerm || c.leader != "" || c.ending != nil {
+		return
+	}
+	c.DiscardPartial()
+	if !isInvited && !wasMember && (c.settings.Join || c.removed) {
+		return
+	}
+	c.Info("learn of removal", e.By, "it leads, and this node is no member as of entry %d", e.At.Index)
+	c.becomeFollower(now, c.currentTerm, "")
+	c.learned.DismissedAt, c.removed = e.At.Index, true
+	c.NoteChange()
+	if isInvited || !c.settings.Join || c.HasLeaderContact() {
+		c.endRemoved(c.removedError())
+	}
+}
+
+// endDismissal forgets a dismissal once a later configuration arrives.
+func (c *Core) endDismissal(next proto.Configuration) {
+	if next.Index > c.learned.DismissedAt {
+		c.learned.DismissedAt = 0
+	}
+}
+
+// MayBeUnwanted reports whether this node should ask for a dismissal, because its log does not give it the place that it had or was offered.
+func (c *Core) MayBeUnwanted() bool {
+	isLeftOut := c.configuration.Index > 0 && c.configuration.Slot(c.settings.ID).ID == "" && !c.removed
+	return c.Inviter().ID != "" || isLeftOut && (c.belonged || c.settings.IsInvited)
+}
+
+// Inviter returns whom an invited node can ask whether it is still wanted, or the zero value.
+func (c *Core) Inviter() proto.Member {
+	if !c.settings.IsInvited {
+		return proto.Member{}
+	}
+	return proto.Member{ID: c.learned.Inviter, Address: c.learned.InviterAddress}
+}
+
+// noteInviter records a leader that deals with an invited node.
+func (c *Core) noteInviter(id proto.NodeID, address string) {
+	if l := &c.learned; c.settings.IsInvited && address != "" && (l.Inviter != id || l.InviterAddress != address) && !c.isKnownMember() {
+		l.Inviter, l.InviterAddress = id, address
+		c.NoteChange()
+	}
+}
+
+// followInviter keeps the last leader as the inviter, until the log shows that this node is a member.
+func (c *Core) followInviter() {
+	switch l := &c.learned; {
+	case l.Inviter == "":
+	case c.isKnownMember():
+		l.Inviter, l.InviterAddress = "", ""
+		c.NoteChange()
+	case c.leader != "":
+		c.noteInviter(c.leader, c.leaderAddress)
+	}
+}
+
+func (c *Core) isKnownMember() bool {
+	return c.Counts(c.configuration) && c.Counts(c.ConfigurationAt(c.commitIndex))
+}

@@ -1,0 +1,260 @@
+package reach
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A round begins with a padded probe. If that fails, or is too slow for a heartbeat, a bare one follows. Its result tells a
+// slow link from a distant peer, and lost packets from a peer that is down.
+
+// Times, in election timeouts.
+const (
+	periodTimeouts = 4 // between two rounds that succeed
+	paddedTimeouts = 2 // for the answer to a padded probe
+	// A link is lost after rounds have failed for this long, and a peer vouches for what it has reached within as long. So
+	// whoever vouches for the peer of a lost link has reached it since the failures began.
+	lossTimeouts = 5
+)
+
+// Settings are those of the node or host.
+type Settings struct{ HeartbeatInterval, ElectionTimeout time.Duration }
+
+// Prober is one end of all its links.
+type Prober struct {
+	settings Settings
+	table    Table
+	rounds   []round // one for each link
+	serial   uint64
+	alarm    time.Duration
+}
+
+// round is the state of a link that only the prober needs.
+type round struct {
+	dueAt, beganAt time.Duration
+	pause          time.Duration // after the last failure
+	call           uint64        // the serial of the one under way; 0: none
+	padded         *result       // of this round, if the bare probe is next or under way
+
+	reachedAt, failingSince time.Duration // reachedAt is 0 while no probe was answered
+	vouchedBy               proto.NodeID
+	isReported              bool // a finding was, in this row of failures
+}
+
+type result struct {
+	took time.Duration
+	err  error
+}
+
+// Call is a probe to send. [Prober.End] must follow.
+type Call struct {
+	To      proto.NodeID
+	Payload []byte
+	Timeout time.Duration
+
+	serial uint64
+	sentAt time.Duration
+}
+
+// New returns a prober without peers.
+func New(settings Settings) Prober { return Prober{settings: settings, alarm: Never} }
+
+// Table returns the links. It holds until the prober is changed.
+func (p *Prober) Table() Table { return p.table }
+
+// Alarm returns when the next [Prober.Tick] is due.
+func (p *Prober) Alarm() time.Duration { return p.alarm }
+
+// SetPeers replaces the peers, which are sorted.
+func (p *Prober) SetPeers(now time.Duration, peers []proto.NodeID) {
+	table, rounds := make(Table, len(peers)), make([]round, len(peers))
+	for i, peer := range peers {
+		table[i].Peer = peer
+		if was := p.indexOf(peer); was >= 0 {
+			table[i], rounds[i] = p.table[was], p.rounds[was]
+		}
+	}
+	p.table, p.rounds, p.alarm = table, rounds, now
+}
+
+func (p *Prober) indexOf(peer proto.NodeID) int {
+	return slices.IndexFunc(p.table, func(l Link) bool { return l.Peer == peer })
+}
+
+// Tick returns the probes that are due.
+func (p *Prober) Tick(now time.Duration) (calls []Call) {
+	p.alarm = Never
+	hasNewLoss := false
+	for i := range p.table {
+		l, r := &p.table[i], &p.rounds[i]
+		if lossAt := r.failingSince + lossTimeouts*p.settings.ElectionTimeout; l.Failure != "" && !l.IsLost {
+			if l.IsLost = now >= lossAt; l.IsLost {
+				hasNewLoss = true
+			} else {
+				p.alarm = min(p.alarm, lossAt)
+			}
+		}
+	}
+	for i := range p.table {
+		switch r := &p.rounds[i]; {
+		case r.call != 0:
+		case now >= r.dueAt || hasNewLoss && p.table[i].Failure == "": // the others may know more of a lost peer
+			calls = append(calls, p.call(now, i))
+		default:
+			p.alarm = min(p.alarm, r.dueAt)
+		}
+	}
+	return calls
+}
+
+var padding [proto.ProbeBytes]byte
+
+func (p *Prober) call(now time.Duration, i int) Call {
+	r, probe, timeout := &p.rounds[i], proto.Probe{}, p.settings.ElectionTimeout/2 // as for a heartbeat
+	if r.padded == nil {
+		r.beganAt, probe.Padding, timeout = now, padding[:], paddedTimeouts*p.settings.ElectionTimeout
+		for k, l := range p.table {
+			if k != i && !l.isReached() && len(probe.Peers) < proto.MaxProbedPeers {
+				probe.Peers = append(probe.Peers, string(l.Peer))
+			}
+		}
+	}
+	p.serial++
+	r.call = p.serial
+	return Call{To: p.table[i].Peer, Payload: probe.Marshal(), Timeout: timeout, serial: p.serial, sentAt: now}
+}
+
+// End handles the result of a call. It returns a finding that only an operator can mend, once in a row of failures.
+func (p *Prober) End(now time.Duration, c Call, response proto.PeerResponse, err error) (finding string) {
+	i := p.indexOf(c.To)
+	if i < 0 || p.rounds[i].call != c.serial {
+		return ""
+	}
+	l, r, last := &p.table[i], &p.rounds[i], result{max(1, now-c.sentAt), err}
+	r.call, p.alarm = 0, now
+	if hasArrived(err) {
+		last.err = nil
+	}
+	if answer, ok := response.(*proto.ForwardResponse); ok && r.padded == nil {
+		p.readAnswer(now, c.To, answer.Payload)
+	}
+	padded := cmp.Or(r.padded, &last)
+	if r.padded == nil && (last.err != nil || last.took >= p.settings.ElectionTimeout/2) {
+		r.padded = &last
+		return ""
+	}
+	r.padded = nil
+	switch {
+	case padded.err == nil && last.err == nil:
+		p.succeed(now, i, padded.took)
+		r.reachedAt = max(1, now)
+		return ""
+	case padded.err == nil && isTimeout(last.err):
+		finding = fmt.Sprintf("it is too distant: it answers after %v, and heartbeats wait for %v: raise ElectionTimeout to %v or more on all members",
+			padded.took.Round(time.Millisecond), p.settings.ElectionTimeout/2, (3 * padded.took).Round(time.Millisecond))
+	case last.err == nil:
+		finding = fmt.Sprintf("it answers small messages, but not one of %d KiB: check the MTU and the bandwidth of the link", proto.ProbeBytes>>10)
+	case r.reachedAt == 0 && takesNoProbes(last.err):
+		p.succeed(now, i, 0)
+		return ""
+	}
+	isNews := l.isUnfit && finding != "" && !r.isReported // a single round may have met a restart or a pause
+	p.fail(now, i, cmp.Or(finding, proto.ErrorText(cmp.Or(last.err, padded.err))))
+	l.isUnfit, r.isReported = finding != "", r.isReported || isNews
+	if !isNews {
+		return ""
+	}
+	return finding
+}
+
+func (p *Prober) succeed(now time.Duration, i int, took time.Duration) {
+	r, period := &p.rounds[i], periodTimeouts*p.settings.ElectionTimeout
+	p.table[i] = Link{Peer: p.table[i].Peer, wasReached: true, took: took}
+	r.dueAt = now - now%period + period // all probes leave together, so the process wakes once
+	r.pause, r.vouchedBy, r.isReported = 0, "", false
+}
+
+func (p *Prober) fail(now time.Duration, i int, failure string) {
+	l, r := &p.table[i], &p.rounds[i]
+	if l.Failure == "" {
+		r.failingSince = r.beganAt
+	}
+	if p.table.To(r.vouchedBy).Failure != "" { // what it has said is old
+		r.vouchedBy = ""
+	}
+	l.Failure, l.took, l.witness = failure, 0, r.vouchedBy
+	r.pause = min(max(2*r.pause, p.settings.HeartbeatInterval), periodTimeouts*p.settings.ElectionTimeout)
+	r.dueAt = now + r.pause
+}
+
+// readAnswer records for which peers another one vouches. A peer that was reached before may just have returned, so that counts
+// only if one more round fails.
+func (p *Prober) readAnswer(now time.Duration, from proto.NodeID, payload []byte) {
+	var answer proto.Probe
+	if answer.Unmarshal(payload) != nil {
+		return
+	}
+	for i := range p.table {
+		switch l, r := &p.table[i], &p.rounds[i]; {
+		case l.isReached():
+		case slices.Contains(answer.Peers, string(l.Peer)):
+			r.vouchedBy = from
+			if !l.wasReached {
+				l.witness = from
+			}
+			p.hasten(now, i)
+		case r.vouchedBy == from:
+			r.vouchedBy, l.witness = "", ""
+		}
+	}
+}
+
+// hasten ends the pause after a failure, because the peer is up.
+func (p *Prober) hasten(now time.Duration, i int) {
+	if r := &p.rounds[i]; p.table[i].Failure != "" {
+		r.dueAt = min(r.dueAt, max(now, r.beganAt+p.settings.HeartbeatInterval))
+		p.alarm = min(p.alarm, r.dueAt)
+	}
+}
+
+// Answer answers the probe of a peer. It needs no membership, because it changes nothing and tells only of the peers that
+// the sender has named.
+func (p *Prober) Answer(now time.Duration, self proto.NodeID, request *proto.ForwardRequest) (proto.PeerResponse, error) {
+	if request.To != self {
+		return nil, fmt.Errorf("%w: a probe from %q to %q arrived at %q", proto.ErrWrongNode, request.From, request.To, self)
+	}
+	var probe proto.Probe
+	if err := probe.Unmarshal(request.Payload); err != nil {
+		return proto.NewForwardResponse(proto.Result{}, err), nil
+	}
+	if i := p.indexOf(request.From); i >= 0 && len(probe.Padding) > 0 {
+		p.hasten(now, i)
+	}
+	probe.Peers = slices.DeleteFunc(probe.Peers, func(peer string) bool {
+		i := p.indexOf(proto.NodeID(peer))
+		return i < 0 || p.table[i].took == 0 || now >= p.rounds[i].reachedAt+lossTimeouts*p.settings.ElectionTimeout
+	})
+	return &proto.ForwardResponse{Payload: probe.Marshal()}, nil
+}
+
+// hasArrived reports whether an error is the answer of the right peer. Releases up to 0.3.0 refuse probes.
+func hasArrived(err error) bool {
+	_, isRefusal := proto.AsRemoteError(err)
+	return isRefusal && !errors.Is(err, proto.ErrUnreachable) && !errors.Is(err, proto.ErrWrongNode) && !errors.Is(err, proto.ErrWrongCluster)
+}
+
+func isTimeout(err error) bool {
+	var e interface{ Timeout() bool }
+	return errors.As(err, &e) && e.Timeout()
+}
+
+// takesNoProbes reports whether an error says nothing about the link, as that of a transport which does not forward calls.
+func takesNoProbes(err error) bool {
+	_, isRefusal := proto.AsRemoteError(err)
+	return !isRefusal && !isTimeout(err) && !proto.IsRetryable(err) && !errors.Is(err, proto.ErrAddressChanged)
+}
