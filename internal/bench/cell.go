@@ -22,6 +22,9 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 	}
 	switch t.Part {
 	case oneNode:
+		if t.Row.Kind == sick {
+			return t.runPatient(ctx, p, os.Stdin, out)
+		}
 		return t.runNode(ctx, p, out)
 	case oneHost:
 		return t.runHost(ctx, p, os.Stdin, out)
@@ -34,6 +37,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.elections(ctx, s)
 	case failover:
 		err = t.failovers(ctx, s)
+	case sick:
+		err = t.sickLeader(ctx, s)
 	case rolling:
 		err = t.rolling(ctx, p, s)
 	case restart:

@@ -67,7 +67,7 @@ func hashicorpConfig(o options, logger hclog.Logger) *raft.Config {
 	config.BatchApplyCh = true
 	config.MaxAppendEntries = 1024
 	if o.Bytes > 1024 {
-		config.MaxAppendEntries = max(64, 4<<20/o.Bytes)
+		config.MaxAppendEntries = min(max(64, 4<<20/o.Bytes), 1024)
 	}
 	if o.ShortTimeouts {
 		config.HeartbeatTimeout, config.ElectionTimeout = 150*time.Millisecond, 150*time.Millisecond

@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"io"
 	"sync/atomic"
+	"time"
 )
 
 // machine is the state machine of every node of every peer: the number of commands, and a running checksum
@@ -24,8 +25,14 @@ type state struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// applyDelay slows down the machines of this process, in nanoseconds for each command.
+var applyDelay atomic.Int64
+
 // apply is called by one goroutine only.
 func (m *machine) apply(command []byte) {
+	if delay := applyDelay.Load(); delay > 0 {
+		time.Sleep(time.Duration(delay))
+	}
 	m.checksum.Store(crc32.Update(m.checksum.Load(), castagnoli, command))
 	m.commands.Add(1)
 }

@@ -31,6 +31,7 @@ var (
 		linesNamed(p99, 0, manyGroups, "%s: 99th percentile"),
 		linesNamed(cpuMicros, 1, manyGroups, "%s: CPU"),
 	)}
+	outages    = table{"Time without service after the leader has fallen ill, ms", "the leader", linesNamed(outage, 0, sick, "%s")}
 	sleepCosts = table{"Sleeping groups", "three hosts", slices.Concat(
 		linesNamed(idleCPU, 2, sleeping, "%s: CPU of an idle host, % of a core"),
 		linesNamed(residentKiB, 1, sleeping, "%s: resident memory per replica, KiB"),
@@ -66,6 +67,7 @@ var tables = []table{
 	{"Reads: CPU time of the process per read, µs", "reads", linesOf(cpuMicros, 1, leaderRead, followerRead, leaseRead)},
 	groupCosts,
 	sleepCosts,
+	outages,
 	{"Many groups: details", "three hosts", slices.Concat(
 		linesNamed(allocations, 1, manyGroups, "%s: allocations per command"),
 		linesNamed(flushes, 4, manyGroups, "%s: disk flushes per command"),
@@ -178,6 +180,8 @@ func (r row) label() string {
 		return counted(r.Groups, "group")
 	case roundTrip:
 		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.clients("caller"))
+	case sick:
+		return r.illness().label
 	case election:
 		return r.end()
 	case rolling:

@@ -238,7 +238,7 @@ func (r result) String() string {
 		metric metric
 		unit   string
 	}{
-		{rate, "/s"}, {p50, " µs p50"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"},
+		{rate, "/s"}, {p50, " µs p50"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"}, {outage, " ms without service"},
 		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
 		{failures, " errors"}, {newTerms, " elections"},
 		{created, " ms to create"}, {gaveUp, " s were not enough"}, {residentKiB, " KiB a replica"}, {allWrote, " ms after a kill"},

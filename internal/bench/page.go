@@ -22,6 +22,7 @@ var (
 	nodeSection  = section{name: "bench", shows: row.isOnPage, hasPicture: true, write: func(w io.Writer, rs results) { writeTables(w, rs, pageTables) }}
 	groupSection = sectionOf(manyGroups, groupRates, groupCosts)
 	sleepSection = sectionOf(sleeping, sleepCosts)
+	sickSection  = sectionOf(sick, outages)
 )
 
 func (s section) beginMark() string { return "<!-- " + s.name + ": begin -->" }
@@ -69,7 +70,7 @@ func (r row) isOnPage() bool {
 
 // updatePage puts tables into the first section of a Markdown file that the results fill, and its picture beside the file.
 func updatePage(name string, rs results, picture []byte) error {
-	sections := []section{nodeSection, groupSection, sleepSection}
+	sections := []section{nodeSection, groupSection, sleepSection, sickSection}
 	filled := slices.IndexFunc(sections, rs.fill)
 	if filled < 0 {
 		return fmt.Errorf("%s keeps its tables: these are others, or not all", name)

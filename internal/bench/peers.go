@@ -32,10 +32,10 @@ var peers = []peer{
 	{name: ours, title: "this library", open: openOurs, openHost: openOurHost},
 	{name: "hashicorp-wal", title: "hashicorp/raft, raft-wal", open: openHashicorp, lacks: []kind{followerRead, leaseRead}},
 	{name: "etcdraft", title: "etcd raft, etcd wal", open: func(o options) (node, error) { return openEtcd(o, false) }},
-	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }},
+	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }, lacks: []kind{sick}},
 	{name: "dragonboat-tan", title: "dragonboat, tan", open: openDragonboat, lacks: []kind{leaseRead}},
 	{name: "dragonboat", title: "dragonboat, best setting", openHost: openDragonboatHost},
-	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, election, restart, lag, beside}},
+	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, election, restart, lag, beside, sick}},
 	{name: plain, title: "plain Node", openHost: openPlain},
 }
 

@@ -28,6 +28,7 @@ const (
 	healthyPeak metric = "healthyPeakMiB"
 	largeRate   metric = "largePerSecond" // of the large commands beside
 	elected     metric = "electedMillis"
+	outage      metric = "outageMillis"  // without service, after the leader has fallen ill
 	wrote       metric = "wroteMillis"   // until the new leader has committed and applied a command
 	applied     metric = "appliedMillis" // until three nodes have applied all that was in their logs
 	longestGap  metric = "gapMillis"     // between two acknowledged writes
@@ -194,7 +195,7 @@ func (m metric) rankedBy() metric {
 
 // isRandom reports whether a value depends more on chance than on the machine. Such values are compared over
 // all rounds together, because the best peer of a few trials is only the luckiest.
-func (m metric) isRandom() bool { return m == elected || m == wrote }
+func (m metric) isRandom() bool { return m == elected || m == wrote || m == outage }
 
 // ratio is one value divided by another, in several rounds.
 type ratio struct{ median, least, most float64 }

@@ -26,6 +26,7 @@ const (
 	failover     kind = "failover"      // elections in one cluster whose leaders are killed and started again
 	manyGroups   kind = "groups"        // commands, by the number of groups on three hosts
 	sleeping     kind = "sleep"         // idle groups on three hosts
+	sick         kind = "sick"          // the time without service after a leader has fallen ill
 )
 
 // oursOnly reports whether rows of the kind are measured for this library only.
@@ -48,6 +49,7 @@ type row struct {
 	Members   int           `json:"members,omitempty"`   // 0: three
 	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
 	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
+	Illness   int           `json:"illness,omitempty"`   // which of illnesses the leader gets, from 1
 }
 
 func (r row) members() int { return cmp.Or(r.Members, 3) }
@@ -94,6 +96,9 @@ func allRows() []row {
 	all = append(all,
 		row{Kind: rolling, Bytes: 128, Callers: 16, Trials: 8},
 		row{Kind: failover, Bytes: 128, Trials: 40})
+	for i := range illnesses {
+		all = append(all, row{Kind: sick, Bytes: 2000, Illness: i + 1})
+	}
 	for _, groups := range []int{1, 16, 256, 1000} {
 		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
 	}
@@ -107,6 +112,8 @@ func (r row) name() string {
 	switch r.Kind {
 	case election:
 		return fmt.Sprintf("%s/%s", r.Kind, r.end())
+	case sick:
+		return fmt.Sprintf("%s/%s", r.Kind, r.illness().name)
 	case clusterSize:
 		return fmt.Sprintf("%s/%d", r.Kind, r.members())
 	case manyGroups, sleeping:

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // The test binary also serves as the process that measures a cell.
@@ -58,6 +60,7 @@ var requiredMetrics = map[kind][]metric{
 	clusterSize:  {rate, p50},
 	roundTrip:    {rate, p50},
 	rolling:      {longestGap},
+	sick:         {outage},
 	failover:     {wrote},
 	sleeping:     {created, idleCPU, residentKiB, liveKiB, peakKiB, asleepWrite, awakeWrite, wakeFactor, allWrote},
 	manyGroups:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
@@ -165,4 +168,23 @@ func TestFailedCellIsMeasuredAgain(t *testing.T) {
 		require.Contains(t, r.Error, `there is no peer "nobody"`)
 	}
 	require.Contains(t, summary(measured), `nobody in propose/128B/16, round 1: `)
+}
+
+func TestOutageAddsUpTheGaps(t *testing.T) {
+	began, output := time.Now(), make(chan nodeLine, 100)
+	for _, at := range []time.Duration{10, 510, 520, 720} {
+		output <- nodeLine{what: lineWrote, at: began.Add(at * time.Millisecond)}
+	}
+	for at := 770 * time.Millisecond; at < 5*time.Second; at += 50 * time.Millisecond {
+		output <- nodeLine{what: lineWrote, at: began.Add(at)}
+	}
+	total, err := outageAfter(began, watchTime, output, nil)
+	require.NoError(t, err)
+	require.Equal(t, 700*time.Millisecond, total)
+}
+
+func TestSickLeaderIsMeasured(t *testing.T) {
+	testenv.FullOnly(t, "it needs network namespaces and tc")
+	_, progress := smoke(t, ours, []row{{Kind: sick, Bytes: 2000, Illness: 1}})
+	require.Regexp(t, ` [1-9][0-9]{2,3} ms without service`, progress.String())
 }

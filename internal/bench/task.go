@@ -66,7 +66,10 @@ func (t task) command(ctx context.Context) (*exec.Cmd, error) {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, program)
-	cmd.Dir = t.Dir
+	cmd.Dir, cmd.SysProcAttr = t.Dir, new(syscall.SysProcAttr)
+	if t.Row.Kind == sick {
+		isolate(cmd.SysProcAttr, t.Part == wholeCell)
+	}
 	for _, setting := range os.Environ() {
 		name, _, _ := strings.Cut(setting, "=")
 		if name != "GOGC" && name != "GOMEMLIMIT" && name != "GODEBUG" && name != taskVariable {
@@ -88,7 +91,7 @@ func (t task) run(ctx context.Context) ([]byte, error) {
 	}
 	var out, problems bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &problems
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr.Setpgid = true
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
