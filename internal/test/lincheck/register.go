@@ -43,9 +43,29 @@ func registersOf(operations []operation) []register {
 	}
 	var registers []register
 	for _, key := range slices.Sorted(maps.Keys(calls)) {
-		registers = append(registers, register{key, calls[key]})
+		registers = append(registers, register{key, withoutImpliedReads(calls[key])})
 	}
 	return registers
+}
+
+// withoutImpliedReads leaves out each read during which another one begins and ends with the same answer. It can happen right
+// after that one, so it decides nothing, and the search would try each subset of such reads.
+func withoutImpliedReads(calls []porcupine.Operation) (kept []porcupine.Operation) {
+	slices.SortStableFunc(calls, func(a, b porcupine.Operation) int {
+		return cmp.Or(cmp.Compare(b.Call, a.Call), cmp.Compare(a.Return, b.Return))
+	})
+	firstEnd := map[string]int64{} // by answer, of the reads that begin no earlier
+	for _, call := range calls {
+		if answer := call.Output.(string); call.Input.(command).verb == "get" {
+			if end, ok := firstEnd[answer]; ok && end <= call.Return {
+				continue
+			}
+			firstEnd[answer] = call.Return
+		}
+		kept = append(kept, call)
+	}
+	slices.Reverse(kept)
+	return kept
 }
 
 // model is a register. Its state is the value, "-" before the first one. Every
