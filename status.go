@@ -237,7 +237,7 @@ func (r Readiness) Err() error {
 //	state     its state is not known to differ from the majority's
 //	member    it is a member
 //	voter     it votes, if it is meant to
-//	leader    it hears from a leader, and can call it and the other voters
+//	leader    it hears from a leader, and can call it, and enough voters to do without it
 func (s Status) Readiness(options ReadyOptions) Readiness {
 	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A leader tells a removed member for a short while only. One that was away finds out by asking: a member without a leader asks
-// for pre-votes anyway, and a leader answers a stranger with a dismissal. core/removal.go has what follows from that.
+// for pre-votes anyway, and a leader answers a stranger with a dismissal. core/dismissal.go has what follows from that.
 
 // addDismissal completes the answer of this node to a pre-vote.
 func (d *Driver) addDismissal(r *proto.VoteRequest, answer *proto.VoteResponse) {

@@ -118,7 +118,7 @@ type ChecksumView interface {
 
 // RestoreSource is the checked state of a backup. The driver only passes it on.
 type RestoreSource interface {
-	// Context ends when the state is not wanted any more.
+	// Context ends with the call of Restore.
 	Context() context.Context
 	// Open returns a reader of the whole state.
 	Open() (io.Reader, error)
