@@ -137,6 +137,12 @@ func (c *Core) KnowsConfigurationAt(index proto.Index) bool {
 	return c.ConfigurationAt(index).Index <= index
 }
 
+// hasCommitted reports whether the committed configuration meets a condition, or an earlier one that is still kept.
+func (c *Core) hasCommitted(meets func(proto.Configuration) bool) bool {
+	committed := c.ConfigurationAt(c.commitIndex)
+	return meets(committed) || slices.ContainsFunc(c.earlier, func(one proto.Configuration) bool { return one.Index < committed.Index && meets(one) })
+}
+
 // forgetConfigurations drops old configurations. decided is an entry that is committed, and on disk after the
 // next write. The configuration in force there is kept. So is the one before it, because the members that were
 // removed between the two may not know that yet.

@@ -19,7 +19,7 @@ type Dismissed struct {
 // node with Join that may be on its way in goes on waiting to be added, unless a leader has invited it.
 func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	isLater := e.At.Term > c.log.LastTerm() || e.At.Term == c.log.LastTerm() && e.At.Index >= c.configuration.Index
-	isInvited, wasMember := c.settings.IsInvited, c.Counts(c.ConfigurationAt(c.commitIndex))
+	isInvited, wasMember := c.settings.IsInvited, c.belonged && c.hasCommitted(c.Counts)
 	if !isLater || e.At.Term < c.followedTerm || c.leader != "" || c.ending != nil {
 		return
 	}

@@ -105,9 +105,10 @@ func (c *Core) AbandonedIncarnation() uint64 {
 	return named
 }
 
-// HasBeenMember reports whether the incarnation with this state counts in a committed configuration, or has left the cluster.
+// HasBeenMember reports whether the incarnation with this state has counted in a committed configuration, or has left the cluster.
 func HasBeenMember(state proto.StorageState) bool {
 	h := state.HardState
 	c, err := New(Settings{ID: h.ID, Incarnation: h.Incarnation, Join: true, ElectionTimeout: 1}, state, 0, 0)
-	return err == nil && c.configuration.Index > 0 && (c.removed || c.ConfigurationAt(c.commitIndex).Incarnation(h.ID) == h.Incarnation)
+	namesIt := func(one proto.Configuration) bool { return one.Incarnation(h.ID) == h.Incarnation }
+	return err == nil && c.configuration.Index > 0 && (c.removed || c.hasCommitted(namesIt))
 }

@@ -97,6 +97,38 @@ func TestReplicaOfAFailedAdditionStops(t *testing.T) {
 	})
 }
 
+func TestReplicaThatHasOnlyTheCommitOfItsRemovalStops(t *testing.T) {
+	t.Parallel()
+	for name, restarts := range map[string]bool{"it keeps running": false, "it restarts": true} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+				f.found(1)
+				leader := f.makeLeader(1, "a")
+				f.propose(1, "before")
+				time.Sleep(2 * electionTimeout) // until c has finished joining
+				f.propose(1, "awake")
+				f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+					beat, ok := message.(*raft.Heartbeat)
+					return raft.Verdict{Drop: ok && to == "c" && beat.Group == 1}
+				})
+				require.NoError(t, leader.RemoveMember(f.context(), "c"))
+				f.propose(1, "with the commit")
+				time.Sleep(electionTimeout / 10)
+				f.network.Intercept(nil)
+				f.network.Isolate("c")
+				time.Sleep(30 * electionTimeout)
+				require.NotEqual(t, raft.GroupRemoved, f.overview("c").Groups[0].State)
+				if restarts {
+					f.stop("c")
+					f.start("c")
+				}
+				f.network.Heal()
+				f.eventually("its end", func() bool { return f.overview("c").Groups[0].State == raft.GroupRemoved })
+			})
+		})
+	}
+}
+
 // The first heartbeat of a successor may start such a replica again.
 func TestHostStaysReadyWhenItsLeadersRemoveThemselves(t *testing.T) {
 	t.Parallel()
