@@ -20,7 +20,7 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 	if returning != nil {
 		steps = append(steps, newRejoin(s, returning))
 	}
-	if s.Join && len(s.Peers) > 0 && returning == nil {
+	if s.Join && len(s.Peers) > 0 {
 		steps = append(steps, newJoinCluster(s))
 	}
 	if !hasPublishedMetadata && (s.Self.Priority > 0 || len(s.Self.Metadata) > 0) {
@@ -49,6 +49,7 @@ type joinCluster struct {
 	turns     int
 	isGranted bool          // the last answer says that the node is the wanted member
 	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
+	silent    proto.NodeID  // it has not answered the last question
 	notBefore time.Duration // the earliest time to bootstrap a cluster without an invitation
 	warnAt    time.Duration
 }
@@ -117,6 +118,14 @@ func (p *joinCluster) decide(m *StepContext) Action {
 // hasWaited reports whether a cluster that misses the initial members has had time to send them heartbeats.
 func (p *joinCluster) hasWaited(m *StepContext) bool { return m.Now >= p.notBefore || p.isPrompt(m) }
 
+// nextToAsk prefers the leader of a member, because the initial members may be gone.
+func (p *joinCluster) nextToAsk(m *StepContext, contacts []proto.NodeID) proto.NodeID {
+	if m.Counts && m.Leader != p.silent && slices.Contains(contacts, m.Leader) {
+		return m.Leader
+	}
+	return p.initialMembers.next(contacts)
+}
+
 // contacts returns the other members, and a leader that the log does not name.
 func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 	for _, member := range m.Configuration.Members {
@@ -138,7 +147,10 @@ func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 
 func (p *joinCluster) handleResponse(m *StepContext) Action {
 	peer, f := p.asked, &p.initialMembers
-	p.asked = ""
+	p.asked, p.silent = "", ""
+	if m.Result.Response == nil {
+		p.silent = peer
+	}
 	var response proto.JoinResponse
 	_, err := m.answer(peer)
 	if errors.Is(err, proto.ErrWrongCluster) {

@@ -56,7 +56,7 @@ func (p *joinCluster) askNext(m *StepContext, contacts []proto.NodeID) Action {
 		return Await{Slot: true, First: isFirst, Call: p.awaitsCall(m)}
 	}
 	p.pace.limitSlot(m)
-	return p.ask(m, p.initialMembers.next(contacts))
+	return p.ask(m, p.nextToAsk(m, contacts))
 }
 
 // rest pauses after an answer.

@@ -81,6 +81,20 @@ func TestNodeJoinsByItself(t *testing.T) {
 	})
 }
 
+func TestLearnerWhosePeersAreGoneAsksItsLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOpenCluster(t, new(admitRecorder))
+		for _, id := range c.Others("a") {
+			require.NoError(t, c.Node("a").RemoveMember(t.Context(), id))
+			c.Network.Isolate(id)
+		}
+		c.Join("d")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
+		c.Eventually(15*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "ad" })
+	})
+}
+
 // A node that asks to join becomes a voter, whatever role its request names.
 func TestNodesThatAskBecomeVoters(t *testing.T) {
 	t.Parallel()

@@ -154,6 +154,28 @@ func TestRepairedLearnerIsWhatItWas(t *testing.T) {
 	})
 }
 
+func TestRepairedLearnerWithPeersAsksToVote(t *testing.T) {
+	fixture.PlainOnly(t, "a replica that has been a member has no Peers")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var peers map[raft.NodeID]string
+		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) {
+			if config.Join {
+				config.Peers = peers
+			}
+		}))
+		c.Join("d")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
+		had := c.AwaitEqual()
+		c.Stop("d")
+		fixture.FlipAt(t, c.NewestFile("d", fixture.LogFiles), 0)
+		peers = map[raft.NodeID]string{"a": fixture.AddressOf("a")}
+		c.Start("d")
+		c.AwaitRepair(had, "d")
+		c.AwaitVoters("abcd")
+	})
+}
+
 // Two of three go one after the other, so that there is always a majority.
 func TestTwoDamagedNodesTakeTurns(t *testing.T) {
 	t.Parallel()
