@@ -236,6 +236,9 @@ const (
 //
 //	// CommonVersion is the HeartbeatResponse.Version that all these members share, or 1 if their versions differ.
 //	CommonVersion uint64
+//
+//	// OthersHaveSpace says that the receiver has reported a full disk, and that the leader accepts commands without it.
+//	OthersHaveSpace bool
 type Heartbeat = proto.Heartbeat
 
 // HeartbeatResponse answers a Heartbeat.

@@ -132,6 +132,7 @@ const (
 	CauseOtherCluster   Cause = proto.CauseOtherCluster   // see Status.OtherCluster
 	CauseCutOff         Cause = proto.CauseCutOff         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = proto.CauseLogBehind      // its log lacks committed entries, and gets none
+	CauseCannotCommit   Cause = proto.CauseCannotCommit   // it votes, but its disk is full, and the others commit without it
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.
@@ -236,7 +237,7 @@ func (r Readiness) Err() error {
 //	applied   its state machine makes progress, and is near the leader's commit index
 //	state     its state is not known to differ from the majority's
 //	member    it is a member
-//	voter     it votes, if it is meant to
+//	voter     it votes, if it is meant to, and has disk space for commands if the others have
 //	leader    it hears from a leader, and can call it, and enough voters to do without it
 func (s Status) Readiness(options ReadyOptions) Readiness {
 	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))

@@ -67,8 +67,8 @@ type linkReport struct {
 	lacksMajority bool // HeartbeatResponse.Reach is reach.Never
 }
 
-func (d *Driver) linkReport() linkReport {
-	return linkReport{hasLostLeader: d.reach().To(d.core.Leader()).IsLost, lacksMajority: d.reachDelay() == reach.Never}
+func (d *Driver) linkReport(delay time.Duration) linkReport {
+	return linkReport{hasLostLeader: d.reach().To(d.core.Leader()).IsLost, lacksMajority: delay == reach.Never}
 }
 
 func (d *Driver) advanceProbes(now time.Duration) {

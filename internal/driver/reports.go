@@ -22,6 +22,7 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			beat.Interval, beat.Timeout = interval, timeout
 			beat.CommonKind, beat.CommonVersion = uint64(common.kind), uint64(common.version)
 			beat.LeaderCommit, beat.OtherCluster, beat.DiffersAt = d.statedCommit(), d.survey.leaderSeesOther, d.differsAt(beat.To)
+			beat.OthersHaveSpace = d.acceptsCommandsWithout(now, beat.To)
 		}
 	}
 	for i := range m.Replies {
@@ -29,8 +30,9 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			answer.Interval, answer.Timeout = interval, timeout
 			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
 			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.space.IsFull(), d.space.Stated()
-			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(d.reachDelay()), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
-			d.toldOfLinks = d.linkReport()
+			delay := d.reachDelay()
+			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
+			d.toldOfLinks = d.linkReport(delay)
 			answer.CannotCall = d.toldOfLinks.hasLostLeader
 		}
 	}
@@ -42,7 +44,7 @@ func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.Heartbeat
 	if beat.LeaderCommit > core.BootstrapIndex {
 		d.backlog.Confirm(beat.LeaderCommit)
 	}
-	d.survey.leaderSeesOther = beat.OtherCluster
+	d.survey.leaderSeesOther, d.shortage.isOwn = beat.OtherCluster, beat.OthersHaveSpace
 	d.supported = supportReportIn(beat)
 	d.recordDivergenceReport(beat.From, beat.DiffersAt)
 	if answer != nil {

@@ -75,7 +75,7 @@ func (d *Driver) handleNotice(now time.Duration, n proto.RoutedNotice) {
 func (d *Driver) matchesOffer(n proto.RoutedNotice) bool {
 	c := d.core
 	follows := c.Role() == proto.Follower && c.Term() == n.Term && c.Leader() == n.Peer && c.LeaderIncarnation() == n.LeaderIncarnation && !c.IsLeaderGone()
-	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index && d.linkReport() == d.toldOfLinks
+	isInformed := d.backlog.IsConfirmed() && d.reconfiguration.announced == c.Configuration().Index && d.linkReport(d.reachDelay()) == d.toldOfLinks
 	return follows && isInformed && c.Settings().Incarnation == n.FollowerIncarnation && c.Log().Last() == n.Last && !d.need().isUnsettled
 }
 

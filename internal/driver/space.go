@@ -56,6 +56,9 @@ func (d *Driver) explainSpace(now time.Duration, s *proto.Status) {
 	if d.space.IsFull() || d.shortage.unsaved != nil {
 		s.Addf(proto.CauseDiskFull, "the disk is full: %s", d.describeSpace())
 	}
+	if c.Role() == proto.Follower && c.Configuration().Votes(c.ID()) && d.shortage.isOwn && d.isLongFull(now) {
+		s.Addf(proto.CauseCannotCommit, "the other voters commit without it")
+	}
 	if c.Role() == proto.Leader && !d.majorityHasSpace(now, true) {
 		s.Addf(proto.CauseDiskFull, "no majority of the voters has disk space for commands")
 	}

@@ -55,6 +55,12 @@ func (d *Driver) majorityHasSpace(now time.Duration, withLeader bool) bool {
 	return d.isMajority(now, withLeader, func(p *follower) bool { return !p.isFull })
 }
 
+// acceptsCommandsWithout reports whether a follower is full, while this leader and a majority are not.
+func (d *Driver) acceptsCommandsWithout(now time.Duration, id proto.NodeID) bool {
+	p := d.follower(id)
+	return p != nil && p.isFull && !d.space.IsFull() && d.majorityHasSpace(now, true)
+}
+
 // isMajority reports whether the followers in contact that meet a condition are a majority, with or without this leader.
 func (d *Driver) isMajority(now time.Duration, withLeader bool, meets func(*follower) bool) bool {
 	c := d.core

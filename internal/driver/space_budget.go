@@ -13,6 +13,7 @@ import (
 // shortage is what a driver has done about a lack of disk space.
 type shortage struct {
 	isLogged bool          // a log line has said so
+	isOwn    bool          // the last heartbeat has said that the others have space
 	syncAt   time.Duration // no sync to free space before, because the last one failed
 	resyncAt time.Duration // no sync of the same entries before
 

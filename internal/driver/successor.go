@@ -86,24 +86,25 @@ func (d *Driver) bestSuccessor(now time.Duration) proto.NodeID {
 
 func (d *Driver) bestSuccessorAmong(now time.Duration, accepts func(*follower) bool) proto.NodeID {
 	c := d.core
-	var best *follower
-	for _, p := range d.followers {
+	isFit := func(p *follower) bool {
 		isInContact := !p.HasOtherIncarnation() && now < p.Contact()+c.ElectionTimeout() && (p.Match() > 0 || p.HasVoted())
-		if c.MaySucceed(p.ID()) && isInContact && accepts(p) && (best == nil || d.compareSuccessors(now, p, best) < 0) {
-			best = p
-		}
+		return c.MaySucceed(p.ID()) && isInContact && accepts(p)
 	}
-	if best == nil {
-		return ""
-	}
-	return best.ID()
+	return d.firstFollower(isFit, func(p, q *follower) int { return d.compareSuccessors(now, p, q) })
 }
 
 // longestLogAmong returns the successor of a leader that may be unable to send more: the one that the others would vote for.
 func (d *Driver) longestLogAmong(now time.Duration, accepts func(*follower) bool) proto.NodeID {
+	return d.firstFollower(accepts, func(p, q *follower) int {
+		return cmp.Or(cmp.Compare(q.Match(), p.Match()), d.compareSuccessors(now, p, q))
+	})
+}
+
+// firstFollower returns the first of the accepted followers in an order, or "".
+func (d *Driver) firstFollower(accepts func(*follower) bool, compare func(p, q *follower) int) proto.NodeID {
 	var best *follower
 	for _, p := range d.followers {
-		if accepts(p) && (best == nil || cmp.Or(cmp.Compare(best.Match(), p.Match()), d.compareSuccessors(now, p, best)) < 0) {
+		if accepts(p) && (best == nil || compare(p, best) < 0) {
 			best = p
 		}
 	}

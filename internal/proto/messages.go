@@ -195,6 +195,8 @@ type Heartbeat struct {
 	CommonKind uint64
 	// CommonVersion is the HeartbeatResponse.Version that these members have in common, or 1 if they have none.
 	CommonVersion uint64
+	// OthersHaveSpace says that the receiver has reported a full disk, and that the leader accepts commands without it.
+	OthersHaveSpace bool
 }
 
 func (m *Heartbeat) fields(c *codec) {
@@ -214,7 +216,14 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
 	c.address(&m.Cluster)
-	c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion)
+	if !c.reading && !m.OthersHaveSpace {
+		c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion)
+		return
+	}
+	for _, n := range [...]*uint64{&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion} {
+		number(c, n)
+	}
+	c.lastFlag(&m.OthersHaveSpace)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -92,7 +92,7 @@ func (s Status) Readiness(options ReadyOptions) Readiness {
 	}
 	return append(r,
 		newCheck("member", s.Has(CauseNotMember), s.Reason),
-		newCheck("voter", s.Has(CauseNotVoting), s.Reason),
+		newCheck("voter", s.Has(CauseNotVoting) || s.Has(CauseCannotCommit), s.Reason),
 		newCheck("leader", s.Leader == "" && s.Role != Leader || s.Has(CauseCutOff), s.Reason),
 	)
 }

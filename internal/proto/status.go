@@ -74,6 +74,7 @@ const (
 	CauseOtherCluster   Cause = "other_cluster"   // see Status.OtherCluster
 	CauseCutOff         Cause = "cut_off"         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = "log_behind"      // its log lacks committed entries, and gets none
+	CauseCannotCommit   Cause = "cannot_commit"   // it votes, but its disk is full, and the others commit without it
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -198,3 +198,16 @@ func TestIdleLinkCarriesOneProbeInFourTimeouts(t *testing.T) {
 	m.pass(40 * timeout)
 	require.Equal(t, 6*10, m.calls)
 }
+
+func TestOnlyFindingsMakeATableDiffer(t *testing.T) {
+	m := newMesh()
+	m.pass(timeout)
+	earlier := slices.Clone(m.probers["b"].Table())
+	m.harm(around("c"), 40*time.Millisecond, nil)
+	m.pass(10 * timeout)
+	require.False(t, m.probers["b"].Table().Differs(earlier), "a link is only slower")
+	require.False(t, m.probers["b"].Table().Differs(earlier[:1]), "a peer is new")
+	m.harm(around("c"), time.Hour, nil)
+	m.pass(20 * timeout)
+	require.True(t, m.probers["b"].Table().Differs(earlier))
+}

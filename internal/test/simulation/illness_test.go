@@ -35,7 +35,7 @@ var illnesses = []illness{
 	{name: "members that apply slowly", begin: (*ward).slowDownApply},
 	{name: "members with a slow disk", isOfDisk: true, begin: (*ward).slowDownDisk},
 	{name: "members with a hung disk", isOfDisk: true, begin: (*ward).hangDisk},
-	{name: "members with a full disk", isOfDisk: true, begin: (*ward).fillDisk},
+	{name: "members with a full disk", begin: (*ward).fillDisk},
 }
 
 // onLinks harms the links of a machine to all peers, or to one.

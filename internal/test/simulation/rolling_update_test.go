@@ -44,6 +44,7 @@ func withoutReports[M any](message *M, sender, receiver *node) *M {
 	switch m := any(message).(type) {
 	case *proto.Heartbeat:
 		m.LeaderCommit, m.OtherCluster, m.Interval, m.Timeout, m.CommonKind, m.CommonVersion = 0, false, 0, 0, 0, 0
+		m.OthersHaveSpace = false
 		sender.world.Count("heartbeats without reports")
 	case *proto.HeartbeatResponse:
 		m.LastKind, m.Version, m.Handicap, m.Interval, m.Timeout, m.DiskFull, m.Room = 0, 0, 0, 0, 0, false, 0

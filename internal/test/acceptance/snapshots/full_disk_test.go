@@ -191,6 +191,22 @@ func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 	})
 }
 
+func TestFullVoterIsNotReadyBesideOthersWithSpace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.putMany("a", 20, 20)
+		c.requireWritten(c.IDs...)
+		c.fill("c")
+		time.Sleep(5 * electionTimeout)
+		require.Equal(t, "voter", c.FailedChecks("c", raft.ReadyOptions{}))
+		require.Contains(t, c.Status("c").Causes, raft.CauseCannotCommit)
+		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{WithoutLeader: true}), "it serves stale reads")
+		c.free("c")
+		c.AwaitReady("c")
+	})
+}
+
 func TestFullLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
