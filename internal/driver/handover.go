@@ -161,6 +161,13 @@ func (d *Driver) pausesHandover(now time.Duration, name string) bool {
 	return now < d.nextAttempt(&handoverReasons[i])
 }
 
+// readHandoverAnswer spares a successor its probation if it declines. It works, and has held up commands for one round trip only.
+func (d *Driver) readHandoverAnswer(from proto.NodeID, r *proto.TimeoutNowResponse) {
+	if !r.Started && d.offered == (core.HandoverRequested{To: from}) && d.core.Handover() == nil {
+		d.offered = core.HandoverRequested{}
+	}
+}
+
 // considerHandover acts on the first reason that applies, is due, and has a successor if it needs one.
 func (d *Driver) considerHandover(now time.Duration) {
 	if d.core.Role() != proto.Leader {

@@ -276,6 +276,8 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 			d.recordReportedLeader(r)
 		}
 		d.readDismissal(now, e.From, r)
+	case *proto.TimeoutNowResponse:
+		d.readHandoverAnswer(e.From, r)
 	}
 }
 
