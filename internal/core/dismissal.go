@@ -16,7 +16,8 @@ type Dismissed struct {
 }
 
 // handleDismissed believes a leader whose log is later than this node's configuration, unless it has followed a later one. A
-// node with Join that may be on its way in goes on waiting to be added, unless a leader has invited it.
+// node that may be on its way in goes on waiting to be added, unless a leader has invited it. So does an initial member that has
+// got no entry, because a removed one that is started on an empty disk looks the same.
 func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	isLater := e.At.Term > c.log.LastTerm() || e.At.Term == c.log.LastTerm() && e.At.Index >= c.configuration.Index
 	isInvited, wasMember := c.settings.IsInvited, c.belonged && c.hasCommitted(c.Counts)
@@ -24,7 +25,8 @@ func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 		return
 	}
 	c.DiscardPartial()
-	if !isInvited && !wasMember && (c.settings.Join || c.removed) {
+	mayBeComing := c.log.Last() <= BootstrapIndex || !wasMember && (c.settings.Join || c.removed)
+	if mayBeComing && !isInvited {
 		return
 	}
 	c.Info("learn of removal", e.By, "it leads, and this node is no member as of entry %d", e.At.Index)

@@ -34,7 +34,7 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 		for _, role := range fixture.FirstOf(1, []raft.MemberRole{raft.Voter, raft.Learner}) {
 			t.Run(name+", "+role.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.ForwardingAll})
+					c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.ForwardingAll, Ended: fixture.MayBeRemoved})
 					node, async, read, local := c.Node("c"), make(chan error, 1), make(chan error, 1), make(chan error, 1)
 					require.NoError(t, node.EnsureMember(t.Context(), raft.Member{ID: "c", Role: role}))
 					c.DropEntriesTo("c")
@@ -52,6 +52,11 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 					require.NotZero(t, fixture.RequireUnknown(t, fixture.Receive(t, proposed, "the result").Err).Index)
 					fixture.RequireUnknown(t, fixture.Receive(t, async, "the callback"))
 					fixture.RequireRefused(t, fixture.Receive(t, read, "the read"))
+					if name == "removed" {
+						require.ErrorIs(t, node.Err(), raft.ErrRemoved)
+						require.Error(t, fixture.Receive(t, local, "the local read"))
+						return
+					}
 					require.Empty(t, local, "a local read waits as long as its context")
 				})
 			})
