@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -36,12 +37,20 @@ func startFillingDisks(s *simulation) {
 		for _, n := range s.nodes {
 			if free := random.Int64N(48<<10) * random.Int64N(2); random.IntN(3) < share && n.driver != nil {
 				n.fillDisk(free)
+				s.world.After(lasts/2, n.readWhileFull)
 				s.world.After(lasts, n.freeDisk)
 			}
 		}
 		s.world.After(lasts+time.Duration(random.Int64N(int64(2*electionTimeout))), act)
 	}
 	s.world.After(time.Duration(random.Int64N(int64(4*electionTimeout))), act)
+}
+
+// readWhileFull asks a node that may have no space for the committed entries.
+func (n *node) readWhileFull() {
+	if n.driver != nil && !n.faultsOver {
+		n.readRegister(-1, fmt.Sprintf("%s.%d get k0", n.id, n.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+	}
 }
 
 // fillDuringWrite sometimes takes the room that a large write has counted on.
