@@ -146,6 +146,7 @@ func (w *ward) fillDisk(machine int) {
 	w.eachOn(machine, func(n *node) {
 		if n.settings.volumeBytes > 0 {
 			n.fillDisk(0)
+			w.filled = append(w.filled, n)
 		}
 	})
 }

@@ -30,6 +30,7 @@ type ward struct {
 	stop        func() bool
 
 	sick     []int    // machines
+	filled   []*node  // whose disk is full
 	rollout  *illness // the last one that spreads
 	isIll    bool
 	isUnseen bool // readiness cannot show one of the illnesses
@@ -333,7 +334,8 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 	defer func() { isOver = true }()
 	var patients []*patient
 	for _, g := range w.groups {
-		if g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped }) {
+		hasSpace := g.isQuorum(g.members.committed, func(n *node) bool { return !slices.Contains(w.filled, n) })
+		if hasSpace && g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped }) {
 			patients = append(patients, &patient{simulation: g})
 			w.load(patients[len(patients)-1], func() bool { return isOver })
 		}
@@ -343,7 +345,8 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 		if !p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }) {
 			limit *= 3 // one step of a slow machine may take 18 election timeouts
 		}
-		if !w.within(limit, func() bool { return p.hasDone }) {
+		canElect := p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk < 1 })
+		if !w.within(limit, func() bool { return p.hasDone || !canElect && p.simulation.leader() == nil }) {
 			return fmt.Errorf("ready is true: no service without machine %d, beside the sick %v: %s", stopped, w.sick, p.simulation)
 		}
 		w.world.Count("members stopped after all were ready")
