@@ -34,6 +34,13 @@ func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
 	return n.machine.resume(), nil
 }
 
+// noteFormerDisk records that the present incarnation leaves the host, while its state stays.
+func (n *node) noteFormerDisk() {
+	if n.durable.Incarnation > 0 {
+		n.formerDisks = append(n.formerDisks, n.durable.Incarnation)
+	}
+}
+
 // hasOldState reports whether the state machine belongs to an earlier replica, and only waits to be discarded.
 func (n *node) hasOldState() bool {
 	return len(n.formerDisks) > 0 && !slices.Contains(n.formerDisks, n.durable.Incarnation)

@@ -42,9 +42,7 @@ func (m *hostMachine) wipe() {
 	m.crash(vfs.CrashKill, 0)
 	for _, n := range m.replicas {
 		n.giveUp()
-		if n.durable.Incarnation > 0 {
-			n.formerDisks = append(n.formerDisks, n.durable.Incarnation)
-		}
+		n.noteFormerDisk()
 		n.repairState, n.tenancy = repairState{}, tenancy{host: m, group: n.group}
 		n.forgetDisk()
 	}

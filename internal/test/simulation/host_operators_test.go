@@ -198,6 +198,7 @@ func (n *node) raceWithDeletion() {
 // recordDeletion records a tombstone. The state machine keeps its state until the next Open.
 func (n *node) recordDeletion() {
 	n.repairState, n.hasTombstone, n.wasCounted = repairState{}, true, false
+	n.noteFormerDisk()
 	n.forgetDisk()
 }
 

@@ -142,11 +142,16 @@ func (w *ward) hangDisk(machine int) {
 	})
 }
 
+// fillDisk also takes the space that the machine frees.
 func (w *ward) fillDisk(machine int) {
+	if !w.isIll {
+		return
+	}
 	w.eachOn(machine, func(n *node) {
 		if n.settings.volumeBytes > 0 {
 			n.fillDisk(0)
-			w.filled = append(w.filled, n)
+			w.filled[n] = true
 		}
 	})
+	w.world.After(electionTimeout, func() { w.fillDisk(machine) })
 }

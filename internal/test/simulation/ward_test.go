@@ -15,6 +15,7 @@ import (
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store/scrub"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/wire"
 )
 
 // ward is an ending of a run, of nodes or of hosts, in which some machines fall ill for good. It checks that:
@@ -29,9 +30,9 @@ type ward struct {
 	groups      []*simulation
 	stop        func() bool
 
-	sick     []int    // machines
-	filled   []*node  // whose disk is full
-	rollout  *illness // the last one that spreads
+	sick     []int          // machines
+	filled   map[*node]bool // whose disk is full
+	rollout  *illness       // the last one that spreads
 	isIll    bool
 	isUnseen bool // readiness cannot show one of the illnesses
 	viewed   map[*host.Tenant]*overview.Replica
@@ -45,7 +46,7 @@ const (
 )
 
 func (s *simulation) checkWard(groups []*simulation, stop func() bool) error {
-	w := &ward{simulation: s, groups: groups, stop: stop, viewed: map[*host.Tenant]*overview.Replica{}}
+	w := &ward{simulation: s, groups: groups, stop: stop, filled: map[*node]bool{}, viewed: map[*host.Tenant]*overview.Replica{}}
 	if stop() || slices.ContainsFunc(groups, (*simulation).needsOperator) {
 		return nil
 	}
@@ -255,6 +256,7 @@ func (w *ward) load(p *patient, isOver func() bool) {
 	}
 	if leader := p.simulation.leader(); leader != nil {
 		command := fmt.Sprintf("ward%d-%s get k0", len(p.oracle.Operations), strings.Repeat("x", wardBytes))
+		p.members.largest = max(p.members.largest, wire.EntrySize(len(command)))
 		op := p.oracle.Begin(-1, leader.number, w.world.Now(), command)
 		began := w.world.Now()
 		leader.propose(op, func() {
@@ -334,7 +336,7 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 	defer func() { isOver = true }()
 	var patients []*patient
 	for _, g := range w.groups {
-		hasSpace := g.isQuorum(g.members.committed, func(n *node) bool { return !slices.Contains(w.filled, n) })
+		hasSpace := g.isQuorum(g.members.committed, func(n *node) bool { return !w.filled[n] })
 		if hasSpace && g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped }) {
 			patients = append(patients, &patient{simulation: g})
 			w.load(patients[len(patients)-1], func() bool { return isOver })
