@@ -184,9 +184,6 @@ func (p *Prober) fail(now time.Duration, i int, failure string) {
 	if l.Failure == "" {
 		r.failingSince = r.beganAt
 	}
-	if p.table.To(r.vouchedBy).Failure != "" { // what it has said is old
-		r.vouchedBy = ""
-	}
 	l.Failure, l.took, l.witness = failure, 0, r.vouchedBy
 	r.pause = min(max(2*r.pause, p.settings.HeartbeatInterval), periodTimeouts*p.settings.ElectionTimeout)
 	r.dueAt = now + r.pause

@@ -211,3 +211,20 @@ func TestOnlyFindingsMakeATableDiffer(t *testing.T) {
 	m.pass(20 * timeout)
 	require.True(t, m.probers["b"].Table().Differs(earlier))
 }
+
+func TestFlappingMemberRemembersItsLostLink(t *testing.T) {
+	for _, away := range []time.Duration{3 * timeout, 12 * timeout} {
+		m := newMesh()
+		isApart := func(from, to proto.NodeID, _ int) bool { return from != "a" && to != "a" }
+		isCutOff := func() { require.Contains(t, m.cutOff(), "c", "at %v, away for %v", m.now, away) }
+		m.pass(timeout)
+		m.harm(isApart, time.Hour, nil)
+		m.pass(16 * timeout)
+		for range 10 {
+			m.harm(around("c"), time.Hour, nil)
+			m.pass(away, isCutOff)
+			m.harm(isApart, time.Hour, nil)
+			m.pass(5*timeout, isCutOff)
+		}
+	}
+}

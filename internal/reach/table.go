@@ -115,15 +115,18 @@ func (t Table) CutOff(s Seat) string {
 		case l.isReached() || !s.Voters.Votes(l.Peer):
 		case !hasMajority:
 			return fmt.Sprintf("it cannot call a majority: %s: %s", l.Peer, l.reason())
-		case l.witness != "" && s.Leader != s.Self && s.Voters.Votes(s.Self) && !t.canSpareLeader(s):
+		case t.hasWitness(l) && s.Leader != s.Self && s.Voters.Votes(s.Self) && !t.canSpareLeader(s):
 			return fmt.Sprintf("it cannot call %s, although %s can: %s", l.Peer, l.witness, l.reason())
 		}
 	}
 	return ""
 }
 
+// hasWitness reports whether another peer reaches the end of a link. Its word counts while it is reached itself, and again on its return.
+func (t Table) hasWitness(l Link) bool { return t.To(l.witness).isReached() }
+
 func (t Table) canSpareLeader(s Seat) bool {
-	return s.Voters.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(id != s.Leader && t.To(id).witness == "") }) == 1
+	return s.Voters.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(id != s.Leader && !t.hasWitness(t.To(id))) }) == 1
 }
 
 func (l Link) reason() string { return cmp.Or(l.Failure, "it has not answered a probe yet") }
