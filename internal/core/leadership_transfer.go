@@ -15,6 +15,7 @@ type Handover struct {
 	to        proto.NodeID
 	isNamed   bool
 	hasFailed bool
+	isUrgent  bool
 	since     time.Duration
 	deadline  time.Duration // when the leader gives up and stays
 	sent      bool          // the successor was asked to campaign
@@ -25,9 +26,11 @@ type HandoverRequested struct {
 	To      proto.NodeID
 	IsNamed bool // a caller has named it; otherwise it is the best successor
 
-	// HasFailed says that this leader serves badly. It may be unable to send the rest of its log, so it waits only a heartbeat interval
-	// for that. The successor wins if no majority has a longer log, and this node lets the others try first if it does not.
-	HasFailed bool
+	HasFailed bool // this leader serves badly, which the successor is told
+
+	// IsUrgent says that this leader may be unable to send the rest of its log, so it waits only a heartbeat interval for that.
+	// The successor wins if no majority has a longer log, and this node lets the others try first if it does not.
+	IsUrgent bool
 }
 
 // HandoverCancelled makes the leader give up the handover under way.
@@ -60,7 +63,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 }
 
 func (c *Core) startHandover(now time.Duration, e HandoverRequested) {
-	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, hasFailed: e.HasFailed, since: now, deadline: now + c.settings.ElectionTimeout}
+	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, hasFailed: e.HasFailed, isUrgent: e.IsUrgent, since: now, deadline: now + c.settings.ElectionTimeout}
 	c.Info("hand over leadership", e.To, "it is the chosen successor")
 }
 
@@ -79,7 +82,7 @@ func (c *Core) advanceHandover(now time.Duration) {
 		c.endHandover(fmt.Sprintf("%s did not take over within %v: it has the log up to %d of %d", h.to, c.settings.ElectionTimeout,
 			p.match, c.log.Last()))
 	case c.conditions.HoldsHandover:
-	case !h.sent && (p.match == c.log.Last() || h.hasFailed && max(p.Waited(now), now-h.since) >= c.settings.HeartbeatInterval):
+	case !h.sent && (p.match == c.log.Last() || h.isUrgent && max(p.Waited(now), now-h.since) >= c.settings.HeartbeatInterval):
 		h.sent, c.lease.void = true, true
 		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed, HasFailed: h.hasFailed}, promise{})
 	}

@@ -351,7 +351,7 @@ func (c *Core) becomeFollower(now time.Duration, term proto.Term, leader proto.N
 	if c.role == proto.Leader {
 		c.ledUntil = c.majorityContact(now)
 		c.restartTimer(now, usualWait)
-		if c.handover != nil && c.handover.hasFailed {
+		if c.handover != nil && c.handover.isUrgent {
 			c.restartTimer(now, abstainingWait)
 		}
 	}

@@ -31,8 +31,8 @@ type handoverReason struct {
 
 	outlastsTerm bool // the pause goes on if this node is elected again
 	abstains     bool // after stepping down it lets the others elect a leader
-	isFailure    bool // this node serves badly, so it waits for nothing, and goes on probation
-	isRoutine    bool // operators get no warning
+	isUrgent     bool // this node may be unable to commit, so it waits for nothing
+	isRoutine    bool // this node has not failed: operators get no warning, and it gets no probation
 	needsSlot    bool // it waits for an election slot, because all groups of a host may have it at once, see [electionSlot]
 }
 
@@ -44,8 +44,8 @@ var handoverReasons = []handoverReason{
 	{name: "divergence", fact: (*Driver).divergence, accepts: (*Driver).needsNoSnapshot, pause: 2},
 	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasSpace, pause: 1, outlastsTerm: true},
 	{name: forLargeCommand, fact: (*Driver).largeCommand, accepts: (*Driver).hasSpace, pause: 10, outlastsTerm: true},
-	{name: "lateness", fact: (*Driver).lateness, accepts: (*Driver).isFaster, pause: 2, isFailure: true, needsSlot: true},
-	{name: "no calls", fact: (*Driver).uncallability, accepts: (*Driver).reachesMajority, first: 2, pause: 2, isFailure: true, needsSlot: true},
+	{name: "lateness", fact: (*Driver).lateness, accepts: (*Driver).isFaster, pause: 2, isUrgent: true, needsSlot: true},
+	{name: "no calls", fact: (*Driver).uncallability, accepts: (*Driver).reachesMajority, first: 2, pause: 2, isUrgent: true, needsSlot: true},
 	{name: "unready", fact: (*Driver).unreadiness, accepts: (*Driver).isFit, first: 1, pause: 10},
 	{name: "drain", fact: (*Driver).drain, accepts: (*Driver).isBest, among: (*Driver).isPreferredToSelf, pause: 2, isRoutine: true, needsSlot: true},
 	{name: "preference", fact: (*Driver).preference, accepts: (*Driver).isTrusted, among: (*Driver).isPreferredToSelf, first: 10, pause: 10, isRoutine: true, needsSlot: true},
@@ -163,7 +163,7 @@ func (d *Driver) pausesHandover(now time.Duration, name string) bool {
 
 // readHandoverAnswer spares a successor its probation if it declines. It works, and has held up commands for one round trip only.
 func (d *Driver) readHandoverAnswer(from proto.NodeID, r *proto.TimeoutNowResponse) {
-	if !r.Started && d.offered == (core.HandoverRequested{To: from}) && d.core.Handover() == nil {
+	if !r.Started && d.offered.To == from && !d.offered.IsUrgent && d.core.Handover() == nil {
 		d.offered = core.HandoverRequested{}
 	}
 }
@@ -175,11 +175,11 @@ func (d *Driver) considerHandover(now time.Duration) {
 	}
 	if o := d.offered; o.To != "" && d.core.Handover() == nil { // it has not taken over
 		d.offered = core.HandoverRequested{}
-		if o.HasFailed {
+		if o.IsUrgent {
 			d.step(now, core.ResignationRequested{Because: fmt.Sprintf("it serves badly, and %s has not taken over", o.To), Abstains: true})
 			return
 		}
-		d.record.Add(now, o.To, d.core.ElectionTimeout())
+		d.record.Add(now, o.To, fitness.Minor, d.core.ElectionTimeout())
 	}
 	d.noteAbsences(now)
 	for i := range handoverReasons {
@@ -207,12 +207,12 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		d.step(now, core.ResignationRequested{Because: fact, Abstains: r.abstains})
 		return true
 	}
-	if d.core.Handover() != nil || !r.isFailure && !d.mayHandOver() {
+	if d.core.Handover() != nil || !r.isUrgent && !d.mayHandOver() {
 		return false
 	}
 	accepts := func(p *follower) bool { return d.considers(r, p) && r.accepts(d, now, p) }
 	to := d.bestSuccessorAmong(now, accepts)
-	if r.isFailure {
+	if r.isUrgent {
 		to = d.longestLogAmong(now, accepts)
 	}
 	if to == "" || r.needsSlot && !d.takeSlot(now) {
@@ -222,10 +222,10 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		d.core.Warn("give up leadership", to, "%s", fact)
 	}
 	d.noteAttempt(now)
-	if r.isFailure {
-		d.record.Add(now, d.core.ID(), d.core.ElectionTimeout())
+	if r.isUrgent {
+		d.record.Add(now, d.core.ID(), fitness.Minor, d.core.ElectionTimeout())
 	}
-	d.offered = core.HandoverRequested{To: to, HasFailed: r.isFailure}
+	d.offered = core.HandoverRequested{To: to, HasFailed: !r.isRoutine, IsUrgent: r.isUrgent}
 	d.step(now, d.offered)
 	return true
 }

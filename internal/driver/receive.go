@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/addresses"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -171,8 +172,12 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 
 func (d *Driver) receiveTimeoutNow(now time.Duration, r *proto.TimeoutNow, e *core.RequestReceived) {
 	isOfLeader := d.follows(r.From, r.Term)
-	if _, isAccepted := d.deliver(now, e); isAccepted && isOfLeader && !r.HasFailed {
-		d.followed = ""
+	if _, isAccepted := d.deliver(now, e); !isAccepted || !isOfLeader {
+		return
+	}
+	d.followed = ""
+	if r.HasFailed {
+		d.record.Add(now, r.From, fitness.Major, d.core.ElectionTimeout())
 	}
 }
 

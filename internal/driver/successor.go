@@ -42,7 +42,7 @@ func (d *Driver) isHeard(now time.Duration, p *follower) bool {
 // noteLeader puts the last leader on probation, because it has not handed over to this one.
 func (d *Driver) noteLeader(now time.Duration, leader proto.NodeID) {
 	if d.followed != "" && d.followed != d.core.ID() {
-		d.record.Add(now, d.followed, d.core.ElectionTimeout())
+		d.record.Add(now, d.followed, fitness.Minor, d.core.ElectionTimeout())
 	}
 	d.followed = leader
 }
@@ -53,7 +53,7 @@ func (d *Driver) noteAbsences(now time.Duration) {
 		isAbsent := now >= p.Contact()+d.core.ElectionTimeout()+p.slack
 		if p.isAbsent && !isAbsent {
 			if p.hasReturned {
-				d.record.Add(now, p.ID(), d.core.ElectionTimeout())
+				d.record.Add(now, p.ID(), fitness.Minor, d.core.ElectionTimeout())
 			}
 			p.hasReturned = true
 		}

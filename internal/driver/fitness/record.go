@@ -15,20 +15,25 @@ type failure struct {
 	at, probation time.Duration
 }
 
-// Probations, in election timeouts.
+// Offence is a kind of failure. Its value is the shortest probation, in election timeouts.
+type Offence int
+
 const (
-	firstProbation   = 10
-	longestProbation = 640
+	Minor Offence = 10 // the member may not be to blame, or may only have restarted
+	Major Offence = 40 // it has told its successor that it serves badly; a new leader lets the shorter time pass anyway
 )
 
+// longestProbation is in election timeouts.
+const longestProbation = 640
+
 // Add records a failure. A member starts anew once it has outlasted its probation by the longest one.
-func (r *Record) Add(now time.Duration, id proto.NodeID, electionTimeout time.Duration) {
+func (r *Record) Add(now time.Duration, id proto.NodeID, o Offence, electionTimeout time.Duration) {
 	longest := longestProbation * electionTimeout
 	maps.DeleteFunc(r.failures, func(_ proto.NodeID, f failure) bool { return now >= f.at+f.probation+longest })
 	if r.failures == nil {
 		r.failures = map[proto.NodeID]failure{}
 	}
-	r.failures[id] = failure{now, min(max(4*r.failures[id].probation, firstProbation*electionTimeout), longest)}
+	r.failures[id] = failure{now, min(max(4*r.failures[id].probation, time.Duration(o)*electionTimeout), longest)}
 }
 
 // Until returns when the probation of a member ends, or 0.

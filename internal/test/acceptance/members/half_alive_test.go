@@ -242,6 +242,25 @@ func TestPreferredMemberThatKeepsFailingWaitsLonger(t *testing.T) {
 	})
 }
 
+// Each new leader lets ten election timeouts pass anyway, so a probation of that length would be none.
+func TestPreferredMemberThatServesBadlyIsNotTriedAgainSoon(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
+			if id == "a" {
+				config.Priority = 1
+			}
+		}})
+		c.MakeLeader("a")
+		term := c.Status("a").Term
+		dropLargeEntriesOf(c, "a")
+		loadFor(c, 35*electionTimeout, 2000)
+		require.Equal(t, term+1, c.Status("a").Term)
+		c.Network.Intercept(nil)
+		c.Eventually(20*electionTimeout, "its return", func() bool { return c.IsLeader("a") })
+	})
+}
+
 func TestPreferredMemberThatKeepsFallingSilentGetsNoLeadership(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
