@@ -13,9 +13,11 @@ import (
 // much longer than they would under another voter. Each voter reports the three things that decide that: its links, its
 // disk and its state machine. If all are equally slow, no voter promises better, and leadership stays.
 
-// pace is what a follower reports of its speed.
+// pace is what a follower reports of its speed, see HeartbeatResponse. Its waits expire, because a leader with a bad link may get
+// no further report.
 type pace struct {
-	reach, save, apply time.Duration // see HeartbeatResponse
+	reach       time.Duration
+	save, apply fitness.Past
 }
 
 // service is how long the entries of a leader wait.
@@ -126,7 +128,7 @@ func (d *Driver) isFaster(now time.Duration, p *follower) bool {
 	if !d.isHeard(now, p) || p.pace.reach == 0 || p.pace.reach == reach.Never || d.knownPenalty(p) > fitness.Slow {
 		return false
 	}
-	own, apply := reach.Never, p.pace.apply
+	own, apply := reach.Never, p.pace.apply.Recent(now)
 	if c.Commit() >= s.Index {
 		own = d.saves.Worst(now)
 	} else if p.Match() < c.Commit() { // it cannot apply what this leader fails to send
@@ -136,7 +138,7 @@ func (d *Driver) isFaster(now time.Duration, p *follower) bool {
 		if !d.isHeard(now, q) || q.pace.reach == 0 || q.isFull {
 			return 0
 		}
-		return uint64(reach.Never - q.pace.save)
+		return uint64(reach.Never - q.pace.save.Recent(now))
 	}))
 	transfer := p.pace.reach.Seconds()
 	if now < max(s.Since, d.backlog.AppliedAt())+patienceTimeouts*c.ElectionTimeout()+s.grace { // a queue explains no standstill

@@ -58,7 +58,7 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
 		p.space, p.cannotCall = answer.Room, answer.CannotCall
-		p.pace = pace{durationOf(answer.Reach), durationOf(answer.SaveWait), durationOf(answer.ApplyWait)}
+		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
 	}
 	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
 	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0

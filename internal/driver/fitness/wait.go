@@ -11,15 +11,26 @@ type Wait struct {
 	Index proto.Index // of that entry; 0: none waits
 	Since time.Duration
 
-	longest, longestAt time.Duration // a wait that has ended, and when
+	longest Past
+}
+
+// Past is a wait that has ended, or that a peer has reported.
+type Past struct{ Took, At time.Duration }
+
+// Recent remembers the wait for twice as long as it took, and then returns 0.
+func (p Past) Recent(now time.Duration) time.Duration {
+	if (now-p.At)/2 >= p.Took {
+		return 0
+	}
+	return p.Took
 }
 
 // Update records that the entries up to done have passed the stage, and that those up to due have reached it. It reports
 // whether it begins to follow another entry.
 func (w *Wait) Update(now time.Duration, done, due proto.Index) (isNew bool) {
 	if w.Index > 0 && (done >= w.Index || due < w.Index) {
-		if waited := now - w.Since; waited >= w.recent(now) {
-			w.longest, w.longestAt = waited, now
+		if waited := now - w.Since; waited >= w.longest.Recent(now) {
+			w.longest = Past{waited, now}
 		}
 		w.Index = 0
 	}
@@ -39,12 +50,4 @@ func (w *Wait) Age(now time.Duration) time.Duration {
 
 // Worst returns the age, or a longer wait that has ended lately. So a member that is as slow as its leader, and finishes
 // a little earlier, does not seem fast.
-func (w *Wait) Worst(now time.Duration) time.Duration { return max(w.Age(now), w.recent(now)) }
-
-// recent remembers a wait for twice as long as it took.
-func (w *Wait) recent(now time.Duration) time.Duration {
-	if now >= w.longestAt+2*w.longest {
-		return 0
-	}
-	return w.longest
-}
+func (w *Wait) Worst(now time.Duration) time.Duration { return max(w.Age(now), w.longest.Recent(now)) }

@@ -218,6 +218,29 @@ func TestDistantMemberIsNamedWithTheSetting(t *testing.T) {
 	})
 }
 
+// The last heartbeats that get through bring reports of slow disks. Entries still arrive, but too late.
+func TestOldReportsKeepNoLateLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{})
+		c.MakeLeader("a")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if report, ok := message.(*raft.HeartbeatResponse); ok {
+				report.SaveWait = uint64(4 * electionTimeout)
+			}
+			return raft.Verdict{}
+		})
+		time.Sleep(electionTimeout)
+		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isReport := message.(*raft.HeartbeatResponse)
+			return raft.Verdict{Drop: isReport && to == "a"}
+		})
+		c.Network.Bandwidth("a", "", 12_000)
+		loadFor(c, 16*electionTimeout, 2000)
+		require.False(t, c.IsLeader("a"))
+	})
+}
+
 // Scenario H6.
 func TestPreferredMemberThatKeepsFailingWaitsLonger(t *testing.T) {
 	t.Parallel()
