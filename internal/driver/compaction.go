@@ -169,10 +169,10 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 }
 
 // pausesSnapshots reports whether the last snapshot has failed too recently for another. The pause is short if commands
-// may wait for it: a follower needs one, or the replica has used up its part of the host's log.
+// may wait for it: a follower needs one, the disk is full, or the replica has used up its part of the host's log.
 func (d *Driver) pausesSnapshots(now time.Duration) bool {
-	retryAt := d.compaction.retryAt
-	if retryAt > 0 && (d.compaction.isAwaited || len(d.rescue.reads) > 0 || d.exceedsLogShare()) {
+	retryAt, freesSpace := d.compaction.retryAt, d.space.IsFull() && !d.space.SnapshotLacksSpace()
+	if retryAt > 0 && (d.compaction.isAwaited || len(d.rescue.reads) > 0 || freesSpace || d.exceedsLogShare()) {
 		retryAt -= max(0, snapshotRetryDelay-4*d.core.ElectionTimeout())
 	}
 	return now < retryAt

@@ -306,6 +306,20 @@ func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
 	})
 }
 
+func TestFullNodeRepeatsAFailedSnapshotSoon(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 1, fixture.Options{Machine: fixture.Streamers})
+		var attempts atomic.Int64
+		c.Streamer("a").Capturing = func() error { attempts.Add(1); return fixture.ErrMachine }
+		c.putMany("a", 20, 20)
+		_, err := c.Node("a").TakeSnapshot(t.Context())
+		require.ErrorIs(t, err, fixture.ErrMachine)
+		c.fill("a")
+		c.Eventually(6*electionTimeout, "another attempt", func() bool { return attempts.Load() > 1 })
+	})
+}
+
 func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
