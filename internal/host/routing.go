@@ -42,6 +42,9 @@ func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	isNew := err == nil && t.state == opening
 	if isNew {
 		t.held = (heldRequest{request, respond})
+		if call.address != "" {
+			t.invitation = &proto.Learned{Inviter: call.from, InviterAddress: call.address, AskedBy: proto.HeaderOf(request).Fingerprint}
+		}
 		if addsNewcomer(request) {
 			t.origin = byAddition
 		}

@@ -32,7 +32,8 @@ type Tenant struct {
 	host       *Host
 	directory  replica.Directory
 	origin     origin
-	isAddition bool // the replica has begun with this run, and [Host.isUnexpected] held for its group then
+	invitation *proto.Learned // see replica.Settings
+	isAddition bool           // the replica has begun with this run, and [Host.isUnexpected] held for its group then
 
 	label    label    // immutable but for hasOldState, which belongs to whoever opens the state machine
 	reopen   OpenFunc // nil unless the replica runs with an old state
@@ -129,7 +130,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
-	s.ReportOlderCopy = t.reportOlderCopy
+	s.ReportOlderCopy, s.Invitation = t.reportOlderCopy, t.invitation
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.Group != 0 && t.IsNew() { // the host ignores requests for a stopped replica, and group 0 may have plain nodes

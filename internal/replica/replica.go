@@ -95,6 +95,8 @@ type Settings struct {
 	SetMembers func([]proto.NodeID)
 	// ReportOlderCopy is set with Budgets. A start calls it if the log lacks entries that the state machine has applied.
 	ReportOlderCopy func(finding error)
+	// Invitation names the leader whose request has made a host open this replica, and its cluster. It may be nil.
+	Invitation *proto.Learned
 }
 
 type replicaState uint8

@@ -45,6 +45,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	d, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
 	if errors.Is(err, errAheadOfLog) && r.settings.ReportOlderCopy != nil {
 		r.settings.ReportOlderCopy(err)
+		err = proto.WithSentinel(err, proto.ErrOlderCopy) // however short the log is, because a host begins each replica with an empty state
 	}
 	if err != nil {
 		return nil, err
@@ -142,6 +143,8 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 		known := r.inheritedRecord()
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
 		batch.HardState.Learned = known.Marshal()
+	case r.settings.Core.IsInvited && r.settings.Invitation != nil: // so that it knows whom to ask, even if it crashes before it answers
+		batch.HardState.Learned = r.settings.Invitation.Marshal()
 	case !r.settings.Core.Join:
 		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.InitialMembers, incarnation)
 	}

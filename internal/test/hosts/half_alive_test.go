@@ -97,6 +97,27 @@ func TestReplicaOfAFailedAdditionStops(t *testing.T) {
 	})
 }
 
+func TestReplicaThatCrashedBeforeItAnsweredItsInviterStops(t *testing.T) {
+	t.Parallel()
+	for operation, hasCrashed := 1, true; hasCrashed; operation++ {
+		inBubble(t, 2, options{}, func(t *testing.T, f *fleet) {
+			f.create("a", 1, "a")
+			leader, disk := f.leading(1), f.machines["b"].disk
+			f.network.Intercept(func(from, _ raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: from == "b"} })
+			disk.FailAfter(disk.Operations() + operation)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
+			defer cancel()
+			require.Error(t, leader.AddVoter(ctx, fixture.Member("b")))
+			hasCrashed = disk.Crashed()
+			f.crash("b")
+			f.network.Intercept(nil)
+			time.Sleep(30 * electionTimeout)
+			f.start("b")
+			f.eventually("its end", func() bool { return !f.has("b", 1) || f.overview("b").Groups[0].State == raft.GroupRemoved })
+		})
+	}
+}
+
 func TestReplicaThatHasOnlyTheCommitOfItsRemovalStops(t *testing.T) {
 	t.Parallel()
 	for name, restarts := range map[string]bool{"it keeps running": false, "it restarts": true} {

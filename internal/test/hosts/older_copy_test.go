@@ -277,6 +277,25 @@ func TestStateAheadOfItsLogGivesUpAReplicaWithAnEmptyLog(t *testing.T) {
 	})
 }
 
+func TestStateAheadOfAnEmptyLogIsRepaired(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, func(c *raft.HostConfig) { admitAll(c); c.Repair = true }, func(t *testing.T, l *ledgers) {
+		l.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, hasEntries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: hasEntries && to == "c"}
+		})
+		for _, id := range abc {
+			l.create(id, 1, abc...)
+		}
+		time.Sleep(convergeTime)
+		l.stop("c")
+		l.network.Intercept(nil)
+		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 3}}, nil)
+		l.start("c")
+		l.awaitRepair("c", 1)
+	})
+}
+
 // Group 3 had one member when the copy was made, and has grown since.
 func TestStateAheadOfItsLogGivesUpAReplicaThatSeemsAlone(t *testing.T) {
 	t.Parallel()
