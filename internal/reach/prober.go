@@ -190,7 +190,7 @@ func (p *Prober) fail(now time.Duration, i int, failure string) {
 }
 
 // readAnswer records for which peers another one vouches. A peer that was reached before may just have returned, so that counts
-// only if one more round fails.
+// only if one more round fails. It counts at once if it may be this end that returns.
 func (p *Prober) readAnswer(now time.Duration, from proto.NodeID, payload []byte) {
 	var answer proto.Probe
 	if answer.Unmarshal(payload) != nil {
@@ -201,7 +201,7 @@ func (p *Prober) readAnswer(now time.Duration, from proto.NodeID, payload []byte
 		case l.isReached():
 		case slices.Contains(answer.Peers, string(l.Peer)):
 			r.vouchedBy = from
-			if !l.wasReached {
+			if !l.wasReached || p.table.To(from).IsLost {
 				l.witness = from
 			}
 			p.hasten(now, i)

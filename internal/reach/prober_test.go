@@ -228,3 +228,12 @@ func TestFlappingMemberRemembersItsLostLink(t *testing.T) {
 		}
 	}
 }
+
+func TestMemberThatReturnsWithoutALinkIsNeverReady(t *testing.T) {
+	m := newMesh()
+	m.pass(timeout)
+	m.harm(around("c"), time.Hour, nil)
+	m.pass(16 * timeout)
+	m.harm(func(from, to proto.NodeID, _ int) bool { return from == "c" && to == "b" }, time.Hour, nil)
+	m.pass(40*timeout, func() { require.Contains(t, m.cutOff(), "c", "at %v", m.now) })
+}
