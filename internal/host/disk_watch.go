@@ -1,6 +1,7 @@
 package host
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/store/wal"
@@ -27,19 +28,30 @@ func (s *stallWatch) sample(now time.Duration, w *writer, longest time.Duration)
 	s.sampledAt, s.phase, s.isWaiting = now, phase, phase%2 == 1 || saves > 0
 }
 
+// freeWatch notices when the free space of the volume changes by an eighth. It sees the readings of the replicas too,
+// because a sleeper keeps its last one.
+type freeWatch struct {
+	free       atomic.Int64 // at the last change
+	hasChanged atomic.Bool
+}
+
+func (w *freeWatch) note(room wal.Room) wal.Room {
+	if was := w.free.Load(); max(room.Free-was, was-room.Free) > was/8 {
+		w.free.Store(room.Free)
+		w.hasChanged.Store(true)
+	}
+	return room
+}
+
 // SpaceTimeouts is how many election timeouts pass between two calls of [Host.WatchSpace].
 const SpaceTimeouts = 8
 
 // WatchSpace has the sleepers whose logs are to be compacted measure their disk space, or all sleepers if the free space has
 // changed by an eighth. It may block, and one call is under way at a time.
 func (h *Host) WatchSpace() {
-	room := h.gauge.Read(false)
+	room := h.freeWatch.note(h.gauge.Read(false))
 	h.watchedSpace.Store(&room)
-	hasChanged := max(room.Free-h.watchedFree, h.watchedFree-room.Free) > h.watchedFree/8
-	if hasChanged {
-		h.watchedFree = room.Free
-	}
-	isShort := h.isVolumeShort(room)
+	hasChanged, isShort := h.freeWatch.hasChanged.Swap(false), h.isVolumeShort(room)
 	if _, all := h.log.LiveBytes(0); !hasChanged && !isShort && all < int64(h.settings.LogBytes)/8*3 {
 		return
 	}

@@ -33,7 +33,7 @@ type Host struct {
 	pulses pulses
 
 	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
-	watchedFree  int64       // of the volume, when all sleepers last measured it
+	freeWatch    freeWatch
 	watchedSpace atomic.Pointer[wal.Room]
 
 	mu           sync.RWMutex // guards what follows, and the states of the tenants

@@ -18,7 +18,7 @@ import (
 // recycled files.
 func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	h := t.host
-	room := h.gauge.Read(release)
+	room := h.freeWatch.note(h.gauge.Read(release))
 	share := t.logShare(h.isVolumeShort(room))
 	if room.IsKnown() { // all groups may grow at once, and each has measured the same free space
 		share.Step = min(share.Step, max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups()))))

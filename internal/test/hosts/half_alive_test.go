@@ -320,3 +320,28 @@ func TestQueueExcusesNoStandstill(t *testing.T) {
 		require.False(t, f.node("a", 1).Leader().IsSelf)
 	})
 }
+
+// The host looks at its volume only now and then, so it may find it full twice while a replica has seen the space in between.
+func TestSleeperNoticesADiskThatFillsAgain(t *testing.T) {
+	t.Parallel()
+	for phase := range time.Duration(4) {
+		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+			const volumeBytes = 64 << 20
+			disk, groups := f.machines["c"].disk, f.found(1)
+			fill := func() { space := disk.Space("/"); disk.SetCapacity(space.Total - space.Free) }
+			isFull := func() bool { return f.node("c", 1).Status().DiskFreeBytes == 0 }
+			disk.SetCapacity(volumeBytes)
+			f.sleepOn("a", groups)
+			f.eventually("space", func() bool { return !isFull() })
+			fill()
+			f.eventually("no space", isFull)
+			time.Sleep(2 * phase * electionTimeout)
+			disk.SetCapacity(volumeBytes)
+			f.propose(1, "it measures")
+			f.eventually("space", func() bool { return !isFull() })
+			f.awaitAsleep(groups, abc...)
+			fill()
+			f.eventually("no space again", isFull)
+		})
+	}
+}
