@@ -99,7 +99,7 @@ func (c *Core) Resume(partial, applied proto.Index) {
 // copy and ended before a leader agreed to the repair. Otherwise it returns 0.
 func (c *Core) AbandonedIncarnation() uint64 {
 	named := c.configuration.Origins[c.settings.ID].Incarnation
-	if !c.settings.Repairs || !c.removed || c.settings.AsksToJoin || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
+	if !c.settings.Repairs || !c.removed || c.learned.DismissedAt > 0 || c.settings.AsksToJoin || !proto.IncarnationsDiffer(named, c.settings.Incarnation) {
 		return 0
 	}
 	return named

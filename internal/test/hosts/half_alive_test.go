@@ -118,6 +118,41 @@ func TestReplicaThatCrashedBeforeItAnsweredItsInviterStops(t *testing.T) {
 	}
 }
 
+// Its snapshot names an earlier replica of the host, as the log of one that has given up an older copy does.
+func TestReplicaOfAFailedAdditionBeginsNoRepair(t *testing.T) {
+	t.Parallel()
+	configure := func(c *raft.HostConfig) { admitAll(c); c.Repair, c.TrailingEntries = true, 1 }
+	inBubble(t, 3, options{configure: configure}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader := f.makeLeader(1, "a")
+		f.write(1, 5, []byte("command"))
+		time.Sleep(electionTimeout)
+		covered, err := leader.TakeSnapshot(f.context())
+		require.NoError(t, err)
+		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		f.remove("c", 1)
+		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			entries, ok := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: ok && to == "c" && entries.PrevLogIndex == covered}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
+		defer cancel()
+		added := make(chan error)
+		go func() { added <- leader.AddVoter(ctx, fixture.Member("c")) }()
+		f.eventually("the snapshot", func() bool { return f.has("c", 1) && f.node("c", 1).Status().SnapshotIndex == covered })
+		f.stop("c")
+		require.Error(t, <-added)
+		f.network.Intercept(nil)
+		time.Sleep(30 * electionTimeout)
+		for range 2 {
+			f.start("c")
+			f.eventually("its end", func() bool { return f.overview("c").Groups[0].State == raft.GroupRemoved })
+			f.stop("c")
+		}
+		require.Equal(t, "a:voter b:voter ", f.roles(1))
+	})
+}
+
 func TestReplicaThatHasOnlyTheCommitOfItsRemovalStops(t *testing.T) {
 	t.Parallel()
 	for name, restarts := range map[string]bool{"it keeps running": false, "it restarts": true} {
