@@ -68,10 +68,14 @@ func (d *Driver) advanceService(now time.Duration) {
 	if c.Role() != proto.Leader {
 		return
 	}
-	if d.applied >= s.Index && s.Age(now) >= c.ElectionTimeout() {
+	done := d.applied
+	if d.unfinishedBytes >= d.settings.MaxUnappliedBytes { // further commands wait until the entries are on this disk too
+		done = min(done, c.Log().Durable())
+	}
+	if done >= s.Index && s.Age(now) >= c.ElectionTimeout() {
 		s.debt, s.debtAt = s.debtWith(now), now
 	}
-	if s.Update(now, d.applied, c.Log().Last()) {
+	if s.Update(now, done, c.Log().Last()) {
 		s.bytes, s.grace = max(d.unfinishedBytes, d.allowance.ProposedBytes), 0
 	}
 }

@@ -218,6 +218,19 @@ func TestDistantMemberIsNamedWithTheSetting(t *testing.T) {
 	})
 }
 
+// The followers commit each entry at once, and yet commands wait, because the leader keeps its entries until it has written them.
+func TestLeaderWhoseDiskHoldsUpCommandsIsReplaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(c *raft.Config) { c.MaxUnappliedBytes = 1000 }})
+		c.MakeLeader("a")
+		c.Disk("a").Slow(3 * electionTimeout / 2)
+		loadFor(c, 10*electionTimeout, 2000)
+		require.False(t, c.IsLeader("a"))
+		c.Disk("a").Slow(0)
+	})
+}
+
 // The last heartbeats that get through bring reports of slow disks. Entries still arrive, but too late.
 func TestOldReportsKeepNoLateLeader(t *testing.T) {
 	t.Parallel()
