@@ -126,7 +126,7 @@ func TestReplicaOfAFailedAdditionBeginsNoRepair(t *testing.T) {
 		f.found(1)
 		leader := f.makeLeader(1, "a")
 		f.write(1, 5, []byte("command"))
-		time.Sleep(electionTimeout)
+		f.awaitEqual(1, abc...) // so that no follower holds the log back
 		covered, err := leader.TakeSnapshot(f.context())
 		require.NoError(t, err)
 		require.NoError(t, leader.RemoveMember(f.context(), "c"))

@@ -287,7 +287,7 @@ func TestStateAheadOfAnEmptyLogIsRepaired(t *testing.T) {
 		for _, id := range abc {
 			l.create(id, 1, abc...)
 		}
-		time.Sleep(convergeTime)
+		l.eventually("c follows", func() bool { return l.node("c", 1).Status().Leader != "" })
 		l.stop("c")
 		l.network.Intercept(nil)
 		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 3}}, nil)

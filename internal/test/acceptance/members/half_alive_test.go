@@ -38,6 +38,12 @@ func loadFor(c *fixture.Cluster, d time.Duration, size int) {
 	}
 }
 
+func preferA(id raft.NodeID, config *raft.Config) {
+	if id == "a" {
+		config.Priority = 1
+	}
+}
+
 func dropLargeEntriesOf(c *fixture.Cluster, id raft.NodeID) {
 	c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 		entries, ok := message.(*raft.AppendEntries)
@@ -226,7 +232,7 @@ func TestLeaderWhoseDiskHoldsUpCommandsIsReplaced(t *testing.T) {
 		c.MakeLeader("a")
 		c.Disk("a").Slow(3 * electionTimeout / 2)
 		loadFor(c, 10*electionTimeout, 2000)
-		require.False(t, c.IsLeader("a"))
+		require.True(t, c.IsLeader("b") || c.IsLeader("c"))
 		c.Disk("a").Slow(0)
 	})
 }
@@ -250,7 +256,7 @@ func TestOldReportsKeepNoLateLeader(t *testing.T) {
 		})
 		c.Network.Bandwidth("a", "", 12_000)
 		loadFor(c, 16*electionTimeout, 2000)
-		require.False(t, c.IsLeader("a"))
+		require.True(t, c.IsLeader("b") || c.IsLeader("c"))
 	})
 }
 
@@ -258,11 +264,7 @@ func TestOldReportsKeepNoLateLeader(t *testing.T) {
 func TestPreferredMemberThatKeepsFailingWaitsLonger(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			if id == "a" {
-				config.Priority = 1
-			}
-		}})
+		c := fixture.StartCluster(t, 3, fixture.Options{Each: preferA})
 		failures := 0
 		for range 12 {
 			time.Sleep(16 * electionTimeout)
@@ -282,11 +284,7 @@ func TestPreferredMemberThatKeepsFailingWaitsLonger(t *testing.T) {
 func TestPreferredMemberThatServesBadlyIsNotTriedAgainSoon(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			if id == "a" {
-				config.Priority = 1
-			}
-		}})
+		c := fixture.StartCluster(t, 3, fixture.Options{Each: preferA})
 		c.MakeLeader("a")
 		term := c.Status("a").Term
 		dropLargeEntriesOf(c, "a")
@@ -300,11 +298,7 @@ func TestPreferredMemberThatServesBadlyIsNotTriedAgainSoon(t *testing.T) {
 func TestPreferredMemberThatKeepsFallingSilentGetsNoLeadership(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			if id == "a" {
-				config.Priority = 1
-			}
-		}})
+		c := fixture.StartCluster(t, 3, fixture.Options{Each: preferA})
 		c.MakeLeader("b")
 		term := c.Status("b").Term
 		for range 10 {
