@@ -409,6 +409,9 @@ func (c *Core) SnapshotTaken(id proto.EntryID) {
 	}
 }
 
+// SnapshotRemoved records that the node of a DurableStateMachine has no snapshot any more.
+func (c *Core) SnapshotRemoved() { c.snapshot = proto.EntryID{} }
+
 // CompactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
 // not before keep.
 func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
@@ -429,9 +432,8 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 // NoteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.
 func (c *Core) NoteCompactionWritten(index proto.Index) { c.log.NoteCompactionWritten(index) }
 
-// NoteSessionsIn records whether a stored snapshot has sessions. It is called for each snapshot that this node
-// writes, receives or finds at its start. So the record is saved no later than any compaction that relies on such
-// a snapshot.
+// NoteSessionsIn records whether a stored snapshot or checkpoint has sessions. It is called for each one that this node
+// writes, receives or finds at its start. So the record is saved no later than any compaction that relies on it.
 func (c *Core) NoteSessionsIn(hasSessions bool) {
 	if hasSessions && c.settings.DurableMachine && !c.learned.KeepsSessions {
 		c.learned.KeepsSessions = true

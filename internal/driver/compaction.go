@@ -15,8 +15,7 @@ import (
 // snapshot writer writes the file.
 
 // compaction is what a driver knows about its own snapshots. For a DurableStateMachine it takes
-// none until a caller or a follower needs one, or there are sessions. The log is then compacted up
-// to what the state machine has made durable.
+// none until a caller or a follower needs one, see [durableState].
 type compaction struct {
 	capturing bool          // the applier is asked for the state, or to make it durable
 	writing   bool          // a snapshot is being written
@@ -36,7 +35,6 @@ type compaction struct {
 	size      uint64        // of the newest snapshot
 	last      appliedMark   // what the newest snapshot covers, or what the state machine has made durable
 	covered   proto.Index   // the log may be compacted up to here
-	synced    proto.Index   // the applied index at the last sync that covered all commands
 	captured  appliedMark   // what the last captured state covers; more is applied while it is written
 	bytes     uint64        // of entries applied since the start
 	marks     []appliedMark // samples of the applied bytes, oldest first
@@ -64,6 +62,7 @@ type snapshotWaiter struct {
 type CaptureTask struct {
 	Metadata    proto.SnapshotMetadata
 	SyncOnly    bool
+	SyncsFirst  bool               // so that no start restores a snapshot of the state that a DurableStateMachine has
 	Backup      proto.BackupTarget // gets the state in place of a snapshot; nil: none
 	ForChecksum bool               // only its checksum is wanted
 }
@@ -75,14 +74,9 @@ type (
 	BackupRequested struct{ Target proto.BackupTarget }
 	// StateCaptured reports that the applier has captured the state, or has failed to.
 	StateCaptured struct {
-		Job proto.SnapshotJob
-		Err error
-	}
-	// StateSynced reports that the state machine has made its state durable up to an index.
-	StateSynced struct {
-		Index      proto.Index
-		IsComplete bool // no command was applied after it
-		Err        error
+		Job    proto.SnapshotJob
+		Synced StateSynced // with CaptureTask.SyncsFirst
+		Err    error
 	}
 	// EntriesCompacted reports that the applier needs entries that are compacted.
 	EntriesCompacted struct {
@@ -146,7 +140,7 @@ func (d *Driver) awaitSnapshot() {
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
 	switch limit, isAmidRestore := d.snapshotLimit(); {
-	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.space.IsChanging():
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.space.IsChanging() || d.durable.isRemoving:
 		return false
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
 		return false
@@ -182,8 +176,8 @@ func (d *Driver) pausesSnapshots(now time.Duration) bool {
 func (d *Driver) isAhead() bool { return d.applied < d.kept || d.applied > d.core.Commit() }
 
 // logIsLong reports whether a snapshot is due, after SnapshotEntries or SnapshotBytes. The log must
-// also have as many bytes as the last snapshot, so that a large state is not written again for few
-// changes (§5.1.2). That does not matter if no snapshot is written.
+// also have as many bytes as the last snapshot or checkpoint, so that a large one is not written again for few
+// changes (§5.1.2).
 func (d *Driver) logIsLong() bool {
 	p := &d.compaction
 	if d.settings.SnapshotEntries == 0 {
@@ -191,7 +185,11 @@ func (d *Driver) logIsLong() bool {
 	}
 	entries, bytes := d.applied-p.last.index, p.bytes-p.last.bytes
 	long := entries >= proto.Index(d.settings.SnapshotEntries) || bytes >= uint64(d.settings.SnapshotBytes)
-	return d.applied > p.last.index && long && (bytes >= p.size || d.core.Settings().DurableMachine && !p.sessions)
+	size := p.size
+	if d.compactsBySync() {
+		size = d.durable.sessionBytes
+	}
+	return d.applied > p.last.index && long && bytes >= size
 }
 
 func (d *Driver) scheduleCapture(now time.Duration) {
@@ -212,6 +210,7 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 	d.rescue.isWriting = d.isRescueDue(now)
 	task.SyncOnly = d.core.Settings().DurableMachine && (!p.isWanted() || d.syncsForSpace(now)) && len(p.waiters) == 0 && task.Backup == nil
 	task.SyncOnly = task.SyncOnly && !d.rescue.isWriting
+	task.SyncsFirst = d.compactsBySync() && task.Backup == nil
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
@@ -220,6 +219,7 @@ func (d *Driver) scheduleCapture(now time.Duration) {
 func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 	d.applying, d.compaction.capturing = false, false
 	d.comparison.learnSource(e.Job.View)
+	d.noteDurable(e.Synced)
 	if !e.Job.ForChecksum {
 		d.compaction.sessions = len(e.Job.Metadata.Sessions) > 0
 	} else if e.Err != nil {
@@ -238,29 +238,11 @@ func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 	d.work.Snapshot = &e.Job
 }
 
-// handleSynced compacts the log of a DurableStateMachine.
-func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
-	d.applying, d.compaction.capturing = false, false
-	d.noteSync(now, e.Err)
-	if e.Err != nil {
-		d.snapshotFailed(now, e.Err)
-		return
-	}
-	p := &d.compaction
-	d.space.FilesChanged()
-	durable := min(e.Index, p.captured.index) // not the applied index, which may be amid the pieces of a restore
-	d.compact(now, p.markAt(durable), p.size)
-	p.last = p.captured // even if less is durable, it is not asked again at once
-	if e.IsComplete {
-		p.synced = p.captured.index
-	}
-}
-
 // couldCompact reports whether the log can get shorter without further commands. A sync covers no entry after the
 // last command, because the state machine knows only the indexes of commands.
 func (d *Driver) couldCompact() bool {
 	c, p := d.core, &d.compaction
-	return c.Commit() > c.Log().Compacted().Index && (c.Commit() > p.synced || p.covered > c.Log().Compacted().Index)
+	return c.Commit() > c.Log().Compacted().Index && (c.Commit() > d.durable.complete || p.covered > c.Log().Compacted().Index)
 }
 
 // handleSnapshotWritten records a new snapshot, and compacts the log.
@@ -348,6 +330,7 @@ func (d *Driver) endSnapshotWaits(err error) {
 func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
 	wanted := max(d.applied, d.handedOut)
 	if newest := d.core.Snapshot().Index; wanted > 0 && wanted <= newest {
+		d.durable.restored = 0
 		d.endWait(e.Done, newest, nil)
 		return
 	}
@@ -425,8 +408,10 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
 	p.marks, p.lastError, p.retryAt = nil, "", 0
 	d.space.SnapshotEnded(0)
-	if e.SyncErr != nil {
-		p.lastError = proto.ErrorText(e.SyncErr)
+	d.durable.restored = e.ID.Index
+	d.noteDurable(e.Synced)
+	if e.Synced.Err != nil {
+		p.lastError = proto.ErrorText(e.Synced.Err)
 		d.core.Warn("cannot make restored state durable", "", "%s", p.lastError)
 	}
 	d.withholdIfSuspect(e.ID.Index)

@@ -83,6 +83,7 @@ type Driver struct {
 	inquireAt       time.Duration // see [Driver.advanceInquiry]; 0: there is no need
 	survey          clusterSurvey
 	compaction      compaction
+	durable         durableState
 	rescue          rescue
 	space           space.Account
 	shortage        shortage
@@ -190,6 +191,7 @@ type Work struct {
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
+	Useless           *UselessFiles // to be removed
 	Rebuild           *RebuildJob
 	Piece             *RestoreCall // whose next piece is to be read
 	Space             SpaceWork
@@ -307,6 +309,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	if !d.applying {
 		d.applyingSince = now
 	}
+	d.removeUselessFiles()
 	d.schedule(now)
 	d.evictNeedless()
 	d.core.Evict(d.cacheBytes(), d.applied)

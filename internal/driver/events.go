@@ -23,9 +23,9 @@ type (
 	}
 	// SnapshotRestored reports that the state machine has restored a snapshot.
 	SnapshotRestored struct {
-		ID      proto.EntryID
-		Size    uint64
-		SyncErr error // why a DurableStateMachine has not made it durable
+		ID     proto.EntryID
+		Size   uint64
+		Synced StateSynced // of a DurableStateMachine
 	}
 	// PartialRemoved reports that the store has carried out ImmediateEffects.DiscardPartialUpTo.
 	PartialRemoved struct{}
@@ -110,6 +110,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleChecksumComputed(now, e)
 	case StateSynced:
 		d.handleSynced(now, e)
+	case FilesRemoved:
+		d.handleFilesRemoved()
 	case SnapshotWritten:
 		d.handleSnapshotWritten(now, e)
 	case SnapshotRequested:

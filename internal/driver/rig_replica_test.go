@@ -14,7 +14,8 @@ import (
 // Only an external test file may import it.
 func init() {
 	driver.RigStartDriver = func(ctx context.Context, c *core.Core, snapshots *store.Snapshots, settings driver.Settings) (*driver.Driver, error) {
-		return replica.StartDriver(ctx, c, snapshots, replica.MachineFuncs{}, settings)
+		d, _, err := replica.StartDriver(ctx, c, snapshots, replica.MachineFuncs{}, settings)
+		return d, err
 	}
 	driver.RigRunTask = func(m driver.RigMachine, sessions *session.Table, storage store.Storage, task *driver.ApplyTask) ([]core.Event, error) {
 		return replica.ApplyAlone(replica.NewMachineFuncs(m.Apply, m.Snapshot, m.Restore), sessions, storage, task)

@@ -56,9 +56,7 @@ func (d *Driver) LimitSpace(disk proto.DiskSpace) {
 func (d *Driver) sinceSnapshot() int64 { return int64(d.compaction.bytes - d.compaction.last.bytes) }
 
 // compactsBySync reports whether the log is compacted without snapshots.
-func (d *Driver) compactsBySync() bool {
-	return d.core.Settings().DurableMachine && !d.compaction.sessions && !d.core.Learned().KeepsSessions
-}
+func (d *Driver) compactsBySync() bool { return d.core.Settings().DurableMachine }
 
 // growth returns how much the entries after the last compaction may add to the state. It assumes that a command
 // adds no more than its own size.

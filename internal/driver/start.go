@@ -17,6 +17,11 @@ type RecoveredState struct {
 	// The last entry that a DurableStateMachine has applied. If the log of a new incarnation does not reach
 	// it, it is in Kept instead, see [Driver].
 	Applied, Kept proto.Index
+	LastCommand   proto.Index // what it says itself; a checkpoint may show that further entries hold no command
+
+	Checkpoint         proto.Checkpoint // zero unless there is one that fits
+	CheckpointDamage   error
+	IsBehindCheckpoint bool // the state machine has lost commands that it had made durable
 
 	// A DurableStateMachine has not finished a restore, so its state is of no use. Applied is 0 then.
 	IsPartial bool
@@ -40,9 +45,14 @@ func (d *Driver) Resume(found RecoveredState) {
 		c.Info("pass over snapshot", "", "the snapshot of entry %d is damaged: %v", snapshot.Index, snapshot.Err)
 		d.compaction.wanted = d.core.Settings().DurableMachine // otherwise nothing on disk would hold its sessions
 	}
+	if found.CheckpointDamage != nil {
+		c.Info("pass over checkpoint", "", "it is damaged: %v", found.CheckpointDamage)
+		d.compaction.wanted = true // that replaces it too
+	}
 	if d.core.Settings().DurableMachine {
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
 		d.compaction.beganOld = found.IsOld
+		d.noteDurable(StateSynced{Index: found.Checkpoint.Index, SessionBytes: uint64(len(found.Checkpoint.Sessions))})
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.Log().Compacted().Index, c.Snapshot().Index))}
 	}
 }

@@ -20,7 +20,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		LastIndex:          c.Log().Last(),
 		Members:            append([]proto.Member(nil), c.Configuration().Members...),
 		ConfigurationIndex: c.Configuration().Index, Joint: c.Configuration().IsJoint(),
-		SnapshotIndex: c.Snapshot().Index, SnapshotBytes: d.compaction.size,
+		SnapshotIndex: max(c.Snapshot().Index, d.durable.lastRemoved), SnapshotBytes: d.compaction.size,
 		Receiving:    c.Incoming().Status(now),
 		Asleep:       d.isAsleep,
 		Refused:      d.refused,

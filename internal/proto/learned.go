@@ -23,8 +23,8 @@ type Learned struct {
 	askedBefore [][16]byte // other clusters that have, the latest first
 	IsAlone     bool       // it has bootstrapped a cluster of one, whose log has never named another incarnation
 
-	// KeepsSessions says that a snapshot of a durable state machine has had sessions. Without this, its log
-	// may start after all snapshots, because there was no session.
+	// KeepsSessions says that a snapshot or checkpoint of a durable state machine has had sessions. Without this, its log
+	// may start after all of them, because there was no session.
 	KeepsSessions bool
 
 	// Of a node that waits, see [InitialMember].

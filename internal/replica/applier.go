@@ -34,10 +34,11 @@ type applier struct {
 
 	alreadyApplied proto.Index // the state machine has these entries already, so they change only the sessions
 	reached        proto.Index // the last entry that the state machine and the sessions reflect, unless midChange is set
-	lastCommand    proto.Index // that the state machine has got since the start or the last restore
+	lastCommand    proto.Index // that the state machine has; 0 after a restore
 	midChange      bool        // a change of the state has begun and not ended
 
-	unsynced *unsyncedRestore // nil: none
+	unsynced   *unsyncedRestore  // nil: none
+	checkpoint *proto.Checkpoint // that no Sync has covered yet; nil: none
 
 	mu      sync.Mutex          // guards waiting, which a node that stops claims too
 	waiting []driver.WaitingRun // callers of the present task that are not answered yet, in order
@@ -324,32 +325,30 @@ func (a *applier) lastGathered() (last proto.Index) {
 	return last
 }
 
-// capture has the state machine capture its state, return its checksum, or only make it durable. That is not
-// enough once there has been a session, because only snapshots hold the sessions, and the log is
-// not compacted without them.
+// capture has the state machine capture its state, return its checksum, or only make it durable.
 func (a *applier) capture(task *driver.CaptureTask) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack())
 		}
 	}()
-	if !task.ForChecksum {
-		task.Metadata.Sessions = a.sessions.Encode()
-	} else if a.machine.Checksum != nil {
+	captured := driver.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}
+	switch {
+	case task.SyncOnly:
+		a.replica.Post(a.persist(task.Metadata.EntryID, false))
+		return nil
+	case task.ForChecksum && a.machine.Checksum != nil:
 		sum, err := a.machine.Checksum()
 		a.replica.Post(driver.ChecksumComputed{Index: task.Metadata.Index, Sum: sum, Err: err})
 		return nil
+	case task.SyncsFirst:
+		captured.Synced = a.persist(task.Metadata.EntryID, true)
 	}
-	if task.SyncOnly && len(task.Metadata.Sessions) == 0 {
-		index, err := a.sync()
-		a.replica.Post(driver.StateSynced{Index: index, IsComplete: index >= a.lastCommand, Err: err})
-		return nil
+	if !task.ForChecksum {
+		captured.Job.Metadata.Sessions = a.sessions.Encode()
 	}
-	if a.unsynced != nil && !task.ForChecksum { // with sessions no other Sync would ever end the record of a restore
-		_, _ = a.sync()
-	}
-	view, err := a.captureView()
-	a.replica.Post(driver.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, View: view, Backup: task.Backup, ForChecksum: task.ForChecksum}, Err: err})
+	captured.Job.View, captured.Err = a.captureView()
+	a.replica.Post(captured)
 	return nil
 }
 

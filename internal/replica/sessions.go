@@ -83,19 +83,22 @@ func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
 }
 
 // recoverSessions returns the table of sessions as of the last entry that a [raft.DurableStateMachine]
-// has applied. It takes the table of a snapshot and brings it up to date from the log, without the
+// has applied. It takes the table of the checkpoint or of a snapshot, and brings it up to date from the log, without the
 // replies, which cannot be produced again. If all snapshots with sessions are ahead of the state
 // machine, it must restore the newest one.
-func recoverSessions(storage store.Storage, d *driver.Driver) (*session.Table, error) {
+func recoverSessions(storage store.Storage, d *driver.Driver, found driver.RecoveredState) (*session.Table, error) {
 	v, snapshots := d.View(), store.SnapshotsOf(storage)
 	id := v.Header.From
-	table, at, err := sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)
+	table, err := session.Decode(found.Checkpoint.Sessions)
+	at := found.Checkpoint.Index
+	if at == 0 || at < v.First-1 || at > v.Applied {
+		table, at, err = sessionsAt(snapshots, v.Applied, v.First-1, v.Last, v.KeepsSessions)
+	}
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot load its client sessions: %w", id, err)
 	case table == nil && v.Snapshot <= v.Applied:
-		missing := &proto.CorruptError{File: snapshots.Dir, Reason: "no intact snapshot has the client sessions"}
-		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.Applied, missing)
+		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.Applied, lackOfSessions(snapshots, found))
 	case table == nil:
 		d.RestoreFirst()
 		return session.New(), nil
@@ -117,6 +120,14 @@ func recoverSessions(storage store.Storage, d *driver.Driver) (*session.Table, e
 	return table, nil
 }
 
+// lackOfSessions returns why no table of sessions fits the state machine.
+func lackOfSessions(snapshots *store.Snapshots, found driver.RecoveredState) error {
+	if found.CheckpointDamage != nil {
+		return found.CheckpointDamage
+	}
+	return &proto.CorruptError{File: snapshots.Dir, Reason: "no checkpoint and no intact snapshot has the client sessions at that entry"}
+}
+
 // replaySession records an entry that the state machine has applied earlier. Its reply is not known.
 func replaySession(table *session.Table, entry proto.LogEntry) {
 	step, _ := sessionStepOf(table, entry)
@@ -127,7 +138,7 @@ func replaySession(table *session.Table, entry proto.LogEntry) {
 // continues, and the index of that entry. It reads only the metadata of snapshots, so their data
 // may be damaged. It returns nil if all snapshots with sessions are ahead of applied. If no
 // snapshot is as new as the start of the log, there was no session before that, see
-// [applier.capture]. With mustExist that snapshot is missing instead, and the result is nil too.
+// [applier.persist]. With mustExist that snapshot is missing instead, and the result is nil too.
 func sessionsAt(s *store.Snapshots, applied, compacted, last proto.Index, mustExist bool) (*session.Table, proto.Index, error) {
 	var damage error
 	ahead := false

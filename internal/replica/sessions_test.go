@@ -418,7 +418,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		}
 		d := driver.New(c, driver.Settings{})
 		d.Resume(driver.RecoveredState{Applied: applied})
-		table, err := recoverSessions(read, d)
+		table, err := recoverSessions(read, d, driver.RecoveredState{})
 		return table, d, err
 	}
 	take := func(index proto.Index) {

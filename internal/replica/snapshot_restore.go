@@ -38,10 +38,10 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	case err == nil:
 		restored := driver.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
 		if a.machine.isDurable() && id.Index > a.alreadyApplied {
-			a.unsynced = &unsyncedRestore{replaces: replaces}
-			_, restored.SyncErr = a.sync()
+			a.unsynced, a.lastCommand, a.checkpoint = &unsyncedRestore{replaces: replaces}, 0, nil
+			restored.Synced = a.persist(id, true)
 		}
-		a.reached, a.lastCommand, a.midChange = id.Index, 0, false
+		a.reached, a.midChange = id.Index, false
 		a.replica.Post(restored)
 	case store.IsOpenFailure(err) && !a.midChange:
 		a.replica.Post(driver.RestoreFailed{Err: err})

@@ -21,6 +21,9 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
 		r.cancelView(snapshot.ErrNotNewer) // the restore may need the place of the view
 	}
+	if w.Useless != nil {
+		r.removeUseless(*w.Useless)
+	}
 	for _, peer := range w.Closes {
 		if raw := r.snapshots.Detach(peer); raw != nil {
 			r.closeSent(raw)
@@ -76,6 +79,15 @@ func (r *Replica) closeView(captured *proto.SnapshotJob) {
 			r.env.Warn("could not close a view of the state machine", err)
 		}
 		return nil
+	}})
+}
+
+func (r *Replica) removeUseless(files driver.UselessFiles) {
+	r.env.Run(Job{jobCloseFile, func() core.Event {
+		if err := r.snapshots.RemoveUseless(files.SnapshotsBefore, files.CheckpointBefore); err != nil {
+			r.env.Warn("could not remove a useless snapshot", err)
+		}
+		return driver.FilesRemoved{}
 	}})
 }
 

@@ -42,7 +42,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	snapshots := store.SnapshotsOf(storage)
-	d, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
+	d, found, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
 	if errors.Is(err, errAheadOfLog) && r.settings.ReportOlderCopy != nil {
 		r.settings.ReportOlderCopy(err)
 		err = proto.WithSentinel(err, proto.ErrOlderCopy) // however short the log is, because a host begins each replica with an empty state
@@ -50,7 +50,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err != nil {
 		return nil, err
 	}
-	if err := r.resumeState(storage, d); err != nil {
+	if err := r.resumeState(storage, d, found); err != nil {
 		return nil, err
 	}
 	r.limitSpace(d, store.MeasureSpace(storage, false))
@@ -63,7 +63,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		ticket:         returning,
 		hasStaleTicket: isStale,
 	}
-	r.applier.values = &r.values
+	r.applier.values, r.applier.lastCommand = &r.values, found.LastCommand
 	r.applier.alreadyApplied, r.applier.reached = d.Progress()
 	return d.UpdateAddresses(), nil
 }
@@ -156,55 +156,71 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.
-func (r *Replica) resumeState(storage store.Storage, d *driver.Driver) (err error) {
+func (r *Replica) resumeState(storage store.Storage, d *driver.Driver, found driver.RecoveredState) (err error) {
 	switch {
 	case d.HasPartialState():
 		r.sessions = session.New()
 	case r.survived > 0:
 		d.ResumeAt(r.survived)
 	case r.machine.isDurable():
-		r.sessions, err = recoverSessions(storage, d)
+		r.sessions, err = recoverSessions(storage, d, found)
 	default:
 		r.sessions = session.New()
 	}
 	return err
 }
 
-// StartDriver returns the driver of a node that starts. The state machine begins with the newest
+// StartDriver returns the driver of a node that starts, and what it has found. The state machine begins with the newest
 // snapshot, or with what it has kept itself.
-func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (*driver.Driver, error) {
+func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (*driver.Driver, driver.RecoveredState, error) {
+	found, err := recoverState(ctx, c, snapshots, machine, settings)
+	if err != nil {
+		return nil, found, err
+	}
+	d := driver.New(c, settings)
+	d.Resume(found)
+	return d, found, nil
+}
+
+func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (found driver.RecoveredState, err error) {
 	own := c.View().Header
 	id := own.From
 	if snapshots == nil {
-		return nil, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
+		return found, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
 	}
 	if err := snapshots.Open(own.Fingerprint); err != nil {
-		return nil, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
+		return found, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
 	}
 	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
-		return nil, fmt.Errorf("raft: node %s: %w", id, err)
+		return found, fmt.Errorf("raft: node %s: %w", id, err)
 	}
-	found := driver.RecoveredState{IsOld: machine.holdsOldState}
-	var err error
+	found.IsOld = machine.holdsOldState
 	if machine.isDurable() {
 		if found.Applied, found.IsPartial, err = machine.keptState(snapshots.FS, snapshots.Dir); err != nil {
-			return nil, fmt.Errorf("raft: the state machine of node %s cannot report its applied index: %w", id, err)
+			return found, fmt.Errorf("raft: the state machine of node %s cannot report its applied index: %w", id, err)
 		}
 	}
-	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found.Applied, machine.isDurable() && !found.IsPartial); err != nil {
-		return nil, err
+	found.LastCommand = found.Applied
+	keepsState := machine.isDurable() && !found.IsPartial
+	if keepsState {
+		if err := resumeCheckpoint(c, snapshots, &found); err != nil {
+			return found, fmt.Errorf("raft: node %s cannot read its checkpoint: %w", id, err)
+		}
+	}
+	if found.SnapshotBytes, err = beginAtSnapshot(ctx, c, snapshots, found, keepsState); err != nil {
+		return found, err
 	}
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
-		return nil, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
+		return found, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
 	}
-	if last := c.LastApplicable(); found.Applied > last {
+	if last := c.LastApplicable(); found.LastCommand > last {
 		if settings.ReturnsAs == 0 {
-			return nil, aheadOfLog(id, snapshots, found.Applied, last)
+			return found, aheadOfLog(id, snapshots, found.Applied, last)
 		}
 		found.Applied, found.Kept = 0, found.Applied
 	}
 	if err := snapshots.Clean(); err != nil {
-		return nil, fmt.Errorf("raft: node %s cannot clean up its snapshots: %w", id, err)
+		return found, fmt.Errorf("raft: node %s cannot clean up its snapshots: %w", id, err)
 	}
 	found.Partial = snapshots.Interrupted()
 	for _, file := range snapshots.Files.List() {
@@ -212,9 +228,7 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 			found.Damaged = append(found.Damaged, driver.DamagedSnapshot{Index: proto.Index(file.Index), Err: file.Err})
 		}
 	}
-	d := driver.New(c, settings)
-	d.Resume(found)
-	return d, nil
+	return found, nil
 }
 
 var errAheadOfLog = errors.New("one of them belongs to another node, or has lost data")
@@ -237,9 +251,9 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a
 // snapshot the node cannot start if entries are compacted that the state machine has not made
 // durable.
-func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, applied proto.Index, keepsState bool) (uint64, error) {
+func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapshots, found driver.RecoveredState, keepsState bool) (uint64, error) {
 	v := c.View()
-	id, first := v.Header.From, v.First
+	id, first, applied := v.Header.From, v.First, found.Applied
 	newest, size, err := snapshots.Newest(ctx, first-1)
 	var damage *proto.CorruptError
 	switch covered := applied >= first-1; {
@@ -249,7 +263,9 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 		return size, c.Install(0, *newest)
 	case covered:
 		return size, nil
-	case keepsState && !v.KeepsSessions:
+	case found.CheckpointDamage != nil:
+		return 0, fmt.Errorf("raft: node %s cannot tell whether its state machine has the entries up to %d: %w", id, first-1, found.CheckpointDamage)
+	case keepsState && (!v.KeepsSessions || found.IsBehindCheckpoint):
 		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, "+
 			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
 			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", and add it again",

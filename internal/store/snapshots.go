@@ -78,7 +78,7 @@ func (s *Snapshots) CheckNoOrphans() error {
 	if s.unresolved != nil {
 		return s.unresolved
 	}
-	names, err := snapshot.Names(s.FS, s.Dir)
+	names, err := snapshot.NamesOfEntries(s.FS, s.Dir)
 	if err != nil || len(names) == 0 {
 		return DiskError(err)
 	}
@@ -145,7 +145,7 @@ func (s *Snapshots) Metadata(id snapshot.ID) (proto.SnapshotMetadata, error) {
 	if err != nil {
 		return proto.SnapshotMetadata{}, DiskError(err)
 	}
-	m := proto.SnapshotMetadata{EntryID: proto.EntryID{Index: proto.Index(id.Index), Term: proto.Term(id.Term)}}
+	m := proto.SnapshotMetadata{EntryID: entryOf(id)}
 	if err := proto.UnmarshalSnapshotMetadata(&m, reader.Metadata()); err != nil {
 		err = &proto.CorruptError{File: s.Dir, Reason: fmt.Sprintf("the snapshot of %v: its metadata cannot be read: %v", id, err)}
 		return proto.SnapshotMetadata{}, errors.Join(err, reader.Close())
@@ -215,7 +215,7 @@ func (s *Snapshots) Interrupted() proto.Index {
 func (s *Snapshots) newestIntact() (id proto.EntryID) {
 	for _, info := range s.Files.List() {
 		if info.Err == nil {
-			return proto.EntryID{Index: proto.Index(info.Index), Term: proto.Term(info.Term)}
+			return entryOf(info.ID)
 		}
 	}
 	return id
@@ -233,6 +233,10 @@ func (s *Snapshots) newestMetadata() (*proto.SnapshotMetadata, error) {
 // FileID returns the name that package snapshot uses for the snapshot of an entry.
 func FileID(id proto.EntryID) snapshot.ID {
 	return snapshot.ID{Index: uint64(id.Index), Term: uint64(id.Term)}
+}
+
+func entryOf(id snapshot.ID) proto.EntryID {
+	return proto.EntryID{Index: proto.Index(id.Index), Term: proto.Term(id.Term)}
 }
 
 // Read reads a chunk of a snapshot for a peer. Before the first chunk it checks the whole file,
@@ -362,8 +366,11 @@ func (s *Snapshots) CopyFrom(state io.Reader, fingerprint [16]byte, m proto.Snap
 	return DiskError(err)
 }
 
-// Scrub reads all snapshots. Damage to an older one does not match ErrCorrupt, because no node needs that file.
+// Scrub reads the checkpoint and all snapshots. Damage to an older snapshot does not match ErrCorrupt, because no node needs that file.
 func (s *Snapshots) Scrub(pace vfs.Pace) error {
+	if _, err := s.Checkpoint(); err != nil {
+		return err
+	}
 	for i, info := range s.Files.List() {
 		switch err := s.Files.Scrub(info.ID, pace); {
 		case err != nil && i == 0:

@@ -43,6 +43,9 @@
 // step. Opening the directory with that fingerprint turns the .copy into the .snap. Otherwise
 // [Store.Clean] removes it.
 //
+// The file "checkpoint" has the format of a snapshot, with metadata and no data. It describes a state that a durable
+// state machine keeps itself. A rename replaces it.
+//
 // All numbers are big endian. Each part of the file has a CRC-32C that covers the rest
 // of that part. Except in the header, it is seeded with the file's identity and the
 // offset of the part. So bytes from elsewhere, such as a client's, never look like a

@@ -33,19 +33,24 @@ func (s *Store) Usage(measure func()) Usage {
 	return u
 }
 
-// setWritten records how far the Writer is.
-func (s *Store) setWritten(info Info) {
+// setUnfinished records how far a growing file is.
+func (s *Store) setUnfinished(file *Info, info Info) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.written = info
+	*file = info
 }
 
 // DropOlder removes the snapshots that are older than one. It reads that one first, and removes nothing unless
-// it is intact. The removals need not be durable.
+// it is intact.
 func (s *Store) DropOlder(ctx context.Context, than ID) error {
 	if err := s.Verify(ctx, than); err != nil {
 		return err
 	}
+	return s.RemoveOlder(than)
+}
+
+// RemoveOlder removes the snapshots that are older than an entry. The removals need not be durable.
+func (s *Store) RemoveOlder(than ID) error {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	for _, info := range s.List() {

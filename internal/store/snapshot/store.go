@@ -99,6 +99,9 @@ type Store struct {
 
 	naming sync.Mutex // held while a file is renamed and older ones are removed
 
+	checkpointing sync.Mutex // held while the checkpoint is read or changed
+	checkpoint    ID         // as it was last read or written; zero: none
+
 	mu        sync.Mutex // guards what follows; never held for I/O
 	files     []Info     // newest first
 	partial   *Info      // the snapshot in the .part
@@ -137,31 +140,38 @@ func Open(fs vfs.FS, dir string, options Options) (*Store, error) {
 
 // Names returns the names of the complete snapshots in a directory that is not open, newest first. It
 // reads no file.
-func Names(fs vfs.FS, dir string) ([]string, error) {
+func Names(fs vfs.FS, dir string) ([]string, error) { return namesWhere(fs, dir, isWhole) }
+
+// NamesOfEntries is Names with the checkpoint, so it returns all files that belong to an entry of a log.
+func NamesOfEntries(fs vfs.FS, dir string) ([]string, error) {
+	return namesWhere(fs, dir, func(name string) bool { return isWhole(name) || name == checkpointName })
+}
+
+func isWhole(name string) bool {
+	_, ok := parseFile(name)
+	return ok
+}
+
+func namesWhere(fs vfs.FS, dir string, isWanted func(name string) bool) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
 	slices.Reverse(names) // the names sort by age
-	return slices.DeleteFunc(names, func(name string) bool {
-		_, whole := parseFile(name)
-		return !whole
-	}), err
+	return slices.DeleteFunc(names, func(name string) bool { return !isWanted(name) }), err
 }
 
 // IsWritten reports whether a [Writer] gives a file such a name, before or after its Commit.
 func IsWritten(name string) bool {
-	_, isWhole := parseFile(name)
 	_, isTemporary := parseName(name, tempSuffix, 3)
-	return isWhole || isTemporary
+	return isWhole(name) || isTemporary
 }
 
-// IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, of the file of a
-// trial, or of the record of a restore. A start needs no other file.
+// IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, of the checkpoint,
+// of the file of a trial, or of the record of a restore. A start needs no other file.
 func IsComplete(name string) bool {
-	_, isWhole := parseFile(name)
 	_, isCopy := parseCopy(name)
-	return isWhole || isCopy || name == trialName || name == RestoringName
+	return isWhole(name) || isCopy || name == checkpointName || name == trialName || name == RestoringName
 }
 
 // Clean removes the leftovers of an interrupted process. Call it before anything is

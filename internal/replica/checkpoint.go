@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+)
+
+// A DurableStateMachine keeps its state and the index of its last command. The log can be compacted without a snapshot once
+// the node keeps the rest in a checkpoint: the sessions, and how far the entries after that command go. A checkpoint is
+// written only after a Sync has covered it, so it is never ahead of the state.
+
+// persist has the state machine make its state durable, which is that of an entry. It returns up to which entry a
+// start then needs neither the log nor a snapshot. Without sessions that takes no checkpoint, unless it must be exact.
+func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
+	index, err := a.sync()
+	synced := driver.StateSynced{IsComplete: index >= a.lastCommand, Err: err}
+	if err != nil || a.unsynced != nil {
+		return synced
+	}
+	present := proto.Checkpoint{EntryID: at, Command: max(index, a.lastCommand), Sessions: a.sessions.Encode()}
+	if len(present.Sessions) == 0 && !isExact {
+		synced.Index = min(index, at.Index)
+		return synced
+	}
+	covered := a.coveredCheckpoint(present, index)
+	if covered == nil {
+		return synced
+	}
+	if err := store.SnapshotsOf(a.storage).WriteCheckpoint(*covered); err != nil {
+		return driver.StateSynced{Err: fmt.Errorf("the checkpoint cannot be written: %w", err)}
+	}
+	synced.Index, synced.SessionBytes = covered.Index, uint64(len(covered.Sessions))
+	return synced
+}
+
+// coveredCheckpoint returns the newest checkpoint that a Sync up to an index covers, or nil. A Sync may lag, so one
+// checkpoint waits in memory for a later Sync.
+func (a *applier) coveredCheckpoint(present proto.Checkpoint, index proto.Index) *proto.Checkpoint {
+	switch waiting := a.checkpoint; {
+	case present.Command <= index:
+		a.checkpoint = nil
+		return &present
+	case waiting == nil || waiting.Command <= index:
+		a.checkpoint = &present
+		return waiting
+	default:
+		return nil
+	}
+}
+
+// resumeCheckpoint adds the checkpoint to what a start has found, if it fits the log and the state machine. Its damage
+// counts only if the start needs it.
+func resumeCheckpoint(c *core.Core, snapshots *store.Snapshots, found *driver.RecoveredState) error {
+	p, err := snapshots.Checkpoint()
+	if errors.Is(err, proto.ErrCorrupt) {
+		found.CheckpointDamage = err
+		return nil
+	}
+	if p.Index == 0 || !c.Log().Matches(p.Index, p.Term) {
+		return err
+	}
+	if found.IsBehindCheckpoint = found.LastCommand < p.Command; !found.IsBehindCheckpoint {
+		found.Checkpoint, found.Applied = p, max(found.Applied, p.Index)
+	}
+	return nil
+}
