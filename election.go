@@ -292,6 +292,13 @@ type Heartbeat = proto.Heartbeat
 //
 //	// CannotCall says that the responder's probes of the leader fail.
 //	CannotCall bool
+//
+//	// TakesStreams says that the responder takes several chunks of a snapshot at once, in any order, and a snapshot
+//	// whose size is not known before its end.
+//	TakesStreams bool
+//
+//	// LacksState says that the responder's state machine has yet to restore a snapshot.
+//	LacksState bool
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

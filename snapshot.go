@@ -45,7 +45,7 @@ type SnapshotMetadata = proto.SnapshotMetadata
 //	LastIndex Index  // the index of the last entry that the snapshot covers
 //	LastTerm  Term   // the term of that entry
 //	Transfer  uint64 // identifies the transfer that the chunk belongs to
-//	Size      uint64 // the size of the whole snapshot, in bytes
+//	Size      uint64 // the size of the whole snapshot, in bytes; 0 while the leader does not know it
 //	Offset    uint64 // the position of Data in the snapshot, in bytes
 //	Data      []byte // the chunk
 type InstallSnapshot = proto.InstallSnapshot

@@ -70,6 +70,9 @@ type Status struct {
 	// Receiving is the snapshot that a leader is sending to this node, or nil.
 	Receiving *SnapshotTransfer `json:"receiving,omitempty"`
 
+	// Restoring says how much of a snapshot the state machine has read, while it restores one. Otherwise it is nil. Its Peer is empty.
+	Restoring *SnapshotTransfer `json:"restoring,omitempty"`
+
 	// Backup is the progress of [Node.Backup], or nil. If several calls are running, it describes the latest. Its
 	// Peer is empty.
 	Backup *SnapshotTransfer `json:"backup,omitempty"`
@@ -182,6 +185,11 @@ type Comparison = proto.Comparison
 //
 //	// Snapshot is the snapshot that is being sent to the member, or nil.
 //	Snapshot *SnapshotTransfer
+//
+//	// WaitsFor says what a member that needs a snapshot waits for, and is empty for any other. It is "turn" (other
+//	// transfers), "state" (the leader's state machine or disk), "rate_limit", "receiver" (the link, or the member's
+//	// disk) or "restore" (the member's state machine). Later releases may add values.
+//	WaitsFor string
 type PeerStatus = proto.PeerStatus
 
 // SnapshotTransfer is the progress of a snapshot from a leader to a follower.
@@ -191,7 +199,7 @@ type PeerStatus = proto.PeerStatus
 //	Peer           NodeID // the node at the other end of the transfer
 //	Index          Index  // the last entry that the snapshot covers
 //	Done           uint64 // the bytes transferred so far
-//	Total          uint64 // the size of the snapshot in bytes; 0 if not known yet
+//	Total          uint64 // the size of the snapshot in bytes; 0 if not known yet, as while it is streamed
 //	BytesPerSecond int64  // the average speed since the transfer began
 type SnapshotTransfer = proto.SnapshotTransfer
 

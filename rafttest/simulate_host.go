@@ -74,6 +74,7 @@ func (h *host) crash(mode vfs.CrashMode, seed uint64) {
 	if p := h.process; p != nil {
 		var err error
 		h.process = nil
+		_ = p.node.End() // the files are those of the old disk
 		h.dir, err = p.replica.crash()
 		must(p.replica.name+": ", err)
 		h.world.Count("crashes")

@@ -81,7 +81,7 @@ func (r *run) simulate() error {
 	})
 	for _, h := range r.hosts {
 		if h.process != nil && !errors.Is(err, errPanic) {
-			err = cmp.Or(err, h.process.replica.close())
+			err = cmp.Or(err, h.process.node.End(), h.process.replica.close())
 		}
 		_ = os.RemoveAll(h.dir) // only to save space: the test removes what is left
 	}

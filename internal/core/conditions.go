@@ -42,7 +42,11 @@ type Limit struct {
 	HeartbeatAt time.Duration // it is left out of the periodic rounds before
 	SendAt      time.Duration // it gets no entries and no snapshot before
 	BatchBytes  int           // of the entries in one message; 0: no limit
-	Bytes       int           // of the entries under way; 0: no limit
+	Bytes       int           // of the entries or chunks under way; 0: no limit
+
+	SkipsTo      proto.Index // until it has this entry it gets a snapshot, even if the log would do
+	TakesStreams bool        // see [proto.HeartbeatResponse]
+	MayStream    bool        // a view of the state could be captured for it soon
 }
 
 // SetConditions replaces the conditions.

@@ -11,7 +11,7 @@
 //   - leadership_transfer.go: handing over (§3.10).
 //   - configuration.go, next_configuration.go, membership.go, removal.go: the members (ch. 4). dismissal.go,
 //     past_removals.go: removals that the log does not show.
-//   - snapshot.go: followers that lack compacted entries (ch. 5).
+//   - transfer.go, chunk_window.go, path.go, snapshot.go: how a snapshot is sent and installed (ch. 5).
 //   - read_index.go, lease.go: how a leader confirms reads (§6.4).
 //
 // docs/internals/departures.md explains what goes beyond it:

@@ -119,6 +119,7 @@ func (LeaderHeard) IsEvent()           {}
 func (FollowerHeard) IsEvent()         {}
 func (EntriesDeclined) IsEvent()       {}
 func (TransferAbandoned) IsEvent()     {}
+func (ViewCaptured) IsEvent()          {}
 func (FirstTurnGiven) IsEvent()        {}
 func (HeartbeatsRequested) IsEvent()   {}
 func (MarkProposed) IsEvent()          {}

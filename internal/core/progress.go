@@ -28,6 +28,7 @@ type Progress struct {
 
 	transfer       *Transfer // of a snapshot that it needs
 	awaitsTransfer bool      // Conditions.MaxTransfers may delay it
+	awaitsView     bool      // that one may begin, once the driver has a view of the state
 }
 
 // heartbeatTimes is what a leader knows about a member's answers to heartbeats.

@@ -198,6 +198,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.handleEntriesDeclined(e)
 	case TransferAbandoned:
 		c.handleTransferAbandoned(e)
+	case ViewCaptured:
+		c.handleViewCaptured(now, e)
 	case FirstTurnGiven:
 		c.handleFirstTurnGiven(now, e)
 	case HeartbeatsRequested:
@@ -332,8 +334,11 @@ func (c *Core) leaderDeadline() time.Duration {
 		next = min(next, c.hedgeAt)
 	}
 	for _, p := range c.peers {
-		if t := p.transfer; t != nil && !t.busy && !p.otherIncarnation || p.paced {
+		switch t := p.transfer; {
+		case p.paced, t != nil && !p.otherIncarnation && c.hasChunkFor(p):
 			next = min(next, max(c.due(p), p.opensAt()))
+		case t != nil && !p.otherIncarnation && !t.IsBusy(): // it reads again after a pause
+			next = min(next, p.opensAt())
 		}
 	}
 	return next

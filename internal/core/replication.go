@@ -15,11 +15,11 @@ import (
 // Entries that are not in memory are read first, and handleEntriesRead sends them. While a follower is probed nothing is
 // read, because a message without entries is enough to find where the logs agree.
 func (c *Core) replicate(now time.Duration, p *Progress) {
-	p.awaitsTransfer, p.paced = false, false
+	p.awaitsTransfer, p.awaitsView, p.paced = false, false, false
 	if p.incarnation == proto.AwaitedIncarnation || now < p.limit.SendAt {
 		return
 	}
-	if c.LacksCompacted(p) && !p.otherIncarnation {
+	if c.NeedsSnapshot(p) && !p.otherIncarnation {
 		if !p.removed {
 			c.sendSnapshot(now, p)
 		}
@@ -51,6 +51,11 @@ func (c *Core) replicate(now time.Duration, p *Progress) {
 
 // LacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.
 func (c *Core) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKept() }
+
+// NeedsSnapshot reports whether a follower gets a snapshot in place of entries.
+func (c *Core) NeedsSnapshot(p *Progress) bool {
+	return c.LacksCompacted(p) || p.match < p.limit.SkipsTo
+}
 
 // sendEntries sends a follower the next entries that it needs, or a message without entries.
 func (c *Core) sendEntries(now time.Duration, p *Progress, entries proto.Entries) {

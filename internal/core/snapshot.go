@@ -1,244 +1,14 @@
 package core
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Snapshots (thesis ch. 5), the core's part. A leader sends its newest snapshot to a follower that
-// needs compacted entries, one chunk after another. The follower gathers the chunks in a file, and
-// the complete snapshot replaces its log. Files are read and written elsewhere, see [ImmediateEffects].
-
-// Transfer is the progress of a snapshot, as seen by either end. The leader reads or sends at most
-// one chunk at a time, which is all the flow control there is.
-type Transfer struct {
-	peer    proto.NodeID // the other end
-	id      proto.EntryID
-	size    uint64 // 0 if not known yet
-	next    uint64 // the offset that is needed next
-	moved   uint64 // bytes transferred since; the others were there before
-	since   time.Duration
-	notedAt time.Duration // when its progress was last logged
-
-	lastError string // why the last chunk could not be read or stored
-
-	// Only on the leader.
-	pace     rateLimit
-	busy     bool          // a chunk is being read or sent
-	sent     time.Duration // when the last chunk was sent
-	timeout  time.Duration // how long to wait for its answer
-	answered time.Duration // when the follower last took one
-}
-
-// sendSnapshot asks for the next chunk for a follower that lacks compacted entries, if it is in
-// contact.
-func (c *Core) sendSnapshot(now time.Duration, p *Progress) {
-	t := p.transfer
-	away := now >= p.contact+c.settings.ElectionTimeout
-	if t != nil && !t.busy && t.id != c.snapshot && (t.next == 0 || away && t.id.Index < c.log.Compacted().Index) {
-		c.endTransfer(p) // the follower has nothing of it yet, or would need a newer one after it
-		t = nil
-	}
-	if away { // heartbeats show when it is back
-		p.retryAt = max(p.retryAt, now+c.settings.HeartbeatInterval)
-		return
-	}
-	if t == nil {
-		if !c.maySendSnapshot() {
-			return
-		}
-		if c.snapshot.Index < c.log.Compacted().Index {
-			c.out.WantsSnapshot = true // a state machine that keeps its own state has no snapshot until one is wanted
-			return
-		}
-		p.awaitsTransfer = now >= p.retryAt
-		if !p.awaitsTransfer || c.Transfers() >= c.conditions.MaxTransfers {
-			return
-		}
-		t = &Transfer{peer: p.id, id: c.snapshot, since: now, notedAt: now}
-		p.transfer = t
-		c.Info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next,
-			c.log.FirstKept(), t.id.Index)
-	}
-	if t.busy || now < max(c.due(p), p.retryAt) {
-		return
-	}
-	t.busy = true
-	c.out.SnapshotReads = append(c.out.SnapshotReads,
-		proto.SnapshotRead{Peer: p.id, Term: c.currentTerm, ID: t.id, Offset: t.next, Bytes: max(1, c.settings.ChunkBytes>>p.slow)})
-}
-
-// Transfers returns how many snapshots this node is sending.
-func (c *Core) Transfers() (count int) {
-	for _, p := range c.peers {
-		count += int(proto.BoolToUint(p.transfer != nil))
-	}
-	return count
-}
-
-// TransferAbandoned makes a leader stop sending a snapshot. The follower keeps what has arrived.
-type TransferAbandoned struct {
-	To      proto.NodeID
-	RetryAt time.Duration
-}
-
-func (c *Core) handleTransferAbandoned(e TransferAbandoned) {
-	if p := c.Peer(e.To); p != nil {
-		c.endTransfer(p)
-		p.retryAt = e.RetryAt
-	}
-}
-
-// AbandonRead makes a leader decide anew what a follower needs.
-func (c *Core) AbandonRead(read Event) {
-	switch e := read.(type) {
-	case EntriesRead:
-		if p := c.Peer(e.Peer); p != nil && e.Term == c.currentTerm {
-			p.reading = false
-		}
-	case ChunkRead:
-		if p, t := c.transferTo(e.Peer, e.Term, e.ID); t != nil {
-			c.endTransfer(p)
-		}
-	}
-}
-
-// endTransfer ends the transfer to a follower, if there is one.
-func (c *Core) endTransfer(p *Progress) {
-	if p.transfer != nil {
-		p.transfer = nil
-		c.out.Closes = append(c.out.Closes, p.id)
-	}
-}
-
-// transferTo returns the follower and the transfer that an event is about, or nil if the transfer
-// has ended.
-func (c *Core) transferTo(peer proto.NodeID, term proto.Term, id proto.EntryID) (*Progress, *Transfer) {
-	p := c.Peer(peer)
-	if p == nil || term != c.currentTerm || p.transfer == nil || p.transfer.id != id {
-		return nil, nil
-	}
-	return p, p.transfer
-}
-
-// handleChunkRead sends a chunk. If the snapshot is gone, a newer one has replaced it, and the
-// transfer ends. If the snapshot cannot be opened, it is tried again later. If it is open and
-// cannot be read, the node stops, because its disk does not return what was written.
-func (c *Core) handleChunkRead(now time.Duration, e ChunkRead) {
-	p, t := c.transferTo(e.Peer, e.Term, e.ID)
-	switch {
-	case t == nil:
-		c.out.Closes = append(c.out.Closes, e.Peer)
-		return
-	case !c.LacksCompacted(p):
-		c.endTransfer(p)
-		return
-	case e.Unopened:
-		c.delayTransfer(now, p, proto.ErrorText(e.Err))
-		return
-	case e.Err != nil && c.snapshot != t.id:
-		c.endTransfer(p)
-		return
-	case e.Err != nil:
-		_ = c.Fail(fmt.Errorf("raft: node %s cannot read its snapshot of entry %d: %w", c.settings.ID, e.ID.Index, e.Err))
-		return
-	}
-	t.size, t.lastError = e.Size, ""
-	message := &proto.InstallSnapshot{
-		Header: c.Header(p.id, p.incarnation), Term: c.currentTerm, LastIndex: t.id.Index, LastTerm: t.id.Term,
-		Transfer: e.Number, Size: e.Size, Offset: e.Offset, Data: e.Data,
-	}
-	t.sent, t.timeout = now, c.ackTimeout(p, len(e.Data))
-	c.sendWithin(t.timeout, p.id, message)
-	t.moved += uint64(len(e.Data))
-	t.pace.spend(now, len(e.Data), 0, c.conditions.CatchUpRate, 0)
-}
-
-// delayTransfer tries again, after a heartbeat interval, to read a chunk that could not be read.
-func (c *Core) delayTransfer(now time.Duration, p *Progress, reason string) {
-	t := p.transfer
-	if t.lastError != reason {
-		t.lastError = reason
-		c.Info("cannot send snapshot", p.id, "%s", reason)
-	}
-	t.busy = false
-	p.lastError = reason
-	p.retryAt = now + c.settings.HeartbeatInterval
-}
-
-// handleSnapshotResponse continues with the chunk that the follower wants next, or with the log
-// once it needs no more of the snapshot. The follower may not need the rest because it has taken a
-// snapshot of its own (§5.1).
-func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSnapshot, e *ResponseReceived) {
-	response, _ := e.Response.(*proto.SnapshotResponse)
-	if response != nil && c.stepsDownFor(now, e.From, response.Term) {
-		return
-	}
-	p, t := c.transferTo(e.From, e.Term, proto.EntryID{Index: asked.LastIndex, Term: asked.LastTerm})
-	if t == nil || c.role != proto.Leader {
-		return
-	}
-	t.busy = false
-	if response == nil {
-		p.lastError = proto.ErrorText(e.Err)
-		p.retryAt = now + c.settings.HeartbeatInterval
-		if errors.Is(e.Err, proto.ErrInvalidMessage) { // the file may be corrupt, and reopening it checks it again
-			c.out.Closes = append(c.out.Closes, p.id)
-		}
-		if now >= t.sent+t.timeout && now < p.contact+c.settings.ElectionTimeout {
-			p.slow = min(p.slow+1, maxSlow)
-		}
-		return
-	}
-	if response.Term != c.currentTerm {
-		return
-	}
-	p.contact, p.lastError, p.stuck = now, "", ""
-	p.retryAt, t.answered = now, now
-	if p.slow > 0 && 8*(now-t.sent) < t.timeout {
-		p.slow--
-	}
-	if response.Match > p.match {
-		c.acknowledged(now, p, response.Match)
-	}
-	switch {
-	case p.match >= t.id.Index || !c.LacksCompacted(p):
-		c.Info("snapshot arrived", p.id, "it has the log up to entry %d, after %v", p.match, (now - t.since).Round(time.Millisecond))
-		c.endTransfer(p)
-	case response.Next >= t.size:
-		t.next = 0 // the offset belongs to another snapshot
-	default:
-		t.next = response.Next
-		c.noteProgress(now, "sending snapshot", t)
-	}
-}
-
-// progressInterval is the shortest time between two log lines about a transfer.
-const progressInterval = 10 * time.Second
-
-// noteProgress logs how far a transfer is, at most once in progressInterval.
-func (c *Core) noteProgress(now time.Duration, action string, t *Transfer) {
-	if now < t.notedAt+progressInterval {
-		return
-	}
-	t.notedAt = now
-	c.Info(action, t.peer, "%d of %d bytes of the snapshot of entry %d have arrived, at %d bytes per second", t.next, t.size, t.id.Index, t.rate(now))
-}
-
-// rate returns the speed of a transfer in bytes per second.
-func (t *Transfer) rate(now time.Duration) int64 {
-	return int64(float64(t.moved) / max(now-t.since, time.Millisecond).Seconds())
-}
-
-func (t *Transfer) Status(now time.Duration) *proto.SnapshotTransfer {
-	if t == nil {
-		return nil
-	}
-	return &proto.SnapshotTransfer{Peer: t.peer, Index: t.id.Index, Done: t.next, Total: t.size, BytesPerSecond: t.rate(now)}
-}
+// Snapshots (thesis ch. 5), the receiver's part. A follower gathers the chunks in a file, and the complete snapshot
+// replaces its log. transfer.go has the leader's part. Files are read and written elsewhere, see [ImmediateEffects].
 
 // handleInstallSnapshot implements the receiver of a chunk (§5.1). A node that already has what the
 // snapshot covers needs no chunk. Other chunks are stored outside the core.
@@ -265,8 +35,13 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		return
 	}
 	if c.transferOf(r) == nil {
-		c.incoming = &Transfer{peer: r.From, id: proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}, size: r.Size, since: now, notedAt: now}
-		c.Info("receive snapshot", r.From, "it covers entry %d, in %d bytes, and the log ends at %d", r.LastIndex, r.Size, c.log.Last())
+		if r.Size == 0 && r.Offset > 0 { // it is late, or this node has lost the beginning
+			c.replySnapshot(e, 0, 0)
+			return
+		}
+		c.incoming = newTransfer(now, r.From, c.currentTerm, proto.EntryID{Index: r.LastIndex, Term: r.LastTerm})
+		c.incoming.number, c.incoming.size, c.incoming.isStreamed = r.Transfer, r.Size, r.Size == 0
+		c.Info("receive snapshot", r.From, "it covers entry %d, in %s, and the log ends at %d", r.LastIndex, c.incoming.describeSize(), c.log.Last())
 	}
 	c.partial = r.LastIndex
 	c.out.Chunks = append(c.out.Chunks, e)
@@ -283,8 +58,11 @@ func (c *Core) checkSnapshot(last proto.EntryID) error {
 }
 
 // endObsoleteTransfer gives up an incomplete snapshot once the log has all that it covers, because
-// no leader sends the rest.
+// no leader sends the rest. A stream also ends with its term.
 func (c *Core) endObsoleteTransfer() {
+	if t := c.incoming; t != nil && t.isStreamed && t.term != c.currentTerm {
+		c.DiscardPartial()
+	}
 	if c.partial == 0 || c.partial > c.commitIndex {
 		return
 	}
@@ -303,7 +81,7 @@ func (c *Core) DiscardPartial() {
 
 // transferOf returns the transfer that a chunk belongs to, or nil if that has ended.
 func (c *Core) transferOf(r *proto.InstallSnapshot) *Transfer {
-	if t := c.incoming; t != nil && t.peer == r.From && t.id == (proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}) {
+	if t := c.incoming; t != nil && t.peer == r.From && t.number == r.Transfer && t.id == (proto.EntryID{Index: r.LastIndex, Term: r.LastTerm}) {
 		return t
 	}
 	return nil
@@ -419,8 +197,11 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 		needs := p.match
 		if p.transfer != nil {
 			needs = max(needs, p.transfer.id.Index)
+		} else if c.LacksCompacted(p) {
+			needs = c.snapshot.Index
 		}
-		if now < p.contact+c.settings.ElectionTimeout && !p.otherIncarnation {
+		mayContinue := needs >= c.log.Compacted().Index || !c.LacksCompacted(p)
+		if mayContinue && now < p.contact+c.settings.ElectionTimeout && !p.otherIncarnation {
 			upTo = min(upTo, max(needs, keep))
 		}
 	}

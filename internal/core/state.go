@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core/raftlog"
@@ -165,6 +166,9 @@ func (p *Progress) Transfer() *Transfer { return p.transfer }
 // AwaitsTransfer reports whether the last batch of steps wanted to begin one.
 func (p *Progress) AwaitsTransfer() bool { return p.awaitsTransfer }
 
+// AwaitsView reports whether that one is a stream, and only lacks its view.
+func (p *Progress) AwaitsView() bool { return p.awaitsView }
+
 // Contact returns when it last answered.
 func (p *Progress) Contact() time.Duration { return p.contact }
 
@@ -192,11 +196,32 @@ func (t *Transfer) Size() uint64 { return t.size }
 // Next returns the offset that is needed next.
 func (t *Transfer) Next() uint64 { return t.next }
 
-// IsBusy reports whether a leader is reading or sending a chunk.
-func (t *Transfer) IsBusy() bool { return t.busy }
+// Index returns the last entry that the snapshot covers.
+func (t *Transfer) Index() proto.Index { return t.id.Index }
 
-// MovedAt returns when it began, or when the follower last took a chunk.
-func (t *Transfer) MovedAt() time.Duration { return max(t.since, t.answered) }
+// IsStreamed reports whether it comes from a view.
+func (t *Transfer) IsStreamed() bool { return t.isStreamed }
+
+// IsBusy reports whether a leader is reading or sending a chunk.
+func (t *Transfer) IsBusy() bool {
+	return t.isReading || slices.ContainsFunc(t.chunks, func(k chunk) bool { return k.state == chunkUnderWay })
+}
+
+// Waited returns for how long the follower has taken nothing of what it was sent.
+func (t *Transfer) Waited(now time.Duration) time.Duration {
+	if !t.isAwaited {
+		return 0
+	}
+	return now - t.waitsFrom
+}
+
+// ReadTime returns how long the read under way has taken, or 0.
+func (t *Transfer) ReadTime(now time.Duration) time.Duration {
+	if !t.isReading {
+		return 0
+	}
+	return now - t.readAt
+}
 
 // LastError returns why the last chunk could not be read or stored, or "".
 func (t *Transfer) LastError() string { return t.lastError }

@@ -135,10 +135,14 @@ func (p *Progress) probeAgain() {
 // due returns when the next chunk of a snapshot, or the next entries that must be read, may be sent
 // to a follower.
 func (c *Core) due(p *Progress) time.Duration {
-	if p.transfer != nil {
-		return p.transfer.pace.due(0, c.conditions.CatchUpRate)
+	switch t := p.transfer; {
+	case t == nil:
+		return p.pace.due(c.log.Grown(), c.conditions.CatchUpRate)
+	case c.isOutrun(t):
+		return 0
+	default:
+		return t.pace.due(0, c.conditions.CatchUpRate)
 	}
-	return p.pace.due(c.log.Grown(), c.conditions.CatchUpRate)
 }
 
 // majorityIsAhead reports whether a majority in contact has more of the log than a follower. In

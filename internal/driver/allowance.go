@@ -1,10 +1,8 @@
 package driver
 
 import (
-	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
@@ -61,6 +59,7 @@ type Demand struct {
 	Space      int64 // of the volume, which the entries that it has accepted will still take: in the log, and in its next snapshot
 	Unwritten  int64 // the part for the log
 	LacksSpace bool  // it measures again and again
+	Pinned     int64 // how much of its log does not count against the host's LogBytes, see [pin]
 
 	IsFeeding     bool // it sends a snapshot, or entries that it reads from the disk
 	Writes, Sends bool // a snapshot, or would with an allowance
@@ -94,11 +93,14 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	if c.Role() != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}
+	if demand.Pinned = d.pin.bytes; demand.Pinned == pinsAll {
+		demand.Unwritten = 0
+	}
 	for _, p := range d.followers {
-		if p.Transfer() != nil || p.AwaitsTransfer() {
-			demand.Sends, demand.SendsToVoter = true, demand.SendsToVoter || c.Configuration().Slot(p.ID()).HoldsVote()
+		if d.needsSendSlot(now, p) {
+			demand.Sends, demand.SendsToVoter = true, demand.SendsToVoter || d.holdsVote(p)
 		}
-		demand.IsFeeding = demand.IsFeeding || p.Transfer() != nil || p.IsReading() || p.IsPaced()
+		demand.IsFeeding = demand.IsFeeding || p.Transfer() != nil && demand.Sends || p.IsReading() || p.IsPaced()
 	}
 	return demand
 }
@@ -168,23 +170,4 @@ func (d *Driver) evictNeedless() {
 		needless = min(needless, p.Match())
 	}
 	c.EvictUpTo(needless, limit/2)
-}
-
-// yieldStuckTransfer ends a transfer that gets no further, so that the host can send another group's snapshot.
-// It also ends one to a learner while a voter waits. The follower keeps what has arrived.
-func (d *Driver) yieldStuckTransfer(now time.Duration, p *follower) {
-	c := d.core
-	t, timeout := p.Transfer(), c.ElectionTimeout()
-	if t == nil || !d.isHosted || t.IsBusy() {
-		return
-	}
-	if now >= p.Contact()+timeout || p.LastError() != "" && now >= t.MovedAt()+2*timeout || p.HasOtherIncarnation() || p.IsRemoved() || d.delaysVoter(p) {
-		d.step(now, core.TransferAbandoned{To: p.ID(), RetryAt: now + timeout})
-	}
-}
-
-// delaysVoter reports whether a learner has the group's only transfer while a voter waits for it.
-func (d *Driver) delaysVoter(p *follower) bool {
-	holdsVote := func(q *follower) bool { return d.core.Configuration().Slot(q.ID()).HoldsVote() }
-	return !holdsVote(p) && slices.ContainsFunc(d.followers, func(q *follower) bool { return q.AwaitsTransfer() && holdsVote(q) })
 }

@@ -10,7 +10,7 @@ import (
 
 // catchUp tracks, in rounds, a learner that is meant to vote or has consent for a repair. A round ends when the
 // learner has answered a heartbeat and has all entries that the log held when the round began. A round shorter
-// than an election timeout shows that the learner would not delay the cluster as a voter (thesis §4.2.1).
+// than an election timeout shows that the learner would not delay the cluster as a voter (thesis §4.2.1). Rounds count only once it has restored its snapshot.
 type catchUp struct {
 	id         proto.NodeID
 	generation proto.Index
@@ -56,6 +56,8 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 		return fmt.Errorf("%w: %s answers, but has received nothing for %v: %s",
 			proto.ErrCannotFollow, u.id, now-u.receivedAt, proto.OrUnknown(d.lastErrorOf(p)))
 	case isBehind:
+	case d.isGettingState(now, p):
+		u.restart(now, c, 0)
 	case took < timeout:
 		u.isReady = true
 	case u.isReady: // its promotion had to wait
@@ -70,14 +72,14 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	return nil
 }
 
-// noteProgress records when a learner gets further. The time in which there is no snapshot to send does
-// not count against it.
+// noteProgress records when a learner gets further. The time in which there is no snapshot to send, or in
+// which it restores one, does not count against it.
 func (u *catchUp) noteProgress(now time.Duration, d *Driver, p *follower) {
 	received := uint64(p.Match())
 	if p.Transfer() != nil {
 		received += p.Transfer().Next()
 	}
-	if received != u.received || p.Transfer() == nil && d.lacksCompacted(p) {
+	if t := p.Transfer(); received != u.received || t == nil && d.lacksCompacted(p) || t != nil && t.ReadTime(now) > 0 || p.state.isLacking {
 		u.received, u.receivedAt = received, now
 	}
 }

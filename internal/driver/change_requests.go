@@ -97,6 +97,9 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 	}
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
 		err = cmp.Or(c.CheckWorking(now, next), c.CheckSnapshotsAvailable(now, next))
+		if err == nil && d.replacesTooEarly(now, next) {
+			err = core.ErrTooEarly
+		}
 	}
 	if err == nil {
 		err = d.checkUnderstood(now, next)

@@ -116,7 +116,12 @@ func (d *Driver) highestStoredIndex() proto.Index {
 // hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, a
 // backup that is only being tried, or the state of an earlier replica.
 func (d *Driver) hidesState() bool {
-	return d.holdsOldState() || d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore() || d.triesBackup()
+	return d.holdsOldState() || d.lacksState() || d.triesBackup()
+}
+
+// lacksState reports whether the state machine has yet to restore a snapshot, or is doing so.
+func (d *Driver) lacksState() bool {
+	return d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore()
 }
 
 func (d *Driver) holdsOldState() bool {
@@ -144,10 +149,12 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return false
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
 		return false
+	case d.stream.phase != streamClosed: // only a sync needs no view
+		return !isAmidRestore && (d.syncsForSpace(now) || !d.pausesSnapshots(now) && (d.logIsLong() || d.isCompactionUrgent(now)))
 	case d.isRescueDue(now):
 		return true
 	case isAmidRestore: // a snapshot would soon be obsolete
-		isNeeded := p.isWanted() || d.isCompactionUrgent() && p.last.index < limit
+		isNeeded := p.isWanted() || d.isCompactionUrgent(now) && p.last.index < limit
 		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.Snapshot().Index && d.core.KnowsConfigurationAt(limit)
 	case len(p.waiters)+len(p.backups) > 0:
 		return true
@@ -158,18 +165,26 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	case p.isWanted():
 		return true
 	default:
-		return d.logIsLong() || d.isCompactionUrgent()
+		return d.logIsLong() || d.isCompactionUrgent(now)
 	}
 }
 
 // pausesSnapshots reports whether the last snapshot has failed too recently for another. The pause is short if commands
 // may wait for it: a follower needs one, the disk is full, or the replica has used up its part of the host's log.
 func (d *Driver) pausesSnapshots(now time.Duration) bool {
-	retryAt, freesSpace := d.compaction.retryAt, d.space.IsFull() && !d.space.SnapshotLacksSpace()
-	if retryAt > 0 && (d.compaction.isAwaited || len(d.rescue.reads) > 0 || freesSpace || d.exceedsLogShare()) {
-		retryAt -= max(0, snapshotRetryDelay-4*d.core.ElectionTimeout())
+	if d.compaction.retryAt == 0 {
+		return false
 	}
-	return now < retryAt
+	freesSpace := d.space.IsFull() && !d.space.SnapshotLacksSpace()
+	return now < d.retryAfterFailure(d.compaction.isAwaited || len(d.rescue.reads) > 0 || freesSpace || d.exceedsLogShare())
+}
+
+// retryAfterFailure returns when the pause after a failed snapshot ends.
+func (d *Driver) retryAfterFailure(isShort bool) time.Duration {
+	if isShort {
+		return d.compaction.retryAt - max(0, snapshotRetryDelay-4*d.core.ElectionTimeout())
+	}
+	return d.compaction.retryAt
 }
 
 // isAhead reports whether the state machine has more than the log or the sessions, after a repair.
@@ -193,33 +208,42 @@ func (d *Driver) logIsLong() bool {
 }
 
 func (d *Driver) scheduleCapture(now time.Duration) {
-	c, p := d.core, &d.compaction
+	p, isStreaming := &d.compaction, d.stream.phase != streamClosed
 	at, bytes := d.applied, p.bytes
 	if limit, isAmidRestore := d.snapshotLimit(); isAmidRestore && len(p.backups) == 0 {
 		at, bytes = limit, p.markAt(limit).bytes
 	}
-	term, _ := c.Log().Term(at)
-	configuration := c.ConfigurationAt(at)
-	task := &CaptureTask{Metadata: proto.SnapshotMetadata{
-		EntryID:       proto.EntryID{Index: at, Term: term},
-		Configuration: proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data},
-	}}
-	if len(p.backups) > 0 {
+	task := &CaptureTask{Metadata: d.metadataAt(at)}
+	if len(p.backups) > 0 && !isStreaming {
 		task.Backup, p.copying, p.backups = p.backups[0], p.backups[0], p.backups[1:]
 	}
 	d.rescue.isWriting = d.isRescueDue(now)
-	task.SyncOnly = d.core.Settings().DurableMachine && (!p.isWanted() || d.syncsForSpace(now)) && len(p.waiters) == 0 && task.Backup == nil
-	task.SyncOnly = task.SyncOnly && !d.rescue.isWriting
+	needsView := p.isWanted() && !d.syncsForSpace(now) || len(p.waiters) > 0 || task.Backup != nil || d.rescue.isWriting
+	task.SyncOnly = d.compactsBySync() && (!needsView || isStreaming)
 	task.SyncsFirst = d.compactsBySync() && task.Backup == nil
 	p.capturing, d.applying, p.captured = true, true, appliedMark{at, bytes}
 	d.work.Apply = &ApplyTask{Capture: task}
 }
 
-// handleCaptured hands a captured state to the snapshot writer.
+// metadataAt describes a snapshot of an entry, without its sessions.
+func (d *Driver) metadataAt(index proto.Index) proto.SnapshotMetadata {
+	term, _ := d.core.Log().Term(index)
+	configuration := d.core.ConfigurationAt(index)
+	return proto.SnapshotMetadata{
+		EntryID:       proto.EntryID{Index: index, Term: term},
+		Configuration: proto.ConfigurationEntry{Index: configuration.Index, Data: configuration.Data},
+	}
+}
+
+// handleCaptured hands a captured state to the snapshot writer, or to a stream.
 func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 	d.applying, d.compaction.capturing = false, false
 	d.comparison.learnSource(e.Job.View)
 	d.noteDurable(e.Synced)
+	if d.stream.phase == streamCapturing {
+		d.handleStreamCaptured(now, e)
+		return
+	}
 	if !e.Job.ForChecksum {
 		d.compaction.sessions = len(e.Job.Metadata.Sessions) > 0
 	} else if e.Err != nil {
@@ -284,9 +308,14 @@ func (d *Driver) handleSnapshotWritten(now time.Duration, e SnapshotWritten) {
 
 // snapshotFailed records why there is no new snapshot. The node continues with a longer log.
 func (d *Driver) snapshotFailed(now time.Duration, err error) {
+	d.viewFailed(now, err)
+	d.endSnapshotWaits(fmt.Errorf("raft: node %s could not take a snapshot: %w", d.core.ID(), err))
+}
+
+// viewFailed begins the pause after a failure.
+func (d *Driver) viewFailed(now time.Duration, err error) {
 	p := &d.compaction
 	p.lastError, p.retryAt = proto.ErrorText(err), now+snapshotRetryDelay
-	d.endSnapshotWaits(fmt.Errorf("raft: node %s could not take a snapshot: %w", d.core.ID(), err))
 	d.core.Info("no snapshot taken", "", "%s", p.lastError)
 }
 
@@ -350,8 +379,9 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	p, covered, spare := &d.compaction, at.index, d.space.SpareBytes(d.compaction.size)
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
 	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
-	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
+	keep := p.indexWithinBytes(at, min(d.followerBytes(), spare))
 	upTo, keep = d.boundsWhileFull(now, upTo, keep, covered)
+	upTo = min(upTo, d.heldAfter(now, at))
 	if b := &d.spare; b.dueAt > 0 { // followers have had no chance to get these entries
 		keep = min(keep, b.first-1)
 	}
@@ -364,6 +394,24 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	d.core.CompactLog(now, min(upTo, covered), keep)
 	first := d.core.Log().FirstKept()
 	p.marks = slices.DeleteFunc(p.marks, func(m appliedMark) bool { return m.index < first })
+}
+
+// followerBytes bounds the entries that stay in the log for a follower that lags.
+func (d *Driver) followerBytes() uint64 {
+	return 4 * max(uint64(d.settings.SnapshotBytes), d.compaction.size)
+}
+
+// coveredMark returns up to where the log may be compacted.
+func (d *Driver) coveredMark() appliedMark {
+	c, p := d.core, &d.compaction
+	return p.markAt(min(max(p.covered, c.Snapshot().Index), d.applied, c.Log().Durable()))
+}
+
+// trimCovered compacts the log without a further snapshot or sync.
+func (d *Driver) trimCovered(now time.Duration) {
+	if at := d.coveredMark(); at.index > d.core.Log().Compacted().Index && !d.isAhead() {
+		d.trimLog(now, at)
+	}
 }
 
 // advanceMark counts the bytes of entries that were applied.

@@ -110,7 +110,7 @@ func (d *Driver) wantsSource(now time.Duration) bool {
 
 // scheduleChecksum asks the applier for a checksum if the state is at a mark, and reports whether it
 // did. It also asks once to learn whether views have checksums. There is only one view at a
-// time, and commands must not wait for it, so a member that is writing a snapshot misses the mark.
+// time, and commands must not wait for it, so a member that is writing or streaming a snapshot misses the mark.
 func (d *Driver) scheduleChecksum(now time.Duration) bool {
 	p := &d.comparison
 	if p.source == NoChecksums || d.isAhead() {
@@ -126,7 +126,7 @@ func (d *Driver) scheduleChecksum(now time.Duration) bool {
 	} else if !d.wantsSource(now) {
 		return false
 	}
-	if p.source != MachineChecksum && d.compaction.writing {
+	if p.source != MachineChecksum && d.hasView() {
 		return false
 	}
 	p.computedFor = members

@@ -84,6 +84,8 @@ type Driver struct {
 	survey          clusterSurvey
 	compaction      compaction
 	durable         durableState
+	stream          stream
+	pin             pin
 	rescue          rescue
 	space           space.Account
 	shortage        shortage
@@ -191,7 +193,9 @@ type Work struct {
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
-	Useless           *UselessFiles // to be removed
+	Stream            *proto.SnapshotJob // the view that SnapshotReads read from here on
+	ClosesStream      bool               // StreamClosed must follow
+	Useless           *UselessFiles      // to be removed
 	Rebuild           *RebuildJob
 	Piece             *RestoreCall // whose next piece is to be read
 	Space             SpaceWork
@@ -290,6 +294,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceService(now)
 	d.advanceAdmission(now)
 	d.advanceRescue(now)
+	d.advancePin()
 	d.advanceSpace(now)
 	d.advanceMembership(now)
 	d.advanceRestore(now)
@@ -335,7 +340,7 @@ func (d *Driver) tick(now time.Duration) {
 func (d *Driver) finish(now time.Duration) {
 	c := d.core
 	for _, p := range d.followers {
-		d.yieldStuckTransfer(now, p)
+		d.advanceTransfer(now, p)
 	}
 	d.advanceSpareBatch(now)
 	d.limitFollowers(now)
@@ -348,6 +353,10 @@ func (d *Driver) finish(now time.Duration) {
 		d.takeSlot(now)
 	}
 	d.releaseSlot(now)
+	d.closeUnusedStream()
+	for _, p := range d.followers {
+		d.followTransfer(now, p)
+	}
 	d.compaction.isAwaited = d.work.WantsSnapshot
 	if batch, ok := c.NextWrite(now); ok {
 		d.work.Save = placed(&d.spareSave, batch)
@@ -453,7 +462,7 @@ func (d *Driver) checkWaiting() {
 // finishBatches removes the batches that are both applied and on the leader's own disk. The
 // followers may be faster than that disk.
 func (d *Driver) finishBatches() {
-	for len(d.unfinished) > 0 && d.unfinished[0].last <= min(d.applied, d.core.Log().Durable()) {
+	for len(d.unfinished) > 0 && d.unfinished[0].last <= d.lastFinished() {
 		d.unfinishedBytes -= d.unfinished[0].bytes
 		d.unfinished = d.unfinished[1:]
 	}
@@ -554,6 +563,7 @@ func (d *Driver) schedule(now time.Duration) {
 		if d.applied <= d.core.Log().Durable() { // otherwise wait for the disk, which does not take long
 			d.scheduleCapture(now)
 		}
+	case d.scheduleStream():
 	default:
 		d.scheduleApply()
 	}

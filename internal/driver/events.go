@@ -112,6 +112,15 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleSynced(now, e)
 	case FilesRemoved:
 		d.handleFilesRemoved()
+	case StreamClosed:
+		d.stream.phase = streamClosed
+	case core.ChunkStored:
+		if e.Complete != nil && e.Next > 0 {
+			d.compaction.size, d.pin.received = e.Next, e.Next
+		}
+		d.step(now, e)
+	case core.ChunkRead:
+		d.handleChunkRead(now, e)
 	case SnapshotWritten:
 		d.handleSnapshotWritten(now, e)
 	case SnapshotRequested:

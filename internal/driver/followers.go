@@ -29,14 +29,20 @@ type follower struct {
 	*core.Progress
 
 	// As it last reported.
-	penalty    fitness.Penalty
-	isFull     bool            // it has no disk space for commands
-	space      uint64          // see HeartbeatResponse.Room
-	lastKind   proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
-	version    versionDigest
-	isHasty    bool // it has a shorter election timeout than this leader
-	pace       pace
-	cannotCall bool // this leader
+	penalty      fitness.Penalty
+	isFull       bool            // it has no disk space for commands
+	space        uint64          // see HeartbeatResponse.Room
+	lastKind     proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
+	version      versionDigest
+	isHasty      bool // it has a shorter election timeout than this leader
+	pace         pace
+	cannotCall   bool // this leader
+	takesStreams bool
+
+	attempts attempts
+	hold     hold
+	state    followerState
+	shortcut shortcut
 
 	mayHaveRestarted bool          // a message to it has failed since
 	shortUntil       time.Duration // see [Driver.sharesShortage]

@@ -1,6 +1,8 @@
 package driver
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -99,8 +101,8 @@ func (d *Driver) excusedUntil(now time.Duration) (until time.Duration) {
 		switch {
 		case !isPresent(p) || p.Match() >= needed || !c.Configuration().Votes(p.ID()):
 		case p.Transfer() != nil && p.Transfer().IsBusy():
-			chunk := int(min(p.Transfer().Size(), uint64(c.Settings().ChunkBytes)))
-			until = max(until, min(now, p.Transfer().MovedAt()+core.SlowLinkTime(chunk)))
+			chunk := int(min(cmp.Or(p.Transfer().Size(), math.MaxInt), uint64(c.Settings().ChunkBytes)))
+			until = max(until, min(now, now-p.Transfer().Waited(now)+core.SlowLinkTime(chunk)))
 		case d.lacksCompacted(p): // its snapshot waits for this node, or for the rate limit
 			return now
 		default:

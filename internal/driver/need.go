@@ -37,6 +37,7 @@ func (d *Driver) need() need {
 	d.addLogNeed(&n)
 	d.addReadNeed(&n)
 	d.addCompactionNeed(&n)
+	d.addTransferNeed(&n)
 	d.addSpaceNeed(&n)
 	d.addMembershipNeed(&n)
 	d.addHandoverNeed(&n)

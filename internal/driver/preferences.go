@@ -50,6 +50,7 @@ func (d *Driver) limitFollowers(now time.Duration) {
 		if p.isFull {
 			limit.BatchBytes = fullFollowerBatch
 		}
+		d.limitSnapshots(now, p, &limit)
 		if now >= d.core.HeartbeatDue() {
 			limit.HeartbeatAt = d.nextHeartbeat(now, p)
 		}

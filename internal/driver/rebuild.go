@@ -34,8 +34,7 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 		return
 	}
 	waitsForLeader := c.Role() == proto.Follower && c.Leader() != "" && c.Term() < decision.Restore.To.Term
-	isReady := decision.Index <= min(d.applied, c.Commit(), c.Log().Durable())
-	if waitsForLeader || !isReady || d.hasView() || now < d.rebuild.retryAt {
+	if waitsForLeader || !d.isRebuildDue() || d.hasView() || now < d.rebuild.retryAt {
 		return
 	}
 	after := decision
@@ -48,9 +47,15 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
 }
 
-// hasView reports whether the state is being captured, or a snapshot is being written.
+// isRebuildDue reports whether the decision of a restore is applied.
+func (d *Driver) isRebuildDue() bool {
+	c := d.core
+	return c.Configuration().Restore.IsDecided() && c.Configuration().Index <= min(d.applied, c.Commit(), c.Log().Durable())
+}
+
+// hasView reports whether the state is being captured or streamed, or a snapshot is being written.
 func (d *Driver) hasView() bool {
-	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing
+	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing || d.stream.phase != streamClosed
 }
 
 // handleRebuilt puts the snapshot in place of the log.

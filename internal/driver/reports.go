@@ -33,7 +33,7 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			delay := d.reachDelay()
 			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
 			d.toldOfLinks = d.linkReport(delay)
-			answer.CannotCall = d.toldOfLinks.hasLostLeader
+			answer.CannotCall, answer.TakesStreams, answer.LacksState = d.toldOfLinks.hasLostLeader, true, d.lacksState() && c.Snapshot().Index > 0
 		}
 	}
 }
@@ -58,9 +58,10 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
 		p.space, p.cannotCall = answer.Room, answer.CannotCall
+		p.state.read(answer)
 		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
 	}
-	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
+	p.lastKind, p.version, p.takesStreams = answer.LastKind, versionDigest(answer.Version), answer.TakesStreams
 	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
 	if !p.IsRemoved() {
 		d.recordDivergenceReport(p.ID(), answer.DiffersAt)

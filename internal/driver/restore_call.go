@@ -28,6 +28,7 @@ type RestoreCall struct {
 	piece   *PieceRead // read, and not appended yet
 	isWhole bool       // the log has all pieces
 
+	flow         pieceFlow
 	lacksSpaceAt time.Duration // since when the piece waits for disk space; 0 if it does not
 
 	decision    proto.EntryID // its configuration; zero until that is appended
@@ -64,9 +65,6 @@ type staging struct {
 	count int
 	until time.Duration // one is about to begin its next step
 }
-
-// restoreWindow is how many pieces may be in a leader's log before they are durable, committed and applied.
-const restoreWindow = 8
 
 // handleRestoreCall prefers a caller that has staged its backup to one that only asks. Otherwise each might refuse the other.
 func (d *Driver) handleRestoreCall(call *RestoreCall) {
@@ -136,7 +134,7 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.failRestore(call, d.diskFullError(now))
 	case call.isTried:
 		d.appendPieces(now, call)
-	case call.tryAt == 0 && d.applied >= call.began.Index && !d.hasView():
+	case call.tryAt == 0 && d.isTrialDue() && !d.hasView():
 		call.tryAt = now + c.HeartbeatInterval() // for readers that have just been let through
 	}
 	r := c.Configuration().Restore
@@ -204,6 +202,12 @@ func (d *Driver) checkSpaceForState(now time.Duration, size int64) error {
 	return nil
 }
 
+// isTrialDue reports whether the state machine has applied all commands before a restore, and has not tried the backup yet.
+func (d *Driver) isTrialDue() bool {
+	call := d.restore
+	return call != nil && call.began.Index > 0 && d.applied >= call.began.Index && !call.isTried
+}
+
 // triesBackup reports whether the state machine has a state that is only being tried, or is about to get one.
 func (d *Driver) triesBackup() bool {
 	return d.isTrying || d.restore != nil && d.restore.tryAt > 0 && !d.restore.isTried
@@ -223,6 +227,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	if c.Handover() != nil {
 		return
 	}
+	window := d.pieceWindow(now, &call.flow)
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
 		if err := d.refusalForSpace(now, len(entry)+raftlog.RunOverhead); err != nil {
@@ -232,6 +237,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 			return
 		}
 		d.append(now, len(entry), core.CommandsProposed{Count: 1, Body: entry})
+		d.timePiece(now, &call.flow)
 		call.piece, call.isWhole, call.lacksSpaceAt = nil, piece.IsLast, 0
 	}
 	switch {
@@ -244,7 +250,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 		}
 		call.to = proto.RestoredID(max(c.Log().Last(), call.Last), c.Term())
 		call.decision = d.proposeRestore(now, proto.Restore{From: call.began.Index, To: call.to})
-	case !call.reading && c.Log().Last() < min(d.applied, c.Log().Durable())+restoreWindow:
+	case !call.reading && c.Log().Last() < d.lastFinished()+window:
 		call.reading, d.work.Piece = true, call
 	}
 }

@@ -41,8 +41,12 @@ func (r *rig) chunk() *proto.InstallSnapshot {
 
 func (r *rig) answerChunk(m *proto.InstallSnapshot, response proto.SnapshotResponse) {
 	response.Term, response.Incarnation = m.Term, r.node("a").incarnation
-	r.do("b", snapshotAnswered("a", m.Term, proto.EntryID{Index: m.LastIndex, Term: m.LastTerm}, &response, nil))
+	r.do("b", &core.ResponseReceived{From: "a", Term: m.Term, Request: m, Response: &response})
 	r.drain()
+}
+
+func (r *rig) failChunk(m *proto.InstallSnapshot, err error) {
+	r.do("b", &core.ResponseReceived{From: "a", Term: m.Term, Request: m, Err: err})
 }
 
 // Whatever a follower answers, the leader continues with a valid offset.
@@ -111,7 +115,8 @@ func TestInvalidChunksAreRefused(t *testing.T) {
 		"no index":                    func(m *proto.InstallSnapshot) { m.LastIndex = 0 },
 		"no last term":                func(m *proto.InstallSnapshot) { m.LastTerm = 0 },
 		"of a term to come":           func(m *proto.InstallSnapshot) { m.LastTerm = 3 },
-		"no size":                     func(m *proto.InstallSnapshot) { m.Size = 0 },
+		"no size and no data":         func(m *proto.InstallSnapshot) { m.Size, m.Data = 0, nil },
+		"a stream without an end":     func(m *proto.InstallSnapshot) { m.Size, m.Offset = 0, math.MaxInt64-5 },
 		"more than there is":          func(m *proto.InstallSnapshot) { m.Size-- },
 		"behind the end":              func(m *proto.InstallSnapshot) { m.Offset = m.Size },
 		"so far behind that it wraps": func(m *proto.InstallSnapshot) { m.Offset = math.MaxUint64 - 5 },
@@ -145,12 +150,9 @@ func TestInvalidChunksAreRefused(t *testing.T) {
 // Scenario L8.
 func TestNothingLeavesThatCouldNotBeRead(t *testing.T) {
 	r := sendingSnapshot(t)
-	takeSent[*proto.InstallSnapshot](r, "b", "a")
-	p := r.core("b").Peer("a")
-	r.do("b", snapshotAnswered("a", r.core("b").Term(), *inside.Field[proto.EntryID](p.Transfer(), "id"), nil, errReadInRig))
+	first := r.chunk()
 	r.node("b").snapshots.slow = true
-	r.now += heartbeatInterval
-	r.do("b")
+	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
 	require.Len(t, r.node("b").snapshots.reads, 1)
 	r.do("b", core.ChunkRead{SnapshotRead: r.node("b").snapshots.reads[0], Err: errReadInRig})
 	require.False(t, r.up("b"))
@@ -182,7 +184,7 @@ func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 		"it has another one": func(r *rig, first *proto.InstallSnapshot) { r.answerChunk(first, proto.SnapshotResponse{Match: 12}) },
 		"it went away": func(r *rig, first *proto.InstallSnapshot) {
 			r.answerChunk(first, proto.SnapshotResponse{Next: 100})
-			r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
+			r.failChunk(r.chunk(), errReadInRig)
 			r.acknowledge("b", "c", 13)
 			r.now += electionTimeout
 			r.acknowledge("b", "c", 13)
@@ -230,7 +232,7 @@ func TestSnapshotIsCorruptedWhileItIsSent(t *testing.T) {
 	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: corrupt})
 	require.ErrorIs(t, stored.Err, proto.ErrInvalidMessage)
 	require.Equal(t, proto.CodeInvalidMessage, proto.CodeOf(stored.Err), "the leader learns that")
-	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, &proto.RemoteError{Peer: "a", Code: proto.CodeOf(stored.Err)}))
+	r.failChunk(corrupt, &proto.RemoteError{Peer: "a", Code: proto.CodeOf(stored.Err)})
 	r.pass(2 * heartbeatInterval)
 	require.False(t, r.up("b"))
 	require.ErrorIs(t, r.node("b").failure, proto.ErrCorrupt)
@@ -251,20 +253,17 @@ func refuseToOpen(disk vfs.FS, suffix string, err error) {
 func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
 	r := sendingSnapshot(t)
 	first := r.chunk()
-	r.do("b", snapshotAnswered("a", first.Term, proto.EntryID{Index: 10, Term: 1}, nil, errReadInRig))
 	closeSent(store.SnapshotsOf(r.node("b")), "a")
 	disk := store.SnapshotsOf(r.node("b")).FS
 	refuseToOpen(disk, ".snap", syscall.EMFILE)
-	r.now += heartbeatInterval
-	r.do("b")
-	r.drain()
+	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
 	require.True(t, r.up("b"))
 	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 	require.Contains(t, r.core("b").Peer("a").LastError(), syscall.EMFILE.Error())
 	refuseToOpen(disk, ".snap", nil)
 	r.now += heartbeatInterval
 	r.do("b")
-	require.Equal(t, first, r.chunk())
+	require.EqualValues(t, 100, r.chunk().Offset)
 	require.Empty(t, r.core("b").Peer("a").Transfer().LastError())
 }
 

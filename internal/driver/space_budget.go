@@ -69,7 +69,7 @@ func (d *Driver) usage() space.Usage {
 		IsRestoring: c.Configuration().Restore.IsUnderWay(), CompactsBySync: d.compactsBySync(),
 	}
 	if t := c.Incoming(); t != nil {
-		u.Incoming, u.IsReceiving = t.Size(), true
+		u.Incoming, u.IsReceiving = max(t.Size(), t.Next()), true
 	}
 	return u
 }
@@ -90,6 +90,7 @@ func (d *Driver) exceedsLogShare() bool { return d.space.ExceedsShare(d.logUsage
 
 func (d *Driver) handleSpaceMeasured(now time.Duration, disk proto.DiskSpace) {
 	d.repeatWrite()
+	d.shrinkPin(disk.Share)
 	if d.space.Measured(now, disk, d.usage()) {
 		d.logFullness(now)
 		d.freeSpace(now)
@@ -133,9 +134,7 @@ func (d *Driver) freeSpace(now time.Duration) {
 		d.work.Space.DropOlderThan = inUse
 	}
 	before := c.Log().Compacted()
-	if covered := min(max(p.covered, c.Snapshot().Index), d.applied, c.Log().Durable()); covered > before.Index && !d.isAhead() {
-		d.trimLog(now, p.markAt(covered))
-	}
+	d.trimCovered(now)
 	if c.Log().Compacted() != before {
 		d.space.FoundSpace(now) // files are freed after the next write
 	}
@@ -150,11 +149,16 @@ func (d *Driver) boundsWhileFull(now time.Duration, upTo, keep, covered proto.In
 		return covered, max(keep, (c.Log().FirstKept()+covered)/2)
 	case !d.space.IsFull():
 		return upTo, keep
-	case now < d.space.FullSince()+c.ElectionTimeout()/4 || c.WithholdsState():
+	case !d.mustDropPrecautions(now) || c.WithholdsState():
 		return covered, keep
 	default:
 		return covered, covered
 	}
+}
+
+// mustDropPrecautions reports whether the disk has been full for too long to keep entries for followers.
+func (d *Driver) mustDropPrecautions(now time.Duration) bool {
+	return d.space.IsFull() && now >= d.space.FullSince()+d.core.ElectionTimeout()/4
 }
 
 func (d *Driver) handleOlderDropped(now time.Duration, e OlderDropped) {
@@ -176,11 +180,15 @@ func (d *Driver) isFreeingSpace(now time.Duration) bool {
 	return d.space.IsFull() && !d.space.SnapshotLacksSpace() && isUnderWay
 }
 
-// isCompactionUrgent reports whether the log must be compacted before its usual time.
-func (d *Driver) isCompactionUrgent() bool {
-	t := d.core.Incoming()
+// isCompactionUrgent reports whether the log must be compacted before its usual time. That is of no use while a
+// follower holds what is covered already.
+func (d *Driver) isCompactionUrgent(now time.Duration) bool {
+	if !d.space.IsShort() && !d.logShare().IsLong {
+		return false
+	}
+	t, covered := d.core.Incoming(), d.coveredMark()
 	isReplaced := t != nil && t.LastError() == "" // a leader's snapshot is arriving, and needs the space
-	return (d.space.IsShort() || d.logShare().IsLong) && !isReplaced && d.applied > d.compaction.last.index
+	return !isReplaced && d.applied > d.compaction.last.index && covered.index < d.heldAfter(now, covered)
 }
 
 // syncsForSpace reports whether the log can be compacted without a snapshot that has found no space. A full node

@@ -34,7 +34,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 	}
 	for _, p := range d.followers {
 		peer := p.Status(now)
-		peer.Trouble = d.lastErrorOf(p)
+		peer.Trouble, peer.WaitsFor = d.lastErrorOf(p), d.waitOf(now, p)
 		s.Peers = append(s.Peers, peer)
 	}
 	return s

@@ -31,6 +31,7 @@ type Host struct {
 	gauge  wal.Gauge
 	book   addressBook
 	pulses pulses
+	pins   pins
 
 	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
 	freeWatch    freeWatch

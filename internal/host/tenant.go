@@ -130,7 +130,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
-	s.ReportOlderCopy, s.Invitation = t.reportOlderCopy, t.invitation
+	s.ReportOlderCopy, s.Invitation, s.PinLog = t.reportOlderCopy, t.invitation, t.pinLog
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.Group != 0 && t.IsNew() { // the host ignores requests for a stopped replica, and group 0 may have plain nodes

@@ -206,6 +206,16 @@ func (c *codec) flag(f *bool) {
 	*f = c.r.Bool()
 }
 
+// trailingFlags handles flags at the end of a message. It writes none after the last one that is set.
+func (c *codec) trailingFlags(all ...*bool) {
+	for !c.reading && len(all) > 0 && !*all[len(all)-1] {
+		all = all[:len(all)-1]
+	}
+	for _, f := range all {
+		c.flag(f)
+	}
+}
+
 // lastFlag handles a flag at the end of a message, which is written only if it is set.
 func (c *codec) lastFlag(f *bool) {
 	c.optionalFields()

@@ -19,6 +19,7 @@ type DiskSpace struct {
 
 // LogShare describes a replica's part of a log that many groups share. It is zero if the replica has its own log.
 type LogShare struct {
+	Bytes       int64 // of the replica's entries
 	Step        int64 // how far the replica's log may grow until the next measurement
 	IsLong      bool  // the host has too many entries, and this log is among the longest
 	IsFull      bool  // it has more than its part

@@ -273,6 +273,12 @@ type HeartbeatResponse struct {
 
 	// CannotCall says that the responder's probes of the leader fail.
 	CannotCall bool
+
+	// TakesStreams says that the responder takes [MaxChunks] chunks of a snapshot at once, in any order, and a snapshot
+	// whose size is not known before its end. Releases up to 0.3.0 do not.
+	TakesStreams bool
+	// LacksState says that its state machine has yet to restore a snapshot.
+	LacksState bool
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -285,7 +291,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	hasPace := m.Reach|m.SaveWait|m.ApplyWait != 0 || m.CannotCall
+	hasPace := m.Reach|m.SaveWait|m.ApplyWait != 0 || m.CannotCall || m.TakesStreams || m.LacksState
 	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 && !hasPace {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
 		return
@@ -300,7 +306,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	for _, n := range [...]*uint64{&m.Room, &m.Version, &m.Reach, &m.SaveWait, &m.ApplyWait} {
 		number(c, n)
 	}
-	c.lastFlag(&m.CannotCall)
+	c.trailingFlags(&m.CannotCall, &m.TakesStreams, &m.LacksState)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -404,7 +410,7 @@ type InstallSnapshot struct {
 	LastIndex Index // the last entry that the snapshot replaces
 	LastTerm  Term
 	Transfer  uint64 // names the transfer that the chunk belongs to
-	Size      uint64 // bytes in all
+	Size      uint64 // bytes in all; 0 until the last bytes of a stream are read
 	Offset    uint64 // of Data
 	Data      []byte
 }

@@ -3,6 +3,7 @@ package raft
 import (
 	"encoding"
 	"fmt"
+	"math"
 )
 
 // PeerRequest is what every request has in common. A node checks it first.
@@ -77,7 +78,11 @@ func (r *AppendEntries) valid() error {
 }
 
 func (r *InstallSnapshot) valid() error {
-	if !r.Term.isPossible() || r.LastTerm == 0 || r.LastTerm > r.Term || r.LastIndex == 0 || r.Offset >= r.Size || uint64(len(r.Data)) > r.Size-r.Offset {
+	end := r.Size
+	if r.Size == 0 && len(r.Data) > 0 { // of a stream
+		end = math.MaxInt64
+	}
+	if !r.Term.isPossible() || r.LastTerm == 0 || r.LastTerm > r.Term || r.LastIndex == 0 || r.Offset >= end || uint64(len(r.Data)) > end-r.Offset {
 		return fmt.Errorf("%w: %d bytes at %d of %d of the snapshot of entry %d of term %d, from a leader of term %d",
 			ErrInvalidMessage, len(r.Data), r.Offset, r.Size, r.LastIndex, r.LastTerm, r.Term)
 	}

@@ -63,19 +63,23 @@ func (m *SnapshotMetadata) fields(c *codec) {
 	}
 }
 
+// MaxChunks is how many chunks a leader sends to a follower before the first one is answered.
+const MaxChunks = 32
+
 type (
 	// SnapshotRead asks for a chunk of a snapshot for a follower.
 	SnapshotRead struct {
 		Peer   NodeID
 		Term   Term // in which this node leads
 		ID     EntryID
+		View   uint64 // numbers the view that is streamed; 0: the file is read
 		Offset uint64
 		Bytes  int // at most
 	}
 	// ReadResult is the result of a SnapshotRead.
 	ReadResult struct {
 		SnapshotRead
-		Number, Size uint64 // of the snapshot
+		Number, Size uint64 // of the snapshot; the size of a stream is 0 before its last bytes
 		Data         []byte
 		Err          error // instead of Data
 		Unopened     bool  // Err says that the file cannot be opened at the moment

@@ -34,6 +34,7 @@ type Status struct {
 	Joint              bool              `json:"joint,omitempty"`
 	Peers              []PeerStatus      `json:"peers,omitempty"`
 	Receiving          *SnapshotTransfer `json:"receiving,omitempty"`
+	Restoring          *SnapshotTransfer `json:"restoring,omitempty"`
 	Backup             *SnapshotTransfer `json:"backup,omitempty"`
 	Scrub              *ScrubStatus      `json:"scrub,omitempty"`
 	Repairs            uint64            `json:"repairs,omitempty"`
@@ -107,6 +108,7 @@ type PeerStatus struct {
 	RoundTrip     time.Duration     `json:"round_trip_ns"`
 	Trouble       string            `json:"trouble,omitempty"`
 	Snapshot      *SnapshotTransfer `json:"snapshot,omitempty"`
+	WaitsFor      string            `json:"waits_for,omitempty"`
 }
 
 // SnapshotTransfer is the progress of a snapshot from a leader to a follower.
@@ -144,9 +146,11 @@ func (s Status) Clone() Status {
 	for i, m := range s.Members {
 		s.Members[i].Metadata = slices.Clone(m.Metadata)
 	}
-	if s.Receiving != nil {
-		receiving := *s.Receiving
-		s.Receiving = &receiving
+	for _, transfer := range []**SnapshotTransfer{&s.Receiving, &s.Restoring} {
+		if *transfer != nil {
+			copied := **transfer
+			*transfer = &copied
+		}
 	}
 	if s.Comparison != nil {
 		c := *s.Comparison
@@ -159,6 +163,6 @@ func (s Status) Clone() Status {
 // Inactive returns the status of a node that takes no part in its cluster.
 func (s Status) Inactive(cause Cause, reason string) Status {
 	s.Role, s.Leader, s.LeaderAddress, s.LeaderSince, s.Peers = Follower, "", "", time.Time{}, nil
-	s.Reason, s.Causes, s.Asleep = reason, []Cause{cause}, false
+	s.Reason, s.Causes, s.Asleep, s.Restoring = reason, []Cause{cause}, false, nil
 	return s
 }

@@ -43,9 +43,10 @@ type applier struct {
 	mu      sync.Mutex          // guards waiting, which a node that stops claims too
 	waiting []driver.WaitingRun // callers of the present task that are not answered yet, in order
 
-	answered  atomic.Uint64       // the last entry whose proposer was answered; the loop learns it later
-	answering bool                // callbacks of proposers are running, not the state machine
-	claimed   []driver.WaitingRun // callers that are still to be answered
+	restoring atomic.Pointer[progress] // nil unless the state machine restores a snapshot
+	answered  atomic.Uint64            // the last entry whose proposer was answered; the loop learns it later
+	answering bool                     // callbacks of proposers are running, not the state machine
+	claimed   []driver.WaitingRun      // callers that are still to be answered
 
 	size     int // of the next chunk, in commands
 	commands []Command

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync/atomic"
-	"time"
 
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
@@ -62,14 +60,14 @@ func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob) (
 	if failed != nil {
 		return 0, failed
 	}
-	progress := &backupProgress{SnapshotTransfer: proto.SnapshotTransfer{Index: m.Index}, began: r.env.Now()}
-	r.backup.Store(progress)
-	defer r.backup.CompareAndSwap(progress, nil)
+	copied := &progress{SnapshotTransfer: proto.SnapshotTransfer{Index: m.Index}, began: r.env.Now()}
+	r.backup.Store(copied)
+	defer r.backup.CompareAndSwap(copied, nil)
 	for ; err == nil; size, err = job.state.Read(piece) {
 		if _, failed := b.Write(piece[:size]); failed != nil {
 			return 0, failed
 		}
-		progress.done.Add(uint64(size))
+		copied.done.Add(uint64(size))
 		if stopped := r.Inbox.ClosedBecause(); stopped != nil {
 			return 0, stopped
 		}
@@ -81,23 +79,4 @@ func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob) (
 		return 0, err
 	}
 	return m.Index, b.Close()
-}
-
-// backupProgress is how far a backup is.
-type backupProgress struct {
-	proto.SnapshotTransfer
-	began time.Duration
-	done  atomic.Uint64
-}
-
-// backupStatus returns Status.Backup. Any goroutine may call it.
-func (r *Replica) backupStatus() *proto.SnapshotTransfer {
-	p := r.backup.Load()
-	if p == nil {
-		return nil
-	}
-	s := p.SnapshotTransfer
-	s.Done = p.done.Load()
-	s.BytesPerSecond = int64(float64(s.Done) / max(r.env.Now()-p.began, time.Millisecond).Seconds())
-	return &s
 }

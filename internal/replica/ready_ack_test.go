@@ -23,7 +23,7 @@ func newBusyFollower(t *testing.T) *busyFollower {
 	r, e := newManualReplica(t)
 	b := NewBudgets(1<<20, 1<<20)
 	b.IsBusy.Store(true)
-	r.share, r.Inbox.received.Pool = newShare(b, e.Wake), &b.Received
+	r.share, r.Inbox.received.Pool = newShare(b, e.Wake, nil), &b.Received
 	r.settings.LogCeiling = func(_, _ int64) int64 { return 0 }
 	f := &busyFollower{loneCaller: &loneCaller{Replica: r, t: t, env: e}, last: proto.EntryID{Index: 1, Term: 1}}
 	f.receive("x")

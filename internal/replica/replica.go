@@ -57,12 +57,12 @@ type Replica struct {
 	knowsLeader   atomic.Bool
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
-	tuning        atomic.Pointer[Tuning]         // nil: the settings hold
-	identity      atomic.Pointer[proto.Header]   // of a request to the leader
-	commonKind    atomic.Uint32                  // the last kind of entries that may be proposed
-	repairs       atomic.Uint64                  // how often data were set aside
-	repairedAt    atomic.Int64                   // when that last happened
-	backup        atomic.Pointer[backupProgress] // the last one that was begun, until it ends
+	tuning        atomic.Pointer[Tuning]       // nil: the settings hold
+	identity      atomic.Pointer[proto.Header] // of a request to the leader
+	commonKind    atomic.Uint32                // the last kind of entries that may be proposed
+	repairs       atomic.Uint64                // how often data were set aside
+	repairedAt    atomic.Int64                 // when that last happened
+	backup        atomic.Pointer[progress]     // the last one that was begun, until it ends
 
 	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served
 
@@ -89,6 +89,8 @@ type Settings struct {
 
 	// LogCeiling is set with Budgets. It returns [driver.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
+	// PinLog is set with Budgets. It gets [driver.Demand.Pinned] when that changes.
+	PinLog func(bytes int64)
 	// SendNotices is set with Budgets. It does not block.
 	SendNotices func([]proto.RoutedNotice)
 	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced.
@@ -117,6 +119,7 @@ type diskState struct {
 	driver    *driver.Driver
 	applier   *applier
 	receiving receiving
+	stream    *store.ViewStream // nil: none
 
 	ticket         *proto.Ticket // nil unless this disk replaces a damaged one
 	recording      *Task         // the last one that writes the cluster record; nil: none
@@ -149,7 +152,7 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	}
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)
 	if b := settings.Budgets; b != nil {
-		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake), &b.Proposals, &b.Received
+		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake, settings.PinLog), &b.Proposals, &b.Received
 	}
 	r.lease.clock, r.tasks.alarm = env, NoAlarm
 	r.commonKind.Store(uint32(proto.LastKind))
@@ -190,6 +193,7 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	if at, ok := r.core.LeaderContact(now); ok {
 		s.LeaderContact = r.settings.Epoch.Add(at)
 	}
+	s.Restoring = r.applier.restoring.Load().status(now)
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
 	var shortfall *driver.Shortfall
@@ -240,7 +244,7 @@ func (r *Replica) StopCause() error {
 // CompleteStatus adds what outlives a disk to a status. Any goroutine may call it.
 func (r *Replica) CompleteStatus(s *proto.Status) {
 	s.ApplicationVersion = r.settings.Driver.Version
-	if s.Backup, s.Repairs = r.backupStatus(), r.repairs.Load(); s.Repairs > 0 {
+	if s.Backup, s.Repairs = r.backup.Load().status(r.env.Now()), r.repairs.Load(); s.Repairs > 0 {
 		s.LastRepair = r.settings.Epoch.Add(time.Duration(r.repairedAt.Load()))
 	}
 }

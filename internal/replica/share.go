@@ -75,6 +75,8 @@ type share struct {
 	election               budget.Claim
 	ownSpace, ownUnwritten int64
 	ownLacking, ownFeeding int64
+	pinned                 int64
+	pinLog                 func(int64)
 	writesLater            bool          // see [driver.Demand]
 	lastChunk              time.Duration // when it arrived
 
@@ -84,12 +86,12 @@ type share struct {
 }
 
 // newShare returns nil for a replica without a host.
-func newShare(b *Budgets, wake func()) *share {
+func newShare(b *Budgets, wake func(), pinLog func(int64)) *share {
 	if b == nil {
 		return nil
 	}
 	return &share{
-		Budgets: b, cache: budget.Loan{Pool: &b.Caches},
+		Budgets: b, pinLog: pinLog, cache: budget.Loan{Pool: &b.Caches},
 		write:    budget.Claim{Slots: &b.Writes, Wake: wake},
 		send:     budget.Claim{Slots: &b.Sends, Wake: wake},
 		receive:  budget.Claim{Slots: &b.Receives},
@@ -127,6 +129,10 @@ func (s *share) hold(demand driver.Demand) {
 	setPart(&s.unwritten, &s.ownUnwritten, demand.Unwritten)
 	setPart(&s.Lacking, &s.ownLacking, int64(proto.BoolToUint(demand.LacksSpace)))
 	setPart(&s.feeding, &s.ownFeeding, int64(proto.BoolToUint(demand.IsFeeding)))
+	if demand.Pinned != s.pinned {
+		s.pinned = demand.Pinned
+		s.pinLog(s.pinned)
+	}
 	s.write.Want(demand.Writes)
 	s.send.Want(demand.Sends)
 	if demand.SendsToVoter && !s.send.IsHeld() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"runtime/debug"
 
 	"github.com/raft/raft/internal/driver"
@@ -22,6 +23,7 @@ import (
 // restore has the state machine restore a snapshot.
 func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	defer func() {
+		a.restoring.Store(nil)
 		if p := recover(); p != nil {
 			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
 		}
@@ -64,7 +66,9 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 	if err := a.restoreSessions(reader); err != nil || !isNewer {
 		return err
 	}
-	err := a.machine.Restore(a.ctx, reader, reader.DataSize())
+	read := &progress{SnapshotTransfer: proto.SnapshotTransfer{Index: index, Total: uint64(reader.DataSize())}, began: a.now()}
+	a.restoring.Store(read)
+	err := a.machine.Restore(a.ctx, io.TeeReader(reader, read), reader.DataSize())
 	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
 }
 

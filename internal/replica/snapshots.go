@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -18,6 +17,9 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Snapshot != nil {
 		r.writeView(*w.Snapshot)
 	}
+	if w.Stream != nil {
+		r.stream = r.snapshots.Stream(r.jobs, *w.Stream)
+	}
 	if w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
 		r.cancelView(snapshot.ErrNotNewer) // the restore may need the place of the view
 	}
@@ -30,10 +32,10 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 		}
 	}
 	for _, read := range w.SnapshotReads {
-		r.env.Run(Job{JobRead, func() core.Event {
-			chunk := r.snapshots.Read(r.jobs, read)
-			return readResult(core.ChunkRead(chunk), chunk.Err)
-		}})
+		r.readChunks(read)
+	}
+	if w.ClosesStream {
+		r.closeStream()
 	}
 	q := &r.receiving
 	q.discardPartialUpTo = max(q.discardPartialUpTo, w.DiscardPartialUpTo)
@@ -52,6 +54,32 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	r.receiveNext()
 }
 
+// readChunks reads bytes for a follower, from the stream or from a file.
+func (r *Replica) readChunks(read proto.SnapshotRead) {
+	stream := r.stream
+	r.env.Run(Job{JobRead, func() core.Event {
+		if read.View > 0 {
+			return core.ChunkRead(stream.Read(read))
+		}
+		chunk := r.snapshots.Read(r.jobs, read)
+		return readResult(core.ChunkRead(chunk), chunk.Err)
+	}})
+}
+
+// closeStream closes the view that is streamed, if there is one.
+func (r *Replica) closeStream() {
+	stream := r.stream
+	if stream == nil {
+		return
+	}
+	r.stream = nil
+	r.env.Run(Job{JobCloseView, func() core.Event {
+		defer r.Post(driver.StreamClosed{}) // even if the view exits the goroutine
+		r.warnOfView(stream.Close())
+		return nil
+	}})
+}
+
 // writeView has a view written. If the view exits the goroutine, that counts as a failure.
 func (r *Replica) writeView(captured proto.SnapshotJob) {
 	ctx, cancel := context.WithCancelCause(r.jobs)
@@ -60,14 +88,12 @@ func (r *Replica) writeView(captured proto.SnapshotJob) {
 		defer func() {
 			cancel(nil)
 			if written == nil {
-				r.Post(driver.SnapshotWritten{ID: captured.Metadata.EntryID, Err: errViewExited})
+				r.Post(driver.SnapshotWritten{ID: captured.Metadata.EntryID, Err: store.ErrViewExited})
 			}
 		}()
 		return driver.SnapshotWritten(r.snapshots.Write(ctx, captured))
 	}})
 }
-
-var errViewExited = errors.New("the view of the state machine ended the goroutine that it was called from")
 
 // closeView closes a view that is not going to be written, if there is one.
 func (r *Replica) closeView(captured *proto.SnapshotJob) {
@@ -75,11 +101,15 @@ func (r *Replica) closeView(captured *proto.SnapshotJob) {
 		return
 	}
 	r.env.Run(Job{JobCloseView, func() core.Event {
-		if err := store.CloseView(*captured); err != nil {
-			r.env.Warn("could not close a view of the state machine", err)
-		}
+		r.warnOfView(store.CloseView(*captured))
 		return nil
 	}})
+}
+
+func (r *Replica) warnOfView(err error) {
+	if err != nil {
+		r.env.Warn("could not close a view of the state machine", err)
+	}
 }
 
 func (r *Replica) removeUseless(files driver.UselessFiles) {
@@ -109,8 +139,8 @@ type receiving struct {
 	discardsPartial    bool        // likewise
 }
 
-// maxChunks bounds the chunks that wait to be stored. A leader sends one at a time.
-const maxChunks = 8
+// maxChunks bounds the chunks that wait to be stored. A leader may have sent some of them again.
+const maxChunks = 2 * proto.MaxChunks
 
 // receiveNext gives the receiver its next job, if it is free.
 func (r *Replica) receiveNext() {

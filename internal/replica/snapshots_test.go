@@ -83,7 +83,7 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 
 func TestSnapshotIsNotStuckBecauseTheProcessStoodStill(t *testing.T) {
 	r, env := startManualReplica(t)
-	r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake)
+	r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake, nil)
 	limit := stuckWriteTimeouts * r.settings.Core.ElectionTimeout
 	require.False(t, r.isWriteStuck(1))
 	r.share.excusePause(limit)

@@ -105,6 +105,7 @@ func (r *Replica) endWork(cause error) {
 	r.endWaits(&w)
 	r.refuseTaskEvents(cause)
 	r.cancelJobs()
+	r.closeStream()
 	r.env.CloseStreams()
 	r.files.CancelWaits()
 	r.returnShare()

@@ -104,6 +104,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	if w.Failure != nil {
 		driver.SendReplies(w.Replies)
 		r.closeView(w.Snapshot)
+		r.closeView(w.Stream)
 		r.driver.Reclaim(*w)
 		return w.Failure
 	}

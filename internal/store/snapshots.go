@@ -42,7 +42,8 @@ type Snapshots struct {
 	log        logSizes    // that shares the volume and keeps a reserve; nil if none does
 	written    atomic.Int64
 
-	mu      sync.Mutex                     // guards sending; never held during I/O, because the event loop takes it
+	mu      sync.Mutex                     // guards what follows; never held during I/O, because the event loop takes it
+	stream  *ViewStream                    // the last one; nil: none
 	sending map[proto.NodeID]*snapshot.Raw // files being sent, by peer; still complete after newer ones have replaced them
 }
 
@@ -97,9 +98,15 @@ func (s *Snapshots) SetFingerprint(fingerprint [16]byte) {
 // Clean removes what an interrupted process has left behind.
 func (s *Snapshots) Clean() error { return DiskError(s.Files.Clean()) }
 
-// Close closes the files that are kept open to be sent. This may take a while: if newer snapshots
+// Close closes the files and the view that are kept open to be sent. This may take a while: if newer snapshots
 // have replaced a file, its space is freed when it is closed.
 func (s *Snapshots) Close() (err error) {
+	s.mu.Lock()
+	stream := s.stream
+	s.mu.Unlock()
+	if stream != nil {
+		err = stream.Close()
+	}
 	for _, raw := range s.DetachAll() {
 		err = errors.Join(err, raw.Close())
 	}

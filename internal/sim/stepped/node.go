@@ -15,7 +15,7 @@ import (
 
 // Node is one process of a member: a replica and its [replica.Env]. It gives its host the work that a
 // raft.Node gives to goroutines. It sends entries as over a transport without streams. To end the process,
-// the host stops calling it and its functions.
+// the host calls End, and then no more of its functions.
 type Node struct {
 	replica.RepairEnv // nil, because its nodes repair nothing
 	host              Host
@@ -55,6 +55,9 @@ func (n *Node) Propose(command []byte, done func(proto.Result, error)) {
 		done(proto.Result{}, err)
 	}
 }
+
+// End closes a view that is being streamed, because its goroutine would outlive the process.
+func (n *Node) End() error { return store.SnapshotsOf(n.storage).Close() }
 
 func (n *Node) TakeSnapshot() { n.replica.TakeSnapshot(func(proto.Index, error) {}) }
 func (n *Node) TransferLeadership() {

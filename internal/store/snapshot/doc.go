@@ -36,7 +36,7 @@
 // that are not known to be damaged, and removes the others. A removal that fails, as it
 // does for open files on some systems, is retried after the next snapshot.
 //
-// A .tmp is a snapshot that this node is writing. One that exists when the directory is opened
+// A .tmp is a snapshot that this node is writing, or one of unknown size that it is receiving. One that exists when the directory is opened
 // is abandoned, and [Store.Clean] removes it. A .part is a snapshot that is being received.
 // There is at most one, and its transfer can resume. A .copy is a .snap for a cluster with
 // another fingerprint; only the header differs. It lets a directory change its cluster in one

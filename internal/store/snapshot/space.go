@@ -18,7 +18,7 @@ func (s *Store) Usage(measure func()) Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var u Usage
-	for _, info := range []*Info{&s.written, s.partial} {
+	for _, info := range []*Info{&s.written, &s.streamed, s.partial} {
 		if info != nil && s.checkNewer(info.ID) == nil {
 			u.Unfinished += info.Size
 		}

@@ -106,6 +106,7 @@ type Store struct {
 	files     []Info     // newest first
 	partial   *Info      // the snapshot in the .part
 	written   Info       // the file of the Writer, as far as it is written
+	streamed  Info       // the file of a Receiver that does not know its size, as far as it has arrived
 	writing   bool
 	receiving bool // the receiver owns the .part
 }

@@ -196,6 +196,9 @@ func (n *node) endDisk() {
 	for _, p := range n.peers {
 		p.stream.Close()
 	}
+	if n.storage != nil {
+		_ = store.SnapshotsOf(n.storage).Close() // the goroutine of a stream would outlive the process
+	}
 	n.driver, n.storage, n.peers = nil, nil, nil
 	n.saving, n.hungWrite, n.jobs = nil, nil, nil
 	n.dropTask()

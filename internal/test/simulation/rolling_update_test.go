@@ -48,7 +48,7 @@ func withoutReports[M any](message *M, sender, receiver *node) *M {
 		sender.world.Count("heartbeats without reports")
 	case *proto.HeartbeatResponse:
 		m.LastKind, m.Version, m.Handicap, m.Interval, m.Timeout, m.DiskFull, m.Room = 0, 0, 0, 0, 0, false, 0
-		m.Reach, m.SaveWait, m.ApplyWait, m.CannotCall = 0, 0, 0, false
+		m.Reach, m.SaveWait, m.ApplyWait, m.CannotCall, m.TakesStreams, m.LacksState = 0, 0, 0, false, false, false
 	}
 	return message
 }

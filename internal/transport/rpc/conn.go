@@ -60,7 +60,7 @@ const (
 
 	// The bounds of requests that one connection may have running at once, by class.
 	maxUrgentCalls  = 64
-	maxBulkCalls    = 16
+	maxBulkCalls    = 64
 	maxForwardCalls = 1024
 	maxForwardBytes = 16 << 20
 	maxSharedCalls  = 1 << 17 // in place of each of them, on a transport of many groups

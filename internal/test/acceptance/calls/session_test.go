@@ -412,17 +412,15 @@ func TestDurableStateMachineExecutesOnce(t *testing.T) {
 	})
 }
 
-// Once there are sessions, compacting the log of a DurableStateMachine takes snapshots, because those store the
-// sessions.
+// The sessions of a DurableStateMachine outlast a compaction and a crash, and cause no snapshot.
 //
 // Scenario CS2.
-func TestSessionsOfADurableStateMachineAreInSnapshots(t *testing.T) {
+func TestSessionsOfADurableStateMachineNeedNoSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
 		leader := c.Leader()
 		c.ProposeMany(leader, 0, 50)
-		c.DurableMachine(leader).With(func(a *fixture.DurableMachine) { require.Zero(t, a.Taken, "there is no session") })
 		s := c.Session(leader)
 		first, err := s.Propose(t.Context(), []byte("once"))
 		require.NoError(t, err)
@@ -430,7 +428,7 @@ func TestSessionsOfADurableStateMachineAreInSnapshots(t *testing.T) {
 		c.AwaitEqual()
 		for _, id := range c.IDs {
 			c.Eventually(convergeTime, "a compacted log", func() bool { return c.Status(id).FirstIndex > first.Index })
-			c.DurableMachine(id).With(func(a *fixture.DurableMachine) { require.Positive(t, a.Taken) })
+			c.DurableMachine(id).With(func(a *fixture.DurableMachine) { require.Zero(t, a.Taken) })
 		}
 		crashAll(c, true)
 		for _, id := range c.IDs {

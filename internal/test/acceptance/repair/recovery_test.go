@@ -310,8 +310,8 @@ func TestRecoveriesInARow(t *testing.T) {
 	})
 }
 
-// The log of a DurableStateMachine is compacted without a snapshot until there are sessions. Recovery works in
-// both cases, and with a snapshot that is older than the log or newer than the state machine.
+// The log of a DurableStateMachine is compacted without a snapshot. Recovery works with and without
+// sessions, and with a snapshot that is older than the log or newer than the state machine.
 func TestRecoveryOfADurableStateMachine(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range fixture.Sample(map[string]func(c *fixture.Cluster, a raft.NodeID){
@@ -346,7 +346,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 				before := c.Inspect(a)
 				require.Greater(t, before.FirstIndex, raft.Index(1))
 				lacks := before.SnapshotIndex < before.FirstIndex-1
-				require.Equal(t, name == "no snapshot" || name == "old snapshot", lacks)
+				require.Equal(t, name != "new snapshot", lacks)
 				require.Equal(t, lacks, strings.Contains(before.String(), "only a state machine that keeps its own state"))
 
 				_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})

@@ -118,6 +118,10 @@ func TestDurableMachineSurvivesARepair(t *testing.T) {
 				c.MakeLeader("a")
 				s := c.Session("a")
 				c.ProposeMany("a", 0, 22)
+				if name == "by an older snapshot" {
+					_, err := c.Node("a").TakeSnapshot(t.Context())
+					require.NoError(t, err)
+				}
 				_, err := s.Propose(t.Context(), []byte("once"))
 				require.NoError(t, err)
 				had := c.AwaitEqual()

@@ -215,14 +215,14 @@ func requireLasting(c *fixture.Cluster, commands ...string) {
 	c.AwaitApplied(commands...)
 }
 
-// requireOnlySnapshots requires that a node has no other files among its snapshots.
+// requireOnlySnapshots requires that a node has no temporary files among its snapshots.
 func requireOnlySnapshots(c *fixture.Cluster, id raft.NodeID) {
 	c.T.Helper()
 	synctest.Wait()
 	files, err := os.ReadDir(c.ReplicaDir(id) + "/snapshots")
 	require.NoError(c.T, err)
 	for _, file := range files {
-		require.True(c.T, strings.HasSuffix(file.Name(), ".snap"), "%s has the file %s", id, file.Name())
+		require.True(c.T, strings.HasSuffix(file.Name(), ".snap") || file.Name() == "checkpoint", "%s has the file %s", id, file.Name())
 	}
 }
 

@@ -54,8 +54,8 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	})
 }
 
-// The leader takes a snapshot on demand for a follower that lacks compacted entries.
-func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
+// The leader streams its state to a follower that lacks compacted entries.
+func TestDurableStateMachineIsStreamedToAFollower(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
@@ -72,13 +72,11 @@ func TestDurableStateMachineIsSnapshotForAFollower(t *testing.T) {
 		require.Equal(t, 1, c.DurableMachine(away).Restored)
 		require.Equal(t, 1, c.DurableMachine(leader).Taken)
 		require.Zero(t, c.DurableMachine(other).Taken)
-		require.NotZero(t, c.Status(leader).SnapshotIndex)
-		size := c.Status(leader).SnapshotBytes
-		require.NotZero(t, size)
+		require.Zero(t, c.Status(leader).SnapshotIndex, "it has written no file")
+		require.NotZero(t, c.Status(away).SnapshotBytes)
 		c.ProposeMany(leader, 103, 50)
 		require.Len(t, c.AwaitEqual(), 153)
 		require.Equal(t, 1, c.DurableMachine(leader).Taken, "it was needed once")
-		require.Equal(t, size, c.Status(leader).SnapshotBytes)
 
 		c.Kill(away)
 		c.DurableMachine(away).Crash()
@@ -193,10 +191,9 @@ func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
 		options := fixture.DurableMachines(fixture.FrequentSnapshots)
 		options.Each = directory.Each
 		c := fixture.StartCluster(t, 1, options)
-		c.ProposeMany("a", 0, 30)
+		c.ProposeMany("a", 0, 90)
 		_, err := c.Node("a").TakeSnapshot(t.Context())
 		require.NoError(t, err)
-		c.ProposeMany("a", 30, 60)
 		c.Stop("a")
 		require.Greater(t, c.DurableMachine("a").Durable.Applied, raft.Index(50))
 		fixture.FlipAt(t, fixture.SnapshotsIn(t, c.ReplicaDir("a"))[0], 100)

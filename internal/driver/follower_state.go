@@ -1,0 +1,70 @@
+package driver
+
+import (
+	"slices"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A follower acknowledges a snapshot once that is on its disk, and may then need long to restore it. It cannot serve
+// meanwhile, so it takes no voter's place.
+
+// followerState is what a leader knows about the state machine of a follower.
+type followerState struct {
+	isLacking bool   // it has yet to restore a snapshot
+	round     uint64 // answers to heartbeats up to this round may be from before the last one arrived
+}
+
+// noteSnapshotArrived assumes that a follower lacks its state, until it says otherwise.
+func (d *Driver) noteSnapshotArrived(p *follower) { p.state = followerState{true, d.core.Round()} }
+
+func (s *followerState) read(answer *proto.HeartbeatResponse) {
+	if answer.Round > s.round {
+		s.isLacking = answer.LacksState
+	}
+}
+
+// isGettingState reports whether a follower is in contact, and is receiving or restoring a snapshot, or is about to.
+func (d *Driver) isGettingState(now time.Duration, p *follower) bool {
+	isReceiving := (d.lacksCompacted(p) || p.attempts.present != nil) && !p.attempts.hasFailed && p.LastError() == "" && !d.core.WithholdsState()
+	return (isReceiving || p.state.isLacking) && now < p.Contact()+d.core.ElectionTimeout() && !p.HasOtherIncarnation()
+}
+
+// replacesTooEarly reports whether a change takes the vote of a member that works, while one that keeps or gets a vote
+// has no state: it is restoring a snapshot, or is getting its first one.
+func (d *Driver) replacesTooEarly(now time.Duration, next proto.Configuration) bool {
+	c := d.core
+	silent := c.SilentVoters(now, c.ElectionTimeout(), c.Configuration())
+	losesWorkingVoter := slices.ContainsFunc(c.Configuration().Incoming, func(id proto.NodeID) bool {
+		p := d.follower(id)
+		works := p == nil || !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking
+		return works && !slices.Contains(next.Incoming, id)
+	})
+	return losesWorkingVoter && slices.ContainsFunc(d.followers, func(p *follower) bool {
+		hasOldState := d.lacksCompacted(p) && p.Next() > c.Configuration().Slot(p.ID()).Generation && !p.state.isLacking
+		return slices.Contains(next.Incoming, p.ID()) && d.isGettingState(now, p) && !hasOldState
+	})
+}
+
+// waitOf returns PeerStatus.WaitsFor.
+func (d *Driver) waitOf(now time.Duration, p *follower) string {
+	switch t := p.Transfer(); {
+	case t != nil && d.core.IsRateLimited(now, p.Progress):
+		return "rate_limit"
+	case t != nil && t.ReadTime(now) >= t.Waited(now) && p.LastError() == "" && now < p.Contact()+d.core.ElectionTimeout():
+		return "state"
+	case t != nil:
+		return "receiver"
+	case p.state.isLacking:
+		return "restore"
+	case !d.core.NeedsSnapshot(p.Progress) || p.IsRemoved() || p.HasOtherIncarnation():
+		return ""
+	case now >= p.Contact()+d.core.ElectionTimeout() || p.LastError() != "" || now < p.attempts.retryAt:
+		return "receiver"
+	case p.AwaitsTransfer() && (d.stream.phase != streamCapturing || d.stream.to != p.ID()):
+		return "turn"
+	default:
+		return "state"
+	}
+}

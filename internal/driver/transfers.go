@@ -1,0 +1,122 @@
+package driver
+
+import (
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+)
+
+// Which follower gets a snapshot first, and when a leader gives a transfer up. Ending the transfer of a file loses nothing,
+// because the follower keeps what has arrived. A stream begins again, so it gets more patience.
+
+// attempts is what a leader remembers of the snapshots that it has sent to a follower since that last had all it needed.
+type attempts struct {
+	present *core.Transfer // as of the last batch of steps
+	since   time.Duration  // when that began
+
+	hasFailed bool          // the last one has ended without success, and not for the sake of another follower
+	retryAt   time.Duration // no stream before
+}
+
+// stallTime returns for how long a follower may take nothing before it counts as stalled. That covers ten attempts to send a chunk.
+func (d *Driver) stallTime() time.Duration {
+	return 10 * (2*d.core.ElectionTimeout() + core.SlowLinkTime(d.core.Settings().ChunkBytes))
+}
+
+// isStuck reports whether a transfer gets no further at present.
+func (d *Driver) isStuck(now time.Duration, p *follower) bool {
+	timeout := d.core.ElectionTimeout()
+	return now >= p.Contact()+timeout || p.LastError() != "" && (p.Transfer().LastError() != "" || p.Transfer().Waited(now) >= 2*timeout)
+}
+
+// isStalled reports whether a transfer has got no further for long, through the fault of the follower or its link.
+func (d *Driver) isStalled(now time.Duration, p *follower) bool {
+	return max(now-p.Contact(), p.Transfer().Waited(now)) >= d.stallTime()
+}
+
+// needsSendSlot reports whether a follower takes one of the host's places for transfers. A stream that is stuck or whose
+// view hangs goes on without one.
+func (d *Driver) needsSendSlot(now time.Duration, p *follower) bool {
+	if t := p.Transfer(); t != nil {
+		return !t.IsStreamed() || !d.isStuck(now, p) && t.ReadTime(now) < d.stallTime()
+	}
+	return p.AwaitsTransfer()
+}
+
+// advanceTransfer decides about the catch-up of a follower, after a batch of steps.
+func (d *Driver) advanceTransfer(now time.Duration, p *follower) {
+	d.followTransfer(now, p)
+	d.yieldTransfer(now, p)
+	d.advanceHold(now, p)
+	d.advanceShortcut(now, p)
+}
+
+// yieldTransfer ends a transfer that is stalled, or that holds up the snapshots of other groups or whatever needs the view.
+func (d *Driver) yieldTransfer(now time.Duration, p *follower) {
+	t := p.Transfer()
+	if t == nil {
+		return
+	}
+	isContested := d.isHosted || t.IsStreamed()
+	givesWay := isContested && d.delaysOther(p) || t.IsStreamed() && d.isViewClaimed(now)
+	isFutile := p.HasOtherIncarnation() || p.IsRemoved() || t.IsStreamed() && t.Index() < d.core.Log().Compacted().Index
+	losesNothing := !t.IsBusy() && (!t.IsStreamed() || t.Next() == 0)
+	if givesWay || d.isStalled(now, p) || isContested && (isFutile || losesNothing && d.isStuck(now, p)) {
+		d.step(now, core.TransferAbandoned{To: p.ID(), RetryAt: now + d.core.ElectionTimeout()})
+	}
+	if givesWay {
+		p.attempts.present = nil
+	}
+}
+
+// delaysOther reports whether a follower has the group's only transfer while one that goes before it waits.
+func (d *Driver) delaysOther(p *follower) bool {
+	return slices.ContainsFunc(d.followers, func(q *follower) bool {
+		return q.AwaitsTransfer() && q.Transfer() == nil && (d.isHosted || q.AwaitsView()) && d.isUrgent(q) && !d.holdsVote(p)
+	})
+}
+
+// goesBefore reports whether one follower gets its snapshot before another.
+func (d *Driver) goesBefore(p, q *follower) bool {
+	return d.isUrgent(p) && !d.isUrgent(q) || q.attempts.hasFailed && !p.attempts.hasFailed
+}
+
+// isUrgent reports whether a follower is a voter, and may well take a snapshot. One that never does must not starve a learner.
+func (d *Driver) isUrgent(p *follower) bool { return d.holdsVote(p) && !p.attempts.hasFailed }
+
+func (d *Driver) addTransferNeed(n *need) {
+	n.needsFollowers = n.needsFollowers || slices.ContainsFunc(d.followers, func(p *follower) bool {
+		return p.hold.after > 0 || d.isGettingState(n.now, p)
+	})
+}
+
+func (d *Driver) holdsVote(p *follower) bool { return d.core.Configuration().Slot(p.ID()).HoldsVote() }
+
+// followTransfer follows the beginning and the end of a transfer. After two failures in a row a stream waits as long as the
+// last one took, because the follower may never have the space for it.
+func (d *Driver) followTransfer(now time.Duration, p *follower) {
+	switch a := &p.attempts; {
+	case a.present == p.Transfer():
+	case a.present == nil:
+		a.present, a.since = p.Transfer(), now
+	case p.Match() >= a.present.Index():
+		*a = attempts{}
+		d.noteSnapshotArrived(p)
+	default:
+		pause := d.core.ElectionTimeout()
+		if a.hasFailed {
+			pause = max(pause, now-a.since)
+		}
+		*a = attempts{hasFailed: a.present.IsStreamed(), retryAt: now + pause}
+	}
+}
+
+// limitSnapshots sets how a follower may get a snapshot.
+func (d *Driver) limitSnapshots(now time.Duration, p *follower, limit *core.Limit) {
+	limit.TakesStreams, limit.SkipsTo = p.takesStreams, p.shortcut.to
+	if d.lacksCompacted(p) || p.Match() < p.shortcut.to {
+		at, _ := d.snapshotLimit()
+		limit.MayStream = now >= p.attempts.retryAt && at >= p.shortcut.to && !p.state.isLacking && d.mayStream(now)
+	}
+}
