@@ -6,8 +6,9 @@ import (
 
 // RecoverAs appends a configuration to the log and commits everything up to it. The entry has a new
 // term, in which no other node can lead, because this node votes for itself. The recorded incarnations of
-// other members are dropped, since none of them may return under its old identity.
-func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random uint64) error {
+// other members are dropped, since none of them may return under its old identity. checkpoint is the entry of an intact
+// one, or 0.
+func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkpoint proto.Index, random uint64) error {
 	c.settings.Fingerprint = fingerprint
 	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Incarnation: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
@@ -23,7 +24,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, random
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone, c.learned.DismissedAt = false, 0
-	c.learned.KeepsSessions = c.learned.KeepsSessions && !c.lacksSessions() // those that it lacks end
+	c.learned.KeepsSessions = c.learned.KeepsSessions && max(c.snapshot.Index, checkpoint) >= c.log.Compacted().Index // those that it lacks end
 	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
@@ -60,11 +61,6 @@ func (c *Core) LastApplicable() proto.Index {
 		}
 	}
 	return last
-}
-
-// lacksSessions reports whether the snapshot with the sessions of a durable state machine is missing.
-func (c *Core) lacksSessions() bool {
-	return c.learned.KeepsSessions && c.snapshot.Index < c.log.Compacted().Index
 }
 
 // SaveAll saves what the storage lacks, for a core that no driver steps.

@@ -62,7 +62,7 @@ func (d *Driver) waitOf(now time.Duration, p *follower) string {
 		return ""
 	case now >= p.Contact()+d.core.ElectionTimeout() || p.LastError() != "" || now < p.attempts.retryAt:
 		return "receiver"
-	case p.AwaitsTransfer() && (d.stream.phase != streamCapturing || d.stream.to != p.ID()):
+	case p.AwaitsTransfer() && !d.isCapturingFor(p):
 		return "turn"
 	default:
 		return "state"

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -26,7 +27,8 @@ type hold struct {
 func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	c, h := d.core, &p.hold
 	if t := p.Transfer(); t != nil && t.Index() >= c.Log().Compacted().Index && (t.IsStreamed() || now < p.Contact()+c.ElectionTimeout()) {
-		*h = hold{after: t.Index(), bytes: max(t.Size(), t.Next()), movedAt: now, target: c.Log().Last(), since: now}
+		bytes := cmp.Or(t.Size(), t.Next()+uint64(c.Settings().ChunkBytes))
+		*h = hold{after: t.Index(), bytes: bytes, movedAt: now, target: c.Log().Last(), since: now}
 		return
 	}
 	if h.after == 0 {
@@ -34,6 +36,10 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	}
 	if p.Match() > h.after || p.Match() == c.Log().Last() || p.IsPaced() {
 		h.after, h.movedAt = max(h.after, p.Match()), now
+	}
+	if t := p.Transfer(); t != nil && t.Index() < c.Log().Compacted().Index {
+		c.Warn("cannot hold log", p.ID(), "the entries after its snapshot are gone, because the disk is full or commands come faster than "+
+			"it receives: it needs another snapshot")
 	}
 	hasFailed := p.Match() < h.after || d.lacksCompacted(p) || now >= h.movedAt+d.stallTime()
 	switch {
@@ -45,13 +51,19 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	}
 }
 
-// heldAfter returns up to which entry the holds let the log be compacted, from a mark that is covered. They give way once
-// the disk has been full for a moment.
+// heldAfter returns up to which entry the holds let the log be compacted, from a mark that is covered. They give way
+// to commands: altogether on a full volume, and down to their [pin] if the log exceeds its share of a host's.
 func (d *Driver) heldAfter(now time.Duration, at appliedMark) proto.Index {
-	after := proto.Index(math.MaxUint64)
+	after, beyondPin := proto.Index(math.MaxUint64), d.followerBytes()
+	if d.mustDropPrecautions(now) {
+		if d.space.IsTight() {
+			return after
+		}
+		beyondPin = 0
+	}
 	for _, p := range d.followers {
-		if h := &p.hold; h.after > 0 && !d.mustDropPrecautions(now) {
-			after = min(after, max(h.after, d.compaction.indexWithinBytes(at, h.bytes+d.followerBytes())))
+		if h := &p.hold; h.after > 0 {
+			after = min(after, max(h.after, d.compaction.indexWithinBytes(at, h.bytes+beyondPin)))
 		}
 	}
 	return after

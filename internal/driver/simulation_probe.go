@@ -65,6 +65,9 @@ func (p Probe) CapturedSnapshot() (proto.Index, bool) {
 // Transfers returns how many snapshots this node is sending.
 func (p Probe) Transfers() int { return p.d.core.Transfers() }
 
+// Pinned returns Demand.Pinned.
+func (p Probe) Pinned() int64 { return p.d.pin.bytes }
+
 // The members.
 
 func (p Probe) Configuration() proto.Configuration { return p.d.core.Configuration() }

@@ -51,7 +51,8 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 	if d.core.Settings().DurableMachine {
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
-		d.compaction.beganOld, d.pin.received = found.IsOld, found.SnapshotBytes // the first step drops that unless a restore is due
+		d.compaction.beganOld = found.IsOld
+		d.pin.received = found.SnapshotBytes // the first step drops that unless a restore is due
 		d.noteDurable(StateSynced{Index: found.Checkpoint.Index, SessionBytes: uint64(len(found.Checkpoint.Sessions))})
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.Log().Compacted().Index, c.Snapshot().Index))}
 	}

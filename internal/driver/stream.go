@@ -36,9 +36,16 @@ func (StreamClosed) IsEvent() {}
 func (d *Driver) mayStream(now time.Duration) bool {
 	c := d.core
 	at, _ := d.snapshotLimit()
-	hangs := d.applying && now >= d.applyingSince+d.stallTime()
-	isBusy := d.compaction.writing || d.comparison.viewing || hangs || d.hidesState() || d.isViewClaimed(now)
+	isBusy := d.compaction.writing || d.comparison.viewing || d.applierHangs(now) || d.hidesState() || d.isViewClaimed(now)
 	return !isBusy && !d.isAhead() && at >= c.Log().Compacted().Index && c.KnowsConfigurationAt(at) && now >= d.retryAfterFailure(true)
+}
+
+func (d *Driver) applierHangs(now time.Duration) bool {
+	return d.applying && now >= d.applyingSince+d.stallTime()
+}
+
+func (d *Driver) isCapturingFor(p *follower) bool {
+	return d.stream.phase == streamCapturing && d.stream.to == p.ID()
 }
 
 // isViewClaimed reports whether a rescue or a restore needs the view. Neither can wait for a stream.

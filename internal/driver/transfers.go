@@ -35,13 +35,17 @@ func (d *Driver) isStalled(now time.Duration, p *follower) bool {
 	return max(now-p.Contact(), p.Transfer().Waited(now)) >= d.stallTime()
 }
 
-// needsSendSlot reports whether a follower takes one of the host's places for transfers. A stream that is stuck or whose
-// view hangs goes on without one.
+// needsSendSlot reports whether a follower takes one of the host's places for transfers. If the state machine
+// hangs, its stream goes on without one. Ending it might rule out a view that is only slow to begin.
 func (d *Driver) needsSendSlot(now time.Duration, p *follower) bool {
-	if t := p.Transfer(); t != nil {
-		return !t.IsStreamed() || !d.isStuck(now, p) && t.ReadTime(now) < d.stallTime()
+	switch t := p.Transfer(); {
+	case t != nil:
+		return !t.IsStreamed() || t.ReadTime(now) < d.stallTime()
+	case d.isCapturingFor(p):
+		return !d.applierHangs(now)
+	default:
+		return p.AwaitsTransfer()
 	}
-	return p.AwaitsTransfer()
 }
 
 // advanceTransfer decides about the catch-up of a follower, after a batch of steps.

@@ -81,7 +81,11 @@ func recoverStorage(storage store.Storage, member proto.Member, draw func() uint
 			return Survivor{}, err
 		}
 	}
-	if err := c.RecoverAs(next, fingerprint, draw()); err != nil {
+	checkpoint, err := store.SnapshotsOf(storage).Checkpoint()
+	if err != nil && !errors.Is(err, proto.ErrCorrupt) {
+		return Survivor{}, err
+	}
+	if err := c.RecoverAs(next, fingerprint, checkpoint.Index, draw()); err != nil {
 		return Survivor{}, err
 	}
 	if err := c.SaveAll(storage.Save); err != nil {

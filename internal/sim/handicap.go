@@ -7,7 +7,7 @@ type Handicap struct {
 	RefusesDials bool // it carries only the answers to calls from the other end
 	MaxBytes     int  // it loses larger messages; 0: no limit
 	CallRate     int  // bytes per second for calls and their answers; 0: no limit
-	StreamRate   int  // likewise for streams, which have their own connection
+	StreamRate   int  // likewise for streams and bulk calls, which have their own connection
 }
 
 // maxQueue is how long a message may wait for a slow link. Later ones are lost.
@@ -26,7 +26,7 @@ func (n *Network) transmit(from, to int, message any, isOfStream bool) (delay ti
 		return 0, true
 	}
 	size, rate, freeAt := n.SizeOf(message), l.handicap.CallRate, &l.callsFreeAt
-	if isOfStream {
+	if isOfStream || n.IsBulk(message) {
 		rate, freeAt = l.handicap.StreamRate, &l.streamsFreeAt
 	}
 	if l.handicap.MaxBytes > 0 && size > l.handicap.MaxBytes || *freeAt > n.world.now+maxQueue {

@@ -18,6 +18,8 @@ type Network struct {
 
 	// SizeOf returns the size of a message. Only links with a [Handicap] need it.
 	SizeOf func(message any) int
+	// IsBulk reports whether a call shares the connection of the streams. Likewise.
+	IsBulk func(message any) bool
 }
 
 // Quality is how a link behaves.

@@ -79,8 +79,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 	}
 	switch p := random.IntN(8); {
 	case p < 2 && state.Compacted.Index > 0:
-		for _, name := range snapshots {
-			err = errors.Join(err, m.disk.Remove(name))
+		for _, name := range append(snapshots, "data/snapshots/checkpoint") {
+			err = errors.Join(err, vfs.RemoveIfExists(m.disk, name))
 		}
 		m.refusal = "a snapshot is missing"
 		if p == 0 {

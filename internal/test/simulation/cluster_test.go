@@ -44,6 +44,7 @@ type simulation struct {
 	hosts *hostRun // nil unless this is the frame of a run of hosts
 
 	hasNewAddresses bool // see [simulation.restartWithAddresses]
+	ballast         int  // bytes that each snapshot has beyond the state
 	floodDone       int  // how many commands of floods are done
 
 	jobRecords jobRecords
@@ -97,6 +98,10 @@ func newNetwork(w *sim.World, machines int) *sim.Network {
 			return len(mustEncode(m))
 		}
 		return 100 // an error
+	}
+	network.IsBulk = func(message any) bool {
+		_, isChunk := message.(*proto.InstallSnapshot)
+		return isChunk
 	}
 	return network
 }

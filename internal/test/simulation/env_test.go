@@ -261,6 +261,12 @@ func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 // recordStored counts a chunk, and now and then ends the process in the middle of a transfer.
 func (n *node) recordStored(stored core.ChunkStored, wasReceiving bool) {
 	n.count(stored.Err, "chunks stored", "chunks that could not be stored")
+	if stored.Complete != nil && !slices.Contains(n.arrived, stored.Complete.Index) {
+		n.arrived = append(n.arrived, stored.Complete.Index)
+	}
+	if stored.Chunk.Request.Size == 0 {
+		n.world.Count("chunks of streams")
+	}
 	fresh := uint64(0) // the size of a new file after this chunk
 	if request := stored.Chunk.Request; request.Offset == 0 {
 		fresh = uint64(len(request.Data))

@@ -51,7 +51,7 @@ func (n *node) checkSharing() {
 	}
 }
 
-// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call.
+// checkBudgets checks MemoryBytes and LogBytes. Each group may exceed them by a batch, or by a forwarded call, and its log by its pin.
 func (m *hostMachine) checkBudgets() {
 	b, groups, memory := m.shared.Budgets, int64(len(m.groups)), int64(m.sizes.memoryBytes)
 	_, live := m.shared.Log().LiveBytes(0)
@@ -59,6 +59,9 @@ func (m *hostMachine) checkBudgets() {
 	var excess int64
 	for _, n := range m.replicas {
 		excess += n.excessBytes
+		if n.driver != nil {
+			excess += min(n.driver.Pinned(), 2*int64(n.ballast+batchBytes)) // a catch-up pins up to twice its snapshot
+		}
 	}
 	for _, use := range [...]struct {
 		what        string

@@ -58,6 +58,7 @@ type node struct {
 	task              *driver.ApplyTask // that the applier has not ended
 	stepped           *steppedTask      // that task, once it has begun to take steps
 	running           *driver.ApplyTask // that it carries out at this moment
+	arrived           []proto.Index     // the snapshots that leaders have sent to it
 	restores          int               // how many such tasks have restored a snapshot
 	jobs              []*replica.Job    // that have not begun
 	durable           proto.HardState

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -19,11 +20,12 @@ type stateMachine struct {
 	recent []string    // commands
 	wrong  bool        // see [injector.Diverge]
 
-	tried       *foreignState // the state is that of a backup on trial; nil: it is the node's own
-	isPartial   bool          // a restore has begun, and has not stored its rows
-	isUnchecked bool          // see [stateMachine.checkLoaded]
-	hasView     bool          // a capture has returned one, which is not written or closed yet
-	hasEnded    bool          // its process has, in the middle of a task
+	lastSynced  *machineSnapshot // at the last Sync; nil: none since the state was loaded
+	tried       *foreignState    // the state is that of a backup on trial; nil: it is the node's own
+	isPartial   bool             // a restore has begun, and has not stored its rows
+	isUnchecked bool             // see [stateMachine.checkLoaded]
+	hasView     bool             // a capture has returned one, which is not written or closed yet
+	hasEnded    bool             // its process has, in the middle of a task
 }
 
 func (m *stateMachine) ApplyBatch(commands []replica.Command, results []replica.ApplyResult) {
@@ -71,7 +73,7 @@ func (m *stateMachine) state() *machineSnapshot {
 func (m *stateMachine) load(state *machineSnapshot) {
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), slices.Clone(state.Recent), state.Index
 	m.wrong, m.tried, m.isPartial = state.Wrong, state.Foreign, state.isPartial
-	m.isUnchecked = true
+	m.isUnchecked, m.lastSynced = true, nil
 }
 
 // checkLoaded requires that a loaded state is that of its commands. A resumed state is checked at its first use,
@@ -85,8 +87,12 @@ func (m *stateMachine) checkLoaded() {
 
 func (m *stateMachine) Snapshot() ([]byte, error) {
 	m.checkUsable("takes a snapshot")
+	if m.hasView {
+		m.node.judge.Failf("one view at a time", "%s captures a second one", m.node.id)
+	}
 	m.hasView = m.node.running != nil && m.node.running.Capture != nil // a replica that stops captures without a task
-	return json.Marshal(m.state())
+	state, err := json.Marshal(m.state())
+	return append(state, bytes.Repeat([]byte(" "), m.node.ballast)...), err
 }
 
 func (m *stateMachine) Restore(snapshot []byte) error {
@@ -106,11 +112,17 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 // AppliedIndex and Sync are used only in runs whose machines keep their own state, as a database does.
 func (m *stateMachine) AppliedIndex() (proto.Index, error) { return m.index, nil }
 
-// Sync makes durable what was applied.
+// Sync makes durable what was applied. Amid the faults a sync for a compaction may cover only what the one before it has seen.
 func (m *stateMachine) Sync() (proto.Index, error) {
-	m.node.world.Count("state machines synced")
-	m.node.kept = m.state()
-	return m.index, nil
+	n, earlier := m.node, m.lastSynced
+	n.world.Count("state machines synced")
+	m.lastSynced = m.state()
+	n.kept = m.lastSynced
+	if earlier != nil && earlier.Index < m.index && !n.faultsOver && n.running != nil && n.running.Capture != nil && n.random.IntN(3) == 0 {
+		n.world.Count("syncs that lagged")
+		n.kept = earlier
+	}
+	return n.kept.Index, nil
 }
 
 // resume returns the functions that the machine has in this run. A durable machine continues with its saved state.

@@ -22,7 +22,8 @@ import (
 //
 //   - a healthy, connected majority commits within 20 election timeouts, and then keeps its leader;
 //   - once all say ready, the rest serves without any one that it can spare;
-//   - without the illnesses all get ready, and no operator helps.
+//   - without the illnesses all get ready, and no operator helps;
+//   - a member that was away catches up with one snapshot of a large state, while the load goes on.
 //
 // docs/internals/test-tools.md lists what it leaves out, and why.
 type ward struct {
@@ -58,6 +59,9 @@ func (s *simulation) checkWard(groups []*simulation, stop func() bool) error {
 	}
 	if w.random.IntN(5) == 0 {
 		return w.checkAbsence()
+	}
+	if w.random.IntN(6) == 0 {
+		return w.checkCatchUp()
 	}
 	if w.random.IntN(4) == 0 {
 		return w.checkIllnesses(slices.DeleteFunc(slices.Clone(illnesses), illness.needsLoad), true)
@@ -362,7 +366,7 @@ func (s *simulation) membersOnRecord() []*node {
 
 // TestWard runs each check of the ward after runs without other faults, so that even a short test has all of them.
 func TestWard(t *testing.T) {
-	checks := map[string]func(*ward) error{"absence": (*ward).checkAbsence}
+	checks := map[string]func(*ward) error{"absence": (*ward).checkAbsence, "catch-up": (*ward).checkCatchUp}
 	for _, ill := range illnesses {
 		checks[ill.name] = func(w *ward) error { return w.checkIllnesses([]illness{ill}, !ill.needsLoad() && w.seed%4 == 0) }
 	}

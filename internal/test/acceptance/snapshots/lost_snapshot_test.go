@@ -13,9 +13,9 @@ import (
 	"github.com/raft/raft/internal/test/fixture"
 )
 
-// The log of a durable state machine may start after all snapshots, but only if there was no session.
+// The log of a durable state machine may start after all snapshots and the checkpoint, but only if there was no session.
 
-// startWithOldSession returns a cluster of durable state machines, with a session that only snapshots have.
+// startWithOldSession returns a cluster of durable state machines, with a session that the log does not have any more.
 func startWithOldSession(t *testing.T, n int) (*fixture.Cluster, sessionCommand) {
 	options := fixture.Repairing(t, fixture.FrequentSnapshots)
 	options.Machine = fixture.DurableMachines(nil).Machine
@@ -33,8 +33,7 @@ func loseSnapshots(c *fixture.Cluster, id raft.NodeID) {
 
 func removeSnapshots(c *fixture.Cluster, id raft.NodeID) {
 	names, _ := filepath.Glob(filepath.Join(c.ReplicaDir(id), fixture.SnapshotFiles))
-	require.NotEmpty(c.T, names)
-	for _, name := range names {
+	for _, name := range append(names, filepath.Join(c.ReplicaDir(id), "snapshots", "checkpoint")) {
 		require.NoError(c.T, os.Remove(name))
 	}
 }

@@ -1,0 +1,104 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+	"github.com/raft/raft/internal/sim"
+)
+
+// The sizes of a catch-up. The state is 6 or 12 times as large as a small LogBytes, and 24 times SnapshotBytes. The load of the
+// ward writes about a tenth of what the link carries, so several compactions fall into the transfer.
+const (
+	largeStateBytes = 96 << 10
+	catchUpLinkRate = 32 << 10
+	catchUpTime     = 160 * electionTimeout
+)
+
+// checkCatchUp keeps a member away until it needs a snapshot. It must then catch up with one, over a slow link and under load.
+func (w *ward) checkCatchUp() error {
+	g := pick(w.random, w.groups...)
+	away := pick(w.random, g.membersOnRecord()...)
+	isOther := func(n *node) bool { return n != away }
+	if g.settings.volumeBytes > 0 || g.settings.snapshots == 0 || !g.isQuorum(g.members.committed, isOther) {
+		return nil
+	}
+	isOver := false
+	defer func() { isOver = true }()
+	for _, other := range w.groups {
+		w.load(&patient{simulation: other}, func() bool { return isOver })
+	}
+	g.ballast, away.arrived = largeStateBytes, nil
+	last := away.driver.Last()
+	w.world.Log(sim.Line{Kind: "stays away for a large snapshot", Node: away.number, Peer: -1})
+	w.eachOn(away.number, (*node).kill)
+	if err := w.leaveBehind(g, away, last); err != nil {
+		return err
+	}
+	w.slowLinksTo(g, away)
+	if away.host != nil {
+		away.host.start()
+	}
+	away.start()
+	return w.awaitCatchUp(g, away)
+}
+
+// leaveBehind has the other members take snapshots until their logs start after an entry.
+func (w *ward) leaveBehind(g *simulation, away *node, last proto.Index) error {
+	for began := w.world.Now(); !w.stop(); w.pass(4 * electionTimeout) {
+		others := slices.DeleteFunc(g.membersOnRecord(), func(n *node) bool { return n == away || n.driver != nil && n.driver.Compacted().Index > last+10 })
+		if len(others) == 0 {
+			break
+		}
+		if w.world.Now() > began+catchUpTime {
+			return fmt.Errorf("a member that is away holds no log: %s keeps entry %d: %s", others[0].id, last, g)
+		}
+		for _, n := range others {
+			if n.driver != nil && !g.settings.durable {
+				n.takeSnapshot(func(proto.Index, error) {})
+			} else if n.driver != nil { // a snapshot would take the place of the stream
+				n.replica.Tune(replica.Tuning{SnapshotEntries: 5, SnapshotBytes: 4 << 10, TrailingEntries: n.trailing, SnapshotRate: g.settings.snapshotRate})
+			}
+		}
+	}
+	return nil
+}
+
+// slowLinksTo limits the links to a machine. One chunk that holds a whole state needs a faster link.
+func (w *ward) slowLinksTo(g *simulation, away *node) {
+	rate := catchUpLinkRate
+	if g.settings.chunkBytes > rate {
+		rate *= 8
+	}
+	for _, n := range g.nodes {
+		w.network.Impair(n.number, away.number, sim.Handicap{StreamRate: rate})
+	}
+}
+
+// awaitCatchUp requires that a member applies a command that was done after its snapshot arrived.
+func (w *ward) awaitCatchUp(g *simulation, n *node) error {
+	var target proto.Index
+	var leader *node
+	var term proto.Term
+	hasCaughtUp := w.within(catchUpTime, func() bool {
+		if len(n.arrived) > 0 && target == 0 && g.leader() != nil {
+			leader, term, target = g.leader(), g.leader().driver.Term(), g.leader().driver.Last()+5
+			if target > n.arrived[0]+proto.Index(g.settings.snapshots+g.settings.trailing) {
+				w.world.Count("catch-ups that held more than the usual log")
+			}
+		}
+		return target > 0 && n.driver != nil && n.replica.Probe().Reached() >= target
+	})
+	switch {
+	case w.stop():
+		return nil
+	case !hasCaughtUp:
+		return fmt.Errorf("a catch-up ends while the load goes on: %s has got the snapshots %v: %s", n.id, n.arrived, g)
+	case len(n.arrived) > 1 && leader.driver != nil && leader.driver.Term() == term: // only the leader holds the log
+		return fmt.Errorf("a catch-up ends after one snapshot: %s has got %v: %s", n.id, n.arrived, g)
+	}
+	w.world.Count("catch-ups under load")
+	return nil
+}
