@@ -26,6 +26,7 @@ REPLACEMENTS ?= 5
 ROUNDS       ?= 5
 ROWS         ?=
 MUTANTS      ?= .
+STATE_MIB    ?= 4096
 
 SHELL       = bash
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -63,7 +64,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep bench-sick mutants mutants-quick
+	bench bench-headline bench-peers bench-groups bench-sleep bench-sick bench-move mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -271,3 +272,9 @@ bench-sleep:
 bench-sick:
 	cd internal/bench && $(GO) run . -rows '^sick' -rounds $(ROUNDS) -seconds 12 -out ../../bin/sick -page ../../docs/reference/performance.md
 	grep . bin/sick/results.jsonl >internal/bench/results/sick.jsonl
+
+# A replica with a large state in Pebble moves to a fourth host, beside dragonboat. Measured anew each time.
+bench-move: ROUNDS = 1
+bench-move:
+	rm -rf bin/move
+	cd internal/bench && $(GO) run . -rows '^move/($(ROWS))' -state $(STATE_MIB) -rounds $(ROUNDS) -seconds 10 -out ../../bin/move

@@ -49,6 +49,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.groups(ctx, s)
 	case sleeping:
 		err = t.sleep(ctx, s)
+	case move:
+		err = t.largeState(ctx, s)
 	case beside:
 		err = t.beside(ctx, p, s)
 	default:
@@ -77,6 +79,8 @@ func (t task) options() options {
 		Forward:       t.Row.Kind == rolling,
 		LeaseReads:    t.Row.Kind == leaseRead,
 		WholeLog:      t.Row.Kind == restart,
+		NoRateLimit:   t.Row.Kind == move && t.Row.Move != limitedMove && t.Row.Move != noMove,
+		CountWrites:   t.Row.Move == noMove,
 		Ours:          t.Ours,
 	}
 }

@@ -98,21 +98,36 @@ func openDragonboat(o options) (node, error) {
 }
 
 func (h dragonboatHost) Create(_ context.Context, group int) (replica, error) {
-	members := map[uint64]dragonboat.Target{} // empty for a replica that resumes, which knows them
+	var members map[uint64]dragonboat.Target // empty for a replica that resumes, which knows them
 	if !h.options.Resume {
-		for i, address := range h.options.Addresses {
-			members[dragonboatReplica(i)] = address
-		}
+		members = dragonboatMembers(h.options.Addresses)
 	}
-	shard, id, m := uint64(group), dragonboatReplica(h.options.Node), new(machine)
+	m := new(machine)
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{m} }
-	err := h.StartConcurrentReplica(members, false, create, config.Config{
-		ReplicaID: id, ShardID: shard, Quiesce: h.options.Sleeps,
-		ElectionRTT: uint64(groupElectionTimeout / groupHeartbeat), HeartbeatRTT: 1, CheckQuorum: true, PreVote: true})
-	if err != nil {
+	if err := h.StartConcurrentReplica(members, false, create, h.replicaConfig(group)); err != nil {
 		return nil, err
 	}
-	return &dragonboatNode{h.NodeHost, shard, id, h.GetNoOPSession(shard), m}, nil
+	return h.node(group, m), nil
+}
+
+func dragonboatMembers(addresses []string) map[uint64]dragonboat.Target {
+	members := map[uint64]dragonboat.Target{}
+	for i, address := range addresses {
+		members[dragonboatReplica(i)] = address
+	}
+	return members
+}
+
+func (h dragonboatHost) replicaConfig(group int) config.Config {
+	return config.Config{
+		ReplicaID: dragonboatReplica(h.options.Node), ShardID: uint64(group), Quiesce: h.options.Sleeps,
+		ElectionRTT: uint64(groupElectionTimeout / groupHeartbeat), HeartbeatRTT: 1, CheckQuorum: true, PreVote: true}
+}
+
+// node returns a replica that was started.
+func (h dragonboatHost) node(group int, m *machine) *dragonboatNode {
+	shard := uint64(group)
+	return &dragonboatNode{h.NodeHost, shard, dragonboatReplica(h.options.Node), h.GetNoOPSession(shard), m}
 }
 
 // AwaitSleep waits for the 20 election timeouts after which an idle shard is quiesced, and for two more. No call shows

@@ -46,6 +46,9 @@ func whatFailed(rs results, r result) (failed []string) {
 	for _, seconds := range r.Samples[gaveUp] {
 		failed = append(failed, fmt.Sprintf("not every group had taken a write after %.0f s", seconds))
 	}
+	for _, seconds := range r.Samples[neverCaughtUp] {
+		failed = append(failed, fmt.Sprintf("the newcomer had not caught up after %.0f s", seconds))
+	}
 	if r.Error != "" && !rs.has(r.Row, r.Peer, r.Round) {
 		line, _, _ := strings.Cut(r.Error, "\n")
 		failed = append(failed, line)

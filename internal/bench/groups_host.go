@@ -42,11 +42,13 @@ const (
 
 // answer is the result of a step. Most steps leave it empty.
 type answer struct {
-	LedAtHome int          // stepSpread: groups that this host should lead, and leads
-	Measured  *measurement // stepUnload
-	State     state        // stepState
-	WroteAt   time.Time    // stepFound, stepSurvive
-	Samples   samples      // stepIdle, stepWake
+	LedAtHome int              // stepSpread: groups that this host should lead, and leads
+	Measured  *measurement     // stepUnload
+	State     state            // stepState
+	WroteAt   time.Time        // stepFound, stepSurvive
+	Samples   samples          // stepIdle, stepWake, stepSessions
+	Period    period           // stepPeriod
+	Progress  databaseProgress // stepProgress
 }
 
 // measurement is one host's share of a load. Errors and terms include the warm-up.
@@ -85,8 +87,12 @@ func (t task) runHost(ctx context.Context, p peer, in io.Reader, out io.Writer) 
 		t.Profiles += fmt.Sprintf("-host%d", t.Node)
 	}
 	h := &hostProcess{task: t, peer: p}
+	take := h.take
+	if t.Row.Kind == move {
+		take = (&moveProcess{hostProcess: h}).take
+	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
-		a, err := h.take(ctx, step(lines.Text()))
+		a, err := take(ctx, step(lines.Text()))
 		if err != nil {
 			return fmt.Errorf("host %d, step %q: %w", t.Node, lines.Text(), err)
 		}

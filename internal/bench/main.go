@@ -3,7 +3,7 @@
 // All do the same work in the same way.
 //
 //	go run . [-peers ours,limit] [-rows headline|page|REGEXP] [-rounds 5] [-seconds 1] [-dir DIR] [-out DIR]
-//	         [-ours JSON] [-gogc GOGC] [-profiles] [-page FILE]
+//	         [-ours JSON] [-gogc GOGC] [-profiles] [-page FILE] [-state MIB] [-move-limit DURATION]
 //	go run . -list
 //
 // Rounds are interleaved. Each round measures every row for one peer after another, each cell in its own
@@ -62,9 +62,14 @@ func runMatrix(ctx context.Context) error {
 		"write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
 	flag.StringVar(&m.ours, "ours", "", "fields of this library's Config as `JSON`, to try other settings: name another -out")
 	flag.StringVar(&m.gogc, "gogc", "", "`GOGC` of all cells, likewise")
+	flag.IntVar(&m.stateMiB, "state", largestStateMiB, "`MiB` of the largest state in the rows of moves; the others keep their proportion")
+	flag.DurationVar(&m.moveLimit, "move-limit", defaultMoveLimit, "`time` after which a move counts as never ending")
 	page := flag.String("page", "", "the Markdown `file` that gets the tables between its markers, and the picture beside it")
 	list := flag.Bool("list", false, "print the names of rows and peers")
 	flag.Parse()
+	if m.stateMiB < 1 || m.moveLimit <= 0 {
+		return fmt.Errorf("-state is %d and -move-limit is %v: want both positive", m.stateMiB, m.moveLimit)
+	}
 	var err error
 	if m.peers, err = choosePeers(*names); err != nil {
 		return err

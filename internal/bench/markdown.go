@@ -68,6 +68,7 @@ var tables = []table{
 	groupCosts,
 	sleepCosts,
 	outages,
+	moveCosts,
 	{"Many groups: details", "three hosts", slices.Concat(
 		linesNamed(allocations, 1, manyGroups, "%s: allocations per command"),
 		linesNamed(flushes, 4, manyGroups, "%s: disk flushes per command"),
@@ -182,6 +183,8 @@ func (r row) label() string {
 		return fmt.Sprintf("%v ms, %s, %s", millis(r.RoundTrip), size(r.Bytes, " "), r.clients("caller"))
 	case sick:
 		return r.illness().label
+	case move:
+		return string(r.Move)
 	case election:
 		return r.end()
 	case rolling:

@@ -32,6 +32,10 @@ type matrix struct {
 	warm     int // bytes of memory, see [warmMemory]
 	progress io.Writer
 	failed   int // of the cells measured
+
+	stateMiB  int           // of the largest state that is moved; 0: largestStateMiB
+	moveLimit time.Duration // 0: defaultMoveLimit
+	prepared  preparedStates
 }
 
 // cell is one measurement: a row, for one peer, in one round.
@@ -41,7 +45,7 @@ type cell struct {
 	round int
 }
 
-// cellLimit is how long a cell may take.
+// cellLimit is how long a cell may take, apart from a move.
 const cellLimit = 5 * time.Minute
 
 func resultsFile(out string) string { return filepath.Join(out, "results.jsonl") }
@@ -109,6 +113,9 @@ func (m *matrix) settings() string {
 	if m.gogc != "" {
 		all = append(all, "-gogc "+m.gogc)
 	}
+	if m.stateMiB != 0 && m.stateMiB != largestStateMiB {
+		all = append(all, fmt.Sprint("-state ", m.stateMiB))
+	}
 	if m.profiles {
 		all = append(all, "-profiles")
 	}
@@ -122,6 +129,7 @@ func (m *matrix) measureAll(ctx context.Context, cells []cell) error {
 			return err
 		}
 	}
+	defer m.prepared.remove()
 	pace := newPace(m.seconds)
 	for i, c := range cells {
 		fmt.Fprintf(m.progress, "[%d/%d] round %d  %-27s %-15s", i+1, len(cells), c.round, c.row.name(), c.peer.name)
@@ -155,7 +163,15 @@ func (m *matrix) measure(ctx context.Context, c cell) result {
 }
 
 func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
-	ctx, cancel := context.WithTimeout(ctx, cellLimit)
+	t := task{Peer: c.peer.name, Row: c.row.scaled(m.stateMiB), Seconds: m.seconds, Ours: m.ours, GOGC: m.gogc}
+	if c.row.Kind == move {
+		prepared, err := m.prepared.of(ctx, m.dir, t.Row.StateBytes)
+		if err != nil {
+			return nil, err
+		}
+		t.Prepared, t.MoveLimit = prepared, cmp.Or(m.moveLimit, defaultMoveLimit)
+	}
+	ctx, cancel := context.WithTimeout(ctx, cellLimit+t.MoveLimit)
 	defer cancel()
 	parent := m.dir
 	if c.row.InMemory {
@@ -167,7 +183,7 @@ func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
 	}
 	var s samples
 	defer func() { cleanUp(ctx, dir, s) }()
-	t := task{Peer: c.peer.name, Row: c.row, Seconds: m.seconds, Dir: dir, Ours: m.ours, GOGC: m.gogc}
+	t.Dir = dir
 	if m.profiles {
 		name := strings.ReplaceAll(fmt.Sprintf("%s-%s-%d", c.row.name(), c.peer.name, c.round), "/", "-")
 		if t.Profiles, err = filepath.Abs(filepath.Join(m.out, name)); err != nil {
@@ -242,6 +258,7 @@ func (r result) String() string {
 		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
 		{failures, " errors"}, {newTerms, " elections"},
 		{created, " ms to create"}, {gaveUp, " s were not enough"}, {residentKiB, " KiB a replica"}, {allWrote, " ms after a kill"},
+		{moveSeconds, " s to move"}, {neverCaughtUp, " s without catching up"}, {viewsWritten, " snapshots"}, {compactions, " compactions"},
 	} {
 		if v, ok := median(r.Samples[m.metric]); ok {
 			figures = append(figures, fmt.Sprintf("%.0f%s", v, m.unit))

@@ -63,6 +63,9 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	if o.WholeLog {
 		config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
 	}
+	if o.NoRateLimit {
+		config.SnapshotRate = math.MaxInt
+	}
 	if err := configure(&config, o.Ours); err != nil {
 		return config, nil, err
 	}

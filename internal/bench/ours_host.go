@@ -21,15 +21,18 @@ func openOurHost(o options) (host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &ourHost{peers: config.Peers, machines: make([]machine, 2+o.Groups)}
-	config.Peers = nil // each group names its own
-	open := func(group raft.GroupID, _ bool, _ *raft.Config) (raft.StateMachine, error) {
+	h := &ourHost{machines: make([]machine, 2+o.Groups)}
+	return h, h.start(config, transport, func(group raft.GroupID, _ bool, _ *raft.Config) (raft.StateMachine, error) {
 		return ourMachine{&h.machines[group]}, nil
-	}
+	})
+}
+
+func (h *ourHost) start(config raft.Config, transport raft.Transport, open func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error)) (err error) {
+	h.peers, config.Peers = config.Peers, nil // each group names its own
 	if h.Host, err = raft.NewHost(raft.HostConfig{Config: config, Open: open}, transport); err != nil {
-		return nil, err
+		return err
 	}
-	return h, h.Start(context.Background())
+	return h.Start(context.Background())
 }
 
 func (h *ourHost) Create(ctx context.Context, group int) (replica, error) {

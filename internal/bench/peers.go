@@ -17,6 +17,8 @@ type peer struct {
 
 	open     func(options) (node, error) // nil: it has only rows of groups
 	openHost func(options) (host, error) // nil: it has no rows of groups
+
+	openDatabaseHost func(options, *database) (databaseHost, error) // nil: it moves no replica
 }
 
 // Ratios compare ours with the best of the other libraries, and with each baseline.
@@ -24,19 +26,21 @@ const (
 	ours  = "ours"
 	limit = "limit"
 	plain = "plain" // a Node of this library without a Host, in the row of one group
+	pipe  = "pipe"  // a view that is written straight into a restore, in the rows of moves
 )
 
-var baselines = []string{limit, plain}
+var baselines = []string{limit, plain, pipe}
 
 var peers = []peer{
-	{name: ours, title: "this library", open: openOurs, openHost: openOurHost},
+	{name: ours, title: "this library", open: openOurs, openHost: openOurHost, openDatabaseHost: openOurDatabaseHost},
 	{name: "hashicorp-wal", title: "hashicorp/raft, raft-wal", open: openHashicorp, lacks: []kind{followerRead, leaseRead}},
 	{name: "etcdraft", title: "etcd raft, etcd wal", open: func(o options) (node, error) { return openEtcd(o, false) }},
 	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }, lacks: []kind{sick}},
 	{name: "dragonboat-tan", title: "dragonboat, tan", open: openDragonboat, lacks: []kind{leaseRead}},
-	{name: "dragonboat", title: "dragonboat, best setting", openHost: openDragonboatHost},
+	{name: "dragonboat", title: "dragonboat, best setting", openHost: openDragonboatHost, openDatabaseHost: openDragonboatDatabaseHost},
 	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, election, restart, lag, beside, sick}},
 	{name: plain, title: "plain Node", openHost: openPlain},
+	{name: pipe, title: "pipe"},
 }
 
 // libraries are all peers but the baselines, and others are those that are not ours.
@@ -75,6 +79,9 @@ func choosePeers(names string) ([]peer, error) {
 
 // can reports whether the peer is measured in a row.
 func (p peer) can(r row) bool {
+	if r.Kind == move {
+		return p.name == ours || r.Move.isCompared() && (p.openDatabaseHost != nil || p.name == pipe)
+	}
 	if r.Groups > 0 {
 		return p.openHost != nil && (p.name != plain || r.Groups == 1)
 	}
@@ -98,6 +105,8 @@ type options struct {
 	Ours          string        // overrides of this library's Config, in JSON
 	RoundTrip     time.Duration // added between any two nodes; this library only
 	Forward       bool          // followers forward commands; this library only
+	NoRateLimit   bool          // snapshots are sent as fast as possible, as the other libraries always do
+	CountWrites   bool          // in ourWrittenBytes; this library only
 }
 
 // node is a member of a cluster, with its own log on disk.

@@ -42,6 +42,7 @@ func writeReport(out, page string, progress io.Writer) error {
 	readRates.write(progress, rs)
 	groupRates.write(progress, rs)
 	sleepCosts.write(progress, rs)
+	moveCosts.write(progress, rs)
 	fmt.Fprintf(progress, "\n%s has all figures.\n", filepath.Join(out, reportFile))
 	if page == "" {
 		return nil

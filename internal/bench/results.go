@@ -53,6 +53,28 @@ const (
 	allWrote     metric = "allWroteMillis" // from the kill of a host until each group has taken a write
 )
 
+// The metrics of moves.
+const (
+	stateMiB         metric = "stateMiB"
+	viewsWritten     metric = "viewsWritten"  // by all founders, also in part
+	restoresBegun    metric = "restoresBegun" // by the newcomer
+	moveSeconds      metric = "moveSeconds"
+	secondsPerGiB    metric = "secondsPerGiB"
+	restoredSeconds  metric = "restoredSeconds"      // until the last restore has ended
+	snapshotRate     metric = "snapshotMiBPerSecond" // the state divided by that time
+	neverCaughtUp    metric = "neverCaughtUpSeconds" // after which the move had not ended
+	writeRate        metric = "writeMiBPerSecond"    // that the writers have reached during the move
+	p99Before        metric = "p99BeforeMillis"
+	p99During        metric = "p99DuringMillis"
+	p99Factor        metric = "p99Factor"         // during divided by before
+	senderHeap       metric = "senderHeapMiB"     // the peak of the live heap during the move
+	senderHeapRise   metric = "senderHeapRiseMiB" // above the peak before it
+	receiverHeap     metric = "receiverHeapMiB"
+	receiverHeapRise metric = "receiverHeapRiseMiB"
+	writtenPerByte   metric = "writtenPerByte" // by this library to its files, for each byte of commands
+	compactions      metric = "compactions"    // of the leader's log
+)
+
 // samples are the measurements of a cell. Most metrics have one value, and some have several.
 type samples map[metric][]float64
 
@@ -178,7 +200,7 @@ func (rs results) best(row string, m metric, among []peer) (name string, ok bool
 
 // better reports whether a is better than b.
 func (m metric) better(a, b float64) bool {
-	if m == rate || m == healthyRate || m == largeRate {
+	if m == rate || m == healthyRate || m == largeRate || m == snapshotRate || m == writeRate {
 		return a > b
 	}
 	return a < b

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -158,7 +159,9 @@ func TestSettingsAreNamed(t *testing.T) {
 	}
 	require.True(t, rs.fill(nodeSection))
 	require.True(t, rs.fill(groupSection))
-	require.False(t, rs[:len(rs)-1].fill(sleepSection))
+	require.False(t, slices.DeleteFunc(slices.Clone(rs), func(r result) bool {
+		return r.Row == "sleep/10000" && r.Peer == ours && r.Round == 2
+	}).fill(sleepSection))
 	require.NotContains(t, summary(rs), "With")
 	rs[0].Settings = m.settings()
 	require.False(t, rs.fill(nodeSection))

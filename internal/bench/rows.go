@@ -27,6 +27,7 @@ const (
 	manyGroups   kind = "groups"        // commands, by the number of groups on three hosts
 	sleeping     kind = "sleep"         // idle groups on three hosts
 	sick         kind = "sick"          // the time without service after a leader has fallen ill
+	move         kind = "move"          // a large state in a database, which a fourth host gets
 )
 
 // oursOnly reports whether rows of the kind are measured for this library only.
@@ -50,6 +51,10 @@ type row struct {
 	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
 	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
 	Illness   int           `json:"illness,omitempty"`   // which of illnesses the leader gets, from 1
+
+	Move       moveCase `json:"move,omitempty"`
+	StateBytes int      `json:"stateBytes,omitempty"` // of the values in a database
+	WriteRate  int      `json:"writeRate,omitempty"`  // bytes of commands per second, during a move
 }
 
 func (r row) members() int { return cmp.Or(r.Members, 3) }
@@ -102,9 +107,10 @@ func allRows() []row {
 	for _, groups := range []int{1, 16, 256, 1000} {
 		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
 	}
-	return append(all,
+	all = append(all,
 		row{Kind: sleeping, Bytes: 128, Groups: 1000},
 		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
+	return append(all, moveRows()...)
 }
 
 // name returns the row's name in results and for -rows.
@@ -114,6 +120,8 @@ func (r row) name() string {
 		return fmt.Sprintf("%s/%s", r.Kind, r.end())
 	case sick:
 		return fmt.Sprintf("%s/%s", r.Kind, r.illness().name)
+	case move:
+		return fmt.Sprintf("%s/%s", r.Kind, r.Move)
 	case clusterSize:
 		return fmt.Sprintf("%s/%d", r.Kind, r.members())
 	case manyGroups, sleeping:
@@ -160,9 +168,12 @@ func size(bytes int, between string) string {
 // headline matches the rows that are measured in a few minutes.
 const headline = `^(propose/(128B/1|128B/4096-async|1KiB/256)|read/leader/1)$`
 
-// chooseRows returns the headline rows, those of the page, or those whose names match an expression.
+// chooseRows returns the headline rows, those of the page, or those whose names match an expression. Without an
+// expression it leaves out the moves, which need gigabytes of disk.
 func chooseRows(expression string) ([]row, error) {
 	switch expression {
+	case "":
+		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.Kind == move }), nil
 	case "page":
 		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.isOnPage() }), nil
 	case "headline":

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 )
 
@@ -24,13 +25,13 @@ func settleTime(freed int64) time.Duration {
 	return passes * 3 * time.Second
 }
 
-// bytesIn returns the size of all files below a directory.
+// bytesIn returns the size of all files below a directory. It leaves out files with further hard links, which outlast it.
 func bytesIn(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return nil
 		}
-		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
+		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() && info.Sys().(*syscall.Stat_t).Nlink == 1 {
 			sum += info.Size()
 		}
 		return nil

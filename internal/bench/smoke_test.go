@@ -61,6 +61,7 @@ var requiredMetrics = map[kind][]metric{
 	roundTrip:    {rate, p50},
 	rolling:      {longestGap},
 	sick:         {outage},
+	move:         {stateMiB},
 	failover:     {wrote},
 	sleeping:     {created, idleCPU, residentKiB, liveKiB, peakKiB, asleepWrite, awakeWrite, wakeFactor, allWrote},
 	manyGroups:   {rate, p50, p99, cpuMicros, allocations, peakMemory},

@@ -26,6 +26,9 @@ type task struct {
 	Profiles string  `json:"profiles,omitempty"` // the prefix of the profiles' names; empty: none
 	Ours     string  `json:"ours,omitempty"`     // fields of this library's Config, in JSON
 	GOGC     string  `json:"gogc,omitempty"`     // empty: the runtime's default
+
+	Prepared  string        `json:"prepared,omitempty"`  // the directory of the initial state of a move
+	MoveLimit time.Duration `json:"moveLimit,omitempty"` // after which a move counts as never ending
 }
 
 // part says which part of a cell a process is.
