@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/raft/raft"
@@ -16,8 +17,8 @@ import (
 
 const (
 	demoGroups     = 3 // numbered from 1
-	demoKeys       = 128
-	demoValueBytes = 64 << 10
+	demoKeys       = 32
+	demoValueBytes = 256 << 10
 
 	movedGroup raft.GroupID = 1
 	mebibyte                = 1 << 20
@@ -32,10 +33,11 @@ type demo struct {
 	servers []*server
 }
 
-func runDemo(ctx context.Context, out io.Writer) (err error) {
+// runDemo keeps its files in a new directory below parent.
+func runDemo(ctx context.Context, parent string, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	dir, err := os.MkdirTemp("", "pebble_store")
+	dir, err := os.MkdirTemp(parent, "pebble_store")
 	if err != nil {
 		return err
 	}
@@ -113,23 +115,38 @@ func (d *demo) fill(ctx context.Context) error {
 func (d *demo) moveUnderLoad(ctx context.Context) error {
 	from, to := d.members[0], d.members[3]
 	fmt.Fprintf(d.out, "Move the replica of group %d from %s to %s, while a client increments a counter.\n", movedGroup, from.ID, to.ID)
-	moved := make(chan error, 1)
-	go func() { moved <- d.servers[1].move(ctx, movedGroup, from.ID, to) }()
-	progress := time.NewTicker(250 * time.Millisecond)
-	defer progress.Stop()
-	for increments := 1; ; increments++ {
-		if _, err := d.servers[2].write(ctx, movedGroup, command{opAdd, counterKey, []byte("1")}); err != nil {
-			return err
-		}
-		select {
-		case err := <-moved:
-			if err != nil {
-				return err
+	var (
+		workers           sync.WaitGroup
+		increments        int
+		errWrite, errMove error
+	)
+	moved := make(chan struct{})
+	workers.Go(func() {
+		every(5*time.Millisecond, moved, func() {
+			if errWrite == nil {
+				_, errWrite = d.servers[2].write(ctx, movedGroup, command{opAdd, counterKey, []byte("1")})
+				increments++
 			}
-			return d.checkCounter(ctx, increments)
-		case <-progress.C:
-			d.showProgress()
-		case <-time.After(5 * time.Millisecond):
+		})
+	})
+	workers.Go(func() { every(250*time.Millisecond, moved, d.showProgress) })
+	errMove = d.servers[1].move(ctx, movedGroup, from.ID, to)
+	close(moved)
+	workers.Wait()
+	if err := errors.Join(errMove, errWrite); err != nil {
+		return err
+	}
+	return d.checkCounter(ctx, increments)
+}
+
+// every calls f at once, and again after each pause until done is closed.
+func every(pause time.Duration, done <-chan struct{}, f func()) {
+	for {
+		f()
+		select {
+		case <-time.After(pause):
+		case <-done:
+			return
 		}
 	}
 }

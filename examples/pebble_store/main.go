@@ -27,7 +27,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process
-	if err := runDemo(ctx, os.Stdout); err != nil {
+	if err := runDemo(ctx, os.TempDir(), os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "pebble_store:", err)
 		os.Exit(1)
 	}
