@@ -1,11 +1,11 @@
 # Each check is one target, and runs alone. Outputs go to bin. See docs/internals/checks.md.
 
 # The steps of verify, which each change must pass.
-QUICK = format tidy vet staticcheck doc workflows test adapter race lincheck kill manual upgrade
+QUICK = format tidy vet staticcheck doc workflows test adapter pebble race lincheck kill manual upgrade
 
-# The parts of long, which has all other checks. Each takes less than ten minutes on two cores.
+# The parts of long, which has all other checks. Each but pebble-kills takes less than ten minutes on two cores.
 LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
-	nested simcover seeds-nodes seeds-hosts explore fuzz processes vet-platforms
+	nested simcover seeds-nodes seeds-hosts explore fuzz processes pebble-kills vet-platforms
 
 # The tag of each release, or its commit if it has none. The newest comes first.
 RELEASES = 0380a0a7 9588e15 192f7d2
@@ -22,6 +22,7 @@ HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
 KILLROUNDS   ?= 10
+KILLMINUTES  ?= 10
 REPLACEMENTS ?= 5
 ROUNDS       ?= 5
 ROWS         ?=
@@ -75,7 +76,7 @@ verify:
 	@bash .ci/steps $(QUICK)
 
 long:
-	@SETTINGS='$(FIRST_SEED) $(STATES) $(FUZZTIME) $(KILLROUNDS) $(REPLACEMENTS) $(MAKEOVERRIDES)' bash .ci/steps -resume bin/long $(LONG)
+	@SETTINGS='$(FIRST_SEED) $(STATES) $(FUZZTIME) $(KILLROUNDS) $(KILLMINUTES) $(REPLACEMENTS) $(MAKEOVERRIDES)' bash .ci/steps -resume bin/long $(LONG)
 
 need-cc:
 	@bash .ci/need "$$($(GO) env CC)" gcc libc6-dev
@@ -119,6 +120,9 @@ test:
 adapter:
 	cd fromhashicorp && $(GO) test ./...
 
+pebble:
+	cd examples/pebble_store && $(GO) test ./...
+
 race: need-cc
 	@$(RACE) $(call all_but,$(SEQUENTIAL))
 
@@ -161,6 +165,7 @@ race-hosts: need-cc
 # An upgrade from this checkout to itself only restarts hosts, as another test of sharded_kv does.
 race-examples: need-cc
 	$(FULL) $(RACE) -skip '^TestHostsAreUpgraded' . ./examples/...
+	cd examples/pebble_store && $(RACE) ./...
 
 race-rest: need-cc
 	@$(FULL) $(RACE) $(call all_but,. ./examples/... $(ACCEPTANCE) $(HOSTS) $(SEQUENTIAL))
@@ -210,6 +215,9 @@ processes:
 	$(ONE_TEST) TestProcessesAreReplacedUnderLoad ./examples/kv_store -replacements $(REPLACEMENTS)
 	$(ONE_TEST) TestProcessesHealUnderLoad ./examples/kv_store -healing 10s -history "$(CURDIR)/bin/processes.jsonl"
 	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/processes.jsonl"
+
+pebble-kills:
+	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
 
 releases:
 	for release in $(RELEASES); do bash .ci/release $$release || exit; done

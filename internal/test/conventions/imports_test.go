@@ -88,8 +88,9 @@ func TestImportsFollowTheTable(t *testing.T) {
 }
 
 // Users may combine a public nested module with a later version of this one, whose internal packages differ.
+// They copy an example into their own module.
 func TestPublicModuleImportsNothingInternal(t *testing.T) {
-	for _, s := range sources(t, "fromhashicorp") {
+	for _, s := range sources(t, "fromhashicorp", "examples/pebble_store") {
 		for _, imported := range s.imports() {
 			assert.NotContains(t, imported, "/internal/", s.name)
 		}

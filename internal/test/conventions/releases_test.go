@@ -51,7 +51,8 @@ func TestEachReleaseIsCheckedAndHasUpgradeNotes(t *testing.T) {
 	}
 }
 
-// A replace line has no effect for the users of a module. They get the library that it requires.
+// A replace line has no effect for the users of a module. They get the library that it requires. Nobody imports an
+// example, which runs in a clone.
 func TestPublicModulesRequireTheLatestRelease(t *testing.T) {
 	latest := releases(t)[0]
 	want := regexp.QuoteMeta(latest.revision())
@@ -60,7 +61,7 @@ func TestPublicModulesRequireTheLatestRelease(t *testing.T) {
 	}
 	modules := 0
 	walk(t, ".", true, func(name string) {
-		if path.Base(name) != "go.mod" || name == "go.mod" || strings.HasPrefix(name, "internal/") {
+		if path.Base(name) != "go.mod" || name == "go.mod" || strings.HasPrefix(name, "internal/") || strings.HasPrefix(name, "examples/") {
 			return
 		}
 		modules++
