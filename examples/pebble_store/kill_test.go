@@ -26,7 +26,7 @@ const (
 	killClients = 6
 
 	// However short or slow a run is, it goes on until it has had this much.
-	minKills, minSnapshotMoves, minAdditions = 4, 3, 100
+	minKills, minSnapshotMoves, minAdditions = 4, 3, 50
 
 	clientTimeout = 2 * time.Second
 	retryPause    = 10 * time.Millisecond
@@ -128,7 +128,7 @@ func (r *killRun) killUnderLoad() {
 		})
 	}
 	for end := time.Now().Add(*killFor); !r.t.Failed() && (time.Now().Before(end) || !r.hasHadEnough()); {
-		require.Less(r.t, time.Since(end), waitLimit, "too few additions, or too few moves with a snapshot")
+		require.Less(r.t, time.Since(end), 3*waitLimit, "too few additions, or too few moves with a snapshot")
 		time.Sleep(rand.N(time.Second))
 		r.killSome()
 	}

@@ -39,7 +39,7 @@ func (m *machine) ApplyTransaction(commands []raft.Command, results []raft.Apply
 	if err := batch.Set(groupKey(kindHeader, m.group), h.encode(), nil); err != nil {
 		return err
 	}
-	return batch.Commit(pebble.NoSync) // the log keeps the commands until Sync
+	return commit(batch, pebble.NoSync) // the log keeps the commands until Sync
 }
 
 // execute adds a command to a batch. A bad command is refused in the result, because all replicas refuse it alike.
@@ -82,7 +82,7 @@ func (m *machine) Sync() (raft.Index, error) {
 	if err != nil {
 		return 0, err
 	}
-	return applied, m.db.LogData(nil, pebble.Sync)
+	return applied, update(m.db, pebble.Sync, func(b *pebble.Batch) error { return b.LogData(nil, nil) })
 }
 
 // Checksum reads one key, however large the state is.

@@ -4,7 +4,7 @@
 // The files, in reading order:
 //
 //	command.go, keys.go, header.go   what the log and the database hold
-//	machine.go                       applying commands, Sync and the checksum
+//	machine.go, commit.go            applying commands, Sync and the checksum
 //	snapshot.go, restore.go          streaming a state out and in
 //	store.go, server.go              opening the database, the replicas and the host
 //	write.go, read.go, gate.go       sessions, and reads that never see a partial state

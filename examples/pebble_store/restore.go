@@ -33,7 +33,8 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if checksum != h.checksum {
 		return fmt.Errorf("the keys of the snapshot have the checksum %x, and its header says %x", checksum, h.checksum)
 	}
-	if err := m.db.Set(groupKey(kindHeader, m.group), h.encode(), pebble.NoSync); err != nil {
+	err = update(m.db, pebble.NoSync, func(b *pebble.Batch) error { return b.Set(groupKey(kindHeader, m.group), h.encode(), nil) })
+	if err != nil {
 		return err
 	}
 	m.gate.open()
@@ -42,12 +43,7 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 
 // clear deletes the header and the data together.
 func (m *machine) clear(options *pebble.WriteOptions) error {
-	batch := m.db.NewBatch()
-	defer batch.Close()
-	if err := clearGroup(batch, m.group); err != nil {
-		return err
-	}
-	return batch.Commit(options)
+	return update(m.db, options, func(b *pebble.Batch) error { return clearGroup(b, m.group) })
 }
 
 // load stores the keys and values up to the end of a snapshot, and returns their checksum.
@@ -57,7 +53,7 @@ func (m *machine) load(ctx context.Context, in *bufio.Reader) (checksum uint64, 
 	var key, value []byte
 	for ctx.Err() == nil {
 		if key, err = readField(in, key, maxKeyBytes); err == io.EOF {
-			return checksum, batch.Commit(pebble.NoSync)
+			return checksum, commit(batch, pebble.NoSync)
 		} else if err != nil {
 			return 0, err
 		}
@@ -69,7 +65,7 @@ func (m *machine) load(ctx context.Context, in *bufio.Reader) (checksum uint64, 
 			return 0, err
 		}
 		if batch.Len() >= restoreBatchBytes {
-			if err := batch.Commit(pebble.NoSync); err != nil {
+			if err := commit(batch, pebble.NoSync); err != nil {
 				return 0, err
 			}
 			batch.Reset()

@@ -82,18 +82,15 @@ func (s *store) retire(group raft.GroupID) {
 
 // beginDeletion durably marks a group. Until endDeletion, open refuses the group, so no new replica loses its keys.
 func (s *store) beginDeletion(group raft.GroupID) error {
-	return s.db.Set(groupKey(kindDeletion, group), nil, pebble.Sync)
+	return update(s.db, pebble.Sync, func(b *pebble.Batch) error { return b.Set(groupKey(kindDeletion, group), nil, nil) })
 }
 
 // endDeletion drops the keys of a group together with its mark.
 func (s *store) endDeletion(group raft.GroupID) error {
 	s.retire(group)
-	batch := s.db.NewBatch()
-	defer batch.Close()
-	if err := errors.Join(clearGroup(batch, group), batch.Delete(groupKey(kindDeletion, group), nil)); err != nil {
-		return err
-	}
-	return batch.Commit(pebble.Sync)
+	return update(s.db, pebble.Sync, func(b *pebble.Batch) error {
+		return errors.Join(clearGroup(b, group), b.Delete(groupKey(kindDeletion, group), nil))
+	})
 }
 
 // deletions returns the groups that are marked.

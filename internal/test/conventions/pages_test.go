@@ -22,7 +22,7 @@ func TestShownCodeRuns(t *testing.T) {
 	for _, name := range []string{"clock.go", "service.go", "service_test.go", "table_test.go"} {
 		examples += read(t, "examples/lock_service/"+name)
 	}
-	for _, name := range []string{"delete.go", "machine.go", "move.go", "rafttest_test.go", "read.go", "restore.go", "snapshot.go", "store.go", "write.go"} {
+	for _, name := range []string{"commit.go", "delete.go", "machine.go", "move.go", "rafttest_test.go", "read.go", "restore.go", "snapshot.go", "store.go", "write.go"} {
 		examples += read(t, "examples/pebble_store/"+name)
 	}
 	for _, name := range pages(t) {
