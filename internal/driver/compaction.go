@@ -379,9 +379,9 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	p, covered, spare := &d.compaction, at.index, d.space.SpareBytes(d.compaction.size)
 	upTo := covered - min(covered, proto.Index(d.settings.TrailingEntries))
 	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
-	keep := p.indexWithinBytes(at, min(d.followerBytes(), spare))
+	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
 	upTo, keep = d.boundsWhileFull(now, upTo, keep, covered)
-	upTo = min(upTo, d.heldAfter(now, at))
+	upTo = min(upTo, d.heldAfter(now))
 	if b := &d.spare; b.dueAt > 0 { // followers have had no chance to get these entries
 		keep = min(keep, b.first-1)
 	}
@@ -394,11 +394,6 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	d.core.CompactLog(now, min(upTo, covered), keep)
 	first := d.core.Log().FirstKept()
 	p.marks = slices.DeleteFunc(p.marks, func(m appliedMark) bool { return m.index < first })
-}
-
-// followerBytes bounds the entries that stay in the log for a follower that lags.
-func (d *Driver) followerBytes() uint64 {
-	return 4 * max(uint64(d.settings.SnapshotBytes), d.compaction.size)
 }
 
 // coveredMark returns up to where the log may be compacted.

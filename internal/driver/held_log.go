@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"cmp"
 	"math"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // hold is the claim of a follower on its leader's log. The zero value is none.
 type hold struct {
 	after   proto.Index   // it needs the entries after this one
-	bytes   uint64        // of its snapshot, as far as known
+	bytes   uint64        // that these may have
 	movedAt time.Duration // when it last got further, or had all entries
 
 	// Once the snapshot has arrived, it catches up in rounds, as in [catchUp].
@@ -27,7 +26,7 @@ type hold struct {
 func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	c, h := d.core, &p.hold
 	if t := p.Transfer(); t != nil && t.Index() >= c.Log().Compacted().Index && (t.IsStreamed() || now < p.Contact()+c.ElectionTimeout()) {
-		bytes := cmp.Or(t.Size(), t.Next()+uint64(c.Settings().ChunkBytes))
+		bytes := max(t.Size(), t.Next()) + d.holdSlack()
 		*h = hold{after: t.Index(), bytes: bytes, movedAt: now, target: c.Log().Last(), since: now}
 		return
 	}
@@ -51,19 +50,23 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	}
 }
 
-// heldAfter returns up to which entry the holds let the log be compacted, from a mark that is covered. They give way
-// to commands: altogether on a full volume, and down to their [pin] if the log exceeds its share of a host's.
-func (d *Driver) heldAfter(now time.Duration, at appliedMark) proto.Index {
-	after, beyondPin := proto.Index(math.MaxUint64), d.followerBytes()
-	if d.mustDropPrecautions(now) {
-		if d.space.IsTight() {
-			return after
-		}
-		beyondPin = 0
+// holdSlack returns how many bytes of entries a hold may have beyond those of its snapshot, because a transfer takes a while to begin.
+func (d *Driver) holdSlack() uint64 {
+	if d.isHosted {
+		return uint64(min(int64(d.settings.SnapshotBytes), d.allowance.LogCeiling/8))
 	}
-	for _, p := range d.followers {
-		if h := &p.hold; h.after > 0 {
-			after = min(after, max(h.after, d.compaction.indexWithinBytes(at, h.bytes+beyondPin)))
+	return 4 * uint64(d.settings.SnapshotBytes)
+}
+
+// heldAfter returns up to which entry the holds let the log be compacted. They give way to commands that wait for the space.
+func (d *Driver) heldAfter(now time.Duration) proto.Index {
+	after, p := proto.Index(math.MaxUint64), &d.compaction
+	if d.mustDropPrecautions(now) && (d.space.IsTight() || d.space.Disk().Share.Bytes > d.pin.bytes) {
+		return after
+	}
+	for _, f := range d.followers {
+		if h := &f.hold; h.after > 0 {
+			after = min(after, max(h.after, p.indexWithinBytes(appliedMark{d.applied, p.bytes}, h.bytes)))
 		}
 	}
 	return after

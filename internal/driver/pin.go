@@ -22,11 +22,11 @@ func (d *Driver) neededPin() int64 {
 	if d.mustGrowLog() {
 		return pinsAll
 	}
-	bytes := 2 * d.pin.received // the entries that came during the transfer, and those that come during the restore
+	bytes := d.pin.received
 	for _, p := range d.followers {
 		bytes = max(bytes, p.hold.bytes)
 	}
-	return int64(bytes)
+	return 2 * int64(bytes) // entries go on coming during the restore, or while a hold that has failed is compacted
 }
 
 func (d *Driver) advancePin() {

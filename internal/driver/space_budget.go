@@ -186,9 +186,9 @@ func (d *Driver) isCompactionUrgent(now time.Duration) bool {
 	if !d.space.IsShort() && !d.logShare().IsLong {
 		return false
 	}
-	t, covered := d.core.Incoming(), d.coveredMark()
+	t := d.core.Incoming()
 	isReplaced := t != nil && t.LastError() == "" // a leader's snapshot is arriving, and needs the space
-	return !isReplaced && d.applied > d.compaction.last.index && covered.index < d.heldAfter(now, covered)
+	return !isReplaced && d.applied > d.compaction.last.index && d.coveredMark().index < d.heldAfter(now)
 }
 
 // syncsForSpace reports whether the log can be compacted without a snapshot that has found no space. A full node

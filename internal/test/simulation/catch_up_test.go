@@ -22,7 +22,7 @@ func (w *ward) checkCatchUp() error {
 	g := pick(w.random, w.groups...)
 	away := pick(w.random, g.membersOnRecord()...)
 	isOther := func(n *node) bool { return n != away }
-	if g.settings.volumeBytes > 0 || g.settings.snapshots == 0 || !g.isQuorum(g.members.committed, isOther) {
+	if away.driver == nil || g.settings.volumeBytes > 0 || g.settings.snapshots == 0 || g.settings.removeDeadAfter > 0 || !g.isQuorum(g.members.committed, isOther) {
 		return nil
 	}
 	isOver := false
@@ -34,7 +34,7 @@ func (w *ward) checkCatchUp() error {
 	last := away.driver.Last()
 	w.world.Log(sim.Line{Kind: "stays away for a large snapshot", Node: away.number, Peer: -1})
 	w.eachOn(away.number, (*node).kill)
-	if err := w.leaveBehind(g, away, last); err != nil {
+	if err := w.leaveBehind(g, away, last); err != nil || away.driver != nil { // the end of an earlier fault may have started it
 		return err
 	}
 	w.slowLinksTo(g, away)

@@ -60,7 +60,7 @@ func (m *hostMachine) checkBudgets() {
 	for _, n := range m.replicas {
 		excess += n.excessBytes
 		if n.driver != nil {
-			excess += min(n.driver.Pinned(), 2*int64(n.ballast+batchBytes)) // a catch-up pins up to twice its snapshot
+			excess += min(n.driver.Pinned(), 2*int64(n.ballast+4*batchBytes)) // twice a snapshot and the slack of its hold
 		}
 	}
 	for _, use := range [...]struct {

@@ -1,0 +1,404 @@
+package snapshots_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// A durable state goes straight from its view to the follower.
+
+// streamTime is how long the state of a [streamCluster] takes at its rate.
+const (
+	streamPieces = 32
+	streamTime   = 4 * time.Second
+)
+
+// streamCluster is three databases on disks. a leads, and its log is compacted.
+type streamCluster struct{ *fixture.Cluster }
+
+func inStreamCluster(t *testing.T, change func(*fixture.Options), test func(*testing.T, streamCluster)) {
+	t.Helper()
+	options := fixture.Databases(fixture.Directories(t), streamPieces)
+	options.Configure = func(config *raft.Config) {
+		fixture.FrequentSnapshots(config)
+		config.SnapshotRate, config.CompareInterval = streamPieces*fixture.PieceBytes/int(streamTime/time.Second), -1
+	}
+	if change != nil {
+		change(&options)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := streamCluster{fixture.StartCluster(t, 3, options)}
+		c.MakeLeader("a")
+		c.ProposeMany("a", 0, 30)
+		test(t, c)
+	})
+}
+
+func withoutRateLimit(o *fixture.Options) {
+	limited := o.Configure
+	o.Configure = func(config *raft.Config) {
+		limited(config)
+		config.SnapshotRate = 1 << 40
+	}
+}
+
+// add starts a node, and has the leader make it a voter.
+func (c streamCluster) add(id raft.NodeID) <-chan error {
+	c.Join(id)
+	added := make(chan error, 1)
+	ctx, cancel := context.WithTimeout(c.T.Context(), time.Minute)
+	c.T.Cleanup(cancel)
+	go func() { added <- c.Node("a").AddVoter(ctx, fixture.Member(id)) }()
+	return added
+}
+
+func (c streamCluster) awaitHalf(id raft.NodeID) {
+	c.T.Helper()
+	c.Eventually(2*streamTime, "half has arrived", func() bool { return received(c.Cluster, id) >= streamPieces*fixture.PieceBytes/2 })
+}
+
+func (c streamCluster) awaitState(id raft.NodeID) {
+	c.T.Helper()
+	c.Eventually(time.Minute, "it has the state", func() bool { return c.Database(id).Count() == c.Database("a").Count() })
+}
+
+func (c streamCluster) awaitWait(id raft.NodeID, wait string) {
+	c.T.Helper()
+	c.Eventually(2*streamTime, "it waits for "+wait, func() bool {
+		return slices.ContainsFunc(c.Status("a").Peers, func(p raft.PeerStatus) bool { return p.ID == id && p.WaitsFor == wait })
+	})
+}
+
+// copies returns how many files of a node hold a state, or a part of one.
+func (c streamCluster) copies(id raft.NodeID) int {
+	files, err := os.ReadDir(c.ReplicaDir(id) + "/snapshots")
+	if !errors.Is(err, fs.ErrNotExist) { // a host makes it at its first use
+		require.NoError(c.T, err)
+	}
+	return len(slices.DeleteFunc(files, func(f os.DirEntry) bool { return f.Name() == "checkpoint" || f.Name() == "restoring" }))
+}
+
+// leaveBehind stops a member until it needs a snapshot.
+func (c streamCluster) leaveBehind(id raft.NodeID) {
+	c.Kill(id)
+	time.Sleep(2 * electionTimeout)
+	c.ProposeMany("a", 0, 30)
+}
+
+func blockAt(piece int, until <-chan struct{}) fixture.PieceHook {
+	return func(ctx context.Context, at int) error {
+		if at != piece {
+			return nil
+		}
+		select {
+		case <-until:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func TestMoveLeavesNoCopyAndIsRestoredOnce(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		s := c.Session("a")
+		first, err := s.Propose(t.Context(), []byte("once"))
+		require.NoError(t, err)
+		added := c.add("d")
+		c.awaitHalf("d")
+		require.Zero(t, c.copies("a"))
+		require.Equal(t, 1, c.copies("d"))
+		require.NoError(t, <-added)
+		for range 2 {
+			c.Restart("d")
+			c.AwaitReady("d")
+		}
+		require.EqualValues(t, 1, c.Database("d").Restores.Load())
+		require.Zero(t, c.copies("a")+c.copies("d"))
+		require.Zero(t, c.Database("a").OpenViews.Load())
+		c.MakeLeader("d")
+		again, err := c.ProposeNth("d", s, 1, "once")
+		require.NoError(t, err)
+		require.Equal(t, first.Index, again.Index)
+	})
+}
+
+func TestRestartRestoresNoSnapshotOfTheOwnState(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		for range 4 { // the log ends with more entries without commands than it keeps
+			c.MakeLeader("b")
+			c.MakeLeader("a")
+		}
+		c.TakeSnapshot("a")
+		c.Restart("a")
+		c.AwaitReady("a")
+		require.Zero(t, c.Database("a").Restores.Load())
+		require.Equal(t, 1, c.copies("a"), "the log continues from it")
+		c.ProposeMany(c.Leader(), 0, 40)
+		require.Zero(t, c.copies("a"), "the log has left it behind")
+	})
+}
+
+func TestNoVoterIsReplacedBeforeTheRestore(t *testing.T) {
+	t.Parallel()
+	for name, add := range map[string]func(c streamCluster) <-chan error{
+		"AddVoter": func(c streamCluster) <-chan error { return c.add("d") },
+		"RemoveMember": func(c streamCluster) <-chan error {
+			c.Join("d")
+			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}})
+			require.NoError(c.T, err)
+			c.awaitHalf("d")
+			removed := make(chan error, 1)
+			go func() { removed <- c.Node("a").RemoveMember(c.T.Context(), "c") }()
+			return removed
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, func(o *fixture.Options) { o.Ended = fixture.MayBeRemoved }, func(t *testing.T, c streamCluster) {
+				goOn := make(chan struct{})
+				done := add(c)
+				c.Database("d").OnRestore(blockAt(8, goOn))
+				c.awaitWait("d", "restore")
+				time.Sleep(20 * electionTimeout)
+				require.Empty(t, done)
+				restoring := c.Status("d").Restoring
+				require.InDelta(t, 8*fixture.PieceBytes, restoring.Done, 100)
+				require.InDelta(t, streamPieces*fixture.PieceBytes, restoring.Total, 100)
+				close(goOn)
+				require.NoError(t, <-done)
+				require.EqualValues(t, 30, c.Database("d").Count())
+				require.Nil(t, c.Status("d").Restoring)
+			})
+		})
+	}
+}
+
+func TestVoterGetsItsStreamBeforeALearner(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.leaveBehind("c")
+		added := c.add("d")
+		c.awaitWait("d", "rate_limit")
+		c.Start("c")
+		c.awaitWait("d", "turn")
+		c.awaitState("c")
+		require.Zero(t, c.Database("d").Restores.Load())
+		require.NoError(t, <-added)
+	})
+}
+
+func TestStreamOutlastsFaultsOfItsLink(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(c streamCluster){
+		"a cut": func(c streamCluster) {
+			c.Network.Isolate("d")
+			c.ProposeMany("a", 0, 60)
+			time.Sleep(6 * electionTimeout)
+			c.awaitWait("d", "receiver")
+			c.Network.Heal()
+		},
+		"disorder": func(c streamCluster) {
+			c.Network.Delay("a", "d", 0, 3*heartbeat)
+			c.Network.Duplicate("a", "d", 0.3)
+			c.Network.Drop("a", "d", 0.1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+				added := c.add("d")
+				c.Eventually(streamTime, "it has begun", func() bool { return received(c.Cluster, "d") > 0 })
+				disturb(c)
+				require.NoError(t, <-added)
+				require.EqualValues(t, 1, c.Database("a").Views.Load())
+			})
+		})
+	}
+}
+
+func TestStreamBeginsAgain(t *testing.T) {
+	t.Parallel()
+	failures := map[string]fixture.PieceHook{
+		"the view fails":  func(context.Context, int) error { return fixture.ErrMachine },
+		"the view panics": func(context.Context, int) error { panic("broken") },
+		"the view exits":  func(context.Context, int) error { runtime.Goexit(); return nil },
+	}
+	for name, fail := range failures {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+				c.Database("a").OnWrite(func(ctx context.Context, piece int) error {
+					if piece < streamPieces/2 {
+						return nil
+					}
+					c.Database("a").OnWrite(nil)
+					return fail(ctx, piece)
+				})
+				added := c.add("d")
+				c.Eventually(streamTime, "the leader says so", func() bool { return slices.Contains(c.Status("a").Causes, raft.CauseSnapshotFailed) })
+				require.NoError(t, <-added)
+				require.EqualValues(t, 1, c.Database("d").Restores.Load())
+				require.NotContains(t, c.Status("a").Causes, raft.CauseSnapshotFailed)
+			})
+		})
+	}
+	for name, end := range map[string]func(c streamCluster){
+		"the receiver restarts": func(c streamCluster) { c.Kill("c"); c.Start("c") },
+		"the leader changes":    func(c streamCluster) { c.MakeLeader("b") },
+		"the leader stops":      func(c streamCluster) { c.Kill("a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+				c.leaveBehind("c")
+				c.Start("c")
+				c.awaitHalf("c")
+				end(c)
+				require.EqualValues(t, 30, c.Database("c").Count(), "its old state is whole")
+				c.awaitState("c")
+				synctest.Wait()
+				require.Zero(t, c.Database("a").OpenViews.Load())
+				require.Zero(t, c.copies("c"))
+			})
+		})
+	}
+}
+
+func TestStalledReceiverHoldsNeitherViewNorLog(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.leaveBehind("c")
+		c.Start("c")
+		c.awaitHalf("c")
+		held := c.Status("c").Receiving.Index
+		c.Network.Isolate("c")
+		c.ProposeMany("a", 0, 60)
+		require.LessOrEqual(t, c.Status("a").FirstIndex, held+1)
+		c.Eventually(20*time.Second, "both are given up", func() bool {
+			return c.Database("a").OpenViews.Load() == 0 && c.Status("a").FirstIndex > held+1
+		})
+	})
+}
+
+func TestViewThatIsSlowToBeginIsNotGivenUp(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		goOn := make(chan struct{})
+		c.Database("a").OnWrite(blockAt(0, goOn))
+		added := c.add("d")
+		time.Sleep(18 * time.Second)
+		c.awaitWait("d", "state")
+		close(goOn)
+		require.NoError(t, <-added)
+		require.EqualValues(t, 1, c.Database("a").Views.Load())
+	})
+}
+
+// A view may lock its thread, as the bindings of some databases do.
+func TestViewMayLockItsThread(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.Database("a").OnWrite(func(_ context.Context, piece int) error {
+			if piece == 0 {
+				runtime.LockOSThread()
+			}
+			return nil
+		})
+		require.NoError(t, <-c.add("d"))
+	})
+}
+
+func TestCallersThatNeedAViewShareItWithAStream(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		added := c.add("d")
+		c.awaitHalf("d")
+		_, err := c.Node("a").Backup(t.Context(), io.Discard)
+		require.NoError(t, err)
+		c.TakeSnapshot("a")
+		require.NoError(t, <-added)
+		require.EqualValues(t, 3, c.Database("a").Views.Load(), "the stream was not begun again")
+	})
+}
+
+func TestRestoreDoesNotWaitForAStream(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		var backup bytes.Buffer
+		_, err := c.Node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		c.leaveBehind("c")
+		c.Database("a").OnWrite(blockAt(streamPieces-1, nil))
+		c.Start("c")
+		c.awaitHalf("c")
+		c.Database("a").OnWrite(nil)
+		_, err = c.Node("a").Restore(fixture.TimeoutContext(t), &backup)
+		require.NoError(t, err)
+		c.Propose("a", "afterwards")
+		c.awaitState("c")
+		require.EqualValues(t, 31, c.Database("c").Count())
+	})
+}
+
+func TestEarlierReleaseGetsAFileInSingleChunks(t *testing.T) {
+	t.Parallel()
+	asEarlier := func(o *fixture.Options) {
+		withoutRateLimit(o)
+		o.Transport = fixture.AsEarlierRelease
+	}
+	inStreamCluster(t, asEarlier, func(t *testing.T, c streamCluster) {
+		var sentAt atomic.Int64
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if m, ok := message.(*raft.InstallSnapshot); ok {
+				now := time.Now().UnixNano()
+				assert.NotZero(t, m.Size)
+				assert.GreaterOrEqual(t, now-sentAt.Swap(now), int64(heartbeat), "the last chunk has not arrived")
+				return raft.Verdict{Delay: heartbeat}
+			}
+			return raft.Verdict{}
+		})
+		require.NoError(t, <-c.add("d"))
+		require.NotZero(t, sentAt.Load())
+		c.ProposeMany("a", 0, 40)
+		require.Zero(t, c.copies("a"))
+	})
+}
+
+func TestWindowFillsALongLink(t *testing.T) {
+	t.Parallel()
+	const pieces, roundTrip = 512, 70 * time.Millisecond
+	inStreamCluster(t, withoutRateLimit, func(t *testing.T, c streamCluster) {
+		c.Database("a").Pieces = pieces
+		c.Network.Delay("a", "d", roundTrip, roundTrip)
+		added := c.add("d")
+		c.Eventually(streamTime, "it has begun", func() bool { return received(c.Cluster, "d") > 0 })
+		c.Eventually(12*roundTrip, "128 chunks have arrived", func() bool { return c.Database("d").Restores.Load() > 0 })
+		require.NoError(t, <-added)
+	})
+}
+
+func TestChunksDoNotQueueOnASlowLink(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, withoutRateLimit, func(t *testing.T, c streamCluster) {
+		c.Network.Bandwidth("a", "d", 1<<20)
+		sent, added := chunksTo(c.Cluster, "d"), c.add("d")
+		c.awaitHalf("d")
+		require.LessOrEqual(t, sent.Load()-int64(received(c.Cluster, "d")), int64(256<<10))
+		require.NoError(t, <-added)
+	})
+}

@@ -1,0 +1,134 @@
+package hosts_test
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// The state of group 1 is four times LogBytes.
+const (
+	tightLogBytes = 1 << 20
+	largePieces   = 4 * tightLogBytes / fixture.PieceBytes
+)
+
+// databases are the state machines of group 1 on each host.
+type databases map[raft.NodeID]*fixture.Database
+
+func withLargeState(snapshotRate int) (databases, options) {
+	all := databases{}
+	for _, id := range []raft.NodeID{"a", "b", "c", "d"} {
+		all[id] = &fixture.Database{Pieces: largePieces}
+	}
+	return all, options{
+		configure: func(c *raft.HostConfig) {
+			c.LogBytes, c.SnapshotBytes, c.SnapshotRate, c.CompareInterval = tightLogBytes, 64<<10, snapshotRate, -1
+		},
+		open: func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if group == 1 {
+				return all[id], nil
+			}
+			return r, nil
+		},
+	}
+}
+
+// writeSteadily proposes 16 KiB to a group after each pause, until stop is called. Each command must be done promptly.
+func (f *fleet) writeSteadily(group raft.GroupID, pause time.Duration) (stop func()) {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	leader := f.makeLeader(group, "a")
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for fixture.Sleep(ctx, pause) == nil {
+			began := time.Now()
+			if _, err := leader.Propose(f.t.Context(), make([]byte, 16<<10)); err != nil || time.Since(began) > 2*electionTimeout {
+				f.t.Errorf("a command of group %d has ended after %v, with the error %v", group, time.Since(began), err)
+				return
+			}
+		}
+	})
+	return func() { cancel(); writer.Wait() }
+}
+
+// foundLarge founds three groups, and writes until the log of the first is compacted.
+func (f *fleet) foundLarge() {
+	for group := range raft.GroupID(3) {
+		for _, id := range abc {
+			f.create(id, group+1, abc...)
+		}
+	}
+	defer f.writeSteadily(1, heartbeat)()
+	f.eventually("the log is compacted", func() bool { return f.leading(1).Status().FirstIndex > 1 })
+}
+
+func TestLargeReplicaMovesWithOneSnapshotUnderLoad(t *testing.T) {
+	t.Parallel()
+	const writeRate = 160 << 10
+	for name, test := range map[string]struct {
+		snapshotRate int
+		perPiece     time.Duration // of the restore
+	}{
+		"a slow transfer":             {2 * writeRate, 0},
+		"a slow restore":              {1 << 30, 2 * heartbeat},
+		"a rate limit below the load": {writeRate / 8, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			all, o := withLargeState(test.snapshotRate)
+			all["d"].OnRestore(func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, test.perPiece) })
+			inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+				f.foundLarge()
+				defer f.writeSteadily(1, heartbeat)()
+				defer f.writeSteadily(2, electionTimeout)()
+				require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+				for _, id := range f.ids {
+					f.eventually("the held log is gone", func() bool { return f.host(id).Status().LogBytes <= tightLogBytes })
+				}
+				require.EqualValues(t, 1, all["a"].Views.Load())
+				require.EqualValues(t, 1, all["d"].Restores.Load())
+			})
+		})
+	}
+}
+
+func TestReceiverThatIsSlowerThanTheWritesHoldsABoundedLog(t *testing.T) {
+	t.Parallel()
+	all, o := withLargeState(1 << 30)
+	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+		f.foundLarge()
+		f.network.Bandwidth("a", "d", 256<<10)
+		stop := f.writeSteadily(1, heartbeat/4)
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
+		for range 40 {
+			time.Sleep(electionTimeout)
+			require.Less(t, f.host("a").Status().LogBytes, int64(3*tightLogBytes))
+		}
+		stop()
+		f.network.Heal()
+		f.eventually("d has caught up", func() bool { return all["d"].Count() == all["a"].Count() })
+	})
+}
+
+func TestLargeRestoreCostsOtherGroupsNothing(t *testing.T) {
+	t.Parallel()
+	_, o := withLargeState(1 << 30)
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.foundLarge()
+		var backup bytes.Buffer
+		_, err := f.leading(1).Backup(f.context(), &backup)
+		require.NoError(t, err)
+		f.network.Bandwidth("", "", 1<<20)
+		defer f.writeSteadily(2, electionTimeout)()
+		_, err = f.leading(1).Restore(f.context(), &backup)
+		require.NoError(t, err)
+		for _, id := range f.ids {
+			f.eventually("the pieces are gone", func() bool { return f.host(id).Status().LogBytes <= tightLogBytes })
+		}
+	})
+}
