@@ -64,6 +64,19 @@ func TestRemovedMemberDoesNotCampaign(t *testing.T) {
 	}
 }
 
+// A late heartbeat can make a host start a removed replica again, and name no leader that it could ask.
+func TestRemovedReplicaThatWasInvitedAsksItsLastVoters(t *testing.T) {
+	r := newCluster(t, "a b c d")
+	r.elect("a")
+	r.change("a", 0, removes("d"))
+	r.passUntil(10*electionTimeout, "it stops", func() bool { return !r.up("d") })
+	r.pass(12 * electionTimeout)
+	r.tune = func(s *core.Settings) { s.Join, s.IsInvited = true, true }
+	r.restart("d")
+	r.passUntil(10*electionTimeout, "it stops again", func() bool { return !r.up("d") })
+	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
+}
+
 func TestDismissalOfADeposedLeaderIsIgnored(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
