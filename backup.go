@@ -13,7 +13,7 @@ import (
 // [RestoreBackup] makes a new cluster from a backup, and [Node.Restore] loads one into a running cluster.
 //
 // Backup works on any member, even without a leader, and reads only from this node. If the node has applied
-// nothing yet, Backup waits. Status shows the progress.
+// nothing yet, or is streaming a [DurableStateMachine] to a follower, Backup waits. Status shows the progress.
 //
 // A slow w blocks neither snapshots nor the node. Up to 16 MiB that w has not accepted yet are kept in memory. The
 // rest goes to a temporary file beside the snapshots, which is at most as large as the state. Backup fails if that

@@ -236,12 +236,13 @@ type Config struct {
 	// total size of SnapshotBytes. Default 10,000.
 	//
 	// More entries are kept if a follower that is in contact still lacks them. The limit for those is four times
-	// SnapshotBytes or four times the size of the snapshot, whichever is more.
+	// SnapshotBytes or four times the size of the snapshot, whichever is more. The entries after a snapshot that is
+	// being sent stay until the follower has caught up, as long as it is faster than the writes.
 	TrailingEntries int
 
 	// SnapshotRate bounds how fast a follower that lags far behind is brought up to date, in bytes per second. It
 	// applies to snapshots, and to entries that must be read from storage. Such entries are sent at this rate plus
-	// the rate at which the log grows. Default 32 MiB.
+	// the rate at which the log grows, and a snapshot at least as fast as the log grows. Default 32 MiB.
 	SnapshotRate int
 
 	// MaxSessions bounds the number of client sessions. When one more is opened, the least recently used session

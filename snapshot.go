@@ -10,6 +10,7 @@ import (
 // TakeSnapshot takes a snapshot of the state at the time of the call or later. It returns the last index that the
 // snapshot covers, once the snapshot is durable and the log compacted. If the newest snapshot already covers
 // everything that is applied, TakeSnapshot returns the index of that snapshot. It works on any member.
+// A leader that is streaming a [DurableStateMachine] to a follower first completes that transfer.
 //
 // An error says why no snapshot could be taken, and does not stop the node. If ctx ends, the
 // snapshot is still taken. If the node has stopped, the error matches [ErrStopped].

@@ -182,7 +182,7 @@ type StreamingStateMachine interface {
 type SnapshotView interface {
 	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands are applied. It
 	// must return the error of a failed write, and should return soon after ctx has ended. ctx ends when the node
-	// stops or restores a newer snapshot.
+	// stops, restores a newer snapshot, or gives up the transfer that the view is for.
 	WriteTo(ctx context.Context, w io.Writer) error
 
 	// Close releases the view. It is always called, once.
@@ -216,9 +216,10 @@ type ChecksumView interface {
 // snapshots. A restore need not be atomic, because the node repeats any restore that it has not seen become
 // durable.
 //
-// Without sessions, snapshots are taken only when a follower needs one, and by [Node.TakeSnapshot]. Sessions are
-// kept in snapshots. So once clients open sessions, snapshots are taken as for any other state machine. After a
-// restart, the replies to session commands that were applied before the restart are unknown.
+// The node keeps no second copy of the state. A follower that needs the state gets it straight from a view, which
+// stays open for the whole transfer, while commands are applied and Sync is called. Only [Node.TakeSnapshot] writes
+// a snapshot, which is removed once the log has left it behind. Sessions are saved after each Sync. After a restart,
+// the replies to the session commands between that Sync and the restart are unknown.
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command whose effect the state contains, or 0 if there is none.
 	// Run calls it once, and again after each repair, see Config.Repair. [Node.Restore] calls it while it tries a

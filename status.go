@@ -22,7 +22,7 @@ type Status struct {
 	AppliedIndex  Index    `json:"applied_index"` // never below the Index of a Result that this node has returned
 	LastIndex     Index    `json:"last_index"`
 	FirstIndex    Index    `json:"first_index"`    // the first entry kept; 0 if there is none
-	SnapshotIndex Index    `json:"snapshot_index"` // the last index that a snapshot covers; 0 if there is none
+	SnapshotIndex Index    `json:"snapshot_index"` // the last index that the latest snapshot covers, even if that is removed; 0 if there was none
 	SnapshotBytes uint64   `json:"snapshot_bytes"` // the size of that snapshot
 	DurableIndex  Index    `json:"durable_index"`  // up to here the log is on this node's disk
 	Members       []Member `json:"members"`

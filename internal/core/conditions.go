@@ -8,7 +8,7 @@ import (
 )
 
 // The core decides what is safe, and its driver what is preferable. All that the driver prefers arrives in the values of this
-// file. Preferences change when a node campaigns and how much a leader sends. No rule of safety depends on them.
+// file. Preferences change when a node campaigns, how much a leader sends, and when it ends a joint phase. No rule of safety depends on them.
 
 // Conditions are what the driver prefers, and one fact that it knows, for the next steps.
 type Conditions struct {
@@ -27,6 +27,7 @@ type Conditions struct {
 	Ahead []proto.NodeID
 
 	HoldsHandover    bool        // a leader does not ask its successor to campaign yet
+	HoldsJointPhase  bool        // a leader does not end a joint phase yet
 	AlignsHeartbeats bool        // a leader's rounds begin at multiples of the interval
 	AnnouncedCommit  proto.Index // a leader sends a commit index up to here even without entries
 	MaxTransfers     int         // how many snapshots a leader sends at once

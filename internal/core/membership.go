@@ -219,6 +219,7 @@ func (c *Core) configurationCommitted(now time.Duration) {
 	switch {
 	case c.role != proto.Leader || c.configuration.Index > c.commitIndex || !c.CommittedInTerm():
 	case c.configuration.IsJoint() && c.HasAskedSuccessor(): // the successor ends it, or a tick after the handover has failed
+	case c.configuration.IsJoint() && c.conditions.HoldsJointPhase: // a later tick ends it
 	case c.configuration.IsJoint():
 		c.appendConfiguration(now, afterJoint(c.configuration))
 	case !c.mayLeadIn(c.configuration) && c.departure == 0:

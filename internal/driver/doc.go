@@ -11,7 +11,8 @@
 //   - change_requests.go, incarnation_query.go, member_observation.go: callers that change the members.
 //   - reconciler.go, catch_up.go, incarnation_search.go, dead_members.go, intent_wait.go: intents, which outlast a leader.
 //     dismissal.go: members that have missed their removal.
-//   - compaction.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
+//   - transfers.go, stream.go, held_log.go, pin.go, follower_state.go, shortcut.go: the catch-up of a follower by a snapshot.
+//   - compaction.go, durable_state.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
 //     place of damaged files.
 //   - restore_call.go, restore_support.go, rebuild.go: a backup replaces the state of the running cluster.
 //   - space.go, space_admission.go, space_budget.go, space_refusal.go: what a node does when its disk is nearly full.

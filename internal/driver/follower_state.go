@@ -31,20 +31,41 @@ func (d *Driver) isGettingState(now time.Duration, p *follower) bool {
 	return (isReceiving || p.state.isLacking) && now < p.Contact()+d.core.ElectionTimeout() && !p.HasOtherIncarnation()
 }
 
-// replacesTooEarly reports whether a change takes the vote of a member that works, while one that keeps or gets a vote
-// has no state: it is restoring a snapshot, or is getting its first one.
-func (d *Driver) replacesTooEarly(now time.Duration, next proto.Configuration) bool {
+// hasNoState reports whether a follower is restoring a snapshot, or is getting its first one.
+func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
+	hasOldState := d.lacksCompacted(p) && p.Next() > d.core.Configuration().Slot(p.ID()).Generation && !p.state.isLacking
+	return d.isGettingState(now, p) && !hasOldState
+}
+
+// losesWorkingVoter reports whether a voter that is in contact and has its state is not among the next ones.
+func (d *Driver) losesWorkingVoter(now time.Duration, voters, next []proto.NodeID) bool {
 	c := d.core
 	silent := c.SilentVoters(now, c.ElectionTimeout(), c.Configuration())
-	losesWorkingVoter := slices.ContainsFunc(c.Configuration().Incoming, func(id proto.NodeID) bool {
+	return slices.ContainsFunc(voters, func(id proto.NodeID) bool {
 		p := d.follower(id)
 		works := p == nil || !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking
-		return works && !slices.Contains(next.Incoming, id)
+		return works && !slices.Contains(next, id)
 	})
-	return losesWorkingVoter && slices.ContainsFunc(d.followers, func(p *follower) bool {
-		hasOldState := d.lacksCompacted(p) && p.Next() > c.Configuration().Slot(p.ID()).Generation && !p.state.isLacking
-		return slices.Contains(next.Incoming, p.ID()) && d.isGettingState(now, p) && !hasOldState
-	})
+}
+
+// replacesTooEarly reports whether a change takes the vote of a member that works, while one that keeps or gets a vote has no state.
+func (d *Driver) replacesTooEarly(now time.Duration, next proto.Configuration) bool {
+	lacks := func(p *follower) bool { return slices.Contains(next.Incoming, p.ID()) && d.hasNoState(now, p) }
+	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, d.core.Configuration().Incoming, next.Incoming)
+}
+
+// holdsJointPhase is replacesTooEarly for a change that adds the new voter too, which gets its snapshot only in the joint phase.
+func (d *Driver) holdsJointPhase(now time.Duration) bool {
+	c := d.core
+	if len(d.followers) == 0 || c.Log().Compacted().Index == 0 || !c.Configuration().IsJoint() {
+		return false
+	}
+	old, next := c.Configuration().Outgoing, c.Configuration().Incoming
+	lacks := func(p *follower) bool {
+		isUnprobed := p.Match() == 0 && !d.lacksCompacted(p) && p.LastError() == "" && now < p.Contact()+c.ElectionTimeout()
+		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && (isUnprobed || d.hasNoState(now, p))
+	}
+	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, old, next)
 }
 
 // waitOf returns PeerStatus.WaitsFor.

@@ -26,6 +26,7 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 		DeclinesHandover: c.IsDiverged() || d.oldLeader.isFollowed && d.penalty >= fitness.Unready,
 
 		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
+		HoldsJointPhase:  d.holdsJointPhase(now),
 		AnnouncedCommit:  d.notice.index,
 		MaxTransfers:     math.MaxInt,
 		CatchUpRate:      cmp.Or(d.allowance.SnapshotRate, d.settings.SnapshotRate),

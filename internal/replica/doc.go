@@ -11,6 +11,7 @@
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
+//     checkpoint.go: how it makes a durable state suffice for a start.
 //   - restore.go, trial.go: a backup replaces the state of the running cluster.
 //   - space.go: the jobs that measure and free disk space.
 //   - share.go: what it borrows from the budgets of a host. sleep.go: what that tells a sleeper.

@@ -159,11 +159,21 @@ func TestRestartRestoresNoSnapshotOfTheOwnState(t *testing.T) {
 
 func TestNoVoterIsReplacedBeforeTheRestore(t *testing.T) {
 	t.Parallel()
+	addition := raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}}
 	for name, add := range map[string]func(c streamCluster) <-chan error{
 		"AddVoter": func(c streamCluster) <-chan error { return c.add("d") },
+		"one change": func(c streamCluster) <-chan error {
+			c.Join("d")
+			swapped := make(chan error, 1)
+			go func() {
+				_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addition, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "c"}})
+				swapped <- err
+			}()
+			return swapped
+		},
 		"RemoveMember": func(c streamCluster) <-chan error {
 			c.Join("d")
-			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}})
+			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addition)
 			require.NoError(c.T, err)
 			c.awaitHalf("d")
 			removed := make(chan error, 1)
