@@ -155,7 +155,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 		o.Groups[i] = GroupStatus{
 			Group: g.Group, State: GroupState(g.State), Reason: g.Reason, Causes: g.Causes,
 			Leader: g.Leader, Term: g.Term, AppliedIndex: g.AppliedIndex, Asleep: g.Asleep, EntriesPerSecond: g.EntriesPerSecond,
-			Damaged: g.Damaged, LastRepair: g.LastRepair,
+			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: slices.Clone(g.Transfers),
 		}
 	}
 	return o
@@ -176,7 +176,20 @@ type GroupStatus struct {
 
 	Damaged    bool      `json:"damaged,omitempty"` // the last scrub of its files has found a problem
 	LastRepair time.Time `json:"last_repair,omitzero"`
+
+	// Transfers lists the snapshots that the replica receives, restores, sends or has yet to send.
+	Transfers []GroupTransfer `json:"transfers,omitempty"`
 }
+
+// GroupTransfer is the part of one replica in the transfer of a snapshot. Its Index is 0 while a leader sends
+// nothing, because the transfer has not begun or the member restores the snapshot.
+//
+// Its fields are:
+//
+//	SnapshotTransfer
+//	Direction string // "send", "receive" or "restore"
+//	WaitsFor  string // as in PeerStatus; only the sender knows it
+type GroupTransfer = proto.GroupTransfer
 
 // GroupState is the health of a replica and its group in one word. Later releases may add states.
 type GroupState string

@@ -121,6 +121,43 @@ type SnapshotTransfer struct {
 	BytesPerSecond int64  `json:"bytes_per_second"`
 }
 
+// GroupTransfer is the part of one replica in the transfer of a snapshot.
+// The root package documents its fields.
+type GroupTransfer struct {
+	SnapshotTransfer
+	Direction string `json:"direction"`
+	WaitsFor  string `json:"waits_for,omitempty"`
+}
+
+// The values of GroupTransfer.Direction.
+const (
+	DirectionSend    = "send"
+	DirectionReceive = "receive"
+	DirectionRestore = "restore"
+)
+
+// Transfers lists the snapshots that a node receives, restores, sends or has yet to send.
+func (s Status) Transfers() (all []GroupTransfer) {
+	if s.Receiving != nil {
+		all = append(all, GroupTransfer{SnapshotTransfer: *s.Receiving, Direction: DirectionReceive})
+	}
+	if s.Restoring != nil {
+		all = append(all, GroupTransfer{SnapshotTransfer: *s.Restoring, Direction: DirectionRestore})
+	}
+	for _, p := range s.Peers {
+		if p.Snapshot == nil && p.WaitsFor == "" {
+			continue
+		}
+		t := GroupTransfer{Direction: DirectionSend, WaitsFor: p.WaitsFor}
+		if p.Snapshot != nil {
+			t.SnapshotTransfer = *p.Snapshot
+		}
+		t.Peer = p.ID
+		all = append(all, t)
+	}
+	return all
+}
+
 // AddReason appends to Reason and Causes, unless reason is empty.
 func (s *Status) AddReason(cause Cause, reason string) {
 	if reason == "" {

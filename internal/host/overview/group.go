@@ -26,6 +26,8 @@ type GroupStatus struct {
 
 	Damaged    bool
 	LastRepair time.Time
+
+	Transfers []proto.GroupTransfer
 }
 
 // LongLogReason is the trouble of a replica for which [host.Tenant.HasUsedLogShare] holds.
@@ -87,6 +89,7 @@ var lastingCauses = []proto.Cause{proto.CauseDiskFull, proto.CauseSnapshotFailed
 func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptions) groupView {
 	v := groupView{node: n, GroupStatus: GroupStatus{
 		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
+		Transfers: s.Transfers(),
 	}}
 	readiness := s.Readiness(options)
 	unready := readiness.Err()
