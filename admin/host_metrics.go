@@ -29,6 +29,7 @@ func renderHostMetrics(o raft.HostOverview, m raft.Metrics) []byte {
 	e.disk(m, s.DiskFreeBytes, s.DiskBytes)
 	e.requests(m)
 	e.snapshotWork(m)
+	e.hostTransfers(health.TransfersOfHosts(o))
 	e.certificate(m)
 	return e.text.Bytes()
 }
@@ -41,6 +42,24 @@ func (e *exposition) replicas(o raft.HostOverview) {
 	}
 	e.gauge("raft_host_leaders", "Replicas that lead.").add(o.Status.Leading)
 	e.gauge("raft_host_sleepers", "Replicas that sleep.").add(o.Status.Asleep)
+}
+
+func (e *exposition) hostTransfers(transfers []health.Transfer) {
+	running, waiting := map[string]int{}, map[string]int{}
+	for _, t := range transfers {
+		if t.IsRunning() {
+			running[t.Direction]++
+		}
+		waiting[t.WaitsFor]++
+	}
+	e.gauge("raft_host_snapshot_transfers", "Snapshots that replicas are sending, receiving or restoring.")
+	for _, direction := range []string{health.Send, health.Receive, health.Restore} {
+		e.add(running[direction], label("direction", direction))
+	}
+	e.gauge("raft_host_snapshot_transfers_waiting", "Members that need a snapshot from a leader on this host, by what they wait for.")
+	for _, wait := range health.Waits {
+		e.add(waiting[wait], label("waits_for", wait))
+	}
 }
 
 // findings reports what any replica has found, so that the alerts of nodes also work for hosts.

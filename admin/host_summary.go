@@ -10,7 +10,7 @@ import (
 	"github.com/raft/raft/internal/ops/health"
 )
 
-// maxRows bounds the groups that the page lists.
+// maxRows bounds the groups that the page lists, and the transfers.
 const maxRows = 100
 
 // hostSummary is what the page shows of a host. Groups are strings, because the numbers of JavaScript have 53 bits.
@@ -21,6 +21,14 @@ type hostSummary struct {
 	Rows     []groupRow               `json:"rows"`    // the most troubled, and then the busiest
 	Cells    map[string][]groupNumber `json:"cells"`   // all groups by their state; the healthy ones are "awake" or "asleep"
 	Disabled map[string][]raft.NodeID `json:"disabled"`
+
+	Transfers     []transferRow `json:"transfers,omitempty"`      // those that run come first
+	TransferCount int           `json:"transfer_count,omitempty"` // including those beyond maxRows
+}
+
+type transferRow struct {
+	raft.GroupTransfer
+	Group groupNumber `json:"group"`
 }
 
 type groupRow struct {
@@ -57,6 +65,11 @@ func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
 		if len(s.Rows) < maxRows && (only == "" || only == kind) {
 			s.Rows = append(s.Rows, groupRow{g, groupNumber(g.Group)})
 		}
+	}
+	transfers := health.TransfersOfHosts(o)
+	s.TransferCount = len(transfers)
+	for _, t := range transfers[:min(len(transfers), maxRows)] {
+		s.Transfers = append(s.Transfers, transferRow{t.GroupTransfer, groupNumber(t.Group)})
 	}
 	writeJSON(w, http.StatusOK, s)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -114,5 +115,38 @@ func TestHandlerKeepsTheEventsOfTheGroupsLastOpened(t *testing.T) {
 		}
 		assert.Contains(t, eventsOf(1), first)
 		assert.NotContains(t, eventsOf(2), second, "a new history has other ids")
+	})
+}
+
+func TestStreamedTransferShowsInTheSummaryAndTheMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		moves := testhosts.StartMoves(t, raft.Config{}, 1)
+		a, b := HostHandler(moves.ByID["a"], Options{}), HostHandler(moves.ByID["b"], Options{})
+		await := func(h http.Handler, path, pattern string) {
+			t.Helper()
+			matches := regexp.MustCompile(pattern).MatchString
+			require.Eventually(t, func() bool { return matches(expect(t, h, 200, "GET "+path)) }, time.Minute, 100*time.Millisecond, pattern)
+		}
+		moves.Add(1, "b")
+		await(a, "/summary", `"transfers":\[{"peer":"b","index":\d+,"done":[1-9]\d+,"total":0,.*"waits_for":"state","group":"1"}\],"transfer_count":1`)
+		await(b, "/groups", `"transfers":\[{"peer":"a",.*"direction":"receive"}\]`)
+		await(a, "/metrics", `(?s)transfers{node="a",direction="send"} 1.*transfers_waiting{node="a",waits_for="state"} 1`)
+		for _, line := range []string{
+			`transfer_bytes{node="a",direction="send",peer="b"} [1-9]`,
+			`transfer_size_bytes{node="a",direction="send",peer="b"} 0`,
+			`transferred_bytes_total{node="a",direction="send"} [1-9]`,
+			`transfer_waiting{node="a",peer="b",waits_for="state"} 1`,
+		} {
+			await(a, "/groups/1/metrics", "raft_snapshot_"+line)
+		}
+
+		close(moves.Streams)
+		await(b, "/groups/1/metrics", `(?s)raft_restoring_bytes{node="b"} 1048576.*raft_restoring_size_bytes{node="b"} 2097152`)
+		await(b, "/metrics", `transfers{node="b",direction="restore"} 1`)
+		await(a, "/metrics", `(?s)transfers{node="a",direction="send"} 0.*waits_for="restore"} 1`)
+
+		close(moves.Restores)
+		await(a, "/metrics", `waits_for="restore"} 0`)
+		assert.NotContains(t, expect(t, a, 200, "GET /summary"), "transfer")
 	})
 }

@@ -200,6 +200,15 @@ func (e *exposition) transfers(s raft.Status) {
 	for _, labels := range sorted {
 		e.add(byLabels[labels].BytesPerSecond, labels)
 	}
+	e.gauge("raft_snapshot_transfer_waiting", "On the leader, 1 for what a peer that needs a snapshot waits for.")
+	for _, p := range s.Peers {
+		if p.WaitsFor != "" {
+			e.add(1, label("peer", p.ID), label("waits_for", p.WaitsFor))
+		}
+	}
+	restoring := cmp.Or(s.Restoring, &raft.SnapshotTransfer{})
+	e.gauge("raft_restoring_bytes", "Bytes that the state machine has read in a running restore.").add(restoring.Done)
+	e.gauge("raft_restoring_size_bytes", "Total size of a running restore.").add(restoring.Total)
 }
 
 func (e *exposition) integrity(s raft.Status) {

@@ -16,6 +16,15 @@ function bytes(n) {
 
 const listed = (...parts) => parts.filter(Boolean).join(" · ");
 
+const waits = new Map([
+  ["turn", "its turn"], ["state", "the leader's state machine or disk"], ["rate_limit", "the rate limit"],
+  ["receiver", "the receiver or the link"], ["restore", "the receiver to restore it"],
+]);
+const waitText = code => waits.get(code) ?? code;
+
+// progressText has no total for a state that is streamed, because its size is unknown until the end.
+const progressText = ({ done, total, bytes_per_second }) => `${bytes(done)}${total ? " of " + bytes(total) : " so far"}, ${bytes(bytes_per_second)}/s`;
+
 function setText(element, words) {
   const shown = printable(words);
   if (element.textContent !== shown) element.textContent = shown;

@@ -11,6 +11,7 @@ async function takeSample() {
 function showSample(sample) {
   showHosts(sample);
   showGroups(sample);
+  showTransfers(sample);
 }
 
 const outage = id => ({

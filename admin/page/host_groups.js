@@ -13,7 +13,7 @@ function showGroups({ summary }) {
   const kinds = Object.keys(tones).filter(kind => summary.cells[kind]);
   fill(byId("legend"), ...kinds.map(kind => tile(`background: var(--${tones[kind]})`, `${number(summary.cells[kind].length)} ${kind}`)));
   setText(byId("listed"), `${summary.rows.length} of ${number(cells.length)} groups, troubled and busy ones first`);
-  showRows(summary.rows);
+  showRows(byId("rows"), summary.rows, groupCells);
 }
 
 // drawMap chooses the largest cells with which the map stays low.
@@ -48,21 +48,26 @@ diagram.canvas.onmousemove = event => {
 diagram.canvas.onclick = event => { if (cellAt(event)) location.assign(pageOf(cellAt(event).group)); };
 
 // showRows keeps the order while the user points at a link or has the focus on one, so that it leads where it did.
-function showRows(rows) {
-  const body = byId("rows"), isHeld = body.querySelector("a:hover, a:focus");
+// cellsOf returns the words of the columns after the group.
+function showRows(body, rows, cellsOf) {
+  const isHeld = body.querySelector("a:hover, a:focus"), length = body.parentElement.tHead.rows[0].cells.length - 1, unused = [...rows];
   while (!isHeld && body.rows.length > rows.length) body.deleteRow(-1);
-  while (!isHeld && body.rows.length < rows.length) body.append(make("tr", [make("td", [make("a")]), ...Array.from({ length: 6 }, () => make("td"))]));
-  [...body.rows].forEach((element, i) => {
-    const link = element.querySelector("a"), g = isHeld ? rows.find(g => g.group === link.textContent) : rows[i];
-    element.classList.toggle("soft", !g);
-    if (!g) return;
-    const kind = g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake";
-    link.href = pageOf(g.group);
-    setText(link, g.group);
-    element.style.setProperty("--tone", `var(--${tones[kind]})`);
-    [kind, g.leader || "–", ...[g.term, g.applied_index, g.entries_per_second].map(n => g.term ? number(n) : "–"), g.reason ?? ""]
-      .forEach((words, n) => setText(element.cells[n + 1], words));
-  });
+  while (!isHeld && body.rows.length < rows.length) body.append(make("tr", [make("td", [make("a")]), ...Array.from({ length }, () => make("td"))]));
+  for (const element of body.rows) {
+    const link = element.querySelector("a"), i = isHeld ? unused.findIndex(row => row.group === link.textContent) : 0;
+    element.classList.toggle("soft", i < 0);
+    if (i < 0) continue;
+    const [row] = unused.splice(i, 1); // a group may have several rows
+    link.href = pageOf(row.group);
+    setText(link, row.group);
+    cellsOf(row, element).forEach((words, n) => setText(element.cells[n + 1], words));
+  }
+}
+
+function groupCells(g, element) {
+  const kind = g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake";
+  element.style.setProperty("--tone", `var(--${tones[kind]})`);
+  return [kind, g.leader || "–", ...[g.term, g.applied_index, g.entries_per_second].map(n => g.term ? number(n) : "–"), g.reason ?? ""];
 }
 
 byId("only").append(...Object.keys(tones).map(kind => make("option", kind)));

@@ -7,7 +7,7 @@ function newCard(id) {
   const card = {
     role: make("span", "", "role"), about: make("p", "", "soft"), metadata: make("p", "", "metadata"), contact: make("p", "", "soft"),
     readiness: make("p", "", "readiness"), trouble: make("p", "", "trouble"),
-    transfers: make("div"), buttons: make("div", memberButtons(id), "buttons"),
+    transfers: make("div", "", "transfers"), buttons: make("div", memberButtons(id), "buttons"),
     marks: Object.entries(marks).map(([name, field]) => ({ name, field, bar: make("i", "", name), value: make("dd", "–") })),
   };
   card.element = make("article", [
@@ -43,8 +43,7 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   setText(card.readiness, status && unready ? "Not ready · " + unready : "");
   const troubles = status ? [!busy && status.reason, peer?.trouble, status.scrub?.found].filter(words => !unready?.includes(words)) : [error];
   setText(card.trouble, listed(...troubles));
-  const snapshot = peer?.snapshot ?? status?.receiving;
-  fill(card.transfers, ...[["receives a snapshot", snapshot], ["writes a backup", status?.backup]].filter(([, t]) => t).map(transferBar));
+  fill(card.transfers, ...transferLines(status, peer));
 }
 
 function contactText(card, status, peer, leader) {
@@ -62,10 +61,23 @@ function metadataText(base64) {
   return /[\0-\x08\ufffd]/.test(words) ? `${bytes(data.length)} of binary metadata` : words;
 }
 
-function transferBar([what, { done, total, bytes_per_second }]) {
+function transferLines(status, peer) {
+  const arriving = peer?.snapshot ?? status?.receiving, restoring = status?.restoring, wait = peer?.waits_for;
+  const isOnlyWaiting = wait && !arriving && !(restoring && wait === "restore");
+  return [
+    isOnlyWaiting && make("p", wait === "restore" ? "restores a snapshot" : "needs a snapshot, waits for " + waitText(wait)),
+    arriving && transferLine("receives a snapshot", arriving, wait),
+    restoring && transferLine("restores a snapshot", restoring),
+    status?.backup && transferLine("writes a backup", status.backup),
+  ].filter(Boolean);
+}
+
+function transferLine(what, transfer, wait) {
+  const words = `${what}: ${progressText(transfer)}${wait ? ", waits for " + waitText(wait) : ""}`;
+  if (!transfer.total) return make("p", words);
   const bar = make("progress");
-  if (total) bar.value = done / total;
-  return make("label", [`${what}: ${bytes(done)}${total ? " of " + bytes(total) : ""}, ${bytes(bytes_per_second)}/s`, bar]);
+  bar.value = transfer.done / transfer.total;
+  return make("label", [words, bar]);
 }
 
 // showLogs draws all logs to one scale, which begins a little before the oldest snapshot.

@@ -22,8 +22,12 @@ var peers = map[raft.NodeID]string{"a": "a:1", "b": "b:1", "c": "c:1"}
 
 // Start starts hosts without groups.
 func Start(t *testing.T, config raft.Config) *Hosts {
+	return start(t, config, func() raft.StateMachine { return stateless{} })
+}
+
+func start(t *testing.T, config raft.Config, newMachine func() raft.StateMachine) *Hosts {
 	h := &Hosts{ByID: map[raft.NodeID]*raft.Host{}, Network: raft.NewMemoryNetwork(), t: t}
-	open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return stateless{}, nil }
+	open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return newMachine(), nil }
 	for id, address := range peers {
 		config.ID, config.Address, config.Storage, config.SegmentBytes = id, address, disk{fs: vfs.NewMemory()}, 256<<10
 		host, err := raft.NewHost(raft.HostConfig{Config: config, Open: open}, h.Network.Transport(id))
