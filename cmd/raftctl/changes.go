@@ -74,6 +74,7 @@ func (t *tool) ensure(ctx context.Context, member raft.Member) (answer json.RawM
 		if err != nil {
 			return err
 		}
+		defer t.showProgress(ctx, member.ID)()
 		return t.call(ctx, t.nodes, post("/members", body), &answer)
 	}
 	n := bestInformed(t.nodes)

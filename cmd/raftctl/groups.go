@@ -20,6 +20,8 @@ type groupReport struct {
 	raft.GroupStatus
 	Host raft.NodeID `json:"host"`
 
+	Transfers []health.Transfer `json:"transfers,omitempty"` // of all hosts, in place of those of this replica
+
 	place int // in the overview of that host, which begins with the most urgent
 }
 
@@ -32,10 +34,12 @@ func (t *tool) groups(ctx context.Context) error {
 		return err
 	}
 	defer t.warnOfSkipped()
-	reports, problems, err := t.gatherGroups(ctx)
+	hosts, problems, err := t.gatherHosts(ctx)
 	if err != nil {
 		return err
 	}
+	transfers := health.Distinct(health.TransfersOfHosts(hosts...))
+	reports := groupReports(hosts, transfers)
 	counts := map[raft.GroupState]int{}
 	for _, r := range reports {
 		counts[r.State]++
@@ -43,19 +47,18 @@ func (t *tool) groups(ctx context.Context) error {
 	if len(reports) > 0 && health.IsTroubled(reports[0].GroupStatus) {
 		problems = append(problems, "not all groups are healthy")
 	}
-	if err := t.printGroups(reports, describeStates(counts)); err != nil || len(problems) == 0 {
+	if err := t.printGroups(reports, transfers, describeStates(counts)); err != nil || len(problems) == 0 {
 		return err
 	}
 	return failf(exitUnhealthy, "%s", strings.Join(problems, "; "))
 }
 
-// gatherGroups returns a report for each group, the most urgent first, and what is wrong with the hosts.
-func (t *tool) gatherGroups(ctx context.Context) (reports []groupReport, problems []string, err error) {
-	worst, hosts := map[raft.GroupID]groupReport{}, t.usable()
-	if len(hosts) < len(t.all) {
+// gatherHosts returns the overview of each host, and what is wrong with the hosts.
+func (t *tool) gatherHosts(ctx context.Context) (hosts []raft.HostOverview, problems []string, err error) {
+	if len(t.usable()) < len(t.all) {
 		problems = append(problems, "not all addresses answer")
 	}
-	for _, host := range hosts {
+	for _, host := range t.usable() {
 		o, err := t.overviewOf(ctx, host)
 		if err != nil {
 			return nil, nil, err
@@ -63,8 +66,20 @@ func (t *tool) gatherGroups(ctx context.Context) (reports []groupReport, problem
 		if o.Readiness.Err() != nil {
 			problems = append(problems, fmt.Sprintf("%s is not ready", o.Status.ID))
 		}
+		hosts = append(hosts, o)
+	}
+	return hosts, problems, nil
+}
+
+// groupReports returns a report for each group, the most urgent first.
+func groupReports(hosts []raft.HostOverview, transfers []health.Transfer) []groupReport {
+	worst, byGroup := map[raft.GroupID]groupReport{}, map[raft.GroupID][]health.Transfer{}
+	for _, t := range transfers {
+		byGroup[t.Group] = append(byGroup[t.Group], t)
+	}
+	for _, o := range hosts {
 		for place, g := range o.Groups {
-			r := groupReport{GroupStatus: g, Host: o.Status.ID}
+			r := groupReport{GroupStatus: g, Host: o.Status.ID, Transfers: byGroup[g.Group]}
 			if health.IsTroubled(g) {
 				r.place = place
 			}
@@ -73,10 +88,10 @@ func (t *tool) gatherGroups(ctx context.Context) (reports []groupReport, problem
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(worst), groupReport.compare), problems, nil
+	return slices.SortedFunc(maps.Values(worst), groupReport.compare)
 }
 
-func (t *tool) printGroups(reports []groupReport, summary string) error {
+func (t *tool) printGroups(reports []groupReport, transfers []health.Transfer, summary string) error {
 	limit := t.limit
 	if !t.given["n"] && t.output == "table" {
 		limit = defaultRows
@@ -87,6 +102,9 @@ func (t *tool) printGroups(reports []groupReport, summary string) error {
 	rows := []row{{"GROUP", "STATE", "HOST", "LEADER", "TERM", "APPLIED", "ENTRIES/S", "ASLEEP", "REASON"}}
 	for _, r := range reports {
 		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, r.Term, r.AppliedIndex, r.EntriesPerSecond, r.Asleep, r.Reason})
+	}
+	for _, line := range groupTransferLines(transfers, limit) {
+		rows = append(rows, row{"Transfer: " + line})
 	}
 	return t.print(append([]groupReport{}, reports...), append(rows, row{"Groups: " + summary + "."})...)
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/raft/raft/internal/ops/health"
 )
 
+// statusRows is how many troubled groups the status of a host lists, and how many transfers.
+const statusRows = 10
+
 // scope says what a command works on.
 type scope uint8
 
@@ -69,18 +72,23 @@ func (t *tool) hostStatus(ctx context.Context) error {
 	for _, p := range s.Peers {
 		rows = append(rows, row{"Peer", describePeer(p)})
 	}
-	for _, g := range o.Groups[:min(len(o.Groups), 10)] {
+	for _, g := range o.Groups[:min(len(o.Groups), statusRows)] {
 		if health.IsTroubled(g) {
 			rows = append(rows, row{"Trouble", fmt.Sprintf("group %d is %s: %s", g.Group, g.State, g.Reason)})
 		}
+	}
+	transfers := health.TransfersOfHosts(o)
+	for _, line := range groupTransferLines(transfers, statusRows) {
+		rows = append(rows, row{"Transfer", line})
 	}
 	for _, load := range s.Busiest {
 		rows = append(rows, row{"Busy", fmt.Sprintf("group %d, %v entries per second", load.Group, load.EntriesPerSecond)})
 	}
 	withReadiness := struct {
 		raft.HostStatus
-		Readiness raft.Readiness `json:"readiness"`
-	}{s, o.Readiness}
+		Readiness raft.Readiness    `json:"readiness"`
+		Transfers []health.Transfer `json:"transfers,omitempty"`
+	}{s, o.Readiness, transfers}
 	if err := t.print(withReadiness, rows...); err != nil || unready == nil {
 		return err
 	}

@@ -88,7 +88,7 @@ func (t *tool) awaitSlowIfRelevant(ctx context.Context, o overview, err error) b
 	}
 }
 
-// memberTable returns a short row for each member, followed by lines with their reasons and damage.
+// memberTable returns a short row for each member, followed by lines with their reasons, transfers and damage.
 func memberTable(members []raft.MemberStatus, report health.Report) []row {
 	leader := health.Leader(members)
 	rows := []row{{"ID", "ADDRESS", "ROLE", "STATE", "TERM", "COMMIT", "APPLIED", "TRAILS BY", "NOTE"}}
@@ -114,6 +114,9 @@ func memberTable(members []raft.MemberStatus, report health.Report) []row {
 		}
 		rows = append(rows, append(r, note))
 		details = append(details, detailRows(m.Member.ID, cmp.Or(unready, s.Reason))...)
+		for _, line := range transfersTo(m.Member.ID, members) {
+			details = append(details, detailRows(m.Member.ID, line)...)
+		}
 		if s.Scrub != nil {
 			details = append(details, detailRows(m.Member.ID, s.Scrub.Found)...)
 		}

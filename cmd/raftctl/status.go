@@ -29,9 +29,8 @@ func (t *tool) status(ctx context.Context) error {
 	if s.ApplicationVersion != "" {
 		rows = append(rows, row{"Application", s.ApplicationVersion})
 	}
-	rows = slices.Concat(rows, memberRows(s.Members), progressRows("Receiving", s.Receiving), progressRows("Backup", s.Backup))
+	rows = slices.Concat(rows, memberRows(s.Members), nodeTransferRows(s))
 	for _, p := range s.Peers {
-		rows = append(rows, progressRows("Sending to "+string(p.ID), p.Snapshot)...)
 		if p.Trouble != "" {
 			rows = append(rows, row{"Trouble", string(p.ID) + ": " + p.Trouble})
 		}
@@ -106,15 +105,4 @@ func memberRows(members []raft.Member) (rows []row) {
 		rows = append(rows, row{"Member", text})
 	}
 	return rows
-}
-
-func progressRows(title string, p *raft.SnapshotTransfer) []row {
-	if p == nil {
-		return nil
-	}
-	done := fmt.Sprint(p.Done)
-	if p.Total > 0 {
-		done += fmt.Sprint(" of ", p.Total)
-	}
-	return []row{{title, fmt.Sprintf("%s bytes, %d per second", done, p.BytesPerSecond)}}
 }
