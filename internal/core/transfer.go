@@ -334,12 +334,16 @@ func (c *Core) noteProgress(now time.Duration, action string, t *Transfer) {
 		return
 	}
 	t.notedAt = now
-	c.Info(action, t.peer, "%d of %s of the snapshot of entry %d have arrived, at %d bytes per second", t.next, t.describeSize(), t.id.Index, t.rate(now))
+	arrived := fmt.Sprint(t.next)
+	if t.size > 0 {
+		arrived = fmt.Sprintf("%d of %d", t.next, t.size)
+	}
+	c.Info(action, t.peer, "%s bytes of the snapshot of entry %d have arrived, at %d bytes per second", arrived, t.id.Index, t.rate(now))
 }
 
 func (t *Transfer) describeSize() string {
 	if t.size == 0 {
-		return "an unknown number of bytes"
+		return "a stream"
 	}
 	return fmt.Sprintf("%d bytes", t.size)
 }

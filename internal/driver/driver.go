@@ -314,7 +314,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	if !d.applying {
 		d.applyingSince = now
 	}
-	d.removeUselessFiles()
+	d.removeUselessFiles(now)
 	d.schedule(now)
 	d.evictNeedless()
 	d.core.Evict(d.cacheBytes(), d.applied)

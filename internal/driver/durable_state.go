@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -59,14 +60,14 @@ func (d *Driver) noteDurable(e StateSynced) {
 
 // removeUselessFiles removes the snapshots that the log has left behind, and those that the durable state covers. Of the
 // latter the newest stays if this node has taken it, until a leader sends another.
-func (d *Driver) removeUselessFiles() {
+func (d *Driver) removeUselessFiles(now time.Duration) {
 	c, s := d.core, &d.durable
 	if !c.Settings().DurableMachine || c.IsInstalling() || d.needsRestore() || d.compaction.isPartial || d.hasView() {
 		return
 	}
 	compacted, newest := c.Log().Compacted().Index, c.Snapshot().Index
 	useless := UselessFiles{compacted, compacted}
-	if newest > 0 && newest <= s.index && !c.WithholdsState() { // otherwise it may be all that this node can send
+	if newest > 0 && newest <= s.index && !d.mayHaveToSendSnapshot(now) {
 		useless.SnapshotsBefore = max(compacted, newest)
 		if newest == s.restored || c.Incoming() != nil {
 			useless.SnapshotsBefore = max(compacted, newest+1)
@@ -81,6 +82,14 @@ func (d *Driver) removeUselessFiles() {
 		c.SnapshotRemoved()
 	}
 	s.removed, s.isRemoving, d.work.Useless = useless, true, &useless
+}
+
+// mayHaveToSendSnapshot reports whether a follower may need the newest snapshot soon. After a restore each may, until it has
+// built its own. A node that withholds its state can send nothing else.
+func (d *Driver) mayHaveToSendSnapshot(now time.Duration) bool {
+	c := d.core
+	lacksIt := func(p *follower) bool { return p.Match() < c.Snapshot().Index && now < p.Contact()+c.ElectionTimeout() }
+	return c.WithholdsState() || c.HasRestoredSnapshot() && (c.Leader() == "" || slices.ContainsFunc(d.followers, lacksIt))
 }
 
 // FilesRemoved reports the end of Work.Useless.

@@ -55,7 +55,7 @@ func (d *Driver) reachDelay() time.Duration {
 
 // cutOff says why this node's links keep it from being ready, or returns "".
 func (d *Driver) cutOff() string {
-	if d.settings.SkipsProbes {
+	if d.settings.SkipsProbes || d.core.Configuration().Index == 0 { // it knows no member that it could call
 		return ""
 	}
 	return d.reach().CutOff(d.seat())
