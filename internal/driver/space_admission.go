@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -122,7 +123,7 @@ func (d *Driver) diskFullError(now time.Duration) error {
 	if c := d.core; !d.majorityHasSpace(now, true) {
 		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space", proto.ErrDiskFull, c.ID())
 	}
-	if d.exceedsLogShare() {
+	if disk := d.space.Disk(); d.exceedsLogShare() || disk.IsLimited || space.LacksInodes(disk) {
 		return fmt.Errorf("%w: leader %s is out of disk space: %s", proto.ErrDiskFull, d.core.ID(), d.describeSpace())
 	}
 	return fmt.Errorf("%w: leader %s is out of disk space, with %d bytes free", proto.ErrDiskFull, d.core.ID(), d.space.Disk().Free)

@@ -118,7 +118,14 @@ func (d *Driver) describeSpace() string {
 	if d.exceedsLogShare() {
 		return "the group's log exceeds its share of the host's LogBytes, and is not compacted yet"
 	}
-	return fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.space.NextSnapshot(d.usage()))
+	if space.LacksInodes(disk) {
+		return fmt.Sprintf("%d of %d inodes are free", disk.FreeInodes, disk.Inodes)
+	}
+	text := fmt.Sprintf("%d of %d bytes are free, and the next snapshot may need %d", disk.Free, disk.Total, d.space.NextSnapshot(d.usage()))
+	if disk.IsLimited {
+		text += "; the system states more and refuses it, as under a quota of bytes or inodes"
+	}
+	return text
 }
 
 // freeSpace removes what the node can do without, and lets a snapshot that lacked space be tried again.

@@ -98,6 +98,9 @@ func Open(settings Settings, env Env) (*Host, error) {
 	if err := checkNoNodeDirs(settings.FS, settings.Dir); err != nil {
 		return nil, err
 	}
+	if settings.Log.KeepsReserve {
+		settings.FS = vfs.VolumeOf(settings.FS, settings.Dir)
+	}
 	log, err := openLog(settings)
 	if err != nil {
 		return nil, err

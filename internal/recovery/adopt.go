@@ -63,7 +63,7 @@ func AdoptDir(fs vfs.FS, hostDir, nodeDir string, group proto.GroupID, draw func
 	} else {
 		err = a.resume()
 	}
-	if errors.Is(err, wal.ErrNoSpace) || errors.Is(err, vfs.ErrNoSpace) {
+	if errors.Is(err, wal.ErrNoSpace) || vfs.IsNoSpace(err) {
 		return proto.WithSentinel(err, proto.ErrDiskFull)
 	} else if err != nil {
 		return err

@@ -20,6 +20,9 @@ type DiskStorage struct {
 
 // OpenDiskStorage opens a directory, creates it if needed, and locks it until Close.
 func OpenDiskStorage(fs vfs.FS, dir string, options wal.Options) (*DiskStorage, error) {
+	if options.KeepsReserve {
+		fs = vfs.VolumeOf(fs, dir)
+	}
 	snapshots := &SnapshotStore{Snapshots{FS: fs, Dir: dir + SnapshotsDir, Options: snapshot.Options{Random: options.Random, ReadOnly: options.ReadOnly}}}
 	orphaned := snapshots.snapshots.CheckNoOrphans()
 	options.MustExist = options.MustExist || orphaned != nil

@@ -52,6 +52,12 @@ type plan struct {
 // may cover a part of a file of the log, which then stays until the next one is written.
 const copies = 3
 
+// keptInodes is how many inodes commands leave free: for a file of the log, a snapshot, and its directories on a host.
+const keptInodes = 5
+
+// LacksInodes reports whether the log must not count on further files.
+func LacksInodes(disk proto.DiskSpace) bool { return disk.Inodes > 0 && disk.FreeInodes <= keptInodes }
+
 // divide turns a measurement into a plan.
 func divide(f facts) (p plan) {
 	disk := f.disk
@@ -74,6 +80,9 @@ func divide(f facts) (p plan) {
 		need = f.Applied
 	}
 	forLog := (unused - need) / copies
+	if LacksInodes(disk) {
+		forLog, p.isTight = min(forLog, 0), true
+	}
 	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
 	p.commands = min(forLog-f.spent, p.physical, f.most)
 	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
@@ -91,6 +100,9 @@ func writableBytes(disk proto.DiskSpace) int64 {
 	unsecured := (disk.Free - disk.Margin) / 2
 	if disk.Share.Step > 0 && disk.Total > 0 { // a shared log keeps space for cleaning, and more with each file
 		unsecured = min(unsecured, disk.Entries-disk.Segment)
+	}
+	if LacksInodes(disk) {
+		unsecured = min(unsecured, 0)
 	}
 	return max(disk.Secured-disk.Reserve, unsecured)
 }

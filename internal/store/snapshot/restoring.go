@@ -23,7 +23,7 @@ func (s *Store) BeginRestore() error {
 	if err == nil || errors.Is(err, iofs.ErrExist) {
 		err = s.fs.SyncDir(s.dir)
 	}
-	if errors.Is(err, vfs.ErrNoSpace) || vfs.LacksDescriptors(err) {
+	if vfs.IsNoSpace(err) || vfs.LacksDescriptors(err) {
 		return fmt.Errorf("%w: %w", ErrNotOpened, err)
 	}
 	return err

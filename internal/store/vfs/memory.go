@@ -56,7 +56,9 @@ type Memory struct {
 	failAt     int // 0 for never
 	crashed    bool
 	inject     func(Op) error
-	capacity   int64 // 0 for unlimited
+	capacity   int64 // 0 for unlimited, as are the next two
+	quota      int64
+	inodes     int64
 	keepFailed bool
 }
 
@@ -253,6 +255,9 @@ func (m *Memory) mkdir(dir string) error {
 			}
 			return nil // another goroutine was faster
 		}
+		if m.lacksInodes() {
+			return errNoSpace
+		}
 		m.move(m.newNode(true), dirEntry{}, at)
 		return nil
 	})
@@ -268,6 +273,9 @@ func (m *Memory) Create(name string) (File, error) {
 		}
 		if at.dir.entries[at.name] != nil {
 			return fs.ErrExist
+		}
+		if m.lacksInodes() {
+			return errNoSpace
 		}
 		file = &memoryFile{disk: m, node: m.newNode(false), name: name}
 		m.move(file.node, dirEntry{}, at)
@@ -489,7 +497,7 @@ func (f *memoryFile) WriteAt(p []byte, offset int64) (n int, err error) {
 	err = f.do(Op{Kind: OpWrite, Offset: offset, Length: int64(len(p))}, func(injected error) error {
 		fits := min(int64(len(p)), max(0, f.disk.room(f.node)-offset))
 		if injected == nil && fits < int64(len(p)) {
-			injected = errNoSpace
+			injected = f.disk.refusal()
 		} else if injected != nil {
 			var short *ShortWrite
 			if !errors.As(injected, &short) {
@@ -557,7 +565,7 @@ func (f *memoryFile) resize(kind OpKind, size int64, needed func(old int64) bool
 		case !needed(n.content.size):
 			return nil
 		case size > f.disk.room(n):
-			return errNoSpace
+			return f.disk.refusal()
 		}
 		if keep := int(size / sectorSize); keep < len(n.content.sectors) {
 			f.disk.recycle(n.content.sectors[keep:])
@@ -594,10 +602,35 @@ func (f *memoryFile) Close() error {
 
 // room returns how long a file may become.
 func (m *Memory) room(n *node) int64 {
-	if m.capacity == 0 {
+	bound := m.capacity
+	if m.isQuotaLower() {
+		bound = m.quota
+	}
+	if bound == 0 {
 		return math.MaxInt64
 	}
-	return n.content.size + max(0, m.capacity-m.root.bytes())
+	return n.content.size + max(0, bound-m.root.bytes())
+}
+
+func (m *Memory) isQuotaLower() bool { return m.quota > 0 && (m.capacity == 0 || m.quota < m.capacity) }
+
+// refusal returns the error of a file that exceeds its room.
+func (m *Memory) refusal() error {
+	if m.isQuotaLower() {
+		return errQuota
+	}
+	return errNoSpace
+}
+
+func (m *Memory) lacksInodes() bool { return m.inodes > 0 && m.root.count() >= m.inodes }
+
+// count returns the number of inodes of a file, or of a directory with all below it.
+func (n *node) count() int64 {
+	sum := int64(1)
+	for _, entry := range n.entries {
+		sum += entry.count()
+	}
+	return sum
 }
 
 // bytes returns the size of a file, or of all files below a directory.

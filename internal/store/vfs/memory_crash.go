@@ -44,7 +44,7 @@ func (c CrashMode) String() string {
 }
 
 // CrashClone returns the disk as a machine may find it after a crash at this moment. The seed chooses
-// among the outcomes of CrashTear and CrashScatter. The new disk has the same capacity, but no locks, no
+// among the outcomes of CrashTear and CrashScatter. The new disk has the same limits, but no locks, no
 // hook and no pending crash. Its count of operations starts at zero.
 //
 // The original disk is unchanged, and stays usable unless FailAfter or the hook has crashed it.
@@ -141,6 +141,8 @@ func (m *Memory) clone() *Memory {
 		nodes:      m.nodes,
 		stale:      slices.Clone(m.stale),
 		capacity:   m.capacity,
+		quota:      m.quota,
+		inodes:     m.inodes,
 		keepFailed: m.keepFailed,
 	}
 	for _, change := range m.names {

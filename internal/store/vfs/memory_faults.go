@@ -68,8 +68,8 @@ func (o Op) String() string {
 // ErrIO is what a broken disk returns.
 var ErrIO error = syscall.EIO
 
-// ErrNoSpace is what a full disk returns.
-var ErrNoSpace = errNoSpace
+// ErrNoSpace is what a full disk returns, and ErrQuota what an exhausted quota does. [IsNoSpace] recognizes both.
+var ErrNoSpace, ErrQuota = errNoSpace, errQuota
 
 // ShortWrite is an error for a hook to return. The write then fails after its first Bytes.
 type ShortWrite struct {
@@ -111,6 +111,28 @@ func (m *Memory) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
+}
+
+// SetQuota is like SetCapacity, but Space does not show the bound, and the error is ErrQuota.
+func (m *Memory) SetQuota(bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quota = bytes
+}
+
+// SetInodes bounds the number of files and directories, including the root; 0 removes the bound. Creating one more
+// returns ErrNoSpace.
+func (m *Memory) SetInodes(n int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inodes = n
+}
+
+// Used returns the size of all files, and the number of inodes in use.
+func (m *Memory) Used() (bytes, inodes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.root.bytes(), m.root.count()
 }
 
 // FailAfter sets the first operation that returns ErrCrashed, numbered as by

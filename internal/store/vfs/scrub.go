@@ -7,10 +7,14 @@ type Pace func(bytes int) error
 // ForScrub wraps a file for checking its first length bytes. Each read calls pace, and a failed read
 // counts as damage. Where the system allows it, reads come from the medium and not from the cache.
 func ForScrub(file File, name string, length int64, pace Pace) File {
+	dropCache(file, length)
+	return scrubFile{file, name, pace}
+}
+
+func dropCache(file File, length int64) {
 	if cached, ok := file.(interface{ dropCache(length int64) }); ok {
 		cached.dropCache(length)
 	}
-	return scrubFile{file, name, pace}
 }
 
 type scrubFile struct {

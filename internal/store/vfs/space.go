@@ -3,10 +3,23 @@ package vfs
 import (
 	"errors"
 	"fmt"
+	"math"
 )
 
 // Space is the size of a volume, and how much of it this process may still use. It is zero if unknown.
-type Space struct{ Free, Total int64 }
+type Space struct {
+	Free, Total        int64
+	FreeInodes, Inodes int64 // both 0 if the file system has no fixed number
+	IsLimited          bool  // the system states more free space than it grants, see [Volume]
+}
+
+// NewFiles returns how many more files the volume has inodes for.
+func (s Space) NewFiles() int64 {
+	if s.Inodes == 0 {
+		return math.MaxInt64
+	}
+	return s.FreeInodes
+}
 
 // IsKnown reports whether the system has stated a size.
 func (s Space) IsKnown() bool { return s.Total > 0 }
@@ -18,7 +31,11 @@ func (m *Memory) Space(string) Space {
 	if m.capacity == 0 {
 		return Space{}
 	}
-	return Space{Free: m.room(new(node)), Total: m.capacity}
+	s := Space{Free: max(0, m.capacity-m.root.bytes()), Total: m.capacity}
+	if m.inodes > 0 {
+		s.FreeInodes, s.Inodes = max(0, m.inodes-m.root.count()), m.inodes
+	}
+	return s
 }
 
 // NoSpaceError says that a file of [LeavingFree] cannot grow. It matches ErrNoSpace.
@@ -56,7 +73,7 @@ func (f *boundedFS) grow(from, to int64, operation func() error) error {
 		return err
 	}
 	err := operation()
-	if errors.Is(err, errNoSpace) { // another program was faster
+	if IsNoSpace(err) { // another program was faster, or there is a quota
 		return errors.Join(err, check())
 	}
 	return err

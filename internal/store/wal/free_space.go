@@ -21,6 +21,7 @@ type Room struct {
 	vfs.Space
 	Files    int64 // all files of the log
 	Recycled int64 // those that MeasureSpace can release
+	Spare    int64 // the one that the log will use next, if it has one
 	Secured  int64 // batches of this size in all fit into allocated files
 	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
 	Segment  int64 // the size to which files grow at present
@@ -61,14 +62,42 @@ func (j *journal) space() vfs.Space {
 
 // refusal returns the error of a batch for which no segment could be added.
 func (j *journal) refusal(err error) error {
-	if j.options.KeepsReserve && errors.Is(err, vfs.ErrNoSpace) {
+	if j.options.KeepsReserve && vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return err
 }
 
-// extraSpare is the number in the name of the spare that MeasureSpace makes. No segment has it.
-const extraSpare = math.MaxUint64
+// The numbers in the names of the files that MeasureSpace makes. No segment has them, and Open removes both.
+const (
+	extraSpare = math.MaxUint64
+	probeSpare = extraSpare - 1
+)
+
+// filesAhead is for how many further files a growing log checks that there is space. So it learns of a quota before it has
+// accepted entries that it cannot write.
+const filesAhead = 4
+
+// probe has the volume check what it states.
+func (j *journal) probe(lacksSpace bool) {
+	if j.volume == nil {
+		return
+	}
+	ahead := int64(0)
+	if files := j.room(vfs.Space{}).Files; files > j.mostFiles {
+		j.mostFiles, ahead = files, filesAhead*min(2*files, j.options.SegmentBytes)
+	}
+	j.volume.Probe(j.path(fileName(probeSpare, spareSuffix)), ahead, lacksSpace)
+}
+
+// fitReserve lowers the reserve once the volume has turned out smaller, because its files are smaller too.
+func (j *journal) fitReserve() {
+	if space := j.space(); space.IsKnown() {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.reserve = min(j.reserve, j.reserveFor(space.Total))
+	}
+}
 
 // preparing is the value of journal.spareBytes while the spare is being made.
 const preparing = -1
@@ -80,11 +109,12 @@ func (j *journal) MeasureSpace(release bool) Room {
 		s, _ := j.claimRecycled()
 		_ = j.dropSpare(s) // the next Open removes what is left
 	}
+	j.probe(release)
 	space := j.space()
 	if !space.IsKnown() {
 		return Room{}
 	}
-	if size := min(j.missingSpare(), j.SegmentLimit(space)); size > 0 && size <= space.Free {
+	if size := min(j.missingSpare(), j.SegmentLimit(space)); size > 0 && size <= space.Free && space.NewFiles() > 0 {
 		if s, err := j.makeSpare(extraSpare, size); err == nil { // otherwise the next call tries again
 			j.mu.Lock()
 			j.recycled = append(j.recycled, s)
@@ -123,6 +153,6 @@ func (j *journal) room(space vfs.Space) Room {
 		}
 	}
 	s := j.active()
-	r.Secured = max(s.size-s.filled, next-s.length()) - sealBytes // a batch never spans two files
+	r.Spare, r.Secured = next, max(s.size-s.filled, next-s.length())-sealBytes // a batch never spans two files
 	return r
 }

@@ -16,6 +16,7 @@ import (
 // journal is a sequence of batches in segment files. It does not interpret their records.
 type journal struct {
 	fs      vfs.FS
+	volume  *vfs.Volume // fs, with Options.KeepsReserve
 	dir     string
 	options Options
 	lock    io.Closer
@@ -33,6 +34,8 @@ type journal struct {
 	elections  int64 // what a Shared adds to it for its keys
 	usualBatch int64 // a moving average of the sizes of batches; only a Shared keeps it
 	hasMarker  bool  // the file markerName exists
+
+	mostFiles int64 // the largest Room.Files so far; owned by the goroutine that measures
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends
@@ -90,6 +93,10 @@ func (j *journal) open(fs vfs.FS, dir string, options Options, replay replayer) 
 
 func (j *journal) init(fs vfs.FS, dir string, options Options, lock io.Closer, c catalog) {
 	*j = journal{fs: fs, dir: dir, options: options, lock: lock, catalog: c, next: 1, closing: make(chan struct{})}
+	if options.KeepsReserve {
+		j.volume = vfs.VolumeOf(fs, dir)
+		j.fs = j.volume
+	}
 }
 
 // start recovers the existing files, and creates those that a new log lacks.

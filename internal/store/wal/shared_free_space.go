@@ -86,7 +86,7 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 	space := s.space()
 	u.segment = s.SegmentLimit(space)
 	u.largest = max(u.largest, u.segment)
-	u.available += space.Free - space.Free%u.segment
+	u.available += min(space.Free/u.segment, space.NewFiles()) * u.segment
 	if !space.IsKnown() {
 		u.available = unlimited
 	}

@@ -1,0 +1,229 @@
+package vfs
+
+import (
+	"errors"
+	"sync"
+)
+
+// Volume is a file system whose Space is what the process can get. The system states more than that under most
+// quotas. So a refusal counts for more than a statement: after one, nothing is free until Probe has found out how much is.
+type Volume struct {
+	FS
+	dir string
+
+	mu        sync.Mutex // guards what follows; never held for I/O
+	limit     limit
+	isRefused bool   // since the last probe began
+	hasGrown  bool   // a file has, since the last call of Probe
+	skipped   int    // calls of Probe since the last probe
+	frozen    *Space // what Space returns while a probe takes space
+
+	// Some file systems state at all times that no inode is free.
+	statesNoInodes, miscountsInodes bool
+}
+
+// limit is what a probe has found. The zero value means that the system's statement holds.
+type limit struct {
+	hidden int64 // how much of the stated free space is refused
+	total  int64 // the files in the directory, and the space that they could still get
+}
+
+// VolumeOf returns the volume of a directory. That is fs itself if it is one, so that all its users share what it learns.
+func VolumeOf(fs FS, dir string) *Volume {
+	if v, ok := fs.(*Volume); ok {
+		return v
+	}
+	return &Volume{FS: fs, dir: dir}
+}
+
+// stated returns what the system states, without a count of inodes that is known to be wrong.
+func (v *Volume) stated() Space {
+	s := v.FS.Space(v.dir)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.statesNoInodes = s.NewFiles() == 0
+	v.miscountsInodes = v.miscountsInodes && v.statesNoInodes
+	if v.miscountsInodes {
+		s.Inodes = 0
+	}
+	return s
+}
+
+// Space implements FS, for any directory on the volume.
+func (v *Volume) Space(string) Space {
+	s := v.stated()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch {
+	case v.frozen != nil:
+		return *v.frozen
+	case !s.IsKnown():
+		return s
+	case v.limit.hidden > 0:
+		s.Free, s.Total, s.IsLimited = min(max(0, s.Free-v.limit.hidden), v.limit.total), v.limit.total, true
+	}
+	if v.isRefused {
+		s.Free, s.IsLimited = 0, true
+	}
+	return s
+}
+
+// note records the result of an operation that takes up to so many bytes, and returns its error.
+func (v *Volume) note(bytes int64, err error) error {
+	isNews := false
+	if IsNoSpace(err) {
+		s := v.stated()
+		isNews = s.Free >= bytes && s.NewFiles() > 0
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.isRefused, v.hasGrown = v.isRefused || isNews, v.hasGrown || err == nil
+	return err
+}
+
+const (
+	smallestProbe = 16 << 10
+	liftedBytes   = 256 << 20 // a limit that leaves this much, and twice what it did, is forgotten until the next refusal
+	probeInterval = 64        // calls of Probe after which a limit is checked although nobody lacks space
+)
+
+// Probe finds out how much space there is, by allocating a file of a name and removing it. It does so after a refusal, and
+// now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that ahead bytes can
+// be had, if that is a small part of the volume. One goroutine at a time may call it.
+func (v *Volume) Probe(name string, ahead int64, lacksSpace bool) {
+	if !v.isProbeDue(ahead, lacksSpace) {
+		return
+	}
+	stated, believed := v.stated(), v.Space(v.dir)
+	goal := ahead
+	if believed.IsLimited {
+		goal = min(max(liftedBytes, 2*believed.Free), stated.Free/2)
+	} else if ahead > stated.Free/16 { // other programs would miss it
+		return
+	}
+	v.mu.Lock()
+	v.frozen, v.isRefused = &believed, false
+	found := v.limit
+	v.mu.Unlock()
+
+	switch got, err := v.allocateUpTo(name, goal); {
+	case err == nil:
+		found = limit{}
+	case IsNoSpace(err):
+		if now := v.stated(); now.Free > 2*got && now.NewFiles() > 0 { // otherwise the statement explains it
+			found = limit{hidden: max(stated.Free, now.Free) - got, total: max(1, got+usedBytes(v.FS, v.dir))}
+		}
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.limit, v.frozen, v.skipped = found, nil, 0
+}
+
+// isProbeDue prefers moments when no file grows, because a probe that reaches a limit makes other writes fail.
+func (v *Volume) isProbeDue(ahead int64, lacksSpace bool) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	isIdle := !v.hasGrown
+	v.hasGrown = false
+	if v.limit.hidden == 0 {
+		return v.isRefused || ahead > 0
+	}
+	v.skipped++
+	return v.isRefused || lacksSpace && isIdle || v.skipped >= probeInterval
+}
+
+// allocateUpTo returns about how large a new file can get, and the error that has kept it below goal.
+func (v *Volume) allocateUpTo(name string, goal int64) (got int64, err error) {
+	file, err := v.FS.Create(name)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, file.Close(), v.FS.Remove(name)) }()
+	size := int64(0)
+	for got < goal && err == nil {
+		size = min(max(2*got, smallestProbe), goal)
+		if err = file.Allocate(size); err == nil {
+			got = size
+		}
+	}
+	for IsNoSpace(err) && size-got > max(got/32, smallestProbe/4) {
+		if middle := (got + size) / 2; file.Allocate(middle) == nil {
+			got = middle
+		} else {
+			size = middle
+		}
+	}
+	return got, err
+}
+
+// usedBytes returns the size of the files below a directory, as far as they can be read.
+func usedBytes(fs FS, dir string) (sum int64) {
+	names, _ := fs.ListAll(dir)
+	for _, name := range names {
+		if name == LockName {
+			continue
+		}
+		file, err := fs.Open(dir + "/" + name)
+		if err != nil {
+			sum += usedBytes(fs, dir+"/"+name)
+			continue
+		}
+		size, _ := file.Size()
+		sum += size
+		_ = file.Close() // nothing was written
+	}
+	return sum
+}
+
+// MkdirAll implements FS.
+func (v *Volume) MkdirAll(dir string) error { return v.note(1, v.FS.MkdirAll(dir)) }
+
+// Create implements FS.
+func (v *Volume) Create(name string) (File, error) {
+	v.mu.Lock()
+	mustFail := v.statesNoInodes
+	v.mu.Unlock()
+	mustFail = mustFail && v.stated().NewFiles() == 0
+	file, err := v.FS.Create(name)
+	if v.note(1, err) != nil {
+		return nil, err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.miscountsInodes = v.miscountsInodes || mustFail
+	return &volumeFile{File: file, volume: v}, nil
+}
+
+// volumeFile is written by one goroutine at a time.
+type volumeFile struct {
+	File
+	volume *Volume
+	size   int64
+}
+
+// noteEnd records the result of an operation that reaches up to an offset, and returns its error.
+func (f *volumeFile) noteEnd(end int64, err error) error {
+	if end <= f.size && err == nil {
+		return nil
+	}
+	more := max(1, end-f.size)
+	if err == nil {
+		f.size = end
+	}
+	return f.volume.note(more, err)
+}
+
+func (f *volumeFile) WriteAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.WriteAt(p, offset)
+	return n, f.noteEnd(offset+int64(len(p)), err)
+}
+
+func (f *volumeFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
+	n, err := f.File.WritevAt(pieces, offset)
+	return n, f.noteEnd(offset+int64(n), err)
+}
+
+func (f *volumeFile) Allocate(size int64) error { return f.noteEnd(size, f.File.Allocate(size)) }
+
+func (f *volumeFile) startWriting()          { StartWriting(f.File) }
+func (f *volumeFile) dropCache(length int64) { dropCache(f.File, length) }
