@@ -24,6 +24,7 @@ type shortage struct {
 type SpaceWork struct {
 	Measure         bool          // SpaceMeasured must follow
 	ReleaseRecycled bool          // before that, the log removes the files that it keeps for reuse
+	ShrinkLog       bool          // and those that are too large for the volume
 	DropOlderThan   proto.EntryID // if not zero, OlderDropped must follow
 }
 
@@ -223,6 +224,7 @@ func (d *Driver) advanceSpace(now time.Duration) {
 	if log := d.core.Log(); d.space.IsMeasurementDue(now, pace) {
 		d.space.BeginMeasurement(now, pace, log.BytesAfter(log.Durable()))
 		d.work.Space.Measure, d.work.Space.ReleaseRecycled = true, d.space.IsTight()
+		d.work.Space.ShrinkLog = d.space.IsExhausted() && log.Durable() == log.Last() && !d.hasView() // nothing counts on the space
 	}
 }
 

@@ -74,3 +74,10 @@ func (h *Host) isVolumeShort(room wal.Room) bool {
 	_, all := h.log.LiveBytes(0)
 	return room.IsKnown() && all > room.Entries || h.hasRefusedWrite()
 }
+
+// ShrinkLog has the shared log give up files that are too large for its volume.
+func (t *Tenant) ShrinkLog() {
+	if t.host.log.Shrink() {
+		t.host.env.WakeWriter()
+	}
+}

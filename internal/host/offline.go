@@ -79,6 +79,9 @@ func (o *Offline) Save(batch proto.SaveBatch) error {
 	return o.encoder.End(batch, o.write(wal.Change{Batch: encoded}))
 }
 
+// ShrinkLog does nothing, because no replica runs.
+func (*Offline) ShrinkLog() {}
+
 // MeasureLog implements [store.LogWriter].
 func (o *Offline) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	return o.log.MeasureSpace(release), proto.LogShare{}

@@ -22,6 +22,9 @@ func (r *Replica) limitSpace(d *driver.Driver, disk proto.DiskSpace) {
 func (r *Replica) executeSpaceWork(w driver.SpaceWork) {
 	if w.Measure {
 		r.env.Run(Job{JobSpace, func() core.Event {
+			if w.ShrinkLog {
+				store.ShrinkLog(r.storage)
+			}
 			return driver.SpaceMeasured(store.MeasureSpace(r.storage, w.ReleaseRecycled))
 		}})
 	}

@@ -79,6 +79,8 @@ func (s *DiskStorage) measureLog(release bool) (wal.Room, proto.LogShare) {
 	return s.log.MeasureSpace(release), proto.LogShare{}
 }
 
+func (s *DiskStorage) shrinkLog() { s.log.Shrink() }
+
 // Close marks the log as complete and releases the directory.
 func (s *DiskStorage) Close() error { return DiskError(s.log.Close()) }
 

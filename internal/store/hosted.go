@@ -19,6 +19,7 @@ type HostedStorage struct {
 type LogWriter interface {
 	Save(proto.SaveBatch) error
 	MeasureLog(release bool) (wal.Room, proto.LogShare)
+	ShrinkLog()
 }
 
 // NewHostedStorage returns the storage of a group. Of the options, which are those of the log, the snapshots follow
@@ -49,6 +50,8 @@ func (s *HostedStorage) files() LogFiles { return s.log }
 func (s *HostedStorage) measureLog(release bool) (wal.Room, proto.LogShare) {
 	return s.MeasureLog(release)
 }
+
+func (s *HostedStorage) shrinkLog() { s.ShrinkLog() }
 
 // hostedLog is one group's part of a shared log.
 type hostedLog struct {

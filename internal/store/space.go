@@ -27,8 +27,15 @@ func MeasureSpace(storage Storage, release bool) proto.DiskSpace {
 	return proto.DiskSpace{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
 		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total), Entries: log.Entries,
-		Spare: log.Spare, FreeInodes: log.FreeInodes, Inodes: log.Inodes, IsLimited: log.IsLimited,
+		Spare: log.Spare, Pinned: log.Pinned, FreeInodes: log.FreeInodes, Inodes: log.Inodes, IsLimited: log.IsLimited,
 		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
+	}
+}
+
+// ShrinkLog has the log of a data directory give up files that are too large for its volume.
+func ShrinkLog(storage Storage) {
+	if disk, ok := storage.(onDisk); ok {
+		disk.shrinkLog()
 	}
 }
 

@@ -34,6 +34,7 @@ func FilesOf(storage Storage) LogFiles {
 type onDisk interface {
 	files() LogFiles
 	measureLog(release bool) (wal.Room, proto.LogShare)
+	shrinkLog()
 }
 
 // IsOnDisk reports whether a storage is in a data directory. A wrapper around it is not.

@@ -78,6 +78,7 @@ func divide(f facts) (p plan) {
 		need = 2 * f.Growth
 	default:
 		need = f.Applied
+		unused += min(disk.Pinned, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
 	}
 	forLog := (unused - need) / copies
 	if LacksInodes(disk) {

@@ -6,7 +6,7 @@ import (
 )
 
 // Volume is a file system whose Space is what the process can get. The system states more than that under most
-// quotas. So a refusal counts for more than a statement: after one, nothing is free until Probe has found out how much is.
+// quotas. So a refusal counts for more than a statement: after one, Probe finds out how much is free.
 type Volume struct {
 	FS
 	dir string
@@ -62,9 +62,6 @@ func (v *Volume) Space(string) Space {
 	case v.limit.hidden > 0:
 		s.Free, s.Total, s.IsLimited = min(max(0, s.Free-v.limit.hidden), v.limit.total), v.limit.total, true
 	}
-	if v.isRefused {
-		s.Free, s.IsLimited = 0, true
-	}
 	return s
 }
 
@@ -91,12 +88,13 @@ const (
 // now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that ahead bytes can
 // be had, if that is a small part of the volume. One goroutine at a time may call it.
 func (v *Volume) Probe(name string, ahead int64, lacksSpace bool) {
-	if !v.isProbeDue(ahead, lacksSpace) {
+	isDue, isDoubted := v.isProbeDue(ahead, lacksSpace)
+	if !isDue {
 		return
 	}
 	stated, believed := v.stated(), v.Space(v.dir)
 	goal := ahead
-	if believed.IsLimited {
+	if isDoubted {
 		goal = min(max(liftedBytes, 2*believed.Free), stated.Free/2)
 	} else if ahead > stated.Free/16 { // other programs would miss it
 		return
@@ -120,16 +118,16 @@ func (v *Volume) Probe(name string, ahead int64, lacksSpace bool) {
 }
 
 // isProbeDue prefers moments when no file grows, because a probe that reaches a limit makes other writes fail.
-func (v *Volume) isProbeDue(ahead int64, lacksSpace bool) bool {
+func (v *Volume) isProbeDue(ahead int64, lacksSpace bool) (isDue, isDoubted bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	isIdle := !v.hasGrown
 	v.hasGrown = false
 	if v.limit.hidden == 0 {
-		return v.isRefused || ahead > 0
+		return v.isRefused || ahead > 0, v.isRefused
 	}
 	v.skipped++
-	return v.isRefused || lacksSpace && isIdle || v.skipped >= probeInterval
+	return v.isRefused || lacksSpace && isIdle || v.skipped >= probeInterval, true
 }
 
 // allocateUpTo returns about how large a new file can get, and the error that has kept it below goal.

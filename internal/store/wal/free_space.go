@@ -26,6 +26,8 @@ type Room struct {
 	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
 	Segment  int64 // the size to which files grow at present
 
+	Pinned int64 // only of a Log: an outsized file that a few entries keep from being removed
+
 	// Only of a Shared.
 	Entries int64 // a batch with entries is accepted up to this size
 	Dead    int64 // what cleaning can free
@@ -91,8 +93,8 @@ func (j *journal) probe(lacksSpace bool) {
 }
 
 // fitReserve lowers the reserve once the volume has turned out smaller, because its files are smaller too.
-func (j *journal) fitReserve() {
-	if space := j.space(); space.IsKnown() {
+func (j *journal) fitReserve(space vfs.Space) {
+	if space.IsKnown() {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		j.reserve = min(j.reserve, j.reserveFor(space.Total))

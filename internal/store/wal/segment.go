@@ -66,7 +66,6 @@ func (j *journal) switchSegment(size int64) error {
 	if err := old.checkName(); err != nil {
 		return err
 	}
-	j.fitReserve()
 	if err := j.addSegment(old.number+1, size); err != nil {
 		return err
 	}

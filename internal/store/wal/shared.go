@@ -26,6 +26,8 @@ type Shared struct {
 	// promised is how many bytes of entries the allocated files take, however short the volume becomes.
 	promised atomic.Int64
 
+	shrinks atomic.Bool // see Shrink
+
 	maxReserve int64 // with the space for elections; 0 on a volume of unknown size
 
 	// Owned by the goroutine that appends.

@@ -54,6 +54,9 @@ func (s *Shared) Append(changes []Change) error {
 	if err := s.appendError(); err != nil {
 		return err
 	}
+	if err := s.shrink(); err != nil {
+		return s.fail(err)
+	}
 	s.stalled = false
 	for {
 		u := s.measure()

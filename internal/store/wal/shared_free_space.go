@@ -149,8 +149,11 @@ func (u usage) withoutNewFile() allowance {
 }
 
 // SmallestSegment returns how much of a volume other files must leave free, so that the log can clean a
-// segment and remove it.
+// segment and remove it. An outsized segment may keep more than that until snapshots are taken, and frees more too.
 func (s *Shared) SmallestSegment(total int64) int64 {
+	if s.hasOutsized(vfs.Space{Total: total}) {
+		return s.journal.SmallestSegment(total)
+	}
 	segment := s.SegmentLimit(vfs.Space{Total: total})
 	return spaceToClean(segment) + vitalSegments*segment
 }

@@ -41,7 +41,9 @@ func (j *journal) nextSize() int64 {
 	if len(j.segments) > 0 {
 		size = max(size, 2*j.active().size)
 	}
-	return min(size, j.SegmentLimit(j.space()))
+	space := j.space()
+	j.fitReserve(space)
+	return min(size, j.SegmentLimit(space))
 }
 
 // retryInterval is the pause between attempts to create a file while no descriptor is free.

@@ -1,0 +1,135 @@
+package wal
+
+import (
+	"errors"
+
+	"github.com/raft/raft/internal/store/vfs"
+)
+
+// A file may be far larger than the volume allows at present, because the directory was moved, a quota has turned up, or
+// another program has taken the space. Only whole files are freed, and never the active one. So a full log leaves an outsized
+// segment early, as soon as it can then free it.
+
+// isOutsized reports whether a file is far larger than a new one would be.
+func (j *journal) isOutsized(size int64, space vfs.Space) bool {
+	return space.IsKnown() && size > 2*j.SegmentLimit(space)
+}
+
+// dropIdleSpares removes the spares while the active segment is outsized, because one is made to measure when it is left.
+// It keeps a fitting spare that is due.
+func (j *journal) dropIdleSpares(space vfs.Space) {
+	if s := j.active(); s.filled > s.size/2 && !j.isOutsized(j.room(space).Spare, space) {
+		return
+	}
+	if j.spare != nil {
+		_ = j.dropSpare(<-j.spare) // the next Open removes what is left
+		j.spare = nil
+		j.spareBytes.Store(0)
+	}
+	for s, ok := j.claimRecycled(); ok; s, ok = j.claimRecycled() {
+		_ = j.dropSpare(s)
+	}
+}
+
+// shrinkSpare is the number in the name of the spare that leaveOutsized makes.
+const shrinkSpare = probeSpare - 1
+
+// leaveOutsized switches to a file that fits the volume, if that has space for it and for so many bytes.
+func (j *journal) leaveOutsized(bytes int64) error {
+	space := j.space()
+	j.fitReserve(space)
+	spare := j.room(space).Spare
+	if spare+space.Free < bytes+2*(j.reserve+j.elections) {
+		return nil
+	}
+	if spare == 0 {
+		s, err := j.makeSpare(shrinkSpare, min(max(j.SegmentLimit(space), bytes+2*(j.reserve+j.elections)), space.Free))
+		if err != nil {
+			return nil // the log is unchanged, and the next call tries again
+		}
+		j.mu.Lock()
+		j.recycled = append(j.recycled, s)
+		j.mu.Unlock()
+	}
+	if err := j.switchSegment(0); !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	return nil
+}
+
+// Shrink leaves an outsized active segment that keeps next to nothing. Room.Secured falls, so no batch that counts on it
+// may be under way. Any goroutine may call Shrink before Close. It does nothing during an Append, and the next Append reports
+// its error.
+func (l *Log) Shrink() {
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	default:
+		return
+	}
+	space := l.space()
+	if l.appendError() != nil || !l.isOutsized(l.active().size, space) {
+		return
+	}
+	l.dropIdleSpares(space)
+	if l.index.segments[len(l.index.segments)-1].keepsMoreThan(l.reserve) {
+		return // a snapshot needs the free space first
+	}
+	if l.fail(l.leaveOutsized(0)) == nil {
+		l.removeCompacted()
+	}
+}
+
+func (s *indexedSegment) keepsMoreThan(bytes int64) bool {
+	for _, span := range s.spans {
+		bytes -= int64(span.length)
+		if bytes < 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// MeasureSpace returns the space of the log. With release it removes recycled files. It may be called from any goroutine,
+// one at a time.
+func (l *Log) MeasureSpace(release bool) Room {
+	r := l.journal.MeasureSpace(release)
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if oldest := l.index.segments[0]; len(l.index.segments) > 1 && l.isOutsized(oldest.size, r.Space) && !oldest.keepsMoreThan(r.Reserve) {
+		r.Pinned = oldest.size
+	}
+	return r
+}
+
+// Shrink has the next Append leave an outsized active segment, if cleaning can then free it. It reports whether there is such
+// a segment, and NeedsCleaning is true then. Room.Secured falls, as with [Log.Shrink]. Any goroutine may call it.
+func (s *Shared) Shrink() bool {
+	isOutsized := s.hasOutsized(s.space())
+	s.shrinks.Store(isOutsized)
+	return isOutsized
+}
+
+func (s *Shared) hasOutsized(space vfs.Space) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.isOutsized(s.active().size, space)
+}
+
+// shrink does what Shrink has asked for.
+func (s *Shared) shrink() error {
+	if !s.shrinks.Load() {
+		return nil
+	}
+	s.shrinks.Store(false)
+	space := s.space()
+	if !s.hasOutsized(space) {
+		return nil
+	}
+	s.dropIdleSpares(space)
+	var kept int64
+	for _, segment := range s.index.segments {
+		kept += segment.kept
+	}
+	return s.leaveOutsized(spaceToClean(kept))
+}
