@@ -38,7 +38,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 //   - From then on commands wait, and membership changes fail with [ErrChangeInProgress]. The jobs of
 //     [Node.WhileLeading] end, except a job that makes this call.
 //   - As a trial, this node's state machine restores the backup, and then its own state again. Reads on this node
-//     wait meanwhile.
+//     wait meanwhile. A [BackupChecker] is asked instead.
 //   - The new state goes through the log to all members, which switch to it together. Either all members switch or
 //     none does, whatever crashes. Commands that have waited are applied to the new state.
 //

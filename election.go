@@ -299,6 +299,9 @@ type Heartbeat = proto.Heartbeat
 //
 //	// LacksState says that the responder's state machine has yet to restore a snapshot.
 //	LacksState bool
+//
+//	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
+//	RestoreRoom uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

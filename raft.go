@@ -72,7 +72,7 @@
 //   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
 //   - many groups in one process: [Host], [HostConfig]
 //   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], [Node.Tune], and package admin
-//   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], Config.Repair, [ChecksumStateMachine]
+//   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], [BackupChecker], Config.Repair, [ChecksumStateMachine]
 //   - the loss of a majority: [InspectSurvivor], [RecoverCluster]
 //   - tests: package rafttest, [MemoryNetwork], [MemoryStorage]
 //

@@ -147,6 +147,9 @@ func funcsOf(sm StateMachine, known []error) replica.MachineFuncs {
 		m.Capture = func() (proto.SnapshotView, error) { return streaming.CaptureSnapshot() }
 		m.Restore = func(ctx context.Context, r io.Reader, _ int64) error { return streaming.RestoreFrom(ctx, r) }
 	}
+	if checker, ok := sm.(BackupChecker); ok {
+		m.CheckBackup = checker.CheckBackup
+	}
 	if summing, ok := sm.(ChecksumStateMachine); ok {
 		m.Checksum = summing.Checksum
 	}
@@ -230,6 +233,19 @@ type DurableStateMachine interface {
 	// Sync makes durable what was applied or restored, and returns the index up to which everything is
 	// durable. The log is compacted up to that index.
 	Sync() (Index, error)
+}
+
+// BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] then asks it about a
+// backup, instead of restoring that as a trial. So the leader needs no disk space for a copy of its own state, and does
+// not restore that again. A [DurableStateMachine] needs this to restore a backup while its disk is full.
+type BackupChecker interface {
+	// CheckBackup returns an error unless the state machine would restore the state in r, for example by restoring it
+	// into a temporary instance. It must leave its own state as it is. A state that it accepts and that then cannot be
+	// restored stops every member. A DurableStateMachine returns the index in that state, and any other returns 0.
+	//
+	// It is called between two commands. An error or a panic only refuses the backup. ctx ends when the call of
+	// Node.Restore does.
+	CheckBackup(ctx context.Context, r io.Reader) (Index, error)
 }
 
 // Result is what [Node.Propose] returns for a command that was committed and applied.

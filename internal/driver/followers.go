@@ -32,6 +32,7 @@ type follower struct {
 	penalty      fitness.Penalty
 	isFull       bool            // it has no disk space for commands
 	space        uint64          // see HeartbeatResponse.Room
+	restoreSpace uint64          // see HeartbeatResponse.RestoreRoom
 	lastKind     proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
 	version      versionDigest
 	isHasty      bool // it has a shorter election timeout than this leader

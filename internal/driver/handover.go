@@ -108,7 +108,7 @@ func (d *Driver) preference(time.Duration) string {
 // hasOperation reports whether a change of the leader would fail a caller's operation, or begin a catch-up anew.
 func (d *Driver) hasOperation() bool {
 	r := &d.reconfiguration
-	return d.restore != nil || d.staging.count > 0 || d.advancedAt < d.staging.until ||
+	return d.hasRestoreCaller() ||
 		len(r.queued)+len(r.incarnationQueries)+len(r.observations)+len(d.reconciler.waits) > 0 || r.postponed != nil ||
 		slices.ContainsFunc(d.followers, func(p *follower) bool { return (p.Transfer() != nil || p.hold.after > 0) && d.isHeard(d.advancedAt, p) })
 }

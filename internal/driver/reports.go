@@ -30,6 +30,7 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			answer.Interval, answer.Timeout = interval, timeout
 			answer.LastKind, answer.Version = proto.LastKind, uint64(d.version)
 			answer.Handicap, answer.DiskFull, answer.Room = uint8(d.penalty), d.space.IsFull(), d.space.Stated()
+			answer.RestoreRoom = d.space.StatedForRestore()
 			delay := d.reachDelay()
 			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
 			d.toldOfLinks = d.linkReport(delay)
@@ -58,6 +59,7 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
 		p.space, p.cannotCall = answer.Room, answer.CannotCall
+		p.restoreSpace = answer.RestoreRoom
 		p.state.read(answer)
 		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
 	}

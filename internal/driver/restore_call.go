@@ -80,6 +80,7 @@ func (d *Driver) handleRestoreCall(call *RestoreCall) {
 
 func (d *Driver) handleTrialEnded(e TrialEnded) {
 	d.applying, d.isTrying, e.Call.isTried = false, false, true
+	d.space.FilesChanged()
 	e.Call.Last = max(e.Call.Last, e.Applied) // otherwise it would skip commands after a restart
 	if err := cmp.Or(e.Err, checkRestoredIndex(e.Call.Last)); err != nil {
 		d.failRestore(e.Call, err)
@@ -130,14 +131,17 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.finishRestore(call)
 	case c.Role() != proto.Leader || c.Term() != call.began.Term:
 		d.failRestore(call, d.notLeader())
-	case !d.majorityHasSpace(now, true):
-		d.failRestore(call, d.diskFullError(now))
+	case !d.majorityTakesState(now, 0):
+		d.failRestore(call, lackOfSpaceForState(call.Size))
 	case call.isTried:
 		d.appendPieces(now, call)
 	case call.tryAt == 0 && d.isTrialDue() && !d.hasView():
 		call.tryAt = now + c.HeartbeatInterval() // for readers that have just been let through
 	}
 	r := c.Configuration().Restore
+	if !r.IsUnderWay() || d.applied <= r.From {
+		d.shortage.beforePieces = d.compaction.bytes
+	}
 	isAbandoned := r.IsUnderWay() && !r.IsDecided() && (d.restore == nil || d.restore.began.Index != r.From)
 	if isAbandoned && c.Role() == proto.Leader && c.IsConfigurationFinal() && !c.HasAskedSuccessor() {
 		d.proposeRestore(now, proto.Restore{})
@@ -192,14 +196,50 @@ func (d *Driver) checkRestore(now time.Duration) error {
 // checkSpaceForState returns an error unless a majority has said that it has disk space for a state. A leader cannot take
 // back the pieces that it has appended, and they would block all later entries.
 func (d *Driver) checkSpaceForState(now time.Duration, size int64) error {
-	if size > d.measuredSpace(now) {
-		return d.diskFullError(now)
+	if size > d.space.Pieces() {
+		return d.ownLackOfSpaceForState(size)
 	}
-	fits := func(p *follower) bool { return p.space == 0 || p.space >= uint64(size) }
-	if slices.ContainsFunc(d.followers, func(p *follower) bool { return !fits(p) }) && !d.isMajority(now, true, fits) {
-		return fmt.Errorf("%w: no majority of the voters has disk space for a state of %d bytes", proto.ErrDiskFull, size)
+	if !d.majorityTakesState(now, size) {
+		return lackOfSpaceForState(size)
 	}
 	return nil
+}
+
+func (d *Driver) ownLackOfSpaceForState(size int64) error {
+	return fmt.Errorf("%w: leader %s has no disk space for a state of %d bytes: %s", proto.ErrDiskFull, d.core.ID(), size, d.describeSpace())
+}
+
+func lackOfSpaceForState(size int64) error {
+	return fmt.Errorf("%w: no majority of the voters has disk space for a state of %d bytes", proto.ErrDiskFull, size)
+}
+
+// majorityTakesState reports whether the voters that lack space for so many bytes of pieces leave a majority in contact.
+func (d *Driver) majorityTakesState(now time.Duration, size int64) bool {
+	fits := func(p *follower) bool { return p.takesState(uint64(size)) }
+	lacks := func(p *follower) bool { return !fits(p) && d.core.Configuration().Votes(p.ID()) }
+	return !slices.ContainsFunc(d.followers, lacks) || d.isMajority(now, true, fits)
+}
+
+// takesState reports whether a follower has space for so many bytes of pieces. An earlier release counts them as commands.
+func (p *follower) takesState(size uint64) bool {
+	if p.restoreSpace == 0 {
+		return !p.isFull && (p.space == 0 || p.space >= size)
+	}
+	return p.restoreSpace > max(1, size)
+}
+
+// piecesBytes returns how much of the disk the pieces of a restore take, or a little more.
+func (d *Driver) piecesBytes() int64 {
+	r := d.core.Configuration().Restore
+	if !r.IsUnderWay() {
+		return 0
+	}
+	return int64(d.compaction.bytes-d.shortage.beforePieces) + d.core.Log().BytesAfter(max(d.applied, r.From))
+}
+
+// hasRestoreCaller reports whether a caller restores a backup, or is about to.
+func (d *Driver) hasRestoreCaller() bool {
+	return d.restore != nil || d.staging.count > 0 || d.advancedAt < d.staging.until
 }
 
 // isTrialDue reports whether the state machine has applied all commands before a restore, and has not tried the backup yet.
@@ -220,8 +260,8 @@ func (d *Driver) scheduleTrial(now time.Duration) {
 	}
 }
 
-// appendPieces appends the state piece by piece, and then the decision. A piece counts against the space on the disks as a
-// command does. So a node that has all pieces also has space for their snapshot.
+// appendPieces appends the state piece by piece, and then the decision. A node that has space for all pieces also has
+// space for their snapshot.
 func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	c := d.core
 	if c.Handover() != nil {
@@ -230,9 +270,9 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	window := d.pieceWindow(now, &call.flow)
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
-		if err := d.refusalForSpace(now, len(entry)+raftlog.RunOverhead); err != nil {
+		if int64(len(entry)+raftlog.RunOverhead) > min(d.space.Pieces(), d.space.BelowCeiling()) {
 			if call.lacksSpaceAt = cmp.Or(call.lacksSpaceAt, now); now >= call.lacksSpaceAt+2*c.ElectionTimeout() {
-				d.failRestore(call, err) // a measurement without pieces under way has confirmed it
+				d.failRestore(call, d.ownLackOfSpaceForState(call.Size)) // a measurement without pieces under way has confirmed it
 			}
 			return
 		}

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -22,6 +23,7 @@ func (d *Driver) noteAck(now time.Duration, p *follower, lacksSpace bool) {
 	p.pausedUntil = 0
 	if lacksSpace {
 		d.recordFullness(now, p, true)
+		p.restoreSpace = min(p.restoreSpace, 1)
 		p.pausedUntil = now + d.core.HeartbeatInterval()
 		d.step(now, core.EntriesDeclined{By: p.ID()})
 	}
@@ -77,6 +79,7 @@ type admission struct {
 	isBlocked bool          // there is no space for that batch, or for any
 	blockedAt time.Duration // since when, or when progress last grew
 	progress  proto.Index   // the sum of the commit index and the compacted one
+	pendingAt time.Duration // since when entries wait to be committed while it is blocked; 0: none does
 	refuses   bool          // the commands have waited long enough
 
 	isStuck  bool // see [Driver.checkStuck]; only for one batch of steps
@@ -150,7 +153,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	a.granted = d.commandSpace(now)
 	a.isBlocked, a.refuses, a.isStuck = c.Role() == proto.Leader && a.granted < max(1, a.next), false, false
 	if !a.isBlocked {
-		a.wasStuck = a.wasStuck && d.space.IsFull()
+		a.wasStuck, a.pendingAt = a.wasStuck && d.space.IsFull(), 0
 		if c.Role() == proto.Leader {
 			d.space.WantNothing() // the command that did not fit is gone
 		}
@@ -169,9 +172,10 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	d.checkStuck(now)
 }
 
-// othersHaveSpace reports whether commands wait because this leader is full, and a majority of the others is not.
+// othersHaveSpace reports whether commands wait because this leader is full, and a majority of the others is not. The files
+// of a restore would fill any other leader too.
 func (d *Driver) othersHaveSpace(now time.Duration) bool {
-	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasSpace(now, false) && !d.sharesShortage(now)
+	return d.admission.isBlocked && d.space.IsFull() && d.majorityHasSpace(now, false) && !d.sharesShortage(now) && !d.hasRestoreCaller()
 }
 
 // stuckCommandTimeouts is for how many election timeouts a leader keeps commands that no majority has space for.
@@ -188,7 +192,13 @@ func (d *Driver) checkStuck(now time.Duration) {
 	if c.CommittedInTerm() && !c.ConfigurationAt(c.Commit()).Restore.IsUnderWay() {
 		wait = stuckCommandTimeouts * timeout
 	}
-	if a.wasStuck || !isStuck || now < a.blockedAt+wait || d.majorityHasSpace(now, true) ||
+	if !isStuck {
+		a.pendingAt = 0
+		return
+	}
+	a.pendingAt = cmp.Or(a.pendingAt, now)
+	goesOn := d.restore != nil && d.restore.began.Index > 0 && d.restore.began.Index <= c.Commit() && d.majorityTakesState(now, 0)
+	if a.wasStuck || goesOn || now < max(a.blockedAt, a.pendingAt)+wait || d.majorityHasSpace(now, true) ||
 		!d.isMajority(now, false, func(*follower) bool { return true }) {
 		return
 	}

@@ -17,6 +17,8 @@ type shortage struct {
 	syncAt   time.Duration // no sync to free space before, because the last one failed
 	resyncAt time.Duration // no sync of the same entries before
 
+	beforePieces uint64 // compaction.bytes, before the pieces of a restore were applied
+
 	refusedWrite
 }
 
@@ -67,7 +69,7 @@ func (d *Driver) usage() space.Usage {
 	c := d.core
 	u := space.Usage{
 		Log: d.logUsage(), Applied: d.sinceSnapshot(), Growth: d.growth(), Grown: c.Log().Grown(), Snapshot: c.Snapshot().Index,
-		IsRestoring: c.Configuration().Restore.IsUnderWay(), CompactsBySync: d.compactsBySync(),
+		Pieces: d.piecesBytes(), CompactsBySync: d.compactsBySync(),
 	}
 	if t := c.Incoming(); t != nil {
 		u.Incoming, u.IsReceiving = max(t.Size(), t.Next()), true

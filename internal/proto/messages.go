@@ -279,6 +279,9 @@ type HeartbeatResponse struct {
 	TakesStreams bool
 	// LacksState says that its state machine has yet to restore a snapshot.
 	LacksState bool
+
+	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
+	RestoreRoom uint64
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -291,7 +294,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	hasPace := m.Reach|m.SaveWait|m.ApplyWait != 0 || m.CannotCall || m.TakesStreams || m.LacksState
+	hasPace := m.Reach|m.SaveWait|m.ApplyWait|m.RestoreRoom != 0 || m.CannotCall || m.TakesStreams || m.LacksState
 	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 && !hasPace {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
 		return
@@ -306,7 +309,14 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	for _, n := range [...]*uint64{&m.Room, &m.Version, &m.Reach, &m.SaveWait, &m.ApplyWait} {
 		number(c, n)
 	}
-	c.trailingFlags(&m.CannotCall, &m.TakesStreams, &m.LacksState)
+	if !c.reading && m.RestoreRoom == 0 {
+		c.trailingFlags(&m.CannotCall, &m.TakesStreams, &m.LacksState)
+		return
+	}
+	for _, f := range [...]*bool{&m.CannotCall, &m.TakesStreams, &m.LacksState} {
+		c.flag(f)
+	}
+	number(c, &m.RestoreRoom)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -31,6 +31,8 @@ type MachineFuncs struct {
 	Capture    func() (proto.SnapshotView, error)
 	Restore    func(ctx context.Context, state io.Reader, size int64) error
 
+	CheckBackup func(ctx context.Context, state io.Reader) (proto.Index, error)
+
 	Checksum func() (uint64, error)
 	HasViews bool // which may have checksums
 

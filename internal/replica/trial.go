@@ -17,11 +17,17 @@ import (
 
 // A leader tries the state of a backup before the cluster commits to it, because a state that the state machine
 // refuses would stop every member. Its own state waits in a file meanwhile, so that a DurableStateMachine gets it back
-// after a crash too.
+// after a crash too. Any other state machine gets it back from the log after a crash, so memory will do if the disk is full.
+// A state machine that can check a state without restoring it needs no copy.
 
 // try has the state machine restore the state of a backup, and then its own again.
 func (a *applier) try(call *driver.RestoreCall) error {
-	trial, err := a.keepOwnState()
+	if a.machine.CheckBackup != nil {
+		applied, refusal := a.machine.checkState(call)
+		a.replica.Post(driver.TrialEnded{Call: call, Applied: applied, Err: refusal})
+		return nil
+	}
+	undo, err := a.keepOwnState()
 	if errors.Is(err, snapshot.ErrTrialRemains) { // the next start takes the state back to here, so it must not change
 		return err
 	}
@@ -31,7 +37,7 @@ func (a *applier) try(call *driver.RestoreCall) error {
 	}
 	a.midChange = true
 	applied, refusal := a.machine.tryState(call.Source.Context(), call) // a stop ends the call too
-	if err := a.machine.undoTrial(a.ctx, trial); err != nil {
+	if err := undo(); err != nil {
 		if a.stopped.Load() {
 			return nil
 		}
@@ -42,12 +48,54 @@ func (a *applier) try(call *driver.RestoreCall) error {
 	return nil
 }
 
-func (a *applier) keepOwnState() (*snapshot.Trial, error) {
+// keepOwnState copies the state, and returns the function that gives it back to the state machine.
+func (a *applier) keepOwnState() (undo func() error, err error) {
 	view, err := guard.Get(theMachine, a.captureView)
 	if err != nil {
 		return nil, err
 	}
-	return store.SnapshotsOf(a.storage).BeginTrial(a.ctx, view)
+	trial, err := store.SnapshotsOf(a.storage).BeginTrial(a.ctx, view)
+	if !errors.Is(err, proto.ErrDiskFull) || errors.Is(err, snapshot.ErrTrialRemains) {
+		return func() error { return a.machine.undoTrial(a.ctx, trial) }, err
+	}
+	if !a.machine.isDurable() {
+		undo, failed := a.keepInMemory()
+		if failed == nil {
+			return undo, nil
+		}
+		err = fmt.Errorf("%w, and %w", err, failed)
+	}
+	return nil, fmt.Errorf("%w. A state machine that implements BackupChecker needs no copy", err)
+}
+
+func (a *applier) keepInMemory() (undo func() error, err error) {
+	view, err := guard.Get(theMachine, a.captureView)
+	if err != nil {
+		return nil, err
+	}
+	state, size, err := store.KeepInMemory(a.ctx, view)
+	return func() error {
+		if err := a.machine.restoreWhole(a.ctx, state, size); err != nil {
+			return fmt.Errorf("the state machine has tried a backup, and cannot get its own state back: %w. Start the node again", err)
+		}
+		return nil
+	}, err
+}
+
+// checkState is tryState for a state machine that keeps its own state meanwhile.
+func (m MachineFuncs) checkState(call *driver.RestoreCall) (applied proto.Index, err error) {
+	ctx := call.Source.Context()
+	state, err := call.Source.Open()
+	if err == nil {
+		r := &watchedReader{Reader: contextReader{ctx, state}}
+		applied, err = guard.Get(theMachine, func() (proto.Index, error) { return m.CheckBackup(ctx, r) })
+		_, _ = io.Copy(io.Discard, r) // the file may be damaged where the state machine has not looked
+		err = cmp.Or(r.err, guard.Error(err))
+	}
+	if err != nil {
+		return 0, fmt.Errorf("the state machine refuses the backup's state: %w", err)
+	}
+	return applied, nil
 }
 
 // tryState has the state machine restore the state of a backup. It returns the index that a DurableStateMachine finds there.

@@ -30,7 +30,7 @@ func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
 	file, err := s.Files.Scratch()
 	if err != nil {
 		s.staging.Store(false)
-		return nil, err
+		return nil, asDiskFull(err)
 	}
 	staged := &StagedState{file: file, Close: sync.OnceValue(func() error {
 		defer s.staging.Store(false)
@@ -42,19 +42,19 @@ func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
 			_ = staged.Close() // the next start removes what remains
 		}
 	}()
-	err = s.writeAside(io.NewOffsetWriter(file, 0), func(w io.Writer) (err error) {
+	err = writeAside(&sparingWriter{file: io.NewOffsetWriter(file, 0), check: s.checkStagingSpace}, func(w io.Writer) (err error) {
 		staged.Size, err = io.Copy(w, state)
 		return err
 	})
 	if isStaged = err == nil; !isStaged {
-		return nil, err
+		return nil, asDiskFull(err)
 	}
 	return staged, nil
 }
 
 // writeAside writes a state to a file in the format of a backup, without metadata.
-func (s *Snapshots) writeAside(file io.Writer, writeState func(io.Writer) error) error {
-	b, err := backup.NewWriter(sparingWriter{file, s}, nil)
+func writeAside(file io.Writer, writeState func(io.Writer) error) error {
+	b, err := backup.NewWriter(file, nil)
 	if err != nil {
 		return err
 	}
@@ -64,17 +64,27 @@ func (s *Snapshots) writeAside(file io.Writer, writeState func(io.Writer) error)
 	return b.Close()
 }
 
-// sparingWriter leaves the space that the log and the next snapshot need.
+// sparingWriter leaves the space that the node needs for other files.
 type sparingWriter struct {
 	file  io.Writer
-	store *Snapshots
+	check func(size, bytes int64) error
+	size  int64
 }
 
-func (w sparingWriter) Write(p []byte) (int, error) {
-	if err := w.store.checkSpareSpace(int64(len(p))); err != nil {
-		return 0, fmt.Errorf("%w: a copy of the state does not fit: %w", proto.ErrDiskFull, err)
+func (w *sparingWriter) Write(p []byte) (int, error) {
+	w.size += int64(len(p))
+	if err := w.check(w.size, int64(len(p))); err != nil {
+		return 0, err
 	}
 	return w.file.Write(p)
+}
+
+// asDiskFull makes an error match ErrDiskFull if a copy of a state has found no space.
+func asDiskFull(err error) error {
+	if vfs.IsNoSpace(err) {
+		return fmt.Errorf("%w: a copy of the state does not fit: %w", proto.ErrDiskFull, err)
+	}
+	return err
 }
 
 // stateIn returns the state in a file that writeAside has written.

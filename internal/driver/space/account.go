@@ -52,6 +52,7 @@ func (a *Account) Measured(now time.Duration, disk proto.DiskSpace, u Usage) boo
 	}
 	a.plan = divide(f)
 	a.isLimited, a.commands, a.physical, a.reserve = true, a.plan.commands, a.plan.physical, a.plan.reserve
+	a.pieces = a.plan.pieces
 
 	wasFull := a.isFull
 	a.isExhausted = a.commands < a.reserve/4

@@ -14,6 +14,7 @@ type budget struct {
 	isLimited bool
 	commands  int64 // for commands that this node appends as a leader; negative once it is overdrawn
 	overdraft int64 // how much further a follower may go, because its leader learns late that it is full
+	pieces    int64 // for the pieces of a backup
 	physical  int64 // what the log can write, without its reserve
 	reserve   int64
 	spent     int64 // what the last measurement that was asked for may not include
@@ -22,6 +23,7 @@ type budget struct {
 	isExempt         bool  // from that ceiling, because it has nothing to compact
 
 	wanted      int64 // the size of what did not fit, until something is appended
+	wantsPiece  bool  // that is a piece of a backup
 	isFull      bool  // by the last measurement, it had no space for that
 	isExhausted bool  // it had no space for any command
 }
@@ -39,6 +41,26 @@ func (b *budget) Stated() uint64 {
 		return 0
 	}
 	return uint64(max(1, b.commands))
+}
+
+// StatedForRestore returns HeartbeatResponse.RestoreRoom.
+func (b *budget) StatedForRestore() uint64 {
+	switch {
+	case !b.isLimited:
+		return 0
+	case b.wantsPiece && b.wanted > min(b.pieces, b.BelowCeiling()):
+		return 1
+	default:
+		return uint64(max(1, b.pieces))
+	}
+}
+
+// Pieces returns how many bytes of a backup the volume takes.
+func (b *budget) Pieces() int64 {
+	if !b.isLimited {
+		return math.MaxInt64
+	}
+	return max(0, b.pieces)
 }
 
 // BelowCeiling returns how many bytes of commands the log of a host still takes.
@@ -62,7 +84,7 @@ func (b *budget) Spend(bytes int64) {
 // shrink lowers the limits.
 func (b *budget) shrink(bytes int64) {
 	b.overdraft -= min(b.overdraft, max(0, bytes-max(0, b.commands)))
-	b.commands, b.physical = b.commands-bytes, b.physical-bytes
+	b.commands, b.pieces, b.physical = b.commands-bytes, b.pieces-bytes, b.physical-bytes
 }
 
 // limitCatchUp ends a follower's exemption from the ceiling after one committed entry, because it can compact that.
@@ -90,10 +112,12 @@ func (b *budget) take(entries proto.Entries, leaderCommit proto.Index) proto.Ent
 		size, most := int64(len(e.Data)+entryOverhead+raftlog.RunOverhead), limit
 		if e.Kind == proto.EntryNoop || proto.IsConfiguration(e.Kind) {
 			most = b.physical + b.reserve/2
+		} else if e.Kind == proto.EntryRestorePiece {
+			most = max(limit, min(b.pieces, b.BelowCeiling()))
 		}
 		if bytes+size > most {
 			b.Spend(bytes)
-			b.wanted = size
+			b.wanted, b.wantsPiece = size, e.Kind == proto.EntryRestorePiece
 			return proto.EntriesUpTo(entries, e.Index-1)
 		}
 		bytes += size
@@ -130,7 +154,7 @@ func (b *budget) Commands() int64 {
 // Want records the size of the commands that wait on a leader, if they do not fit.
 func (b *budget) Want(bytes int64) {
 	if b.isLimited && bytes > min(b.commands, b.BelowCeiling()) {
-		b.wanted = bytes
+		b.wanted, b.wantsPiece = bytes, false
 	}
 }
 

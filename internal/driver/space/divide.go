@@ -15,8 +15,8 @@ type Usage struct {
 	Snapshot       proto.Index // the last entry that the newest snapshot covers
 	Incoming       uint64      // the size of the snapshot that a leader is sending
 	IsReceiving    bool
-	IsRestoring    bool // the log takes the pieces of a backup
-	CompactsBySync bool // the log is compacted without snapshots
+	Pieces         int64 // bytes of the entries of a restore that is under way
+	CompactsBySync bool  // the log is compacted without snapshots
 }
 
 // Log is what decides whether a log has used up its part of a shared one.
@@ -41,6 +41,7 @@ type facts struct {
 // plan is how many bytes the log may take, and what to do about more.
 type plan struct {
 	commands int64 // negative once it is overdrawn
+	pieces   int64 // for the pieces of a backup
 	physical int64 // what the log can write, without its reserve
 	reserve  int64
 	step     int64 // the next measurement is due once the log has grown by this much
@@ -72,11 +73,10 @@ func divide(f facts) (p plan) {
 	if !f.keepsOlder {
 		unused += disk.Older
 	}
-	switch {
-	case !f.CompactsBySync || f.IsReceiving:
-	case f.IsRestoring: // its pieces become a snapshot all the same
-		need = 2 * f.Growth
-	default:
+	// The next snapshot of a restore is that of its pieces, and no command overdraws the log meanwhile. So they get the space
+	// that is kept for both, and a node that is full of state can take a smaller one.
+	forPieces := (unused + disk.Segment + min(disk.Spare, disk.Segment) - 2*f.Pieces) / copies
+	if f.CompactsBySync && !f.IsReceiving {
 		need = f.Applied
 		unused += min(disk.Pinned, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
 	}
@@ -86,6 +86,7 @@ func divide(f facts) (p plan) {
 	}
 	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
 	p.commands = min(forLog-f.spent, p.physical, f.most)
+	p.pieces = min(forPieces-f.spent, p.physical)
 	p.isShort = p.commands < max(f.wanted, disk.Reserve/4) || forLog < f.Applied
 	p.step = max(min(disk.Secured-disk.Reserve, p.commands), disk.Reserve) / 4
 	if disk.Share.Step > 0 {

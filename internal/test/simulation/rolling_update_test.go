@@ -49,6 +49,7 @@ func withoutReports[M any](message *M, sender, receiver *node) *M {
 	case *proto.HeartbeatResponse:
 		m.LastKind, m.Version, m.Handicap, m.Interval, m.Timeout, m.DiskFull, m.Room = 0, 0, 0, 0, 0, false, 0
 		m.Reach, m.SaveWait, m.ApplyWait, m.CannotCall, m.TakesStreams, m.LacksState = 0, 0, 0, false, false, false
+		m.RestoreRoom = 0
 	}
 	return message
 }
