@@ -17,6 +17,7 @@ func (m *machine) checkExtensions() error {
 		checkExtension[raft.StreamingStateMachine](m.user),
 		checkExtension[raft.ChecksumStateMachine](m.user),
 		checkExtension[raft.DurableStateMachine](m.user),
+		checkExtension[raft.BackupChecker](m.user),
 	)
 	if m.durable() != nil && !m.takesBatches() {
 		return errors.Join(errors.New("a DurableStateMachine must be a BatchStateMachine or a TransactionalStateMachine"), err)

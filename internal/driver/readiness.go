@@ -45,7 +45,7 @@ func (d *Driver) penaltyForTrouble(now time.Duration) fitness.Penalty {
 		return fitness.Diverged
 	case !isLeader && (d.diskHangs(now, c.ElectionTimeout()) || d.isRestoring()), // stalledDisk has the limit of a leader
 		d.compaction.restoring > 0, c.WithholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, d.rebuild.retryAt > 0,
-		d.space.IsExhausted() && d.isLongFull(now) && !d.sharesShortage(now):
+		d.space.IsExhausted() && d.isLongFull(now) && !d.sharesShortage(now) && !d.hasRestoreCaller():
 		return fitness.Unready
 	case c.WithholdsState(), d.damage != nil, d.isLongFull(now):
 		return fitness.Slow

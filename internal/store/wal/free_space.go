@@ -38,8 +38,7 @@ func (j *journal) reserveFor(total int64) int64 {
 	return min(max(total/128, 4<<10), firstSegmentBytes/4, j.options.SegmentBytes/16)
 }
 
-// SmallestSegment returns how much of a volume other files must leave free, so that the log can switch to
-// a new file and remove the old ones.
+// SmallestSegment returns the size below which new files do not shrink with the free space.
 func (j *journal) SmallestSegment(total int64) int64 { return 4 * j.reserveFor(total) }
 
 // SegmentLimit returns the largest size of a new file. Only whole files are freed, so small volumes get small ones.
@@ -115,6 +114,9 @@ func (j *journal) MeasureSpace(release bool) Room {
 	space := j.space()
 	if !space.IsKnown() {
 		return Room{}
+	}
+	if release && j.hasOutsized(space) { // see releaseSpares
+		return j.room(space)
 	}
 	if size := min(j.missingSpare(), j.SegmentLimit(space)); size > 0 && size <= space.Free && space.NewFiles() > 0 {
 		if s, err := j.makeSpare(extraSpare, size); err == nil { // otherwise the next call tries again

@@ -152,7 +152,7 @@ func (u usage) withoutNewFile() allowance {
 // segment and remove it. An outsized segment may keep more than that until snapshots are taken, and frees more too.
 func (s *Shared) SmallestSegment(total int64) int64 {
 	if s.hasOutsized(vfs.Space{Total: total}) {
-		return s.journal.SmallestSegment(total)
+		return s.spaceToLeave(total)
 	}
 	segment := s.SegmentLimit(vfs.Space{Total: total})
 	return spaceToClean(segment) + vitalSegments*segment

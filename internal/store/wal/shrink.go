@@ -15,12 +15,26 @@ func (j *journal) isOutsized(size int64, space vfs.Space) bool {
 	return space.IsKnown() && size > 2*j.SegmentLimit(space)
 }
 
-// dropIdleSpares removes the spares while the active segment is outsized, because one is made to measure when it is left.
-// It keeps a fitting spare that is due.
-func (j *journal) dropIdleSpares(space vfs.Space) {
-	if s := j.active(); s.filled > s.size/2 && !j.isOutsized(j.room(space).Spare, space) {
-		return
+func (j *journal) hasOutsized(space vfs.Space) bool {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	return j.isOutsized(j.active().size, space)
+}
+
+// spaceToLeave returns how much of a volume leaveOutsized needs once the entries are compacted.
+func (j *journal) spaceToLeave(total int64) int64 { return j.reserveFor(total) * 5 / 2 }
+
+// SmallestSegment returns how much of a volume other files must leave free, so that the log can switch to a new file and
+// remove the old ones.
+func (l *Log) SmallestSegment(total int64) int64 {
+	if l.hasOutsized(vfs.Space{Free: total, Total: total}) {
+		return l.spaceToLeave(total)
 	}
+	return l.journal.SmallestSegment(total)
+}
+
+// releaseSpares gives the space of all spares to the snapshots, which must come before an outsized segment can go.
+func (j *journal) releaseSpares() {
 	if j.spare != nil {
 		_ = j.dropSpare(<-j.spare) // the next Open removes what is left
 		j.spare = nil
@@ -38,19 +52,17 @@ const shrinkSpare = probeSpare - 1
 func (j *journal) leaveOutsized(bytes int64) error {
 	space := j.space()
 	j.fitReserve(space)
-	spare := j.room(space).Spare
-	if spare+space.Free < bytes+2*(j.reserve+j.elections) {
+	least := bytes + 2*(j.reserve+j.elections)
+	if space.Free < least {
 		return nil
 	}
-	if spare == 0 {
-		s, err := j.makeSpare(shrinkSpare, min(max(j.SegmentLimit(space), bytes+2*(j.reserve+j.elections)), space.Free))
-		if err != nil {
-			return nil // the log is unchanged, and the next call tries again
-		}
-		j.mu.Lock()
-		j.recycled = append(j.recycled, s)
-		j.mu.Unlock()
+	s, err := j.makeSpare(shrinkSpare, min(max(j.SegmentLimit(space), least), space.Free))
+	if err != nil {
+		return nil // the log is unchanged, and the next call tries again
 	}
+	j.mu.Lock()
+	j.recycled = append(j.recycled, s)
+	j.mu.Unlock()
 	if err := j.switchSegment(0); !errors.Is(err, ErrNoSpace) {
 		return err
 	}
@@ -71,7 +83,7 @@ func (l *Log) Shrink() {
 	if l.appendError() != nil || !l.isOutsized(l.active().size, space) {
 		return
 	}
-	l.dropIdleSpares(space)
+	l.releaseSpares()
 	if l.index.segments[len(l.index.segments)-1].keepsMoreThan(l.reserve) {
 		return // a snapshot needs the free space first
 	}
@@ -110,12 +122,6 @@ func (s *Shared) Shrink() bool {
 	return isOutsized
 }
 
-func (s *Shared) hasOutsized(space vfs.Space) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.isOutsized(s.active().size, space)
-}
-
 // shrink does what Shrink has asked for.
 func (s *Shared) shrink() error {
 	if !s.shrinks.Load() {
@@ -126,7 +132,7 @@ func (s *Shared) shrink() error {
 	if !s.hasOutsized(space) {
 		return nil
 	}
-	s.dropIdleSpares(space)
+	s.releaseSpares()
 	var kept int64
 	for _, segment := range s.index.segments {
 		kept += segment.kept

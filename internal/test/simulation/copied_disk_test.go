@@ -22,6 +22,8 @@ func (n *node) checkCopy() {
 	}
 	disk := n.disk.CrashClone(vfs.CrashKill, 0)
 	disk.SetCapacity(0) // the copy is on another volume
+	disk.SetQuota(0)
+	disk.SetInodes(0)
 	storage, err := store.OpenDiskStorage(disk, "data", wal.Options{Inline: true, Random: n.salts.Uint64})
 	if err != nil {
 		n.judge.Failf("a copy leaves", "that of %s does not open: %v", n.id, err)

@@ -36,7 +36,7 @@ func startFillingDisks(s *simulation) {
 		share, lasts := 1+random.IntN(3), time.Duration(random.Int64N(int64(8*electionTimeout)))
 		for _, n := range s.nodes {
 			if free := random.Int64N(48<<10) * random.Int64N(2); random.IntN(3) < share && n.driver != nil {
-				n.fillDisk(free)
+				n.exhaustDisk(free)
 				s.world.After(lasts/2, n.readWhileFull)
 				s.world.After(lasts, n.freeDisk)
 			}
@@ -68,6 +68,20 @@ func (n *node) fillDisk(free int64) {
 	n.world.Count("disks filled")
 }
 
+// exhaustDisk is fillDisk, or has that effect through a quota or by taking the inodes.
+func (n *node) exhaustDisk(free int64) {
+	switch bytes, inodes := n.disk.Used(); n.world.Events() % 4 {
+	case 0:
+		n.disk.SetQuota(bytes + free)
+		n.world.Count("quotas used up")
+	case 1:
+		n.disk.SetInodes(inodes + free%3)
+		n.world.Count("inodes used up")
+	default:
+		n.fillDisk(free)
+	}
+}
+
 // freeDisk gives the node its whole volume. What repairs have set aside does not count, as if an operator had moved it.
 func (n *node) freeDisk() {
 	if n.settings.volumeBytes == 0 || n.disk == nil {
@@ -80,6 +94,8 @@ func (n *node) freeDisk() {
 		}
 	}
 	n.disk.SetCapacity(capacity)
+	n.disk.SetQuota(0)
+	n.disk.SetInodes(0)
 }
 
 // prepareVolume frees a disk that is to get a new log, which needs room. Any other may be full at a start.
@@ -87,7 +103,7 @@ func (n *node) prepareVolume(returning *proto.Ticket) {
 	switch space := n.disk.Space("data"); {
 	case returning != nil || !space.IsKnown():
 		n.freeDisk()
-	case space.Free == 0:
+	case space.Free == 0 || space.NewFiles() == 0:
 		n.world.Count("starts on a full disk")
 	}
 }

@@ -143,7 +143,7 @@ func (h hostInjector) Operate(f sim.Fault) {
 		m.disk.Inject(vfs.Nth(vfs.OpWrite, 1+random.IntN(5), pick[error](random, vfs.ErrIO, &vfs.ShortWrite{Bytes: 20, Err: vfs.ErrIO})))
 	case sim.FullDisk:
 		if h.settings.volumeBytes > 0 {
-			n.fillDisk(random.Int64N(32<<10) * random.Int64N(2))
+			n.exhaustDisk(random.Int64N(32<<10) * random.Int64N(2))
 			h.world.After(f.For, n.freeDisk)
 		}
 	case sim.CorruptRecords:

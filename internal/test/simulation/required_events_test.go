@@ -40,7 +40,7 @@ var requiredEvents = []string{
 	"requests that Admit granted", "requests that Admit refused",
 	"slow answers of Admit or of a check of the files", "nodes that left their disk with consent",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
-	"disks filled", "disk is full", "disk has space", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
+	"disks filled", "quotas used up", "inodes used up", "disk is full", "disk has space", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
 	"reads amid a restore", "nodes updated", "heartbeats without reports",
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// restoreRows has a restore a table of so many percent of a volume. It records the outcome, and reports whether the
+// restoreRows has the leader restore a table of so many percent of a volume. It records the outcome, and reports whether the
 // state was replaced.
 func (c *volumeCluster) restoreRows(percent int) bool {
 	c.T.Helper()
@@ -31,19 +31,21 @@ func (c *volumeCluster) restoreRows(percent int) bool {
 	require.NoError(c.T, raft.WriteBackup(&backup, raft.EntryID{Index: 1, Term: 1}, strings.NewReader(strings.Join(rows, "\n"))))
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := c.Node("a").Restore(ctx, &backup)
+	leader := c.Node(c.AnyLeader())
+	_, err := leader.Restore(ctx, &backup)
 	require.NoError(c.T, ctx.Err())
 	var unknown *raft.OutcomeUnknownError
 	switch {
 	case err == nil:
 	case errors.As(err, &unknown):
-		isCommitted, err := c.Node("a").Resolve(ctx, unknown.Index, unknown.Term)
+		isCommitted, err := leader.Resolve(ctx, unknown.Index, unknown.Term)
 		require.NoError(c.T, err)
 		if !isCommitted {
 			return false
 		}
 	default:
 		require.ErrorIs(c.T, err, raft.ErrDiskFull)
+		c.T.Log(err)
 		return false
 	}
 	c.written = restored

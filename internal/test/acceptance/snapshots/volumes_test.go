@@ -5,11 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -42,11 +46,18 @@ const (
 	volumeBytes = 2 << 20
 	valueBytes  = 4 << 10
 	fillerName  = "filler"
+
+	refusedState = "refused" // a table loses its rows over it
 )
 
 // startOnVolumes starts a cluster that a leads. Its nodes forward commands. Its state machines are tables unless the
 // options name others.
 func startOnVolumes(t *testing.T, n int, options fixture.Options) *volumeCluster {
+	return startOnVolumesOf(t, n, volumeBytes, options)
+}
+
+// startOnVolumesOf is startOnVolumes for volumes of a size.
+func startOnVolumesOf(t *testing.T, n int, size int64, options fixture.Options) *volumeCluster {
 	c := &volumeCluster{volumes: map[raft.NodeID]*vfs.Memory{}, storages: map[raft.NodeID]*store.DiskStorage{}, written: map[string]int{}}
 	t.Cleanup(func() { // after the nodes have stopped
 		for _, storage := range c.storages {
@@ -59,12 +70,12 @@ func startOnVolumes(t *testing.T, n int, options fixture.Options) *volumeCluster
 	options.Each = func(id raft.NodeID, config *raft.Config) {
 		if c.volumes[id] == nil {
 			c.volumes[id] = vfs.NewMemory()
-			c.volumes[id].SetCapacity(volumeBytes)
+			c.volumes[id].SetCapacity(size)
 		}
 		config.ForwardProposals = true
 		if fixture.IsHosted() {
 			config.Storage = hostVolume{files: c.volumes[id]}
-			config.SegmentBytes = volumeBytes / 8 // what the log keeps free does not grow when a test enlarges the volume
+			config.SegmentBytes = int(min(size/8, 32<<20)) // what the log keeps free does not grow when a test enlarges the volume
 			return
 		}
 		storage, err := store.OpenDiskStorage(c.volumes[id], "data", wal.Options{Prewrite: true, KeepsReserve: true})
@@ -102,17 +113,22 @@ func (c *volumeCluster) fill(ids ...raft.NodeID) {
 
 func (c *volumeCluster) takeFreeSpace(id raft.NodeID) {
 	volume := c.volumes[id]
-	file, err := volume.Open(fillerName)
-	if err != nil {
-		file, err = volume.Create(fillerName)
-	}
-	require.NoError(c.T, err)
+	file := c.openOrCreate(id, fillerName)
 	size, err := file.Size()
 	require.NoError(c.T, err)
 	if err := file.Allocate(size + volume.Space("").Free); !errors.Is(err, vfs.ErrNoSpace) { // the node may be faster
 		require.NoError(c.T, err)
 	}
 	require.NoError(c.T, errors.Join(file.Sync(), file.Close(), volume.SyncDir(".")))
+}
+
+func (c *volumeCluster) openOrCreate(id raft.NodeID, name string) vfs.File {
+	file, err := c.volumes[id].Open(name)
+	if err != nil {
+		file, err = c.volumes[id].Create(name)
+	}
+	require.NoError(c.T, err)
+	return file
 }
 
 // free removes what fill has written.
@@ -195,7 +211,7 @@ func row(key string, version int) string {
 	return fmt.Sprintf("%s=%0*d", key, valueBytes-len(key)-1, version)
 }
 
-// table is a state machine that keeps the last command for each key.
+// table is a state machine that keeps the last command for each key. A key without a value deletes it.
 type table struct {
 	mu   sync.Mutex
 	rows map[string]string
@@ -204,8 +220,11 @@ type table struct {
 func (m *table) Apply(command []byte) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key, _, _ := bytes.Cut(command, []byte("="))
+	key, _, sets := bytes.Cut(command, []byte("="))
 	m.rows[string(key)] = string(command)
+	if !sets {
+		delete(m.rows, string(key))
+	}
 	return nil, nil
 }
 
@@ -217,6 +236,9 @@ func (m *table) Restore(state []byte) error {
 	m.mu.Lock()
 	clear(m.rows)
 	m.mu.Unlock()
+	if string(state) == refusedState {
+		return fixture.ErrMachine
+	}
 	for command := range bytes.FieldsSeq(state) {
 		_, _ = m.Apply(command)
 	}
@@ -227,4 +249,82 @@ func (m *table) all() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.rows)
+}
+
+// durableTable is a table that outlives its node. Its snapshots begin with its index, after a number sign.
+type durableTable struct {
+	table
+	applied atomic.Uint64
+}
+
+func (m *durableTable) ApplyBatch(commands []raft.Command, _ []raft.ApplyResult) {
+	for _, command := range commands {
+		_, _ = m.Apply(command.Data)
+		m.applied.Store(uint64(command.Index))
+	}
+}
+
+func (m *durableTable) AppliedIndex() (raft.Index, error) { return raft.Index(m.applied.Load()), nil }
+func (m *durableTable) Sync() (raft.Index, error)         { return m.AppliedIndex() }
+
+func (m *durableTable) Snapshot() ([]byte, error) {
+	rows, err := m.table.Snapshot()
+	return fmt.Appendf(nil, "#%d\n%s", m.applied.Load(), rows), err
+}
+
+func (m *durableTable) Restore(state []byte) error {
+	first, _, _ := bytes.Cut(state, []byte("\n"))
+	index, _ := strconv.ParseUint(strings.TrimPrefix(string(first), "#"), 10, 64) // 0 in a backup of rows alone
+	m.applied.Store(index)
+	return m.table.Restore(state)
+}
+
+// checkingTable is a durableTable that checks backups.
+type checkingTable struct{ durableTable }
+
+func (*checkingTable) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	state, err := io.ReadAll(r)
+	if err != nil {
+		return 0, err
+	}
+	temporary := &durableTable{table: table{rows: map[string]string{}}}
+	if err := temporary.Restore(state); err != nil {
+		return 0, err
+	}
+	return temporary.AppliedIndex()
+}
+
+// The kinds of tables.
+const (
+	inMemory = "in memory"
+	durable  = "durable"
+	checking = "checking"
+)
+
+// tables returns the options of a cluster with a kind of tables.
+func tables(kind string) fixture.Options {
+	if kind == inMemory {
+		return fixture.Options{}
+	}
+	all := map[raft.NodeID]*checkingTable{}
+	return fixture.Options{Machine: func(id raft.NodeID) raft.StateMachine {
+		if all[id] == nil {
+			all[id] = new(checkingTable)
+			all[id].rows = map[string]string{}
+		}
+		if kind == durable {
+			return &all[id].durableTable
+		}
+		return all[id]
+	}}
+}
+
+// forEachKind runs a test in a bubble for each of some kinds of tables.
+func forEachKind(t *testing.T, kinds []string, test func(t *testing.T, kind string)) {
+	for _, kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { test(t, kind) })
+		})
+	}
 }

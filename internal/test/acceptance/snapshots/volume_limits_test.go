@@ -1,0 +1,130 @@
+package snapshots_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// largeVolume gives a log its usual files.
+const largeVolume = 4 << 30
+
+// putUntilRefused writes a few keys until the disks are full. Other programs take whatever the nodes free.
+func (c *volumeCluster) putUntilRefused(take func(*vfs.Memory)) (err error) {
+	c.T.Helper()
+	for i := 0; err == nil; i++ {
+		require.Less(c.T, i, 4*volumeBytes/valueBytes, "no command is refused")
+		for _, volume := range c.volumes {
+			take(volume)
+		}
+		err = c.put(c.AnyLeader(), i%5)
+	}
+	return err
+}
+
+func TestQuotaAndLackOfInodesAreAFullDisk(t *testing.T) {
+	t.Parallel()
+	for reason, take := range map[string]func(*vfs.Memory){
+		"inodes are free": func(volume *vfs.Memory) {
+			_, inodes := volume.Used()
+			volume.SetInodes(inodes)
+		},
+		"quota": func(volume *vfs.Memory) {
+			bytes, _ := volume.Used()
+			volume.SetQuota(bytes)
+		},
+	} {
+		t.Run(reason, func(t *testing.T) {
+			forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
+				c := startOnVolumesOf(t, 3, largeVolume, tables(kind))
+				require.ErrorIs(t, c.putUntilRefused(take), raft.ErrDiskFull)
+				c.requireWritten(c.AnyLeader())
+				c.Eventually(convergeTime, "full disks", func() bool { return !slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return !c.isFull(id) }) })
+				require.Contains(t, c.Status("b").Reason, reason)
+
+				for range 2 {
+					c.cutPower(c.IDs...)
+					c.Start(c.IDs...)
+					c.requireWritten(c.AnyLeader())
+					require.ErrorIs(t, c.putUntilRefused(take), raft.ErrDiskFull)
+					c.requireWritten(c.AnyLeader())
+				}
+				for _, volume := range c.volumes {
+					volume.SetInodes(0)
+					volume.SetQuota(0)
+				}
+				c.awaitRoom()
+				c.putMany(c.Leader(), 20, volumeBytes/valueBytes)
+				c.requireWritten(c.IDs...)
+				for _, id := range c.IDs {
+					c.Eventually(convergeTime, "the size of the volume", func() bool { return c.Status(id).DiskBytes == largeVolume })
+				}
+			})
+		})
+	}
+}
+
+// putPatiently is putMany for a cluster that may refuse commands for a moment.
+func (c *volumeCluster) putPatiently(keys, commands int) {
+	c.T.Helper()
+	for i := range commands {
+		c.Eventually(convergeTime, fmt.Sprint("that command ", i, " is accepted"), func() bool { return c.put(c.AnyLeader(), i%keys) == nil })
+	}
+}
+
+func TestSmallStateRunsOnWithinALimit(t *testing.T) {
+	t.Parallel()
+	limits := map[string]func(*vfs.Memory){}
+	for _, kib := range testenv.Size([]int64{3 << 10}, []int64{2 << 10, 3 << 10, 3600, 5 << 10, 7700}) {
+		limits[fmt.Sprint("a quota of ", kib, " KiB")] = func(volume *vfs.Memory) { volume.SetQuota(kib << 10) }
+	}
+	limits["few inodes"] = func(volume *vfs.Memory) {
+		volume.SetCapacity(2 * volumeBytes)
+		volume.SetInodes(18)
+	}
+	for name, limit := range limits {
+		t.Run(name, func(t *testing.T) {
+			forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
+				c := startOnVolumesOf(t, 1, largeVolume, tables(kind))
+				limit(c.volumes["a"])
+				c.putPatiently(20, testenv.Size(3, 10)*volumeBytes/valueBytes)
+				c.requireWritten("a")
+			})
+		})
+	}
+}
+
+// The active file of the log is larger than all the rest of the volume.
+func TestDirectoryOnAVolumeThatHasShrunkGoesOn(t *testing.T) {
+	t.Parallel()
+	for _, commands := range testenv.Size([]int{1000}, []int{420, 1000, 1700, 2100}) {
+		for _, free := range testenv.Size([]int64{512 << 10}, []int64{384 << 10, 512 << 10, 1 << 20, 2 << 20}) {
+			for _, isMoved := range []bool{true, false} {
+				t.Run(fmt.Sprintf("%d commands, %d free, moved %t", commands, free, isMoved), func(t *testing.T) {
+					forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
+						c := startOnVolumesOf(t, 1, largeVolume, tables(kind))
+						c.putMany("a", 10, commands)
+						if isMoved {
+							c.cutPower("a")
+						}
+						used, _ := c.volumes["a"].Used()
+						c.volumes["a"].SetCapacity(used + free)
+						if isMoved {
+							c.Start("a")
+						}
+						fixture.Idle(10 * electionTimeout)
+						c.putPatiently(keysFor(40), 2*keysFor(40))
+						c.requireWritten("a")
+					})
+				})
+			}
+		}
+	}
+}
