@@ -346,3 +346,11 @@ func StartWriting(file any) {
 		f.startWriting()
 	}
 }
+
+// WriteInPlace asks that writes to an empty file will use the space that Allocate reserves. A file system that copies on
+// write needs new space for each. It guarantees nothing, and works only on Btrfs, which then keeps no checksums of the file.
+func WriteInPlace(file File) {
+	if f, ok := file.(interface{ writeInPlace() }); ok {
+		f.writeInPlace()
+	}
+}

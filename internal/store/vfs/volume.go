@@ -84,19 +84,28 @@ const (
 	probeInterval = 64        // calls of Probe after which a limit is checked although nobody lacks space
 )
 
+// Demand is what the caller of Probe knows.
+type Demand struct {
+	Ahead      int64 // it may soon need this many bytes
+	LacksSpace bool
+	IsBusy     bool // it has written since the last call
+}
+
 // Probe finds out how much space there is, by allocating a file of a name and removing it. It does so after a refusal, and
-// now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that ahead bytes can
-// be had, if that is a small part of the volume. One goroutine at a time may call it.
-func (v *Volume) Probe(name string, ahead int64, lacksSpace bool) {
-	isDue, isDoubted := v.isProbeDue(ahead, lacksSpace)
+// now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that the bytes ahead
+// can be had, if they are a small part of the volume.
+//
+// Other writes may fail while a probe reaches a limit. One goroutine at a time may call Probe.
+func (v *Volume) Probe(name string, d Demand) {
+	isDue, isDoubted := v.isProbeDue(d)
 	if !isDue {
 		return
 	}
 	stated, believed := v.stated(), v.Space(v.dir)
-	goal := ahead
+	goal := d.Ahead
 	if isDoubted {
 		goal = min(max(liftedBytes, 2*believed.Free), stated.Free/2)
-	} else if ahead > stated.Free/16 { // other programs would miss it
+	} else if goal > stated.Free/16 { // other programs would miss it
 		return
 	}
 	v.mu.Lock()
@@ -117,17 +126,17 @@ func (v *Volume) Probe(name string, ahead int64, lacksSpace bool) {
 	v.limit, v.frozen, v.skipped = found, nil, 0
 }
 
-// isProbeDue prefers moments when no file grows, because a probe that reaches a limit makes other writes fail.
-func (v *Volume) isProbeDue(ahead int64, lacksSpace bool) (isDue, isDoubted bool) {
+// isProbeDue checks a known limit only while nothing is written, because a state machine may share the quota.
+func (v *Volume) isProbeDue(d Demand) (isDue, isDoubted bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	isIdle := !v.hasGrown
+	isIdle := !v.hasGrown && !d.IsBusy
 	v.hasGrown = false
 	if v.limit.hidden == 0 {
-		return v.isRefused || ahead > 0, v.isRefused
+		return v.isRefused || d.Ahead > 0, v.isRefused
 	}
 	v.skipped++
-	return v.isRefused || lacksSpace && isIdle || v.skipped >= probeInterval, true
+	return v.isRefused || isIdle && (d.LacksSpace || v.skipped >= probeInterval), true
 }
 
 // allocateUpTo returns about how large a new file can get, and the error that has kept it below goal.
@@ -223,5 +232,6 @@ func (f *volumeFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
 
 func (f *volumeFile) Allocate(size int64) error { return f.noteEnd(size, f.File.Allocate(size)) }
 
+func (f *volumeFile) writeInPlace()          { WriteInPlace(f.File) }
 func (f *volumeFile) startWriting()          { StartWriting(f.File) }
 func (f *volumeFile) dropCache(length int64) { dropCache(f.File, length) }

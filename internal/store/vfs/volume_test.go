@@ -25,34 +25,36 @@ func underQuota(t *testing.T) (*Memory, *Volume, File) {
 
 func TestVolumeLearnsAQuotaFromARefusal(t *testing.T) {
 	disk, volume, file := underQuota(t)
-	volume.Probe("probe", 0, true)
+	volume.Probe("probe", Demand{LacksSpace: true})
 	require.Equal(t, disk.Space("."), volume.Space("."))
 
 	require.ErrorIs(t, file.Allocate(4<<20), ErrQuota)
-	volume.Probe("probe", 0, false)
+	volume.Probe("probe", Demand{})
 	require.Equal(t, Space{Free: 2 << 20, Total: 3 << 20, IsLimited: true}, volume.Space("."))
 	require.Len(t, disk.Files(), 1)
 	require.NoError(t, file.Allocate(2<<20))
 	require.EqualValues(t, 1<<20, volume.Space(".").Free)
 
 	disk.SetQuota(0)
-	volume.Probe("probe", 0, true)
+	volume.Probe("probe", Demand{LacksSpace: true})
 	require.True(t, volume.Space(".").IsLimited, "a probe would disturb the file that grows")
-	volume.Probe("probe", 0, true)
+	volume.Probe("probe", Demand{LacksSpace: true})
 	require.Equal(t, disk.Space("."), volume.Space("."))
 }
 
 func TestVolumeLearnsAQuotaAhead(t *testing.T) {
 	disk, volume, _ := underQuota(t)
-	volume.Probe("probe", 2<<20, false)
+	volume.Probe("probe", Demand{Ahead: 2 << 20})
 	require.False(t, volume.Space(".").IsLimited)
-	volume.Probe("probe", 4<<20, false)
+	volume.Probe("probe", Demand{Ahead: 4 << 20})
 	require.EqualValues(t, 2<<20, volume.Space(".").Free)
 
 	disk.SetQuota(5 << 20)
 	for range probeInterval {
-		volume.Probe("probe", 0, false)
+		volume.Probe("probe", Demand{IsBusy: true})
 	}
+	require.EqualValues(t, 2<<20, volume.Space(".").Free)
+	volume.Probe("probe", Demand{})
 	require.EqualValues(t, 4<<20, volume.Space(".").Free)
 }
 
@@ -64,7 +66,7 @@ func TestRefusalThatTheStatementExplainsSetsNoLimit(t *testing.T) {
 	_, err := volume.Create("b")
 	require.ErrorIs(t, err, ErrNoSpace)
 	before := disk.Operations()
-	volume.Probe("probe", 0, true)
+	volume.Probe("probe", Demand{LacksSpace: true})
 	require.Equal(t, before, disk.Operations())
 	require.Equal(t, Space{Free: 1 << 20, Total: 2 << 20, Inodes: 3}, volume.Space("."))
 }

@@ -79,16 +79,50 @@ const (
 // accepted entries that it cannot write.
 const filesAhead = 4
 
-// probe has the volume check what it states.
-func (j *journal) probe(lacksSpace bool) {
-	if j.volume == nil {
+// beginAppend takes the turn, and makes up for a probe that has not got it. endTurn must follow.
+func (j *journal) beginAppend() {
+	j.turn <- struct{}{}
+	if j.owesProbe.Load() {
+		j.probe(vfs.Demand{IsBusy: true})
+	}
+}
+
+// tryTurn takes the turn unless an Append is under way, which may be stalled. If it reports true, endTurn must follow.
+func (j *journal) tryTurn() bool {
+	select {
+	case j.turn <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (j *journal) endTurn() { <-j.turn }
+
+// probeSoon has the volume check what it states: at once, or before the next Append.
+func (j *journal) probeSoon(lacksSpace bool) {
+	j.owesProbe.Store(j.volume != nil)
+	if j.volume != nil && j.tryTurn() {
+		defer j.endTurn()
+		j.probe(vfs.Demand{LacksSpace: lacksSpace, IsBusy: j.next != j.probedAt})
+	}
+}
+
+// probe is for the holder of the turn. It must not overlap a change of the log, because on Btrfs even a rename fails while a
+// quota is used up.
+func (j *journal) probe(d vfs.Demand) {
+	j.mu.RLock()
+	isRemoving := j.removing
+	j.mu.RUnlock()
+	if isRemoving || j.failed != nil {
 		return
 	}
-	ahead := int64(0)
 	if files := j.room(vfs.Space{}).Files; files > j.mostFiles {
-		j.mostFiles, ahead = files, filesAhead*min(2*files, j.options.SegmentBytes)
+		j.mostFiles, d.Ahead = files, filesAhead*min(2*files, j.options.SegmentBytes)
 	}
-	j.volume.Probe(j.path(fileName(probeSpare, spareSuffix)), ahead, lacksSpace)
+	j.owesProbe.Store(false)
+	j.probedAt = j.next
+	j.volume.Probe(j.path(fileName(probeSpare, spareSuffix)), d)
 }
 
 // fitReserve lowers the reserve once the volume has turned out smaller, because its files are smaller too.
@@ -110,7 +144,7 @@ func (j *journal) MeasureSpace(release bool) Room {
 		s, _ := j.claimRecycled()
 		_ = j.dropSpare(s) // the next Open removes what is left
 	}
-	j.probe(release)
+	j.probeSoon(release)
 	space := j.space()
 	if !space.IsKnown() {
 		return Room{}

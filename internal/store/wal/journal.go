@@ -35,7 +35,10 @@ type journal struct {
 	usualBatch int64 // a moving average of the sizes of batches; only a Shared keeps it
 	hasMarker  bool  // the file markerName exists
 
-	mostFiles int64 // the largest Room.Files so far; owned by the goroutine that measures
+	turn      chan struct{} // holds a value during an Append, a probe or Log.Shrink; guards the next two
+	mostFiles int64         // the largest Room.Files so far
+	probedAt  uint64        // next, at the last probe
+	owesProbe atomic.Bool
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends
@@ -92,7 +95,7 @@ func (j *journal) open(fs vfs.FS, dir string, options Options, replay replayer) 
 }
 
 func (j *journal) init(fs vfs.FS, dir string, options Options, lock io.Closer, c catalog) {
-	*j = journal{fs: fs, dir: dir, options: options, lock: lock, catalog: c, next: 1, closing: make(chan struct{})}
+	*j = journal{fs: fs, dir: dir, options: options, lock: lock, catalog: c, next: 1, closing: make(chan struct{}), turn: make(chan struct{}, 1)}
 	if options.KeepsReserve {
 		j.volume = vfs.VolumeOf(fs, dir)
 		j.fs = j.volume
@@ -207,6 +210,8 @@ func (j *journal) CancelWaits() {
 // returns the error of an earlier Append.
 func (j *journal) Close() error {
 	j.CancelWaits()
+	j.turn <- struct{}{}
+	defer j.endTurn()
 	err := j.appendError()
 	if err == nil {
 		j.beginBatch()
@@ -219,6 +224,8 @@ func (j *journal) Close() error {
 // Abandon releases the directory without writing to the log. It is for a caller that
 // finds that the log is not its own.
 func (j *journal) Abandon() error {
+	j.turn <- struct{}{}
+	defer j.endTurn()
 	j.failed = errClosed
 	return j.release()
 }

@@ -51,6 +51,10 @@ type draft struct {
 // A change that is refused gets an Err, and the others are written. An error of Append is a failure of the
 // whole log: the fate of the changes is unknown, and all further appends fail.
 func (s *Shared) Append(changes []Change) error {
+	if s.volume != nil {
+		s.beginAppend()
+		defer s.endTurn()
+	}
 	if err := s.appendError(); err != nil {
 		return err
 	}
@@ -130,6 +134,8 @@ func (s *Shared) writeAndApply() error {
 // SetOwner durably records up to 4 KiB about the whole log. An empty owner removes the record. After an
 // error that matches ErrNoSpace the log stays usable.
 func (s *Shared) SetOwner(owner []byte) error {
+	s.beginAppend()
+	defer s.endTurn()
 	if err := s.appendError(); err != nil {
 		return err
 	}

@@ -73,12 +73,10 @@ func (j *journal) leaveOutsized(bytes int64) error {
 // may be under way. Any goroutine may call Shrink before Close. It does nothing during an Append, and the next Append reports
 // its error.
 func (l *Log) Shrink() {
-	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
-	default:
+	if !l.tryTurn() {
 		return
 	}
+	defer l.endTurn()
 	space := l.space()
 	if l.appendError() != nil || !l.isOutsized(l.active().size, space) {
 		return

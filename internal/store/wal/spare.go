@@ -77,6 +77,7 @@ func (j *journal) makeSpare(number uint64, size int64) (spare, error) {
 	if err != nil {
 		return spare{}, err
 	}
+	vfs.WriteInPlace(file)
 	err = file.Allocate(size)
 	if err == nil {
 		err = file.Sync()

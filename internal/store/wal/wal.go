@@ -81,16 +81,15 @@ type CorruptError = vfs.CorruptError
 // Read from any.
 type Log struct {
 	journal
-	turn    chan struct{} // holds a value during Append and Shrink
-	records records       // owned by the goroutine that appends
-	index   index         // guarded by mu; written by the goroutine that appends
+	records records // owned by the goroutine that appends
+	index   index   // guarded by mu; written by the goroutine that appends
 }
 
 // Open opens the log in a directory, and locks it until Close. It creates the directory if needed. The
 // error matches vfs.ErrLocked if the log is already open. It is a *CorruptError if the log is damaged, and
 // then no file was changed.
 func Open(fs vfs.FS, dir string, options Options) (*Log, Contents, error) {
-	l := &Log{turn: make(chan struct{}, 1)}
+	l := new(Log)
 	if err := l.open(fs, dir, options, &logReplay{index: &l.index}); err != nil {
 		return nil, Contents{}, err
 	}
@@ -115,8 +114,8 @@ func (l *Log) Contents() Contents {
 // the log is opened again. A batch that does not fit the log is also an error, but changes nothing.
 func (l *Log) Append(b Batch) error {
 	if l.volume != nil {
-		l.turn <- struct{}{}
-		defer func() { <-l.turn }()
+		l.beginAppend()
+		defer l.endTurn()
 	}
 	if err := l.appendError(); err != nil {
 		return err
