@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -270,6 +271,7 @@ func (r *recovery) readBatch(s *segment, isLast bool) (bool, error) {
 		return corrupt("%v", err)
 	}
 	r.isolateDamage(s)
+	s.firstBytes = cmp.Or(s.firstBytes, h.length())
 	r.endsDamaged = len(r.damaged) > 0
 	r.last, r.end, r.padding = r.end, r.end+h.length(), h.length()-h.unpadded()
 	j.next++

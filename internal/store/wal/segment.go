@@ -14,7 +14,8 @@ type segment struct {
 	name string
 	file vfs.File
 
-	filled int64 // where its durable batches end; guarded by the journal's mu
+	filled     int64 // where its durable batches end; guarded by the journal's mu
+	firstBytes int64 // of its first batch, for which it may have been enlarged; guarded by that too
 
 	// written is the offset up to which the file is known to have been written before.
 	// The appending goroutine owns it.

@@ -10,15 +10,15 @@ import (
 // another program has taken the space. Only whole files are freed, and never the active one. So a full log leaves an outsized
 // segment early, as soon as it can then free it.
 
-// isOutsized reports whether a file is far larger than a new one would be.
-func (j *journal) isOutsized(size int64, space vfs.Space) bool {
-	return space.IsKnown() && size > 2*j.SegmentLimit(space)
+// isOutsized reports whether a segment is far larger than a new one would be, and not just for a large batch.
+func (j *journal) isOutsized(s *segment, space vfs.Space) bool {
+	return space.IsKnown() && s.size-s.firstBytes > 2*j.SegmentLimit(space)
 }
 
 func (j *journal) hasOutsized(space vfs.Space) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	return j.isOutsized(j.active().size, space)
+	return j.isOutsized(j.active(), space)
 }
 
 // spaceToLeave returns how much of a volume leaveOutsized needs once the entries are compacted.
@@ -78,7 +78,7 @@ func (l *Log) Shrink() {
 	}
 	defer l.endTurn()
 	space := l.space()
-	if l.appendError() != nil || !l.isOutsized(l.active().size, space) {
+	if l.appendError() != nil || !l.isOutsized(l.active(), space) {
 		return
 	}
 	l.releaseSpares()
@@ -106,7 +106,7 @@ func (l *Log) MeasureSpace(release bool) Room {
 	r := l.journal.MeasureSpace(release)
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if oldest := l.index.segments[0]; len(l.index.segments) > 1 && l.isOutsized(oldest.size, r.Space) && !oldest.keepsMoreThan(r.Reserve) {
+	if oldest := l.index.segments[0]; len(l.index.segments) > 1 && l.isOutsized(oldest.segment, r.Space) && !oldest.keepsMoreThan(r.Reserve) {
 		r.Pinned = oldest.size
 	}
 	return r

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -64,7 +65,8 @@ func (j *journal) advance(length int64, checksum uint32) {
 	j.previous = checksum
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.active().filled = j.position
+	s := j.active()
+	s.filled, s.firstBytes = j.position, cmp.Or(s.firstBytes, length)
 }
 
 // zeros is the source of padding and of prewritten space.
