@@ -29,7 +29,7 @@ type RestoreCall struct {
 	isWhole bool       // the log has all pieces
 
 	flow         pieceFlow
-	lacksSpaceAt time.Duration // since when the piece waits for disk space; 0 if it does not
+	lacksSpaceAt time.Duration // since when the call or its piece waits for disk space; 0 if it does not
 
 	decision    proto.EntryID // its configuration; zero until that is appended
 	to          proto.EntryID
@@ -163,6 +163,8 @@ func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 	}
 	switch {
 	case errors.Is(err, core.ErrTooEarly):
+	case err == nil && call.Source == nil && d.replacesSnapshot(now): // the backup is staged in the space that this frees
+	case errors.Is(err, proto.ErrDiskFull) && !d.hasLongLackedSpace(now, call): // a group that has slept knows old numbers
 	case err != nil:
 		d.failRestore(call, err)
 	case call.Source == nil:
@@ -170,8 +172,21 @@ func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 		d.endRestore(0, nil)
 	default:
 		d.finishChange() // its caller is to learn the index of its own configuration
+		call.lacksSpaceAt = 0
 		call.began = d.proposeRestore(now, proto.Restore{From: d.core.Log().Last() + 1})
 	}
+}
+
+// hasLongLackedSpace records that a call lacks disk space, and reports whether later measurements have confirmed that.
+func (d *Driver) hasLongLackedSpace(now time.Duration, call *RestoreCall) bool {
+	call.lacksSpaceAt = cmp.Or(call.lacksSpaceAt, now)
+	return now >= call.lacksSpaceAt+2*d.core.ElectionTimeout()
+}
+
+// replacesSnapshot reports whether a node that is short of space holds two snapshots for a moment, or is about to.
+func (d *Driver) replacesSnapshot(now time.Duration) bool {
+	isDue := d.space.IsShort() && d.compaction.last.index < d.core.Commit() && !d.pausesSnapshots(now)
+	return d.space.IsTight() && !d.space.SnapshotLacksSpace() && (isDue || d.hasView() || d.space.IsChanging())
 }
 
 // checkRestore returns an error unless a restore may begin now.
@@ -271,7 +286,7 @@ func (d *Driver) appendPieces(now time.Duration, call *RestoreCall) {
 	if piece := call.piece; piece != nil {
 		entry := proto.AppendEntry(nil, proto.EntryRestorePiece, piece.Data)
 		if int64(len(entry)+raftlog.RunOverhead) > min(d.space.Pieces(), d.space.BelowCeiling()) {
-			if call.lacksSpaceAt = cmp.Or(call.lacksSpaceAt, now); now >= call.lacksSpaceAt+2*c.ElectionTimeout() {
+			if d.hasLongLackedSpace(now, call) {
 				d.failRestore(call, d.ownLackOfSpaceForState(call.Size)) // a measurement without pieces under way has confirmed it
 			}
 			return

@@ -81,6 +81,9 @@ func divide(f facts) (p plan) {
 		unused += min(disk.Pinned, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
 	}
 	forLog := (unused - need) / copies
+	if f.Pieces > 0 { // a follower takes whatever fits as commands
+		forLog = min(forLog, forPieces)
+	}
 	if LacksInodes(disk) {
 		forLog, p.isTight = min(forLog, 0), true
 	}

@@ -76,7 +76,7 @@ func TestClusterFullOfStateRestoresASmallBackup(t *testing.T) {
 						c.storeTables(kind)
 						c.awaitRoom()
 						c.requireWritten(c.IDs...)
-						require.True(t, c.restoreRows(10), "a larger backup fits in a second step")
+						c.Eventually(convergeTime, "that a larger backup fits in a second step", func() bool { return c.restoreRows(10) })
 						c.requireServing(c.IDs...)
 					})
 				})

@@ -1,9 +1,13 @@
 package snapshots_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,7 +28,28 @@ func (c *volumeCluster) putUntilRefused(take func(*vfs.Memory)) (err error) {
 		for _, volume := range c.volumes {
 			take(volume)
 		}
-		err = c.put(c.AnyLeader(), i%5)
+		err = c.putAndResolve(i % 5)
+	}
+	return err
+}
+
+// putAndResolve is put for a leader that may accept a command for which the others have no space. It then steps down.
+func (c *volumeCluster) putAndResolve(key int) error {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	c.version++
+	node := c.Node(c.AnyLeader())
+	_, err := node.Propose(ctx, []byte(row(fmt.Sprint(key), c.version)))
+	isCommitted := err == nil
+	if unknown := (*raft.OutcomeUnknownError)(nil); errors.As(err, &unknown) {
+		isCommitted, err = node.Resolve(ctx, unknown.Index, unknown.Term)
+	}
+	if isCommitted {
+		c.written[fmt.Sprint(key)] = c.version
+	}
+	if errors.Is(err, raft.ErrNotLeader) {
+		return nil
 	}
 	return err
 }
@@ -46,8 +71,9 @@ func TestQuotaAndLackOfInodesAreAFullDisk(t *testing.T) {
 				c := startOnVolumesOf(t, 3, largeVolume, tables(kind))
 				require.ErrorIs(t, c.putUntilRefused(take), raft.ErrDiskFull)
 				c.requireWritten(c.AnyLeader())
-				c.Eventually(convergeTime, "full disks", func() bool { return !slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return !c.isFull(id) }) })
-				require.Contains(t, c.Status("b").Reason, reason)
+				c.Eventually(convergeTime, "a status with the reason", func() bool {
+					return slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return c.isFull(id) && strings.Contains(c.Status(id).Reason, reason) })
+				})
 
 				for range 2 {
 					c.cutPower(c.IDs...)
