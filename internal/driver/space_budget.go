@@ -69,7 +69,7 @@ func (d *Driver) usage() space.Usage {
 	c := d.core
 	u := space.Usage{
 		Log: d.logUsage(), Applied: d.sinceSnapshot(), Growth: d.growth(), Grown: c.Log().Grown(), Snapshot: c.Snapshot().Index,
-		Pieces: d.piecesBytes(), CompactsBySync: d.compactsBySync(),
+		Pieces: d.piecesBytes(), Checkpoint: int64(d.durable.sessionBytes), CompactsBySync: d.compactsBySync(),
 	}
 	if t := c.Incoming(); t != nil {
 		u.Incoming, u.IsReceiving = max(t.Size(), t.Next()), true

@@ -9,7 +9,7 @@ type DiskSpace struct {
 	Log      int64 // all files of the log
 	Recycled int64 // those of them that can be removed at once
 	Spare    int64 // the one that the log will use next, if it has one
-	Pinned   int64 // an outsized one that a few entries keep from being removed
+	Outsized int64 // an outsized one that a few entries keep from being removed
 	Secured  int64 // what the log can write without taking free space
 	Reserve  int64 // the part of Secured that commands must not use
 	Segment  int64 // the size of the log's next file, at most

@@ -27,7 +27,7 @@ func MeasureSpace(storage Storage, release bool) proto.DiskSpace {
 	return proto.DiskSpace{
 		Free: log.Free, Total: log.Total, Log: log.Files, Recycled: log.Recycled, Secured: log.Secured, Reserve: log.Reserve,
 		Segment: log.Segment, Margin: snapshots.log.SmallestSegment(log.Total), Entries: log.Entries,
-		Spare: log.Spare, Pinned: log.Pinned, FreeInodes: log.FreeInodes, Inodes: log.Inodes, IsLimited: log.IsLimited,
+		Spare: log.Spare, Outsized: log.Outsized, FreeInodes: log.FreeInodes, Inodes: log.Inodes, IsLimited: log.IsLimited,
 		Newest: files.Newest, Older: files.Older, Unfinished: files.Unfinished, Share: share,
 	}
 }

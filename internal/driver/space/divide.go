@@ -16,6 +16,7 @@ type Usage struct {
 	Incoming       uint64      // the size of the snapshot that a leader is sending
 	IsReceiving    bool
 	Pieces         int64 // bytes of the entries of a restore that is under way
+	Checkpoint     int64 // the size of the last one, beside which the next is written
 	CompactsBySync bool  // the log is compacted without snapshots
 }
 
@@ -77,8 +78,8 @@ func divide(f facts) (p plan) {
 	// that is kept for both, and a node that is full of state can take a smaller one.
 	forPieces := (unused + disk.Segment + min(disk.Spare, disk.Segment) - 2*f.Pieces) / copies
 	if f.CompactsBySync && !f.IsReceiving {
-		need = f.Applied
-		unused += min(disk.Pinned, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
+		need = f.Applied + f.Checkpoint
+		unused += min(disk.Outsized, disk.Margin+2*disk.Segment) // only a sync of a further command frees it for the log's next files
 	}
 	forLog := (unused - need) / copies
 	if f.Pieces > 0 { // a follower takes whatever fits as commands

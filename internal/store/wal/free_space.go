@@ -26,7 +26,7 @@ type Room struct {
 	Reserve  int64 // the part of Secured that callers should keep for small, vital batches
 	Segment  int64 // the size to which files grow at present
 
-	Pinned int64 // only of a Log: an outsized file that a few entries keep from being removed
+	Outsized int64 // only of a Log: an outsized file that a few entries keep from being removed
 
 	// Only of a Shared.
 	Entries int64 // a batch with entries is accepted up to this size

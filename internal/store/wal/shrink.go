@@ -107,7 +107,7 @@ func (l *Log) MeasureSpace(release bool) Room {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if oldest := l.index.segments[0]; len(l.index.segments) > 1 && l.isOutsized(oldest.segment, r.Space) && !oldest.keepsMoreThan(r.Reserve) {
-		r.Pinned = oldest.size
+		r.Outsized = oldest.size
 	}
 	return r
 }
