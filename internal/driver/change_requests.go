@@ -17,7 +17,7 @@ import (
 
 // reconfiguration holds the changes that callers wait for.
 type reconfiguration struct {
-	queued             []ChangeRequested   // they wait until the leader has committed an entry of its term
+	queued             []ChangeRequested   // they wait until the leader may append them, see [core.ErrTooEarly]
 	incarnationQueries []*incarnationQuery // changes that wait until new members have reported their incarnations
 	asked              proto.Index         // counts the incarnation queries
 	announced          proto.Index         // the leader's configuration, according to its last heartbeat
@@ -96,10 +96,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 		err = core.ErrTooEarly
 	}
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
-		err = cmp.Or(c.CheckWorking(now, next), c.CheckSnapshotsAvailable(now, next))
-		if err == nil && d.replacesTooEarly(now, next) {
-			err = core.ErrTooEarly
-		}
+		err = cmp.Or(c.CheckWorking(now, next), c.CheckSnapshotsAvailable(now, next), d.checkReplacement(now, next))
 	}
 	if err == nil {
 		err = d.checkUnderstood(now, next)
@@ -119,11 +116,11 @@ func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuratio
 	}
 }
 
-// handleChangeCancelled drops an addition or an intent that is not in the log yet. Otherwise a node
-// that starts later would be added long after its caller has given up.
+// handleChangeCancelled drops a change that is not in the log yet. Otherwise it might be made
+// long after its caller has given up.
 func (d *Driver) handleChangeCancelled(e ChangeCancelled) {
 	drop := func(w ChangeRequested) bool {
-		isMeant := len(e.Changes) > 0 && len(w.newcomers())+len(w.Intents) > 0 && &w.Changes[0] == &e.Changes[0]
+		isMeant := len(e.Changes) > 0 && len(w.Changes) > 0 && &w.Changes[0] == &e.Changes[0]
 		if isMeant {
 			d.endWait(w.Done, 0, proto.ErrNotAccepted)
 		}

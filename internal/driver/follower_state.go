@@ -1,9 +1,11 @@
 package driver
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -31,10 +33,20 @@ func (d *Driver) isGettingState(now time.Duration, p *follower) bool {
 	return (isReceiving || p.state.isLacking) && now < p.Contact()+d.core.ElectionTimeout() && !p.HasOtherIncarnation()
 }
 
-// hasNoState reports whether a follower is restoring a snapshot, or is getting its first one.
+// hasNoState reports whether a follower was last known to restore a snapshot, or to need its first one. A failure
+// does not change that. One that has not said yet what it has counts too, while it is likely to.
 func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
-	hasOldState := d.lacksCompacted(p) && p.Next() > d.core.Configuration().Slot(p.ID()).Generation && !p.state.isLacking
-	return d.isGettingState(now, p) && !hasOldState
+	c := d.core
+	switch {
+	case p.HasOtherIncarnation() || c.Log().Compacted().Index == 0:
+		return false
+	case p.state.isLacking || p.attempts.present != nil && p.Transfer() == nil: // followTransfer has yet to see the arrival
+		return true
+	case d.lacksCompacted(p):
+		return p.Next() <= c.Configuration().Slot(p.ID()).Generation && !c.WithholdsState()
+	default:
+		return p.Match() == 0 && p.LastError() == "" && now < p.Contact()+c.ElectionTimeout()
+	}
 }
 
 // losesWorkingVoter reports whether a voter that is in contact and has its state is not among the next ones.
@@ -48,22 +60,31 @@ func (d *Driver) losesWorkingVoter(now time.Duration, voters, next []proto.NodeI
 	})
 }
 
-// replacesTooEarly reports whether a change takes the vote of a member that works, while one that keeps or gets a vote has no state.
-func (d *Driver) replacesTooEarly(now time.Duration, next proto.Configuration) bool {
-	lacks := func(p *follower) bool { return slices.Contains(next.Incoming, p.ID()) && d.hasNoState(now, p) }
-	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, d.core.Configuration().Incoming, next.Incoming)
+// checkReplacement delays a change that takes the vote of a member that works, while one that keeps or gets a vote has no
+// state. It refuses the change once that one has been silent for long.
+func (d *Driver) checkReplacement(now time.Duration, next proto.Configuration) error {
+	i := slices.IndexFunc(d.followers, func(p *follower) bool { return slices.Contains(next.Incoming, p.ID()) && d.hasNoState(now, p) })
+	switch {
+	case i < 0 || !d.losesWorkingVoter(now, d.core.Configuration().Incoming, next.Incoming):
+		return nil
+	case now < d.followers[i].Contact()+d.stallTime():
+		return core.ErrTooEarly
+	default:
+		return fmt.Errorf("%w: it gives up a working voter, and %s has no state and does not answer; remove that one first, or set Force",
+			proto.ErrInvalidChange, d.followers[i].ID())
+	}
 }
 
-// holdsJointPhase is replacesTooEarly for a change that adds the new voter too, which gets its snapshot only in the joint phase.
+// holdsJointPhase is checkReplacement for a change that adds the new voter too, which gets its snapshot only in the joint phase.
+// That phase must end if the voter stays silent, because no other change can remove it meanwhile.
 func (d *Driver) holdsJointPhase(now time.Duration) bool {
 	c := d.core
-	if len(d.followers) == 0 || c.Log().Compacted().Index == 0 || !c.Configuration().IsJoint() {
+	if len(d.followers) == 0 || !c.Configuration().IsJoint() {
 		return false
 	}
 	old, next := c.Configuration().Outgoing, c.Configuration().Incoming
 	lacks := func(p *follower) bool {
-		isUnprobed := p.Match() == 0 && !d.lacksCompacted(p) && p.LastError() == "" && now < p.Contact()+c.ElectionTimeout()
-		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && (isUnprobed || d.hasNoState(now, p))
+		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && d.hasNoState(now, p) && now < p.Contact()+d.stallTime()
 	}
 	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, old, next)
 }

@@ -157,50 +157,6 @@ func TestRestartRestoresNoSnapshotOfTheOwnState(t *testing.T) {
 	})
 }
 
-func TestNoVoterIsReplacedBeforeTheRestore(t *testing.T) {
-	t.Parallel()
-	addition := raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}}
-	for name, add := range map[string]func(c streamCluster) <-chan error{
-		"AddVoter": func(c streamCluster) <-chan error { return c.add("d") },
-		"one change": func(c streamCluster) <-chan error {
-			c.Join("d")
-			swapped := make(chan error, 1)
-			go func() {
-				_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addition, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "c"}})
-				swapped <- err
-			}()
-			return swapped
-		},
-		"RemoveMember": func(c streamCluster) <-chan error {
-			c.Join("d")
-			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addition)
-			require.NoError(c.T, err)
-			c.awaitHalf("d")
-			removed := make(chan error, 1)
-			go func() { removed <- c.Node("a").RemoveMember(c.T.Context(), "c") }()
-			return removed
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inStreamCluster(t, func(o *fixture.Options) { o.Ended = fixture.MayBeRemoved }, func(t *testing.T, c streamCluster) {
-				goOn := make(chan struct{})
-				done := add(c)
-				c.Database("d").OnRestore(blockAt(8, goOn))
-				c.awaitWait("d", "restore")
-				time.Sleep(20 * electionTimeout)
-				require.Empty(t, done)
-				restoring := c.Status("d").Restoring
-				require.InDelta(t, 8*fixture.PieceBytes, restoring.Done, 100)
-				require.InDelta(t, streamPieces*fixture.PieceBytes, restoring.Total, 100)
-				close(goOn)
-				require.NoError(t, <-done)
-				require.EqualValues(t, 30, c.Database("d").Count())
-				require.Nil(t, c.Status("d").Restoring)
-			})
-		})
-	}
-}
-
 func TestVoterGetsItsStreamBeforeALearner(t *testing.T) {
 	t.Parallel()
 	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {

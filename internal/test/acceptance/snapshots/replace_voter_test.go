@@ -1,0 +1,149 @@
+package snapshots_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// A member without a state takes no voter's place.
+
+var (
+	addD    = raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter}}
+	removeC = raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "c"}}
+)
+
+func withAnyExit(o *fixture.Options) { o.Ended = fixture.AnyExit }
+
+func TestNoVoterIsReplacedBeforeTheRestore(t *testing.T) {
+	t.Parallel()
+	for name, add := range map[string]func(c streamCluster) <-chan error{
+		"AddVoter": func(c streamCluster) <-chan error { return c.add("d") },
+		"one change": func(c streamCluster) <-chan error {
+			c.Join("d")
+			swapped := make(chan error, 1)
+			go func() {
+				_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addD, removeC)
+				swapped <- err
+			}()
+			return swapped
+		},
+		"RemoveMember": func(c streamCluster) <-chan error {
+			c.Join("d")
+			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addD)
+			require.NoError(c.T, err)
+			c.awaitHalf("d")
+			removed := make(chan error, 1)
+			go func() { removed <- c.Node("a").RemoveMember(c.T.Context(), "c") }()
+			return removed
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inStreamCluster(t, func(o *fixture.Options) { o.Ended = fixture.MayBeRemoved }, func(t *testing.T, c streamCluster) {
+				goOn := make(chan struct{})
+				done := add(c)
+				c.Database("d").OnRestore(blockAt(8, goOn))
+				c.awaitWait("d", "restore")
+				time.Sleep(20 * electionTimeout)
+				require.Empty(t, done)
+				restoring := c.Status("d").Restoring
+				require.InDelta(t, 8*fixture.PieceBytes, restoring.Done, 100)
+				require.InDelta(t, streamPieces*fixture.PieceBytes, restoring.Total, 100)
+				close(goOn)
+				require.NoError(t, <-done)
+				require.EqualValues(t, 30, c.Database("d").Count())
+				require.Nil(t, c.Status("d").Restoring)
+			})
+		})
+	}
+}
+
+func TestVoterStaysAlthoughTheMoveHasAFault(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]func(c streamCluster){
+		"one lost chunk": func(c streamCluster) {
+			var lost atomic.Bool
+			c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				_, isChunk := message.(*raft.InstallSnapshot)
+				return raft.Verdict{Drop: isChunk && !lost.Swap(true)}
+			})
+		},
+		"the receiver restarts": func(c streamCluster) { c.Restart("d") },
+		"the leader changes":    func(c streamCluster) { c.Restart("a") },
+	} {
+		for _, steps := range []string{"one change", "two changes"} {
+			t.Run(name+"/"+steps, func(t *testing.T) {
+				inStreamCluster(t, withAnyExit, func(t *testing.T, c streamCluster) {
+					c.Join("d")
+					c.Database("d").OnRestore(blockAt(0, nil))
+					a := c.Node("a")
+					go func() {
+						if steps == "one change" {
+							_, _ = a.ChangeMembers(t.Context(), 0, addD, removeC)
+							return
+						}
+						_, _ = a.ChangeMembers(t.Context(), 0, addD)
+						time.Sleep(electionTimeout)
+						_ = a.RemoveMember(t.Context(), "c")
+					}()
+					c.awaitHalf("d")
+					fault(c)
+					time.Sleep(3 * streamTime)
+					require.Zero(t, c.Database("d").Count())
+					require.NoError(t, c.Node("c").Err(), "d has never had the state")
+				})
+			})
+		}
+	}
+}
+
+func TestRemovalRightAfterTheAdditionWaits(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, withAnyExit, func(t *testing.T, c streamCluster) {
+		c.Join("d")
+		c.Network.Delay("a", "d", 35*time.Millisecond, 35*time.Millisecond)
+		_, err := c.Node("a").ChangeMembers(t.Context(), 0, addD)
+		require.NoError(t, err)
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
+		require.EqualValues(t, 30, c.Database("d").Count())
+	})
+}
+
+func TestRemovalThatWasGivenUpIsNotMadeLater(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, withAnyExit, func(t *testing.T, c streamCluster) {
+		goOn := make(chan struct{})
+		c.leaveBehind("c")
+		c.Database("c").OnRestore(blockAt(0, goOn))
+		c.Start("c")
+		c.awaitWait("c", "restore")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err := c.Node("a").RemoveMember(ctx, "b")
+		require.Error(t, err)
+		require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("b")), "the operator keeps b after all")
+		time.Sleep(time.Minute)
+		close(goOn)
+		time.Sleep(streamTime)
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")), "the removal had returned: %v", err)
+	})
+}
+
+func TestVoterIsNotReplacedByOneThatHasFailedToRestore(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, withAnyExit, func(t *testing.T, c streamCluster) {
+		c.Join("d")
+		c.Database("d").OnRestore(func(context.Context, int) error { return fixture.ErrMachine })
+		_, err := c.Node("a").ChangeMembers(t.Context(), 0, addD)
+		require.NoError(t, err)
+		require.ErrorIs(t, c.Node("a").RemoveMember(t.Context(), "c"), raft.ErrInvalidChange)
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "d"))
+		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
+	})
+}
