@@ -220,7 +220,7 @@ type ChecksumView interface {
 // durable.
 //
 // The node keeps no second copy of the state. A follower that needs the state gets it straight from a view, which
-// stays open for the whole transfer, while commands are applied and Sync is called. Only [Node.TakeSnapshot] writes
+// stays open for the whole transfer, while commands are applied and Sync may be called. Only [Node.TakeSnapshot] writes
 // a snapshot, which is removed once the log has left it behind. Sessions are saved after each Sync. After a restart,
 // the replies to the session commands between that Sync and the restart are unknown.
 type DurableStateMachine interface {

@@ -66,6 +66,8 @@ func (c *Core) chooseSnapshot(now time.Duration, p *Progress) {
 	case !c.maySendSnapshot():
 		return
 	case hasFile:
+	case c.WithholdsState(): // only the file of a restore may leave
+		return
 	case c.settings.DurableMachine && p.answered == 0: // its first answer says whether it takes a stream
 		return
 	case !c.settings.DurableMachine || !p.limit.TakesStreams:
@@ -98,7 +100,7 @@ type ViewCaptured struct {
 }
 
 func (c *Core) handleViewCaptured(now time.Duration, e ViewCaptured) {
-	if p := c.Peer(e.To); p != nil && p.transfer == nil && p.limit.TakesStreams && !p.removed && c.NeedsSnapshot(p) && c.maySendSnapshot() {
+	if p := c.Peer(e.To); p != nil && p.transfer == nil && p.limit.TakesStreams && !p.removed && c.NeedsSnapshot(p) && c.maySendSnapshot() && !c.WithholdsState() {
 		c.beginTransfer(now, p, e.ID)
 		p.transfer.isStreamed, p.transfer.view = true, e.View
 	}

@@ -150,7 +150,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
 		return false
 	case d.stream.phase != streamClosed: // only a sync needs no view
-		return !isAmidRestore && (d.syncsForSpace(now) || !d.pausesSnapshots(now) && (d.logIsLong() || d.isCompactionUrgent(now)))
+		return !isAmidRestore && d.coveredMark().index < d.heldAfter(now) && (d.syncsForSpace(now) || !d.pausesSnapshots(now) && (d.logIsLong() || d.isCompactionUrgent(now)))
 	case d.isRescueDue(now):
 		return true
 	case isAmidRestore: // a snapshot would soon be obsolete

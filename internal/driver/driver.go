@@ -194,6 +194,7 @@ type Work struct {
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
 	Stream            *proto.SnapshotJob // the view that SnapshotReads read from here on
+	SpoolBytes        int                // of that view; StreamSpooled must follow
 	ClosesStream      bool               // StreamClosed must follow
 	Useless           *UselessFiles      // to be removed
 	Rebuild           *RebuildJob
@@ -354,6 +355,7 @@ func (d *Driver) finish(now time.Duration) {
 	}
 	d.releaseSlot(now)
 	d.closeUnusedStream()
+	d.spoolStream(now)
 	for _, p := range d.followers {
 		d.followTransfer(now, p)
 	}
@@ -563,7 +565,7 @@ func (d *Driver) schedule(now time.Duration) {
 		if d.applied <= d.core.Log().Durable() { // otherwise wait for the disk, which does not take long
 			d.scheduleCapture(now)
 		}
-	case d.scheduleStream():
+	case d.scheduleStream(now):
 	default:
 		d.scheduleApply()
 	}

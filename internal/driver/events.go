@@ -112,6 +112,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleSynced(now, e)
 	case FilesRemoved:
 		d.handleFilesRemoved()
+	case StreamSpooled:
+		d.handleSpooled(now, e)
 	case StreamClosed:
 		d.stream.phase = streamClosed
 	case core.ChunkStored:

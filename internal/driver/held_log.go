@@ -4,18 +4,23 @@ import (
 	"math"
 	"time"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // A catch-up ends after one snapshot only if the leader still has the entries that follow it. So it holds them while the
 // follower gets further, until that keeps up with the log. A follower that is faster than the writes lacks fewer bytes of
-// entries than it has got of the snapshot. That bounds what is held.
+// entries than it has got of the snapshot. That bounds what is held, beyond the entries that are not its fault.
 
 // hold is the claim of a follower on its leader's log. The zero value is none.
 type hold struct {
 	after   proto.Index   // it needs the entries after this one
 	bytes   uint64        // that these may have
 	movedAt time.Duration // when it last got further, or had all entries
+
+	of      *core.Transfer
+	excused uint64 // bytes that were applied before that began, or while it waited for the state machine
+	applied uint64 // compaction.bytes at the last look
 
 	// Once the snapshot has arrived, it catches up in rounds, as in [catchUp].
 	target proto.Index
@@ -26,8 +31,11 @@ type hold struct {
 func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	c, h := d.core, &p.hold
 	if t := p.Transfer(); t != nil && t.Index() >= c.Log().Compacted().Index && (t.IsStreamed() || now < p.Contact()+c.ElectionTimeout()) {
-		bytes := max(t.Size(), t.Next()) + d.holdSlack()
-		*h = hold{after: t.Index(), bytes: bytes, movedAt: now, target: c.Log().Last(), since: now}
+		excused := d.excusedBytes(now, p)
+		*h = hold{
+			after: t.Index(), bytes: max(t.Size(), t.Next()) + excused + d.holdSlack(), movedAt: now,
+			of: t, excused: excused, applied: d.compaction.bytes, target: c.Log().Last(), since: now,
+		}
 		return
 	}
 	if h.after == 0 {
@@ -47,6 +55,20 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 		d.trimCovered(now)
 	case p.Match() >= h.target:
 		h.target, h.since = c.Log().Last(), now
+	}
+}
+
+// excusedBytes returns the present value of hold.excused. A view that hangs must not hold the log for ever, and one that is
+// slow to begin must get through. So the patience with it grows with each failed stream.
+func (d *Driver) excusedBytes(now time.Duration, p *follower) uint64 {
+	h, t, applied := &p.hold, p.Transfer(), d.compaction.bytes
+	switch read := t.ReadTime(now); {
+	case h.of != t:
+		return applied - d.compaction.markAt(t.Index()).bytes
+	case read > t.Waited(now) && read < d.stallTime()+4*p.attempts.took:
+		return h.excused + applied - h.applied
+	default:
+		return h.excused
 	}
 }
 

@@ -92,6 +92,9 @@ func (d *Driver) excusedUntil(now time.Duration) (until time.Duration) {
 	if d.service.grace >= core.SlowLinkTime(largeCommandBytes) { // large commands may queue, as long as they arrive
 		until = d.backlog.AppliedAt()
 	}
+	if isCommitted { // the next leader would open a view too
+		until = max(until, d.stream.spooledAt)
+	}
 	needed := max(c.Commit(), inherited)
 	isPresent := func(p *follower) bool { return now < p.Contact()+c.ElectionTimeout() }
 	if isCommitted || d.quorumValue(1, func(p *follower) uint64 { return proto.BoolToUint(isPresent(p) && p.Match() >= needed) }) == 1 {

@@ -16,6 +16,9 @@ type stream struct {
 	phase streamPhase
 	to    proto.NodeID
 	views uint64 // counts them
+
+	spooling, spooled uint64        // the view that a job is spooling, and the last one that cannot be spooled further; 0: none
+	spooledAt         time.Duration // when the last job ended
 }
 
 type streamPhase uint8
@@ -53,20 +56,21 @@ func (d *Driver) isViewClaimed(now time.Duration) bool {
 	return d.isRescueDue(now) || d.isTrialDue() || d.isRebuildDue()
 }
 
-// scheduleStream has the applier capture a view if a follower waits for one, and reports whether it did.
-func (d *Driver) scheduleStream() bool {
+// scheduleStream has the applier capture a view if a follower waits for one, and reports whether it did. A sync goes first, so
+// that none is needed while the view is open and its log is held.
+func (d *Driver) scheduleStream(now time.Duration) bool {
 	if !slices.ContainsFunc(d.followers, (*follower).AwaitsView) || d.hasView() {
 		return false
 	}
 	var next *follower
 	for _, p := range d.followers {
-		if p.AwaitsView() && (next == nil || d.goesBefore(p, next)) {
+		if p.AwaitsView() && (next == nil || d.goesBefore(now, p, next)) {
 			next = p
 		}
 	}
 	d.stream.phase, d.stream.to = streamCapturing, next.ID()
 	at, _ := d.snapshotLimit()
-	d.applying, d.work.Apply = true, &ApplyTask{Capture: &CaptureTask{Metadata: d.metadataAt(at)}}
+	d.applying, d.work.Apply = true, &ApplyTask{Capture: &CaptureTask{Metadata: d.metadataAt(at), SyncsFirst: true}}
 	return true
 }
 
@@ -80,6 +84,7 @@ func (d *Driver) handleStreamCaptured(now time.Duration, e StateCaptured) {
 	}
 	s.phase, s.views, d.work.Stream = streamOpen, s.views+1, &e.Job
 	d.step(now, core.ViewCaptured{To: s.to, ID: e.Job.Metadata.EntryID, View: s.views})
+	d.compaction.covered = max(d.compaction.covered, d.durable.index)
 }
 
 // handleChunkRead passes bytes to the core, and records how the view has fared.
@@ -100,4 +105,28 @@ func (d *Driver) closeUnusedStream() {
 			s.phase, d.work.ClosesStream = streamClosing, true
 		}
 	}
+}
+
+// StreamSpooled reports the end of Work.SpoolBytes.
+type StreamSpooled struct{ MayGoOn bool }
+
+func (StreamSpooled) IsEvent() {}
+
+// spoolChunks is how many chunks one job spools.
+const spoolChunks = 4
+
+// spoolStream lets the view write ahead into a file while the applier is stuck. It may wait for the view, as bbolt does
+// before it grows its file, and commands must not wait for a slow follower.
+func (d *Driver) spoolStream(now time.Duration) {
+	if s := &d.stream; s.phase == streamOpen && s.spooling == 0 && s.spooled != s.views && d.isApplierStuck(now) {
+		s.spooling, d.work.SpoolBytes = s.views, spoolChunks*d.core.Settings().ChunkBytes
+	}
+}
+
+func (d *Driver) handleSpooled(now time.Duration, e StreamSpooled) {
+	s := &d.stream
+	if !e.MayGoOn {
+		s.spooled = s.spooling
+	}
+	s.spooling, s.spooledAt = 0, now
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
 )
 
 // Which follower gets a snapshot first, and when a leader gives a transfer up. Ending the transfer of a file loses nothing,
@@ -16,6 +17,7 @@ type attempts struct {
 	since   time.Duration  // when that began
 
 	hasFailed bool          // the last one has ended without success, and not for the sake of another follower
+	took      time.Duration // until that failure
 	retryAt   time.Duration // no stream before
 }
 
@@ -63,7 +65,7 @@ func (d *Driver) yieldTransfer(now time.Duration, p *follower) {
 		return
 	}
 	isContested := d.isHosted || t.IsStreamed()
-	givesWay := isContested && d.delaysOther(p) || t.IsStreamed() && d.isViewClaimed(now)
+	givesWay := isContested && d.delaysOther(now, p) || t.IsStreamed() && d.isViewClaimed(now)
 	isFutile := p.HasOtherIncarnation() || p.IsRemoved() || t.IsStreamed() && t.Index() < d.core.Log().Compacted().Index
 	losesNothing := !t.IsBusy() && (!t.IsStreamed() || t.Next() == 0)
 	if givesWay || d.isStalled(now, p) || isContested && (isFutile || losesNothing && d.isStuck(now, p)) {
@@ -74,20 +76,28 @@ func (d *Driver) yieldTransfer(now time.Duration, p *follower) {
 	}
 }
 
-// delaysOther reports whether a follower has the group's only transfer while one that goes before it waits.
-func (d *Driver) delaysOther(p *follower) bool {
-	return slices.ContainsFunc(d.followers, func(q *follower) bool {
-		return q.AwaitsTransfer() && q.Transfer() == nil && (d.isHosted || q.AwaitsView()) && d.isUrgent(q) && !d.holdsVote(p)
+// delaysOther reports whether a learner has the group's only transfer or its view, while a voter waits for that.
+func (d *Driver) delaysOther(now time.Duration, p *follower) bool {
+	return !d.holdsVote(p) && slices.ContainsFunc(d.followers, func(q *follower) bool {
+		awaitsFile := p.Transfer().IsStreamed() && d.compaction.isAwaited && !q.takesStreams && d.isGettingState(now, q) && !d.pausesSnapshots(now)
+		return q.Transfer() == nil && (q.AwaitsTransfer() && (d.isHosted || q.AwaitsView()) || awaitsFile) && d.isUrgent(now, q)
 	})
 }
 
 // goesBefore reports whether one follower gets its snapshot before another.
-func (d *Driver) goesBefore(p, q *follower) bool {
-	return d.isUrgent(p) && !d.isUrgent(q) || q.attempts.hasFailed && !p.attempts.hasFailed
+func (d *Driver) goesBefore(now time.Duration, p, q *follower) bool {
+	if isUrgent := d.isUrgent(now, p); isUrgent != d.isUrgent(now, q) {
+		return isUrgent
+	}
+	return q.attempts.hasFailed && !p.attempts.hasFailed
 }
 
-// isUrgent reports whether a follower is a voter, and may well take a snapshot. One that never does must not starve a learner.
-func (d *Driver) isUrgent(p *follower) bool { return d.holdsVote(p) && !p.attempts.hasFailed }
+// isUrgent reports whether a follower is a voter, and may well take a snapshot. One that never does must not starve a
+// learner, unless nothing is committed without it.
+func (d *Driver) isUrgent(now time.Duration, p *follower) bool {
+	takesEntries := func(q *follower) uint64 { return proto.BoolToUint(d.isHeard(now, q) && !d.lacksCompacted(q)) }
+	return d.holdsVote(p) && (!p.attempts.hasFailed || d.quorumValue(1, takesEntries) == 0)
+}
 
 func (d *Driver) addTransferNeed(n *need) {
 	n.needsFollowers = n.needsFollowers || slices.ContainsFunc(d.followers, func(p *follower) bool {
@@ -112,7 +122,7 @@ func (d *Driver) followTransfer(now time.Duration, p *follower) {
 		if a.hasFailed {
 			pause = max(pause, now-a.since)
 		}
-		*a = attempts{hasFailed: a.present.IsStreamed(), retryAt: now + pause}
+		*a = attempts{hasFailed: a.present.IsStreamed(), took: now - a.since, retryAt: now + pause}
 	}
 }
 

@@ -34,6 +34,9 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	for _, read := range w.SnapshotReads {
 		r.readChunks(read)
 	}
+	if stream, bytes := r.stream, w.SpoolBytes; bytes > 0 {
+		r.env.Run(Job{JobRead, func() core.Event { return driver.StreamSpooled{MayGoOn: stream.Spool(bytes)} }})
+	}
 	if w.ClosesStream {
 		r.closeStream()
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/raft/raft/internal/store/backup"
 )
 
-// CreateSpoolFile makes the file for a backup with a slow destination. There is one at a time,
+// CreateSpoolFile makes the file for a view with a slow destination. There is one at a time,
 // because it shares a disk with the log.
 func (s *Snapshots) CreateSpoolFile() (backup.File, error) {
 	if !s.spooling.CompareAndSwap(false, true) {

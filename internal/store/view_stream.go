@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -9,20 +10,21 @@ import (
 )
 
 // ViewStream yields the bytes that the file of a snapshot would have, straight from a view. The view writes on a goroutine of
-// its own, which runs only while a Read or Close waits for it. So a simulation can repeat a run. iter.Pull cannot do that
+// its own, which runs only while a call waits for it. So a simulation can repeat a run. iter.Pull cannot do that
 // job, because a view may lock its thread.
 type ViewStream struct {
 	job     proto.SnapshotJob
 	store   *Snapshots
 	ctx     context.Context
 	cancel  context.CancelFunc
-	turn    chan struct{} // holds a value while no Read or Close runs; synctest would not count a mutex as idle
+	turn    chan struct{} // holds a value while no call runs; synctest would not count a mutex as idle
 	resumed chan struct{}
 	paused  chan struct{} // closed once the view is closed
 
 	// Owned by the view's goroutine while it runs, and otherwise by whoever has the turn.
-	encoder  *snapshot.Encoder // nil before the first Read
-	data     []byte            // for the present Read, which wants as many bytes as this can hold
+	encoder  *snapshot.Encoder // nil before the first pull
+	data     []byte            // for the present pull, which wants as many bytes as this can hold
+	backlog  streamBacklog
 	hasEnded bool
 	err      error
 }
@@ -48,10 +50,34 @@ func (s *Snapshots) Stream(ctx context.Context, job proto.SnapshotJob) *ViewStre
 func (v *ViewStream) Read(r proto.SnapshotRead) proto.ReadResult {
 	<-v.turn
 	defer func() { v.turn <- struct{}{} }()
-	if v.hasEnded {
-		return proto.ReadResult{SnapshotRead: r, Err: errStreamClosed}
+	result := proto.ReadResult{SnapshotRead: r}
+	switch {
+	case !v.backlog.isEmpty():
+		result.Data, result.Err = v.backlog.take(r.Bytes)
+	case !v.hasEnded:
+		result.Data = v.pull(r.Bytes)
+	default:
+		result.Err = cmp.Or(v.err, errStreamClosed)
+		return result
 	}
-	v.data = make([]byte, 0, r.Bytes)
+	result.Number, result.Err = v.encoder.Info().Identity, cmp.Or(v.err, result.Err)
+	if v.hasEnded && v.backlog.isEmpty() {
+		result.Size = uint64(v.encoder.Info().Size)
+	}
+	return result
+}
+
+// Spool lets the view write so many bytes ahead of Read, into a temporary file. It must not be called again once it has
+// returned false, because the view has ended or the disk has no space to spare.
+func (v *ViewStream) Spool(bytes int) (mayGoOn bool) {
+	<-v.turn
+	defer func() { v.turn <- struct{}{} }()
+	return !v.hasEnded && v.backlog.add(v.pull(bytes), v.store.CreateSpoolFile) && !v.hasEnded
+}
+
+// pull runs the view until it has written so many bytes, or has ended.
+func (v *ViewStream) pull(bytes int) (data []byte) {
+	v.data = make([]byte, 0, bytes)
 	if v.encoder == nil {
 		v.encoder = v.store.Files.NewEncoder(FileID(v.job.Metadata.EntryID), (*streamWriter)(v))
 		go v.write()
@@ -59,11 +85,8 @@ func (v *ViewStream) Read(r proto.SnapshotRead) proto.ReadResult {
 		v.resumed <- struct{}{}
 	}
 	<-v.paused
-	result := proto.ReadResult{SnapshotRead: r, Number: v.encoder.Info().Identity, Data: v.data, Err: v.err}
-	if v.data = nil; v.hasEnded {
-		result.Size = uint64(v.encoder.Info().Size)
-	}
-	return result
+	data, v.data = v.data, nil
+	return data
 }
 
 // write has the view write its state, and closes it.
@@ -111,7 +134,8 @@ func (v *ViewStream) Close() error {
 	v.cancel()
 	<-v.turn
 	defer func() {
-		v.job, v.encoder, v.data = proto.SnapshotJob{}, nil, nil // the store keeps the stream, which must not keep the state
+		v.backlog.removeFile()
+		v.job, v.encoder, v.backlog = proto.SnapshotJob{}, nil, streamBacklog{} // the store keeps the stream, which must not keep the state
 		v.turn <- struct{}{}
 	}()
 	switch {

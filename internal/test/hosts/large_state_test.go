@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,5 +131,60 @@ func TestLargeRestoreCostsOtherGroupsNothing(t *testing.T) {
 		for _, id := range f.ids {
 			f.eventually("the pieces are gone", func() bool { return f.host(id).Status().LogBytes <= tightLogBytes })
 		}
+	})
+}
+
+func TestViewThatIsSlowToBeginMovesUnderLoad(t *testing.T) {
+	t.Parallel()
+	for delay, views := range map[time.Duration]int64{3 * time.Second: 1, 20 * time.Second: 2} {
+		all, o := withLargeState(1 << 30)
+		all["a"].OnWrite(func(ctx context.Context, piece int) error {
+			if piece > 0 {
+				return nil
+			}
+			return fixture.Sleep(ctx, delay)
+		})
+		inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+			f.foundLarge()
+			defer f.writeSteadily(1, heartbeat)()
+			require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+			require.Equal(t, views, all["a"].Views.Load(), "a view that may hang is given up once")
+		})
+	}
+}
+
+// notDurable hides that a database is durable.
+type notDurable struct {
+	raft.Unimplemented
+	raft.BatchStateMachine
+	raft.StreamingStateMachine
+}
+
+// The second follower begins with a snapshot that has aged while the first one got it.
+func TestLargeStateInMemoryMovesWithOneSnapshotAfterAnotherFollower(t *testing.T) {
+	t.Parallel()
+	all, o := withLargeState(320 << 10)
+	o.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			return notDurable{BatchStateMachine: all[id], StreamingStateMachine: all[id]}, nil
+		}
+		return r, nil
+	}
+	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+		f.foundLarge()
+		defer f.writeSteadily(1, heartbeat)()
+		defer f.writeSteadily(2, electionTimeout)()
+		f.network.Isolate("c")
+		time.Sleep(15 * time.Second)
+		f.network.Heal()
+		var sent atomic.Int64
+		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			if m, ok := message.(*raft.InstallSnapshot); ok && to == "d" {
+				sent.Add(int64(len(m.Data)))
+			}
+			return raft.Verdict{}
+		})
+		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+		require.Less(t, sent.Load(), int64(largePieces*fixture.PieceBytes*3/2))
 	})
 }

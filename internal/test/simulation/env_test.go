@@ -220,6 +220,8 @@ func (n *node) runJob(j *replica.Job) {
 	switch e := result.(type) {
 	case core.EntriesRead:
 		n.world.Count("reads for followers")
+	case driver.StreamSpooled:
+		n.world.Count("streams that wrote ahead")
 	case core.ChunkStored:
 		n.recordStored(e, wasReceiving)
 	}

@@ -368,3 +368,45 @@ func TestChunksDoNotQueueOnASlowLink(t *testing.T) {
 		require.NoError(t, <-added)
 	})
 }
+
+// oneEarlier makes c look like a member of version 0.3.0.
+type oneEarlier struct{ raft.Transport }
+
+func (t oneEarlier) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	if peer == "c" {
+		return fixture.AsEarlierRelease(t.Transport).CallHeartbeat(ctx, peer, request)
+	}
+	return t.Transport.CallHeartbeat(ctx, peer, request)
+}
+
+func TestNeededVoterGoesBeforeALearner(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"of an earlier release", "restarted in its stream"} {
+		t.Run(how, func(t *testing.T) {
+			inStreamCluster(t, func(o *fixture.Options) {
+				if how == "of an earlier release" {
+					o.Transport = func(t raft.Transport) raft.Transport { return oneEarlier{t} }
+				}
+			}, func(t *testing.T, c streamCluster) {
+				c.leaveBehind("c")
+				c.Database("a").Pieces = 4 * streamPieces // 16 s
+				c.Join("d")
+				c.Network.Bandwidth("a", "d", 64<<10) // 128 s
+				require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
+				c.awaitWait("d", "receiver")
+				time.Sleep(5 * streamTime)
+				c.Start("c")
+				if how == "restarted in its stream" {
+					c.awaitHalf("c")
+					c.Restart("c")
+				}
+				time.Sleep(electionTimeout)
+				c.Kill("b")
+				began := time.Now()
+				_, err := c.Node("a").Propose(t.Context(), []byte("needs c"))
+				require.NoError(t, err)
+				require.Less(t, time.Since(began), 30*time.Second)
+			})
+		})
+	}
+}
