@@ -20,6 +20,7 @@ var _ interface {
 	raft.StreamingStateMachine
 	raft.DurableStateMachine
 	raft.ChecksumStateMachine
+	raft.BackupChecker
 } = (*machine)(nil)
 
 // ApplyTransaction stores the effects of the commands, the last index and the checksum in one atomic batch.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/raft/raft"
 )
 
 // restoreBatchBytes bounds the memory of a restore. One atomic batch would hold the whole state.
@@ -26,12 +29,8 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if err := m.clear(pebble.NoSync); err != nil {
 		return err
 	}
-	checksum, err := m.load(ctx, in)
-	if err != nil {
+	if err := m.load(ctx, in, h); err != nil {
 		return err
-	}
-	if checksum != h.checksum {
-		return fmt.Errorf("the keys of the snapshot have the checksum %x, and its header says %x", checksum, h.checksum)
 	}
 	err = update(m.db, pebble.NoSync, func(b *pebble.Batch) error { return b.Set(groupKey(kindHeader, m.group), h.encode(), nil) })
 	if err != nil {
@@ -41,37 +40,63 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
+// CheckBackup reads a state as RestoreFrom does, and stores nothing.
+func (m *machine) CheckBackup(ctx context.Context, r io.Reader) (raft.Index, error) {
+	in := bufio.NewReader(r)
+	h, err := readPreamble(in)
+	if err != nil {
+		return 0, err
+	}
+	return h.applied, readPairs(ctx, in, h, func(_, _ []byte) error { return nil })
+}
+
 // clear deletes the header and the data together.
 func (m *machine) clear(options *pebble.WriteOptions) error {
 	return update(m.db, options, func(b *pebble.Batch) error { return clearGroup(b, m.group) })
 }
 
-// load stores the keys and values up to the end of a snapshot, and returns their checksum.
-func (m *machine) load(ctx context.Context, in *bufio.Reader) (checksum uint64, err error) {
+// load stores the keys and values that follow the header of a snapshot.
+func (m *machine) load(ctx context.Context, in *bufio.Reader, h header) error {
 	batch := m.db.NewBatch()
 	defer batch.Close()
-	var key, value []byte
-	for ctx.Err() == nil {
-		if key, err = readField(in, key, maxKeyBytes); err == io.EOF {
-			return checksum, commit(batch, pebble.NoSync)
-		} else if err != nil {
-			return 0, err
-		}
-		if value, err = readField(in, value, maxValueBytes); err != nil {
-			return 0, unexpected(err)
-		}
-		checksum += hashPair(key, value)
-		if err := batch.Set(dataKey(m.group, key), value, nil); err != nil {
-			return 0, err
-		}
+	err := readPairs(ctx, in, h, func(key, value []byte) error {
 		if batch.Len() >= restoreBatchBytes {
 			if err := commit(batch, pebble.NoSync); err != nil {
-				return 0, err
+				return err
 			}
 			batch.Reset()
 		}
+		return batch.Set(dataKey(m.group, key), value, nil)
+	})
+	if err != nil {
+		return err
 	}
-	return 0, ctx.Err()
+	return commit(batch, pebble.NoSync)
+}
+
+// readPairs calls visit for each key and value up to the end of a snapshot, and then compares their checksum with the
+// header's. The arguments of visit are valid only during the call.
+func readPairs(ctx context.Context, in *bufio.Reader, h header, visit func(key, value []byte) error) (err error) {
+	var key, value []byte
+	var checksum uint64
+	for {
+		if key, err = readField(in, key, maxKeyBytes); err == io.EOF {
+			break
+		} else if err != nil {
+			return err
+		}
+		if value, err = readField(in, value, maxValueBytes); err != nil {
+			return unexpected(err)
+		}
+		checksum += hashPair(key, value)
+		if err := cmp.Or(visit(key, value), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	if checksum != h.checksum {
+		return fmt.Errorf("the keys of the snapshot have the checksum %x, and its header says %x", checksum, h.checksum)
+	}
+	return nil
 }
 
 func readPreamble(in io.Reader) (header, error) {

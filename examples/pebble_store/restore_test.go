@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
 )
 
 func TestRestoreStoresKeysAsTheyArrive(t *testing.T) {
@@ -68,7 +70,15 @@ func TestBadSnapshotsAreRefused(t *testing.T) {
 	m := newMemoryStore(t).replica(1)
 	apply(t, m, put("a", "1"), put("b", ""), put("c", "333"))
 	snapshot := snapshotOf(t, m)
-	restore := func(data []byte) error { return m.RestoreFrom(t.Context(), bytes.NewReader(data)) }
+	restore := func(data []byte) error {
+		_, refusal := m.CheckBackup(t.Context(), bytes.NewReader(data))
+		err := m.RestoreFrom(t.Context(), bytes.NewReader(data))
+		require.Equal(t, err, refusal)
+		return err
+	}
+	index, err := m.CheckBackup(t.Context(), bytes.NewReader(snapshot))
+	require.NoError(t, err)
+	require.Equal(t, appliedIndex(t, m), index)
 
 	require.ErrorContains(t, restore(slices.Concat([]byte{snapshotVersion + 1}, snapshot[1:])), "version")
 	require.Equal(t, snapshot, snapshotOf(t, m), "an unknown format leaves the state as it is")
@@ -88,4 +98,25 @@ func TestRestoreTakesTheSmallestAndTheLargestPair(t *testing.T) {
 	apply(t, source, put("", ""), put(key, value))
 	require.NoError(t, s.replica(2).RestoreFrom(t.Context(), bytes.NewReader(snapshotOf(t, source))))
 	require.Equal(t, map[string]string{"": "", key: value}, contents(t, s.db, 2))
+}
+
+func TestBackupIsCheckedWithoutARestore(t *testing.T) {
+	t.Parallel()
+	s := startAlone(t, t.TempDir(), 1)
+	mustWrite(t, s, 1, put("key", "old"))
+	m, _ := s.store.machine(1)
+	good, state := backupOf(t, s, 1), snapshotOf(t, m)
+	mustWrite(t, s, 1, put("key", "new"))
+
+	var bad bytes.Buffer
+	require.NoError(t, raft.WriteBackup(&bad, raft.EntryID{Index: 1, Term: 1}, bytes.NewReader(state[:len(state)-1])))
+	_, err := nodeOf(t, s, 1).Restore(testContext(t), &bad)
+	require.ErrorContains(t, err, "refuses the backup")
+	require.Zero(t, m.gate.current(), "restores")
+	require.Equal(t, "new", mustGet(t, s, 1, "key"))
+
+	_, err = nodeOf(t, s, 1).Restore(testContext(t), good)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, m.gate.current(), "restores")
+	require.Equal(t, "old", mustGet(t, s, 1, "key"))
 }
