@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"errors"
+	"path"
 	"sync"
 )
 
@@ -20,12 +21,6 @@ type Volume struct {
 
 	// Some file systems state at all times that no inode is free.
 	statesNoInodes, miscountsInodes bool
-}
-
-// limit is what a probe has found. The zero value means that the system's statement holds.
-type limit struct {
-	hidden int64 // how much of the stated free space is refused
-	total  int64 // the files in the directory, and the space that they could still get
 }
 
 // VolumeOf returns the volume of a directory. That is fs itself if it is one, so that all its users share what it learns.
@@ -60,21 +55,24 @@ func (v *Volume) Space(string) Space {
 	case !s.IsKnown():
 		return s
 	case v.limit.hidden > 0:
-		s.Free, s.Total, s.IsLimited = min(max(0, s.Free-v.limit.hidden), v.limit.total), v.limit.total, true
+		s.Free, s.Total, s.IsLimited = v.limit.free(s.Free), v.limit.total, true
 	}
 	return s
 }
 
-// note records the result of an operation that takes up to so many bytes, and returns its error.
+// note records the result of an operation that takes so many bytes, and returns its error.
 func (v *Volume) note(bytes int64, err error) error {
 	isNews := false
 	if IsNoSpace(err) {
 		s := v.stated()
-		isNews = s.Free >= bytes && s.NewFiles() > 0
+		isNews = s.Free >= max(1, bytes) && s.NewFiles() > 0
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.isRefused, v.hasGrown = v.isRefused || isNews, v.hasGrown || err == nil
+	if err == nil {
+		v.limit.left -= bytes
+	}
 	return err
 }
 
@@ -118,7 +116,7 @@ func (v *Volume) Probe(name string, d Demand) {
 		found = limit{}
 	case IsNoSpace(err):
 		if now := v.stated(); now.Free > 2*got && now.NewFiles() > 0 { // otherwise the statement explains it
-			found = limit{hidden: max(stated.Free, now.Free) - got, total: max(1, got+usedBytes(v.FS, v.dir))}
+			found = found.next(max(stated.Free, now.Free), got, usedBytes(v.FS, v.dir))
 		}
 	}
 	v.mu.Lock()
@@ -167,23 +165,59 @@ func (v *Volume) allocateUpTo(name string, goal int64) (got int64, err error) {
 func usedBytes(fs FS, dir string) (sum int64) {
 	names, _ := fs.ListAll(dir)
 	for _, name := range names {
-		if name == LockName {
-			continue
+		size, isFile := sizeOf(fs, dir+"/"+name)
+		if !isFile {
+			size = usedBytes(fs, dir+"/"+name)
 		}
-		file, err := fs.Open(dir + "/" + name)
-		if err != nil {
-			sum += usedBytes(fs, dir+"/"+name)
-			continue
-		}
-		size, _ := file.Size()
 		sum += size
-		_ = file.Close() // nothing was written
 	}
 	return sum
 }
 
+// sizeOf does not open the lock, because on some systems closing it would release it.
+func sizeOf(fs FS, name string) (size int64, isFile bool) {
+	if path.Base(name) == LockName {
+		return 0, true
+	}
+	file, err := fs.Open(name)
+	if err != nil {
+		return 0, false
+	}
+	size, _ = file.Size()
+	_ = file.Close() // nothing was written
+	return size, true
+}
+
+// Remove implements FS.
+func (v *Volume) Remove(name string) error {
+	return v.unlink(name, func() error { return v.FS.Remove(name) })
+}
+
+// Rename implements FS.
+func (v *Volume) Rename(from, to string) error {
+	return v.unlink(to, func() error { return v.FS.Rename(from, to) })
+}
+
+// unlink runs an operation that frees the space of a file, if that exists.
+func (v *Volume) unlink(name string, operation func() error) error {
+	v.mu.Lock()
+	isLimited := v.limit.hidden > 0
+	v.mu.Unlock()
+	if !isLimited {
+		return operation()
+	}
+	size, _ := sizeOf(v.FS, name)
+	if err := operation(); err != nil {
+		return err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.limit.left += size
+	return nil
+}
+
 // MkdirAll implements FS.
-func (v *Volume) MkdirAll(dir string) error { return v.note(1, v.FS.MkdirAll(dir)) }
+func (v *Volume) MkdirAll(dir string) error { return v.note(0, v.FS.MkdirAll(dir)) }
 
 // Create implements FS.
 func (v *Volume) Create(name string) (File, error) {
@@ -192,7 +226,7 @@ func (v *Volume) Create(name string) (File, error) {
 	v.mu.Unlock()
 	mustFail = mustFail && v.stated().NewFiles() == 0
 	file, err := v.FS.Create(name)
-	if v.note(1, err) != nil {
+	if v.note(0, err) != nil {
 		return nil, err
 	}
 	v.mu.Lock()

@@ -90,3 +90,37 @@ func TestErrorsOfAFullDisk(t *testing.T) {
 	require.True(t, IsNoSpace(wrapped(ErrQuota)))
 	require.False(t, IsNoSpace(wrapped(syscall.EIO)))
 }
+
+func TestSpaceThatOthersFreeRaisesNoQuota(t *testing.T) {
+	disk, volume, _ := underQuota(t)
+	volume.Probe("probe", Demand{Ahead: 4 << 20})
+	disk.SetCapacity(1<<40 + 1<<30)
+	require.EqualValues(t, 2<<20, volume.Space(".").Free)
+
+	file, err := volume.Create("dir/b")
+	require.NoError(t, err)
+	require.NoError(t, file.Allocate(1<<20))
+	require.EqualValues(t, 1<<20, volume.Space(".").Free)
+	require.NoError(t, volume.Rename("dir/b", "dir/a"))
+	require.EqualValues(t, 2<<20, volume.Space(".").Free)
+	require.NoError(t, volume.Remove("dir/a"))
+	require.EqualValues(t, 3<<20, volume.Space(".").Free)
+}
+
+func TestVolumeLearnsWhetherOthersShareItsQuota(t *testing.T) {
+	disk, volume, _ := underQuota(t)
+	volume.Probe("probe", Demand{Ahead: 4 << 20})
+	disk.SetCapacity(1<<40 - 1<<30)
+	require.Zero(t, volume.Space(".").Free)
+	volume.Probe("probe", Demand{LacksSpace: true})
+	disk.SetCapacity(1<<40 - 2<<30)
+	require.EqualValues(t, 2<<20, volume.Space(".").Free)
+	volume.Probe("probe", Demand{LacksSpace: true})
+
+	database, err := disk.Create("database")
+	require.NoError(t, err)
+	require.NoError(t, database.Allocate(1<<20))
+	volume.Probe("probe", Demand{LacksSpace: true})
+	require.NoError(t, database.Allocate(2<<20))
+	require.Zero(t, volume.Space(".").Free)
+}

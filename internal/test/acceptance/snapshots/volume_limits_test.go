@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,4 +154,25 @@ func TestDirectoryOnAVolumeThatHasShrunkGoesOn(t *testing.T) {
 			}
 		}
 	}
+}
+
+// While one snapshot is written, other users of the volume write more than the whole quota.
+func TestWritesOutsideAQuotaFillNoDisk(t *testing.T) {
+	t.Parallel()
+	forEachKind(t, []string{inMemory}, func(t *testing.T, kind string) {
+		const quota = 3 << 20
+		c := startOnVolumesOf(t, 1, largeVolume, tables(kind))
+		volume := c.volumes["a"]
+		volume.SetQuota(quota)
+		c.putPatiently(20, quota/valueBytes)
+		var taken atomic.Int64
+		volume.Inject(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".tmp") {
+				volume.SetCapacity(largeVolume - taken.Add(quota))
+			}
+			return nil
+		})
+		c.putPatiently(20, quota/valueBytes)
+		c.requireWritten("a")
+	})
 }
