@@ -86,7 +86,7 @@ func divide(f facts) (p plan) {
 		forLog = min(forLog, forPieces)
 	}
 	if LacksInodes(disk) {
-		forLog, p.isTight = min(forLog, 0), true
+		forLog, forPieces, p.isTight = min(forLog, 0), min(forPieces, 0), true
 	}
 	p.physical, p.reserve = writableBytes(disk)-f.spent, disk.Reserve
 	p.commands = min(forLog-f.spent, p.physical, f.most)

@@ -175,3 +175,24 @@ func (c *volumeCluster) shrinkFollowersUnnoticed() {
 	c.volumes["b"].SetCapacity(volumeBytes)
 	c.volumes["c"].SetCapacity(volumeBytes)
 }
+
+// The pieces fit into the files that the logs have, but their snapshot needs another one.
+func TestRestoreIsRefusedWhileFollowersLackInodes(t *testing.T) {
+	t.Parallel()
+	forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
+		c := startOnVolumesOf(t, 3, largeVolume, tables(kind))
+		c.putMany("a", 5, 20)
+		for _, id := range c.IDs[1:] {
+			_, inodes := c.volumes[id].Used()
+			c.volumes[id].SetInodes(inodes)
+		}
+		fixture.Idle(20 * electionTimeout)
+		require.False(t, c.restoreRows(1))
+		c.requireWritten(c.IDs...)
+
+		c.volumes["b"].SetInodes(0)
+		fixture.Idle(2 * electionTimeout)
+		require.True(t, c.restoreRows(1))
+		c.requireServing("a", "b")
+	})
+}
