@@ -27,6 +27,7 @@ type SpaceWork struct {
 	Measure         bool          // SpaceMeasured must follow
 	ReleaseRecycled bool          // before that, the log removes the files that it keeps for reuse
 	ShrinkLog       bool          // and those that are too large for the volume
+	Probe           int64         // and checks that this much of the stated free space can be had
 	DropOlderThan   proto.EntryID // if not zero, OlderDropped must follow
 }
 
@@ -226,6 +227,7 @@ func (d *Driver) advanceSpace(now time.Duration) {
 	if log := d.core.Log(); d.space.IsMeasurementDue(now, pace) {
 		d.space.BeginMeasurement(now, pace, log.BytesAfter(log.Durable()))
 		d.work.Space.Measure, d.work.Space.ReleaseRecycled = true, d.space.IsTight()
+		d.work.Space.Probe = d.space.BytesToProbe(d.piecesBytes())
 		d.work.Space.ShrinkLog = d.space.IsExhausted() && log.Durable() == log.Last() && !d.hasView() // nothing counts on the space
 	}
 }

@@ -25,6 +25,9 @@ func (r *Replica) executeSpaceWork(w driver.SpaceWork) {
 			if w.ShrinkLog {
 				store.ShrinkLog(r.storage)
 			}
+			if w.Probe > 0 {
+				r.snapshots.ExpectGrowth(w.Probe)
+			}
 			return driver.SpaceMeasured(store.MeasureSpace(r.storage, w.ReleaseRecycled))
 		}})
 	}

@@ -39,10 +39,18 @@ func ShrinkLog(storage Storage) {
 	}
 }
 
-// logSizes says how much of a volume its log needs for new files.
+// logSizes says how much of a volume its log needs for new files, and probes for more.
 type logSizes interface {
 	SmallestSegment(total int64) int64
 	SegmentLimit(vfs.Space) int64
+	ExpectGrowth(bytes int64)
+}
+
+// ExpectGrowth has a data directory check soon that no quota keeps it from growing by so many bytes.
+func (s *Snapshots) ExpectGrowth(bytes int64) {
+	if s.log != nil {
+		s.log.ExpectGrowth(bytes)
+	}
 }
 
 // checkSpareSpace returns an error unless that many bytes fit beside the next snapshot and a few files of the log.

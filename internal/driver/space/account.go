@@ -26,6 +26,7 @@ type Account struct {
 	growth    int64         // Usage.Growth when the last one ended
 	grown     uint64        // Usage.Grown at that time
 	changes   int           // how many more measurements must end until one reflects the last change of the snapshots
+	probed    int64         // what BytesToProbe has last asked for, during this restore
 
 	dropping bool          // the older snapshot is being removed
 	keptFor  proto.Index   // the snapshot that could not be verified, so that older ones stay
@@ -203,6 +204,16 @@ func (a *Account) IsMeasurementDue(now time.Duration, p Pace) bool {
 // BeginMeasurement records that one begins while that many bytes of the log are not durable. Measured must follow.
 func (a *Account) BeginMeasurement(now time.Duration, p Pace, unwritten int64) {
 	a.measuring, a.dueAt, a.unwritten, a.spent = true, now+a.interval(p), unwritten, unwritten
+}
+
+// BytesToProbe returns how much of the stated free space a measurement is to confirm, or 0. A node cannot refuse the snapshot
+// of a decided restore, so it must find a quota while the pieces still arrive. It asks again when they have grown by a third.
+func (a *Account) BytesToProbe(pieces int64) int64 {
+	if pieces > 0 && copies*pieces <= a.probed {
+		return 0
+	}
+	a.probed = (copies + 1) * pieces
+	return a.probed
 }
 
 func (a *Account) interval(p Pace) time.Duration {

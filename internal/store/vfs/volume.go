@@ -85,13 +85,14 @@ const (
 // Demand is what the caller of Probe knows.
 type Demand struct {
 	Ahead      int64 // it may soon need this many bytes
+	Expected   int64 // it is about to count on this many
 	LacksSpace bool
 	IsBusy     bool // it has written since the last call
 }
 
 // Probe finds out how much space there is, by allocating a file of a name and removing it. It does so after a refusal, and
-// now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that the bytes ahead
-// can be had, if they are a small part of the volume.
+// now and then while a limit is known: more often if the caller lacks space. Otherwise it only checks that the expected bytes
+// can be had, and those ahead if they are a small part of the volume.
 //
 // Other writes may fail while a probe reaches a limit. One goroutine at a time may call Probe.
 func (v *Volume) Probe(name string, d Demand) {
@@ -100,10 +101,13 @@ func (v *Volume) Probe(name string, d Demand) {
 		return
 	}
 	stated, believed := v.stated(), v.Space(v.dir)
-	goal := d.Ahead
-	if isDoubted {
-		goal = min(max(liftedBytes, 2*believed.Free), stated.Free/2)
-	} else if goal > stated.Free/16 { // other programs would miss it
+	goal := min(d.Expected, stated.Free/2)
+	switch {
+	case isDoubted:
+		goal = min(max(goal, liftedBytes, 2*believed.Free), stated.Free/2)
+	case d.Ahead <= stated.Free/16: // other programs would miss more
+		goal = max(goal, d.Ahead)
+	case goal == 0:
 		return
 	}
 	v.mu.Lock()
@@ -131,7 +135,7 @@ func (v *Volume) isProbeDue(d Demand) (isDue, isDoubted bool) {
 	isIdle := !v.hasGrown && !d.IsBusy
 	v.hasGrown = false
 	if v.limit.hidden == 0 {
-		return v.isRefused || d.Ahead > 0, v.isRefused
+		return v.isRefused || d.Ahead > 0 || d.Expected > 0, v.isRefused
 	}
 	v.skipped++
 	return v.isRefused || isIdle && (d.LacksSpace || v.skipped >= probeInterval), true

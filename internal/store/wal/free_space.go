@@ -108,6 +108,12 @@ func (j *journal) probeSoon(lacksSpace bool) {
 	}
 }
 
+// ExpectGrowth has the next measurement or Append probe for so many bytes. Any goroutine may call it.
+func (j *journal) ExpectGrowth(bytes int64) {
+	j.expected.Add(bytes)
+	j.owesProbe.Store(j.volume != nil)
+}
+
 // probe is for the holder of the turn. It must not overlap a change of the log, because on Btrfs even a rename fails while a
 // quota is used up.
 func (j *journal) probe(d vfs.Demand) {
@@ -121,7 +127,7 @@ func (j *journal) probe(d vfs.Demand) {
 		j.mostFiles, d.Ahead = files, filesAhead*min(2*files, j.options.SegmentBytes)
 	}
 	j.owesProbe.Store(false)
-	j.probedAt = j.next
+	j.probedAt, d.Expected = j.next, j.expected.Swap(0)
 	j.volume.Probe(j.path(fileName(probeSpare, spareSuffix)), d)
 }
 

@@ -39,6 +39,7 @@ type journal struct {
 	mostFiles int64         // the largest Room.Files so far
 	probedAt  uint64        // next, at the last probe
 	owesProbe atomic.Bool
+	expected  atomic.Int64 // see ExpectGrowth
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends

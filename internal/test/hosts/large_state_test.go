@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -187,4 +188,31 @@ func TestLargeStateInMemoryMovesWithOneSnapshotAfterAnotherFollower(t *testing.T
 		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
 		require.Less(t, sent.Load(), int64(largePieces*fixture.PieceBytes*3/2))
 	})
+}
+
+// A quota that the system does not state holds the pieces with many files to spare. Followers that accepted the decision
+// without space for the snapshot would leave the group without a leader.
+func TestRestoreFindsAQuotaBeforeItsDecision(t *testing.T) {
+	t.Parallel()
+	const stateBytes = largePieces * fixture.PieceBytes
+	for quota, want := range map[int64]error{stateBytes * 7 / 4: raft.ErrDiskFull, 4 * stateBytes: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			_, o := withLargeState(1 << 30)
+			f := newFleet(t, 3, o)
+			for _, id := range f.ids[1:] {
+				f.machines[id].disk.SetCapacity(1 << 30)
+				f.machines[id].disk.SetQuota(quota)
+			}
+			f.start(f.ids...)
+			f.foundLarge()
+			var backup bytes.Buffer
+			_, err := f.leading(1).Backup(f.context(), &backup)
+			require.NoError(t, err)
+			f.network.Bandwidth("", "", 1<<20)
+			_, err = f.leading(1).Restore(f.context(), &backup)
+			f.write(1, 5, []byte("after"))
+			f.write(2, 5, []byte("after"))
+			require.ErrorIs(t, err, want)
+		})
+	}
 }
