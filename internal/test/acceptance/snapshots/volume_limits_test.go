@@ -131,7 +131,7 @@ func TestSmallStateRunsOnWithinALimit(t *testing.T) {
 // The active file of the log is larger than all the rest of the volume.
 func TestDirectoryOnAVolumeThatHasShrunkGoesOn(t *testing.T) {
 	t.Parallel()
-	for _, commands := range testenv.Size([]int{1000}, []int{420, 1000, 1700, 2100}) {
+	for _, commands := range testenv.Size([]int{420, 1000}, []int{420, 1000, 1700, 2100}) {
 		for _, free := range testenv.Size([]int64{512 << 10}, []int64{384 << 10, 512 << 10, 1 << 20, 2 << 20}) {
 			for _, isMoved := range []bool{true, false} {
 				t.Run(fmt.Sprintf("%d commands, %d free, moved %t", commands, free, isMoved), func(t *testing.T) {
