@@ -22,28 +22,38 @@ func (t task) largeState(ctx context.Context, s samples) error {
 // move measures how a fourth host gets a replica of a large state.
 func (t task) move(ctx context.Context, s samples) error {
 	return t.withLoadedHosts(ctx, s, func(hs *hosts) error {
-		if err := hs.take(ctx, stepLoad); err != nil {
+		var finished bool
+		before, during, err := t.underLoad(ctx, hs, func() (err error) {
+			finished, err = t.timeMove(ctx, hs, s)
 			return err
-		}
-		before, err := t.periodBeforeMove(ctx, hs)
+		})
 		if err != nil {
 			return err
 		}
-		finished, err := t.timeMove(ctx, hs, s)
-		if err != nil {
-			return err
+		s.addHeaps(before, during)
+		s.addWrites(before, during)
+		if finished {
+			_, err = t.awaitEqual(ctx, hs)
 		}
-		during, err := hs.ask(ctx, stepPeriod)
-		if err != nil {
-			return err
-		}
-		s.addPeriods(before, during)
-		if err := hs.take(ctx, stepUnload); err != nil || !finished {
-			return err
-		}
-		_, err = t.awaitEqual(ctx, hs)
 		return err
 	})
+}
+
+// underLoad runs move while the hosts take the row's writes, and returns what they have measured before and during that.
+func (t task) underLoad(ctx context.Context, hs *hosts, move func() error) (before, during []answer, err error) {
+	if err := hs.take(ctx, stepLoad); err != nil {
+		return nil, nil, err
+	}
+	if before, err = t.periodBeforeMove(ctx, hs); err != nil {
+		return nil, nil, err
+	}
+	if err := move(); err != nil {
+		return nil, nil, err
+	}
+	if during, err = hs.ask(ctx, stepPeriod); err != nil {
+		return nil, nil, err
+	}
+	return before, during, hs.take(ctx, stepUnload)
 }
 
 // withLoadedHosts runs measure on hosts whose group has the row's state.
@@ -103,6 +113,7 @@ func (t task) timeMove(ctx context.Context, hs *hosts, s samples) (finished bool
 	case m.receiver.RestoredBytes < t.Row.StateBytes:
 		return false, fmt.Errorf("the newcomer has restored %d of %d bytes", m.receiver.RestoredBytes, t.Row.StateBytes)
 	}
+	s.add(arrivedSeconds, m.arrivedAfter.Seconds())
 	s.addMoveTimes(t.Row.StateBytes, m.restoredAfter, time.Since(began))
 	return true, nil
 }
@@ -114,6 +125,7 @@ type moveProgress struct {
 	receiver      databaseProgress
 	views         int           // of all founders
 	goal          uint64        // an index; 0 until the latest restore has ended
+	arrivedAfter  time.Duration // when the latest restore began
 	restoredAfter time.Duration // when goal was set
 }
 
@@ -123,7 +135,7 @@ func (m *moveProgress) observe(answers []answer, elapsed time.Duration) error {
 		return errors.New("the newcomer has got its state from the log, without a snapshot")
 	}
 	if receiver.Restores > m.receiver.Restores {
-		m.goal = 0
+		m.goal, m.arrivedAfter = 0, elapsed
 	}
 	m.receiver, m.views = receiver, 0
 	var committed uint64
@@ -146,8 +158,8 @@ func (s samples) addMoveTimes(stateBytes int, restored, caughtUp time.Duration) 
 	s.add(snapshotRate, mebibytes(stateBytes)/restored.Seconds())
 }
 
-// addPeriods compares the hosts during a move with the time before it.
-func (s samples) addPeriods(before, during []answer) {
+// addHeaps compares the hosts during a move with the time before it.
+func (s samples) addHeaps(before, during []answer) {
 	addHeap := func(host int, whole, rise metric) {
 		peak := during[host].Period.HeapMiB
 		s.add(whole, peak)
@@ -155,7 +167,10 @@ func (s samples) addPeriods(before, during []answer) {
 	}
 	addHeap(sender, senderHeap, senderHeapRise)
 	addHeap(newcomer, receiverHeap, receiverHeapRise)
+}
 
+// addWrites does the same for the writers.
+func (s samples) addWrites(before, during []answer) {
 	calm, moving := before[sender].Period.Writes, during[sender].Period.Writes
 	if failed := calm.Failed + moving.Failed; failed > 0 {
 		s.add(failures, float64(failed))

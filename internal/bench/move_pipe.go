@@ -8,30 +8,53 @@ import (
 	"time"
 )
 
-// pipe measures the baseline of a move: one process writes a view straight into the restore of another database.
+// pipe measures the baselines of a move: one process writes a view straight into the restore of another database. It does so
+// on an idle machine, and beside hosts of this library that take the row's writes, as they do during a move.
 func (t task) pipe(ctx context.Context, s samples) error {
-	from, err := openDatabase(filepath.Join(t.Dir, "from"), t.Prepared)
-	if err != nil {
-		return err
-	}
-	to, err := openDatabase(filepath.Join(t.Dir, "to"), "")
-	if err != nil {
-		return err
-	}
-	if err := from.apply(1, func(int) (uint64, []byte) { return 1, loadCommand }); err != nil {
-		return err
-	}
-	stopHeap, began := watchHeap(), time.Now()
-	if err := pipeDatabase(ctx, from, to); err != nil {
-		return err
-	}
-	took := time.Since(began)
-	s.add(stateMiB, mebibytes(t.Row.StateBytes))
-	s.addMoveTimes(t.Row.StateBytes, took, took)
+	stopHeap := watchHeap()
+	took, err := t.timePipe(ctx, "idle")
 	heap := stopHeap()
+	if err != nil {
+		return err
+	}
+	s.addMoveTimes(t.Row.StateBytes, took, took)
 	s.add(senderHeap, heap)
 	s.add(receiverHeap, heap)
-	return errors.Join(from.close(), to.close())
+	cleanUp(ctx, filepath.Join(t.Dir, "idle"), samples{})
+
+	t.Peer = ours
+	return t.withLoadedHosts(ctx, s, func(hs *hosts) error {
+		before, during, err := t.underLoad(ctx, hs, func() (err error) {
+			took, err = t.timePipe(ctx, "loaded")
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		s.addWrites(before, during)
+		s.add(loadedPipeSeconds, took.Seconds())
+		return nil
+	})
+}
+
+// timePipe pipes the row's state between two new databases in a directory.
+func (t task) timePipe(ctx context.Context, dir string) (time.Duration, error) {
+	from, err := openDatabase(filepath.Join(t.Dir, dir, "from"), t.Prepared)
+	if err != nil {
+		return 0, err
+	}
+	to, err := openDatabase(filepath.Join(t.Dir, dir, "to"), "")
+	if err != nil {
+		return 0, err
+	}
+	if err := from.apply(1, func(int) (uint64, []byte) { return 1, loadCommand }); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := pipeDatabase(ctx, from, to); err != nil {
+		return 0, err
+	}
+	return time.Since(began), errors.Join(from.close(), to.close())
 }
 
 func pipeDatabase(ctx context.Context, from, to *database) error {

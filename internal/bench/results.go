@@ -55,24 +55,26 @@ const (
 
 // The metrics of moves.
 const (
-	stateMiB         metric = "stateMiB"
-	viewsWritten     metric = "viewsWritten"  // by all founders, also in part
-	restoresBegun    metric = "restoresBegun" // by the newcomer
-	moveSeconds      metric = "moveSeconds"
-	secondsPerGiB    metric = "secondsPerGiB"
-	restoredSeconds  metric = "restoredSeconds"      // until the last restore has ended
-	snapshotRate     metric = "snapshotMiBPerSecond" // the state divided by that time
-	neverCaughtUp    metric = "neverCaughtUpSeconds" // after which the move had not ended
-	writeRate        metric = "writeMiBPerSecond"    // that the writers have reached during the move
-	p99Before        metric = "p99BeforeMillis"
-	p99During        metric = "p99DuringMillis"
-	p99Factor        metric = "p99Factor"         // during divided by before
-	senderHeap       metric = "senderHeapMiB"     // the peak of the live heap during the move
-	senderHeapRise   metric = "senderHeapRiseMiB" // above the peak before it
-	receiverHeap     metric = "receiverHeapMiB"
-	receiverHeapRise metric = "receiverHeapRiseMiB"
-	writtenPerByte   metric = "writtenPerByte" // by this library to its files, for each byte of commands
-	compactions      metric = "compactions"    // of the leader's log
+	stateMiB          metric = "stateMiB"
+	viewsWritten      metric = "viewsWritten"  // by all founders, also in part
+	restoresBegun     metric = "restoresBegun" // by the newcomer
+	moveSeconds       metric = "moveSeconds"
+	secondsPerGiB     metric = "secondsPerGiB"
+	loadedPipeSeconds metric = "loadedPipeSeconds"
+	arrivedSeconds    metric = "arrivedSeconds"       // until the last restore has begun
+	restoredSeconds   metric = "restoredSeconds"      // until the last restore has ended
+	snapshotRate      metric = "snapshotMiBPerSecond" // the state divided by that time
+	neverCaughtUp     metric = "neverCaughtUpSeconds" // after which the move had not ended
+	writeRate         metric = "writeMiBPerSecond"    // that the writers have reached during the move
+	p99Before         metric = "p99BeforeMillis"
+	p99During         metric = "p99DuringMillis"
+	p99Factor         metric = "p99Factor"         // during divided by before
+	senderHeap        metric = "senderHeapMiB"     // the peak of the live heap during the move
+	senderHeapRise    metric = "senderHeapRiseMiB" // above the peak before it
+	receiverHeap      metric = "receiverHeapMiB"
+	receiverHeapRise  metric = "receiverHeapRiseMiB"
+	writtenPerByte    metric = "writtenPerByte" // by this library to its files, for each byte of commands
+	compactions       metric = "compactions"    // of the leader's log
 )
 
 // samples are the measurements of a cell. Most metrics have one value, and some have several.
