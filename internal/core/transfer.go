@@ -131,10 +131,15 @@ func (c *Core) sendChunks(now time.Duration, p *Progress) {
 			Transfer: t.number, Size: t.size, Offset: k.offset, Data: k.data,
 		})
 		if !c.isOutrun(t) {
-			t.pace.spend(now, len(k.data), 0, c.conditions.CatchUpRate, 0)
+			t.pace.spend(now, len(k.data), 0, c.conditions.CatchUpRate, c.arrearsOfRate(p))
 		}
 		t.moved += uint64(len(k.data))
 	}
+}
+
+// arrearsOfRate returns how many bytes a transfer may make up for, because timers and reads are late.
+func (c *Core) arrearsOfRate(p *Progress) int {
+	return int(min(c.settings.HeartbeatInterval.Seconds()*float64(c.conditions.CatchUpRate), float64(readAhead*c.chunkBytes(p))))
 }
 
 // hasChunkFor reports whether a chunk was read for a follower, and fits into its window.

@@ -410,3 +410,29 @@ func TestNeededVoterGoesBeforeALearner(t *testing.T) {
 		})
 	}
 }
+
+// The view is fast enough on average, and late once in each MiB.
+func TestStreamMakesUpForALateView(t *testing.T) {
+	t.Parallel()
+	const pieces, rate = 256, 32 << 20
+	const perPiece = time.Second * fixture.PieceBytes / rate
+	inStreamCluster(t, func(o *fixture.Options) {
+		*o = fixture.Databases(*o, pieces)
+		o.Configure = func(config *raft.Config) {
+			fixture.FrequentSnapshots(config)
+			config.SnapshotRate, config.CompareInterval = rate, -1
+		}
+	}, func(t *testing.T, c streamCluster) {
+		var began, ended atomic.Int64
+		c.Database("a").OnWrite(func(_ context.Context, piece int) error {
+			began.CompareAndSwap(0, time.Now().UnixNano())
+			if piece%16 == 15 {
+				time.Sleep(12 * perPiece)
+			}
+			ended.Store(time.Now().UnixNano())
+			return nil
+		})
+		require.NoError(t, <-c.add("d"))
+		require.Less(t, time.Duration(ended.Load()-began.Load()), pieces*perPiece*11/10)
+	})
+}
