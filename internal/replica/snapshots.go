@@ -117,7 +117,7 @@ func (r *Replica) warnOfView(err error) {
 
 func (r *Replica) removeUseless(files driver.UselessFiles) {
 	r.env.Run(Job{jobCloseFile, func() core.Event {
-		if err := r.snapshots.RemoveUseless(files.SnapshotsBefore, files.CheckpointBefore); err != nil {
+		if err := r.snapshots.RemoveUseless(r.jobs, files.SnapshotsBefore, files.CheckpointBefore); err != nil {
 			r.env.Warn("could not remove a useless snapshot", err)
 		}
 		return driver.FilesRemoved{}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -31,6 +32,6 @@ func (s *Snapshots) Checkpoint() (proto.Checkpoint, error) {
 }
 
 // RemoveUseless removes the snapshots that end before one entry, and a checkpoint from before another.
-func (s *Snapshots) RemoveUseless(snapshotsBefore, checkpointBefore proto.Index) error {
-	return cmp.Or(s.Files.RemoveOlder(snapshot.ID{Index: uint64(snapshotsBefore)}), s.Files.RemoveCheckpointBefore(uint64(checkpointBefore)))
+func (s *Snapshots) RemoveUseless(ctx context.Context, snapshotsBefore, checkpointBefore proto.Index) error {
+	return cmp.Or(s.Files.RemoveOlder(ctx, snapshot.ID{Index: uint64(snapshotsBefore)}), s.Files.RemoveCheckpointBefore(uint64(checkpointBefore)))
 }

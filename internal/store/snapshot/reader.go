@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"sync"
 
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -18,6 +19,8 @@ type Raw struct {
 	file   vfs.File
 	name   string
 	layout layout
+
+	release func() // ends its part in Store.readers
 }
 
 // ErrNotOpened is matched by the error of Raw, Open, Verify and Receive if the file of a snapshot exists
@@ -27,7 +30,14 @@ var ErrNotOpened = errors.New("the file cannot be opened")
 
 // Raw opens the file of a snapshot, and checks its header and trailer. The error matches fs.ErrNotExist if
 // the store has no such snapshot.
-func (s *Store) Raw(id ID) (*Raw, error) {
+func (s *Store) Raw(id ID) (raw *Raw, err error) {
+	s.readers.Add(1)
+	release := sync.OnceFunc(func() { s.readers.Add(-1) })
+	defer func() {
+		if raw == nil {
+			release()
+		}
+	}()
 	info, err := s.find(id)
 	if err != nil {
 		return nil, err
@@ -45,7 +55,7 @@ func (s *Store) Raw(id ID) (*Raw, error) {
 		s.recordDamage(info, err)
 		return nil, errors.Join(err, file.Close())
 	}
-	return &Raw{s, file, name, p}, nil
+	return &Raw{s, file, name, p, release}, nil
 }
 
 // Info describes the file.
@@ -57,7 +67,10 @@ func (r *Raw) Info() Info {
 func (r *Raw) ReadAt(p []byte, offset int64) (int, error) { return r.file.ReadAt(p, offset) }
 
 // Close closes the file.
-func (r *Raw) Close() error { return r.file.Close() }
+func (r *Raw) Close() error {
+	defer r.release()
+	return r.file.Close()
+}
 
 // next reads the next part of the file, and records any damage in the store.
 func (r *Raw) next(w *walker) (content []byte, ok bool, err error) {

@@ -300,6 +300,9 @@ func (r *Receiver) Commit() (Info, error) {
 		return Info{}, r.fail(err)
 	}
 	r.err = errFinished
+	if r.isStream {
+		r.store.lastStream.Store(r.info.Identity)
+	}
 	r.store.setPartial(nil)
 	r.store.setUnfinished(&r.store.streamed, Info{})
 	r.store.release(&r.store.receiving)

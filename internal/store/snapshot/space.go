@@ -1,6 +1,11 @@
 package snapshot
 
-import "context"
+import (
+	"context"
+	"errors"
+
+	"github.com/raft/raft/internal/store/vfs"
+)
 
 // Usage says how many bytes the files of a store take.
 type Usage struct {
@@ -46,21 +51,43 @@ func (s *Store) DropOlder(ctx context.Context, than ID) error {
 	if err := s.Verify(ctx, than); err != nil {
 		return err
 	}
-	return s.RemoveOlder(than)
+	return s.RemoveOlder(ctx, than)
 }
 
-// RemoveOlder removes the snapshots that are older than an entry. The removals need not be durable.
-func (s *Store) RemoveOlder(than ID) error {
+// RemoveOlder removes the snapshots that are older than an entry. The removals need not be durable. It hurries once ctx has ended.
+func (s *Store) RemoveOlder(ctx context.Context, than ID) error {
+	retired, err := s.unlistOlder(than)
+	if retired == "" {
+		return err
+	}
+	return errors.Join(err, vfs.VolumeOf(s.fs, s.dir).RemoveInSteps(ctx, s.path(retired), s.options.SyncBytes))
+}
+
+// unlistOlder removes those snapshots, except for one that may be removed in steps. It returns the new name of that, or "".
+func (s *Store) unlistOlder(than ID) (retired string, err error) {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	for _, info := range s.List() {
 		if info.Compare(than) >= 0 {
 			continue
 		}
-		if err := s.remove(fileName(info.ID)); err != nil {
-			return err
+		name, mayCut := s.retire(info)
+		if mayCut {
+			retired = name
+		} else if err := s.remove(name); err != nil {
+			return retired, err
 		}
 		s.forget(info)
 	}
-	return nil
+	return retired, nil
+}
+
+// retire returns the name of a file that is to be removed. It makes a large stream a temporary file, which may be cut unless
+// it is being read. Other files are never cut, because a user may keep a hard link to one.
+func (s *Store) retire(info Info) (name string, mayCut bool) {
+	whole, temporary := fileName(info.ID), tempName(info.ID, info.Identity)
+	if info.Identity != s.lastStream.Load() || info.Size <= s.options.SyncBytes || s.fs.Rename(s.path(whole), s.path(temporary)) != nil {
+		return whole, false
+	}
+	return temporary, s.readers.Load() == 0 && s.fs.SyncDir(s.dir) == nil // or a crash could leave a cut snapshot
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -101,6 +102,9 @@ type Store struct {
 
 	checkpointing sync.Mutex // held while the checkpoint is read or changed
 	checkpoint    ID         // as it was last read or written; zero: none
+
+	readers    atomic.Int32  // of any snapshot; each counts from before it looks for its file
+	lastStream atomic.Uint64 // the identity of the last stream that was received
 
 	mu        sync.Mutex // guards what follows; never held for I/O
 	files     []Info     // newest first

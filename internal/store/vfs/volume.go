@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"path"
 	"sync"
@@ -195,6 +197,21 @@ func sizeOf(fs FS, name string) (size int64, isFile bool) {
 // Remove implements FS.
 func (v *Volume) Remove(name string) error {
 	return v.unlink(name, func() error { return v.FS.Remove(name) })
+}
+
+// RemoveInSteps removes a file that nobody reads, and frees so many bytes at a time until ctx ends. Freeing gigabytes at
+// once can hold up all syncs on the disk for seconds, as on ext4 with the option discard.
+func (v *Volume) RemoveInSteps(ctx context.Context, name string, step int64) error {
+	return v.unlink(name, func() error {
+		if file, err := v.FS.Open(name); err == nil {
+			size, err := file.Size()
+			for size -= step; size > 0 && err == nil && ctx.Err() == nil; size -= step {
+				err = cmp.Or(file.Truncate(size), file.Sync())
+			}
+			_ = file.Close() // after any error the rest goes at once
+		}
+		return v.FS.Remove(name)
+	})
 }
 
 // Rename implements FS.
