@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/cockroachdb/pebble/sstable"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -22,6 +23,7 @@ const (
 type preparedStates struct {
 	root   string         // empty until the first is built
 	bySize map[int]string // the directory of each
+	mapped [][]byte       // their tables
 }
 
 // of returns the directory of the tables whose values have so many bytes. It lies below scratch.
@@ -42,10 +44,40 @@ func (p *preparedStates) of(ctx context.Context, scratch string, bytes int) (dir
 		return "", err
 	}
 	p.bySize[bytes] = dir
-	return dir, nil
+	return dir, p.keepCached(dir)
+}
+
+// keepCached locks the tables in the page cache, if the process may. A virtual machine evicts idle pages, so the
+// first peer of a round would read them from the disk and the next one from memory.
+func (p *preparedStates) keepCached(dir string) error {
+	tables, err := os.ReadDir(dir)
+	for i := 0; i < len(tables) && err == nil; i++ {
+		var memory []byte
+		if memory, err = mapFile(filepath.Join(dir, tables[i].Name())); err == nil {
+			p.mapped = append(p.mapped, memory)
+			_ = unix.Mlock(memory)
+		}
+	}
+	return err
+}
+
+func mapFile(name string) ([]byte, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return unix.Mmap(int(file.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
 }
 
 func (p *preparedStates) remove() {
+	for _, memory := range p.mapped {
+		_ = unix.Munmap(memory)
+	}
 	_ = os.RemoveAll(p.root)
 	*p = preparedStates{}
 }

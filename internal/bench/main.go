@@ -51,7 +51,7 @@ func performTask(ctx context.Context) error {
 
 // runMatrix measures the cells that the flags select, and writes the report.
 func runMatrix(ctx context.Context) error {
-	m := matrix{warm: warmSize(), progress: os.Stdout}
+	m := matrix{progress: os.Stdout}
 	names := flag.String("peers", "", "only these `peers`, with commas between them")
 	pattern := flag.String("rows", "", "only rows whose names match this `regexp`, or the set headline or page")
 	flag.IntVar(&m.rounds, "rounds", 5, "how often each cell is measured; 0: only write the report")
@@ -81,6 +81,7 @@ func runMatrix(ctx context.Context) error {
 		m.list()
 		return nil
 	}
+	m.warm = warmSize(m.rows, m.stateMiB)
 	measured := m.run(ctx)
 	if m.failed > 0 {
 		measured = errors.Join(measured, fmt.Errorf("%d cells failed; the same command measures them again", m.failed))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -89,4 +90,13 @@ func TestRestoreReplacesTheDatabase(t *testing.T) {
 	require.True(t, bytes.Equal(snapshot, contents(to)))
 	require.Equal(t, from.sum.state(), to.sum.state())
 	require.EqualValues(t, 3, to.progressNow().Applied)
+}
+
+func TestWritesThatStillWaitCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &steadyWriters{began: time.Now(), interval: time.Millisecond}
+		w.current.Store(&writePeriod{began: w.began})
+		time.Sleep(time.Second)
+		require.InEpsilon(t, time.Second, w.endPeriod().P99, 0.05)
+	})
 }

@@ -11,9 +11,12 @@ import (
 // steadyWriters propose commands on a fixed schedule. A command that is late counts its latency from when it was
 // due, so a stall shows in every command that it delays.
 type steadyWriters struct {
-	bytes   int
-	current atomic.Pointer[writePeriod]
-	stop    func() error // waits for the commands under way
+	bytes    int
+	began    time.Time
+	interval time.Duration // between two commands
+	ended    atomic.Int64  // commands
+	current  atomic.Pointer[writePeriod]
+	stop     func() error // waits for the commands under way
 }
 
 // writePeriod counts the commands that end in it.
@@ -32,9 +35,8 @@ type writeFigures struct {
 
 // startSteadyWriters starts the callers of a row.
 func startSteadyWriters(to replica, r row) *steadyWriters {
-	w := &steadyWriters{bytes: r.Bytes}
-	began, interval := time.Now(), time.Second*time.Duration(r.Bytes)/time.Duration(r.WriteRate)
-	w.current.Store(&writePeriod{began: began})
+	w := &steadyWriters{bytes: r.Bytes, began: time.Now(), interval: time.Second * time.Duration(r.Bytes) / time.Duration(r.WriteRate)}
+	w.current.Store(&writePeriod{began: w.began})
 	running, cancel := context.WithCancel(context.Background())
 	var issued atomic.Int64
 	var group sync.WaitGroup
@@ -43,7 +45,7 @@ func startSteadyWriters(to replica, r row) *steadyWriters {
 		rand.Read(command)
 		group.Go(func() {
 			for running.Err() == nil {
-				w.write(to, command, began.Add(time.Duration(issued.Add(1))*interval))
+				w.write(to, command, w.dueAt(issued.Add(1)))
 			}
 		})
 	}
@@ -54,7 +56,12 @@ func startSteadyWriters(to replica, r row) *steadyWriters {
 	return w
 }
 
+func (w *steadyWriters) dueAt(command int64) time.Time {
+	return w.began.Add(time.Duration(command) * w.interval)
+}
+
 func (w *steadyWriters) write(to replica, command []byte, due time.Time) {
+	defer w.ended.Add(1)
 	if early := time.Until(due); early > 0 {
 		time.Sleep(early)
 		due = time.Now() // a late timer is not the library's fault
@@ -66,12 +73,14 @@ func (w *steadyWriters) write(to replica, command []byte, due time.Time) {
 	w.current.Load().latencies.add(time.Since(due))
 }
 
-// endPeriod begins the next period.
+// endPeriod begins the next period. Commands that still wait count with their latency so far, or a stall that lasts
+// would not show.
 func (w *steadyWriters) endPeriod() writeFigures {
-	p := w.current.Swap(&writePeriod{began: time.Now()})
-	return writeFigures{
-		MiBPerSecond: mebibytes(int(p.latencies.count())*w.bytes) / time.Since(p.began).Seconds(),
-		P99:          p.latencies.quantile(.99),
-		Failed:       p.failed.Load(),
+	now := time.Now()
+	p := w.current.Swap(&writePeriod{began: now})
+	rate := mebibytes(int(p.latencies.count())*w.bytes) / now.Sub(p.began).Seconds()
+	for command := w.ended.Load() + 1; w.dueAt(command).Before(now); command++ {
+		p.latencies.add(now.Sub(w.dueAt(command)))
 	}
+	return writeFigures{MiBPerSecond: rate, P99: p.latencies.quantile(.99), Failed: p.failed.Load()}
 }

@@ -17,13 +17,18 @@ const (
 	warmStride = 512 << 10 // between two pages that are kept
 )
 
-// warmSize returns how much memory to warm on this machine.
-func warmSize() int {
+// warmSize returns how much memory to warm for some rows on this machine. The files of a move hold its state three times.
+func warmSize(rows []row, largestMiB int) int {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) != nil {
 		return 0
 	}
-	return int(min(warmBytes, uint64(info.Totalram)*uint64(info.Unit)/4))
+	var state uint64
+	for _, r := range rows {
+		state = max(state, uint64(r.scaled(largestMiB).StateBytes))
+	}
+	total := uint64(info.Totalram) * uint64(info.Unit)
+	return int(min(warmBytes, total/4) + min(3*state, total/2))
 }
 
 // warmMemory uses so many bytes of memory, and frees all but the first page of each stride. These are kept until the
