@@ -30,6 +30,7 @@ import (
 //
 //	FirstIndex         Index    // where the log starts
 //	SnapshotIndex      Index    // the last entry that the newest snapshot covers; 0 if there is none
+//	CheckpointIndex    Index    // the entry of the intact checkpoint of a DurableStateMachine; 0 if there is none
 //	ConfigurationIndex Index    // the last configuration in the log
 //	Members            []Member // the members in that configuration
 //

@@ -42,9 +42,11 @@ func (t *tool) verify(ctx context.Context) error {
 	return t.printSurvivor(s, row{"Verified", "no damage in the log or in a snapshot"})
 }
 
-// lacksSnapshot reports whether some entries are neither in the log nor in a snapshot. That is
-// normal for a DurableStateMachine, and a directory does not tell whether it belongs to one.
-func lacksSnapshot(s raft.Survivor) bool { return s.SnapshotIndex+1 < s.FirstIndex }
+// lacksSnapshot reports whether some entries are in no log, snapshot or checkpoint. That is normal for a
+// DurableStateMachine without sessions, and a directory does not tell whether it belongs to one.
+func lacksSnapshot(s raft.Survivor) bool {
+	return max(s.SnapshotIndex, s.CheckpointIndex)+1 < s.FirstIndex
+}
 
 // survivorView is a directory as -o json prints it.
 type survivorView struct {

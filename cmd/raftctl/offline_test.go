@@ -117,6 +117,19 @@ func TestRecoveryWithoutTheSnapshotNeedsForce(t *testing.T) {
 	})
 }
 
+func TestCheckpointTakesThePlaceOfASnapshot(t *testing.T) {
+	golden, err := filepath.Abs("../../internal/test/acceptance/testdata/golden/durable-checkpoint-1")
+	require.NoError(t, err)
+	withDataDirs(t, func(t *testing.T, s *shell) {
+		require.NoError(t, os.CopyFS(".", os.DirFS(golden)))
+		s.run("verify a", 0, "no damage")
+		s.run("recover a a -yes", 0, "only member")
+		s.corrupt("b/snapshots/checkpoint", "last")
+		s.run("verify b", exitDamaged, "checkpoint")
+		s.run("recover b b -yes", exitFailed, "nothing is changed.*-force")
+	})
+}
+
 func TestWrittenBackupIsRestored(t *testing.T) {
 	withDataDirs(t, func(t *testing.T, s *shell) {
 		var written strings.Builder

@@ -144,7 +144,11 @@ func (a *adoption) withSource(do func(*openStorage, Survivor) error) (err error)
 	if err != nil {
 		return err
 	}
-	return do(source, survivorOf(c))
+	survivor, err := survivorOf(c, source)
+	if err != nil {
+		return err
+	}
+	return do(source, survivor)
 }
 
 // withTarget calls do with the group's place on the host, and closes the host's log if that succeeds.

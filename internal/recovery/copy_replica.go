@@ -119,7 +119,11 @@ func checkCopy(copied store.Storage, source Survivor) error {
 	if err != nil {
 		return err
 	}
-	if found := survivorOf(c); !reflect.DeepEqual(found, source) {
+	found, err := survivorOf(c, copied)
+	if err != nil {
+		return err
+	}
+	if !reflect.DeepEqual(found, source) {
 		return fmt.Errorf("the copy is %v, and the original is %v", found, source)
 	}
 	return readAllEntries(copied)

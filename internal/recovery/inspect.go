@@ -23,6 +23,7 @@ type Survivor struct {
 	CommitIndex        proto.Index    `json:"commit_index"`
 	FirstIndex         proto.Index    `json:"first_index"`
 	SnapshotIndex      proto.Index    `json:"snapshot_index"`
+	CheckpointIndex    proto.Index    `json:"checkpoint_index,omitempty"`
 	ConfigurationIndex proto.Index    `json:"configuration_index"`
 	Members            []proto.Member `json:"members"`
 	Departing          *proto.Member  `json:"departing,omitempty"`
@@ -109,7 +110,8 @@ func verifySnapshots(storage store.Storage) (damage error) {
 		}
 		damage = errors.Join(damage, store.DiskError(err))
 	}
-	return damage
+	_, err := store.SnapshotsOf(storage).Checkpoint()
+	return errors.Join(damage, err)
 }
 
 // InspectDir describes a data directory and runs further inspections, without changing any file.
@@ -137,9 +139,9 @@ func (p place) inspect(more ...Inspection) (survivor Survivor, dir string, err e
 			return Survivor{}, "", err
 		}
 	}
-	survivor = survivorOf(c)
+	survivor, err = survivorOf(c, storage)
 	survivor.OlderCopy = storage.isOlderCopy
-	return survivor, storage.dir, nil
+	return survivor, storage.dir, err
 }
 
 // survivingCore returns the core with which the node of a storage would start.
@@ -169,14 +171,18 @@ func survivingCore(storage store.Storage) (*core.Core, error) {
 	return c, err
 }
 
-func survivorOf(c *core.Core) Survivor {
+func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
+	checkpoint, err := store.SnapshotsOf(storage).Checkpoint()
+	if err != nil && !errors.Is(err, proto.ErrCorrupt) { // a damaged one is as good as none
+		return Survivor{}, err
+	}
 	v := c.View()
 	return Survivor{
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
-		diverged: c.IsDiverged(),
-	}
+		CheckpointIndex: checkpoint.Index, diverged: c.IsDiverged(),
+	}, nil
 }
 
 // VerifyDir is InspectDataDir, and also reads every entry and every snapshot.

@@ -70,7 +70,10 @@ func recoverStorage(storage store.Storage, member proto.Member, draw func() uint
 	if err := c.SaveAll(storage.Save); err != nil {
 		return Survivor{}, err
 	}
-	survivor := survivorOf(c)
+	survivor, err := survivorOf(c, storage)
+	if err != nil {
+		return Survivor{}, err
+	}
 	next, err := survivor.soleMemberConfiguration(member)
 	if err != nil {
 		return Survivor{}, err
@@ -81,11 +84,7 @@ func recoverStorage(storage store.Storage, member proto.Member, draw func() uint
 			return Survivor{}, err
 		}
 	}
-	checkpoint, err := store.SnapshotsOf(storage).Checkpoint()
-	if err != nil && !errors.Is(err, proto.ErrCorrupt) {
-		return Survivor{}, err
-	}
-	if err := c.RecoverAs(next, fingerprint, checkpoint.Index, draw()); err != nil {
+	if err := c.RecoverAs(next, fingerprint, survivor.CheckpointIndex, draw()); err != nil {
 		return Survivor{}, err
 	}
 	if err := c.SaveAll(storage.Save); err != nil {
