@@ -202,7 +202,7 @@ func (d *Driver) logIsLong() bool {
 	long := entries >= proto.Index(d.settings.SnapshotEntries) || bytes >= uint64(d.settings.SnapshotBytes)
 	size := p.size
 	if d.compactsBySync() {
-		size = d.durable.sessionBytes
+		size = d.bytesBeforeSync()
 	}
 	return d.applied > p.last.index && long && bytes >= size
 }
@@ -325,6 +325,7 @@ func (d *Driver) endSnapshotWaitsUpTo(index proto.Index) {
 	p.waiters = slices.DeleteFunc(p.waiters, func(w snapshotWaiter) bool {
 		ends := w.index <= index
 		if ends {
+			d.durable.requested = index
 			d.endWait(w.Done, index, nil)
 		}
 		return ends
@@ -359,7 +360,7 @@ func (d *Driver) endSnapshotWaits(err error) {
 func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
 	wanted := max(d.applied, d.handedOut)
 	if newest := d.core.Snapshot().Index; wanted > 0 && wanted <= newest {
-		d.durable.restored = 0
+		d.durable.requested = newest
 		d.endWait(e.Done, newest, nil)
 		return
 	}

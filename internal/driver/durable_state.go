@@ -15,7 +15,8 @@ type durableState struct {
 	index        proto.Index // a start needs neither entries nor a snapshot up to here
 	sessionBytes uint64      // in the last checkpoint
 	complete     proto.Index // the applied index at the last sync that covered all commands
-	restored     proto.Index // the snapshot that it has restored, unless a caller has asked for that
+	restored     proto.Index // the last snapshot that it has restored
+	requested    proto.Index // the last one that a caller has asked for
 
 	removed     UselessFiles // what was last asked for
 	isRemoving  bool
@@ -29,6 +30,9 @@ type StateSynced struct {
 	IsComplete   bool        // the state machine has made all commands durable
 	Err          error
 }
+
+// RestoreSynced reports a sync after the first commands that follow a restore, if the one before could not cover that.
+type RestoreSynced struct{ StateSynced }
 
 // UselessFiles names the files that end before some entries.
 type UselessFiles struct{ SnapshotsBefore, CheckpointBefore proto.Index }
@@ -51,6 +55,16 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 	}
 }
 
+// bytesBeforeSync returns by how much the log must grow before it is compacted. A snapshot that a caller has asked for counts
+// while it has the sessions for the log, because releases without checkpoints start only from that.
+func (d *Driver) bytesBeforeSync() uint64 {
+	s := &d.durable
+	if s.sessionBytes > 0 && s.requested > 0 && s.requested == d.compaction.last.index {
+		return d.compaction.size
+	}
+	return s.sessionBytes
+}
+
 func (d *Driver) noteDurable(e StateSynced) {
 	if e.Index > 0 && e.Index >= d.durable.index {
 		d.durable.index, d.durable.sessionBytes = e.Index, e.SessionBytes
@@ -59,7 +73,7 @@ func (d *Driver) noteDurable(e StateSynced) {
 }
 
 // removeUselessFiles removes the snapshots that the log has left behind, and those that the durable state covers. Of the
-// latter the newest stays if this node has taken it, until a leader sends another.
+// latter the newest stays if this node has taken it or a caller has asked for it, until a leader sends another.
 func (d *Driver) removeUselessFiles(now time.Duration) {
 	c, s := d.core, &d.durable
 	if !c.Settings().DurableMachine || c.IsInstalling() || d.needsRestore() || d.compaction.isPartial || d.hasView() {
@@ -69,7 +83,7 @@ func (d *Driver) removeUselessFiles(now time.Duration) {
 	useless := UselessFiles{compacted, compacted}
 	if newest > 0 && newest <= s.index && !d.mayHaveToSendSnapshot(now) {
 		useless.SnapshotsBefore = max(compacted, newest)
-		if newest == s.restored || c.Incoming() != nil {
+		if newest == s.restored && newest != s.requested || c.Incoming() != nil {
 			useless.SnapshotsBefore = max(compacted, newest+1)
 		}
 	}

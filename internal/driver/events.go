@@ -110,6 +110,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleChecksumComputed(now, e)
 	case StateSynced:
 		d.handleSynced(now, e)
+	case RestoreSynced:
+		d.noteDurable(e.StateSynced)
 	case FilesRemoved:
 		d.handleFilesRemoved()
 	case StreamSpooled:

@@ -98,8 +98,10 @@ func (d *Driver) waitOf(now time.Duration, p *follower) string {
 		return "state"
 	case t != nil:
 		return "receiver"
-	case p.state.isLacking:
+	case p.state.isLacking && now < p.Contact()+d.core.ElectionTimeout():
 		return "restore"
+	case p.state.isLacking:
+		return "receiver"
 	case !d.core.NeedsSnapshot(p.Progress) || p.IsRemoved() || p.HasOtherIncarnation():
 		return ""
 	case now >= p.Contact()+d.core.ElectionTimeout() || p.LastError() != "" || now < p.attempts.retryAt:

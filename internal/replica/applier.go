@@ -135,7 +135,7 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 		}
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
-		a.syncFirstCommands()
+		a.syncFirstCommands(entries)
 		a.replica.postApplied(driver.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil

@@ -93,10 +93,14 @@ type unsyncedRestore struct {
 
 // syncFirstCommands ends the record of a restore that has not raised the index, once commands have. Otherwise the
 // record stays until a Sync succeeds before a compaction or a snapshot.
-func (a *applier) syncFirstCommands() {
+func (a *applier) syncFirstCommands(applied proto.Entries) {
 	if u := a.unsynced; u != nil && !u.hasCommands && a.lastCommand > 0 {
 		u.hasCommands = true
-		_, _ = a.sync() // the next one reports a lasting error
+		var last proto.EntryID
+		for entry := range applied.All() {
+			last = proto.EntryID{Index: entry.Index, Term: entry.Term}
+		}
+		a.replica.Post(driver.RestoreSynced{StateSynced: a.persist(last, false)}) // the next sync reports a lasting error
 	}
 }
 
