@@ -120,7 +120,7 @@ func (j *journal) probe(d vfs.Demand) {
 	j.mu.RLock()
 	isRemoving := j.removing
 	j.mu.RUnlock()
-	if isRemoving || j.failed != nil {
+	if isRemoving || j.appendError() != nil {
 		return
 	}
 	if files := j.room(vfs.Space{}).Files; files > j.mostFiles {

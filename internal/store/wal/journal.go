@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -26,7 +27,7 @@ type journal struct {
 	position   int64    // in the last segment, where the next batch goes
 	next       uint64   // its number
 	previous   uint32   // the checksum of the one before
-	failed     error    // of an earlier call; prevents further writes
+	failed     error    // of an earlier call; prevents further writes. Only the holder of the turn sets it
 	buffer     []byte   // head and records of a batch
 	pieces     [][]byte // of a batch
 	spare      chan spare
@@ -158,10 +159,7 @@ func systemRandom() uint64 {
 func (j *journal) appendError() error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if j.failed == nil {
-		j.failed = j.removeErr
-	}
-	return j.failed
+	return cmp.Or(j.failed, j.removeErr)
 }
 
 // fail records err, which prevents further writes.
