@@ -61,10 +61,10 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 	// frames are many, and for large ones the median of several trials counts.
 	trials := make([]float64, testenv.Size(3, 7))
 	for i := range trials {
-		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, large, 50) })
+		t.Run("large frames", func(t *testing.T) { trials[i] = allocations(t, large, testenv.Size(150, 50)) })
 	}
 	slices.Sort(trials)
-	few, many := allocations(t, 2, testenv.Size(50, 1000)), trials[len(trials)/2]
+	few, many := allocations(t, 2, testenv.Size(400, 1000)), trials[len(trials)/2]
 	t.Logf("%v allocations for 2 entries, %v for %d", few, many, large)
 	require.InDelta(t, few, many, 1, "a larger frame may come in more pieces")
 	require.LessOrEqual(t, max(few, many), 8.0)
