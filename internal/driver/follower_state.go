@@ -14,17 +14,26 @@ import (
 
 // followerState is what a leader knows about the state machine of a follower.
 type followerState struct {
+	isKnown   bool   // it has told this leader, or has got a snapshot from it
 	isLacking bool   // it has yet to restore a snapshot
 	round     uint64 // answers to heartbeats up to this round may be from before the last one arrived
 }
 
 // noteSnapshotArrived assumes that a follower lacks its state, until it says otherwise.
-func (d *Driver) noteSnapshotArrived(p *follower) { p.state = followerState{true, d.core.Round()} }
+func (d *Driver) noteSnapshotArrived(p *follower) {
+	p.state = followerState{isKnown: true, isLacking: true, round: d.core.Round()}
+}
 
 func (s *followerState) read(answer *proto.HeartbeatResponse) {
 	if answer.Round > s.round {
-		s.isLacking = answer.LacksState
+		s.isKnown, s.isLacking = true, answer.LacksState
 	}
+}
+
+// mayReportState reports whether a follower has not told this leader about its state machine, and still has time to. Until then
+// it counts as a member that works if it would lose its vote, and as one without a state if it would keep it.
+func (d *Driver) mayReportState(now time.Duration, p *follower) bool {
+	return !p.state.isKnown && !p.HasOtherIncarnation() && now < p.Contact()+d.core.ElectionTimeout()
 }
 
 // isGettingState reports whether a follower is in contact, and is receiving or restoring a snapshot, or is about to.
@@ -38,9 +47,13 @@ func (d *Driver) isGettingState(now time.Duration, p *follower) bool {
 func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
 	c := d.core
 	switch {
-	case p.HasOtherIncarnation() || c.Log().Compacted().Index == 0:
+	case p.HasOtherIncarnation():
 		return false
 	case p.state.isLacking || p.attempts.present != nil && p.Transfer() == nil: // followTransfer has yet to see the arrival
+		return true
+	case c.Log().Compacted().Index == 0:
+		return false
+	case d.mayReportState(now, p):
 		return true
 	case d.lacksCompacted(p):
 		return p.Next() <= c.Configuration().Slot(p.ID()).Generation && !c.WithholdsState()
@@ -55,7 +68,7 @@ func (d *Driver) losesWorkingVoter(now time.Duration, voters, next []proto.NodeI
 	silent := c.SilentVoters(now, c.ElectionTimeout(), c.Configuration())
 	return slices.ContainsFunc(voters, func(id proto.NodeID) bool {
 		p := d.follower(id)
-		works := p == nil || !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking
+		works := p == nil || d.mayReportState(now, p) || !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking
 		return works && !slices.Contains(next, id)
 	})
 }

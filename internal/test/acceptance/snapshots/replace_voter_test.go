@@ -76,6 +76,26 @@ func TestVoterStaysAlthoughTheMoveHasAFault(t *testing.T) {
 		},
 		"the receiver restarts": func(c streamCluster) { c.Restart("d") },
 		"the leader changes":    func(c streamCluster) { c.Restart("a") },
+		"the next leader hears the old voter last": func(c streamCluster) {
+			c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+				if from != "c" {
+					return raft.Verdict{}
+				}
+				_, isCandidate := message.(*raft.VoteRequest)
+				return raft.Verdict{Drop: isCandidate, Delay: electionTimeout / 5}
+			})
+			c.Restart("a")
+		},
+		"the next leader hears late of the restore": func(c streamCluster) {
+			c.awaitWait("d", "restore")
+			c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+				if _, isReport := message.(*raft.HeartbeatResponse); isReport && from == "d" {
+					return raft.Verdict{Delay: electionTimeout / 5}
+				}
+				return raft.Verdict{}
+			})
+			c.Restart("a")
+		},
 	} {
 		for _, steps := range []string{"one change", "two changes"} {
 			t.Run(name+"/"+steps, func(t *testing.T) {
