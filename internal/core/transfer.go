@@ -88,7 +88,7 @@ func (c *Core) chooseSnapshot(now time.Duration, p *Progress) {
 
 func (c *Core) beginTransfer(now time.Duration, p *Progress, id proto.EntryID) {
 	p.transfer = newTransfer(now, p.id, c.currentTerm, id)
-	p.transfer.grown = c.log.Grown()
+	p.transfer.grown, p.transfer.pace = c.log.Grown(), rateLimit{at: now}
 	c.Info("send snapshot", p.id, "it needs entry %d, and the log starts at %d: it gets the snapshot of entry %d", p.next, c.log.FirstKept(), id.Index)
 }
 

@@ -349,6 +349,28 @@ func TestSnapshotRateIsKept(t *testing.T) {
 	}
 }
 
+// A transfer makes up for no time before its start. Otherwise many small snapshots would exceed the rate of their host.
+func TestSnapshotIsNeverAheadOfItsRate(t *testing.T) {
+	t.Parallel()
+	const size, rate = 2 << 20, 8 << 20
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
+		var began, ahead atomic.Int64
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			if m, ok := message.(*raft.InstallSnapshot); ok {
+				now := time.Now().UnixNano()
+				began.CompareAndSwap(0, now)
+				ahead.Store(max(ahead.Load(), began.Load()+int64(m.Offset)*int64(time.Second)/rate-now))
+			}
+			return raft.Verdict{}
+		})
+		c.Start(behind)
+		awaitCaughtUp(c, time.Minute, behind, leader)
+		require.NotZero(t, began.Load())
+		require.Less(t, time.Duration(ahead.Load()), time.Millisecond)
+	})
+}
+
 // A transfer over a very slow link completes, because the leader extends its timeout.
 func TestSnapshotOverAVerySlowLink(t *testing.T) {
 	t.Parallel()
