@@ -85,10 +85,11 @@ func TestLearnerWhosePeersAreGoneAsksItsLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOpenCluster(t, new(admitRecorder))
-		for _, id := range c.Others("a") {
+		gone := c.Others("a")
+		for _, id := range gone {
 			require.NoError(t, c.Node("a").RemoveMember(t.Context(), id))
-			c.Network.Isolate(id)
 		}
+		c.Network.Isolate(gone...)
 		c.Join("d")
 		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
 		c.Eventually(15*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "ad" })
