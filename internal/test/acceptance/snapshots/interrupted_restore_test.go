@@ -108,6 +108,7 @@ func withShortLog(options fixture.Options) fixture.Options {
 }
 
 func recordsRestore(c *fixture.Cluster, id raft.NodeID) bool {
+	synctest.Wait() // the record is removed after the state machine has shown the commands
 	_, err := os.Stat(filepath.Join(c.ReplicaDir(id), "snapshots", "restoring"))
 	return err == nil
 }
