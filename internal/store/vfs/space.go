@@ -70,6 +70,7 @@ func (f *boundedFS) grow(from, to int64, operation func() error) error {
 		return nil
 	}
 	if err := check(); err != nil {
+		VolumeOf(f.FS, f.dir).doubtLimit()
 		return err
 	}
 	err := operation()

@@ -25,12 +25,20 @@ type Volume struct {
 	statesNoInodes, miscountsInodes bool
 }
 
-// VolumeOf returns the volume of a directory. That is fs itself if it is one, so that all its users share what it learns.
+// VolumeOf returns the volume of a directory. If fs is one or rests on one, it returns that, so that all its users share what it learns.
 func VolumeOf(fs FS, dir string) *Volume {
-	if v, ok := fs.(*Volume); ok {
-		return v
+	for below := fs; ; {
+		switch f := below.(type) {
+		case *Volume:
+			return f
+		case *boundedFS:
+			below = f.FS
+		case *lazyFS:
+			below = f.FS
+		default:
+			return &Volume{FS: fs, dir: dir}
+		}
 	}
-	return &Volume{FS: fs, dir: dir}
 }
 
 // stated returns what the system states, without a count of inodes that is known to be wrong.
@@ -76,6 +84,13 @@ func (v *Volume) note(bytes int64, err error) error {
 		v.limit.left -= bytes
 	}
 	return err
+}
+
+// doubtLimit records that a known limit has kept a file from growing. It may have been raised since it was found.
+func (v *Volume) doubtLimit() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.isRefused = v.isRefused || v.limit.hidden > 0
 }
 
 const (

@@ -124,3 +124,26 @@ func TestVolumeLearnsWhetherOthersShareItsQuota(t *testing.T) {
 	require.NoError(t, database.Allocate(2<<20))
 	require.Zero(t, volume.Space(".").Free)
 }
+
+// underKnownQuota is underQuota for a volume that has found the quota. files is how a host's replica sees it.
+func underKnownQuota(t *testing.T) (disk *Memory, volume *Volume, files FS) {
+	disk, volume, _ = underQuota(t)
+	volume.Probe("probe", Demand{Ahead: 4 << 20})
+	return disk, volume, LeavingFree(Lazy(volume, "."), ".", func(int64) int64 { return 0 })
+}
+
+func TestFileThatIsRemovedInStepsReturnsAllItsSpace(t *testing.T) {
+	_, volume, files := underKnownQuota(t)
+	require.NoError(t, VolumeOf(files, ".").RemoveInSteps(t.Context(), "dir/a", 64<<10))
+	require.EqualValues(t, 3<<20, volume.Space(".").Free)
+}
+
+func TestBusyVolumeChecksALimitThatHasRefusedAFile(t *testing.T) {
+	disk, volume, files := underKnownQuota(t)
+	disk.SetQuota(0)
+	file, err := files.Create("dir/b")
+	require.NoError(t, err)
+	require.ErrorIs(t, file.Allocate(4<<20), ErrNoSpace)
+	volume.Probe("probe", Demand{IsBusy: true})
+	require.NoError(t, file.Allocate(4<<20))
+}
