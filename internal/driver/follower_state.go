@@ -51,7 +51,7 @@ func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
 		return false
 	case p.state.isLacking || p.attempts.present != nil && p.Transfer() == nil: // followTransfer has yet to see the arrival
 		return true
-	case c.Log().Compacted().Index == 0:
+	case c.Log().Compacted().Index == 0: // the state is no larger than one log, so a restore is not worth the wait for a report
 		return false
 	case d.mayReportState(now, p):
 		return true
