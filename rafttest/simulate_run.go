@@ -80,8 +80,11 @@ func (r *run) simulate() error {
 		r.heal()
 	})
 	for _, h := range r.hosts {
-		if h.process != nil && !errors.Is(err, errPanic) {
-			err = cmp.Or(err, h.process.node.End(), h.process.replica.close())
+		if p := h.process; p != nil && !errors.Is(err, errPanic) {
+			if p.node != nil { // it has started
+				err = cmp.Or(err, p.node.End())
+			}
+			err = cmp.Or(err, p.replica.close())
 		}
 		_ = os.RemoveAll(h.dir) // only to save space: the test removes what is left
 	}

@@ -72,3 +72,16 @@ func TestTheJudgeSeesTheHistory(t *testing.T) {
 		require.Equal(t, op.Result.Response, applied.Response)
 	}
 }
+
+func TestMachineThatKeepsItsNodeFromStartingIsReported(t *testing.T) {
+	t.Parallel()
+	open := func(dir string) (raft.StateMachine, error) {
+		m, err := opens(onFile, "")(dir)
+		return aheadOfItsLog{m.(fileTable)}, err
+	}
+	require.Contains(t, reportOf(t, func(t testing.TB) { Simulate(t, open, draw, Simulation{Lives: 1}) }), "does not start")
+}
+
+type aheadOfItsLog struct{ fileTable }
+
+func (aheadOfItsLog) AppliedIndex() (raft.Index, error) { return 1000, nil }
