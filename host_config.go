@@ -59,7 +59,8 @@ type HostConfig struct {
 	//
 	// Once three quarters of LogBytes are in use, the longest logs are compacted early. A group that cannot
 	// compact its log may use half of what the other groups have left free, and then behaves as if its disk were
-	// full. The entries that a catch-up by snapshot needs do not count, and neither do the pieces of a restore.
+	// full. The entries that a catch-up by snapshot needs do not count, up to about twice the size of that snapshot.
+	// Neither do the pieces of a restore.
 	LogBytes int
 
 	// MaxGroups bounds the replicas of the host, stopped ones included. Default 16,384.

@@ -16,10 +16,12 @@ import (
 type hold struct {
 	after   proto.Index   // it needs the entries after this one
 	bytes   uint64        // that these may have
+	pinned  uint64        // the part of those that is owed to the size of the state
 	movedAt time.Duration // when it last got further, or had all entries
 
 	of      *core.Transfer
-	excused uint64 // bytes that were applied before that began, or while it waited for the state machine
+	earlier uint64 // bytes that were applied before that began
+	excused uint64 // and while it waited for the state machine
 	applied uint64 // compaction.bytes at the last look
 
 	// Once the snapshot has arrived, it catches up in rounds, as in [catchUp].
@@ -31,11 +33,13 @@ type hold struct {
 func (d *Driver) advanceHold(now time.Duration, p *follower) {
 	c, h := d.core, &p.hold
 	if t := p.Transfer(); t != nil && t.Index() >= c.Log().Compacted().Index && (t.IsStreamed() || now < p.Contact()+c.ElectionTimeout()) {
-		excused := d.excusedBytes(now, p)
-		*h = hold{
-			after: t.Index(), bytes: max(t.Size(), t.Next()) + excused + d.holdSlack(), movedAt: now,
-			of: t, excused: excused, applied: d.compaction.bytes, target: c.Log().Last(), since: now,
+		if applied := d.compaction.bytes; h.of != t {
+			*h = hold{of: t, earlier: applied - d.compaction.markAt(t.Index()).bytes, applied: applied}
 		}
+		h.excused, h.applied = d.excusedBytes(now, p), d.compaction.bytes
+		h.pinned = max(t.Size(), t.Next()) + h.excused
+		h.after, h.bytes, h.movedAt = t.Index(), h.earlier+h.pinned+d.holdSlack(), now
+		h.target, h.since = c.Log().Last(), now
 		return
 	}
 	if h.after == 0 {
@@ -61,15 +65,11 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 // excusedBytes returns the present value of hold.excused. A view that hangs must not hold the log for ever, and one that is
 // slow to begin must get through. So the patience with it grows with each failed stream.
 func (d *Driver) excusedBytes(now time.Duration, p *follower) uint64 {
-	h, t, applied := &p.hold, p.Transfer(), d.compaction.bytes
-	switch read := t.ReadTime(now); {
-	case h.of != t:
-		return applied - d.compaction.markAt(t.Index()).bytes
-	case read > t.Waited(now) && read < d.stallTime()+4*p.attempts.took:
-		return h.excused + applied - h.applied
-	default:
-		return h.excused
+	h, t := &p.hold, p.Transfer()
+	if read := t.ReadTime(now); read > t.Waited(now) && read < d.stallTime()+4*p.attempts.took {
+		return h.excused + d.compaction.bytes - h.applied
 	}
+	return h.excused
 }
 
 // holdSlack returns how many bytes of entries a hold may have beyond those of its snapshot, because a transfer takes a while to begin.

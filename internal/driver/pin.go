@@ -24,7 +24,7 @@ func (d *Driver) neededPin() int64 {
 	}
 	bytes := d.pin.received
 	for _, p := range d.followers {
-		bytes = max(bytes, p.hold.bytes)
+		bytes = max(bytes, p.hold.pinned)
 	}
 	return 2 * int64(bytes) // entries go on coming during the restore, or while a hold that has failed is compacted
 }
