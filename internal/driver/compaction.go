@@ -145,9 +145,13 @@ func (d *Driver) awaitSnapshot() {
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
 	switch limit, isAmidRestore := d.snapshotLimit(); {
-	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.space.IsChanging() || d.durable.isRemoving:
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
 		return false
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
+		return false
+	case len(p.backups) > 0 && d.stream.phase == streamClosed: // if it waited for the disk, a restore could overtake it
+		return true
+	case d.space.IsChanging() || d.durable.isRemoving:
 		return false
 	case d.stream.phase != streamClosed: // only a sync needs no view
 		return !isAmidRestore && d.coveredMark().index < d.heldAfter(now) && (d.syncsForSpace(now) || !d.pausesSnapshots(now) && (d.logIsLong() || d.isCompactionUrgent(now)))
@@ -155,8 +159,8 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return true
 	case isAmidRestore: // a snapshot would soon be obsolete
 		isNeeded := p.isWanted() || d.isCompactionUrgent(now) && p.last.index < limit
-		return len(p.backups) > 0 || isNeeded && !d.pausesSnapshots(now) && limit > d.core.Snapshot().Index && d.core.KnowsConfigurationAt(limit)
-	case len(p.waiters)+len(p.backups) > 0:
+		return isNeeded && !d.pausesSnapshots(now) && limit > d.core.Snapshot().Index && d.core.KnowsConfigurationAt(limit)
+	case len(p.waiters) > 0:
 		return true
 	case d.syncsForSpace(now):
 		return true

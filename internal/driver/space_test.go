@@ -258,3 +258,15 @@ func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
 	r.drain()
 	require.True(t, d.exceedsLogShare())
 }
+
+// A restore could replace the state meanwhile.
+func TestBackupWaitsForNoMeasurement(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
+	r.drain()
+	r.measure(512<<10, "b")
+	r.do("b", SpaceChanged{}, BackupRequested{})
+	require.True(t, r.node("b").driver.space.IsChanging())
+	require.NotNil(t, r.node("b").task)
+	require.NotNil(t, r.node("b").task.Capture)
+}
