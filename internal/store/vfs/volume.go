@@ -16,10 +16,10 @@ type Volume struct {
 
 	mu        sync.Mutex // guards what follows; never held for I/O
 	limit     limit
-	isRefused bool   // since the last probe began
-	hasGrown  bool   // a file has, since the last call of Probe
-	skipped   int    // calls of Probe since the last probe
-	frozen    *Space // what Space returns while a probe takes space
+	isRefused bool  // since the last probe began
+	hasGrown  bool  // a file has, since the last call of Probe
+	skipped   int   // calls of Probe since the last probe
+	frozen    Space // what Space returns while a probe takes space; otherwise zero
 
 	// Some file systems state at all times that no inode is free.
 	statesNoInodes, miscountsInodes bool
@@ -55,13 +55,15 @@ func (v *Volume) stated() Space {
 }
 
 // Space implements FS, for any directory on the volume.
-func (v *Volume) Space(string) Space {
-	s := v.stated()
+func (v *Volume) Space(string) Space { return v.corrected(v.stated()) }
+
+// corrected returns how much of the stated space can be had.
+func (v *Volume) corrected(s Space) Space {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.frozen != nil:
-		return *v.frozen
+	case v.frozen.IsKnown():
+		return v.frozen
 	case !s.IsKnown():
 		return s
 	case v.limit.hidden > 0:
@@ -117,7 +119,8 @@ func (v *Volume) Probe(name string, d Demand) {
 	if !isDue {
 		return
 	}
-	stated, believed := v.stated(), v.Space(v.dir)
+	stated := v.stated()
+	believed := v.corrected(stated)
 	goal := min(d.Expected, stated.Free/2)
 	switch {
 	case isDoubted:
@@ -128,7 +131,7 @@ func (v *Volume) Probe(name string, d Demand) {
 		return
 	}
 	v.mu.Lock()
-	v.frozen, v.isRefused = &believed, false
+	v.frozen, v.isRefused = believed, false
 	found := v.limit
 	v.mu.Unlock()
 
@@ -142,7 +145,7 @@ func (v *Volume) Probe(name string, d Demand) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.limit, v.frozen, v.skipped = found, nil, 0
+	v.limit, v.frozen, v.skipped = found, Space{}, 0
 }
 
 // isProbeDue checks a known limit only while nothing is written, because a state machine may share the quota.

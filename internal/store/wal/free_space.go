@@ -128,7 +128,7 @@ func (j *journal) probe(d vfs.Demand) {
 	}
 	j.owesProbe.Store(false)
 	j.probedAt, d.Expected = j.next, j.expected.Swap(0)
-	j.volume.Probe(j.path(fileName(probeSpare, spareSuffix)), d)
+	j.volume.Probe(j.probeName, d)
 }
 
 // fitReserve lowers the reserve once the volume has turned out smaller, because its files are smaller too.

@@ -41,6 +41,7 @@ type journal struct {
 	probedAt  uint64        // next, at the last probe
 	owesProbe atomic.Bool
 	expected  atomic.Int64 // see ExpectGrowth
+	probeName string       // of the file that a probe allocates
 
 	mu       sync.RWMutex // never held for I/O; also guards the catalog
 	segments []*segment   // oldest first; written by the goroutine that appends
@@ -100,6 +101,7 @@ func (j *journal) init(fs vfs.FS, dir string, options Options, lock io.Closer, c
 	*j = journal{fs: fs, dir: dir, options: options, lock: lock, catalog: c, next: 1, closing: make(chan struct{}), turn: make(chan struct{}, 1)}
 	if options.KeepsReserve {
 		j.volume = vfs.VolumeOf(fs, dir)
+		j.probeName = j.path(fileName(probeSpare, spareSuffix))
 		j.fs = j.volume
 	}
 }
