@@ -22,19 +22,21 @@ type AddressInUse struct {
 func (AddressInUse) IsEvent() {}
 
 // recordReportedLeader records the leader that a voter follows. This node has not heard from that leader, so
-// one of them has moved. If the log does not know the leader yet, this node also sends it a
-// request, so that the leader learns where this node listens.
-func (d *Driver) recordReportedLeader(r *proto.VoteResponse) {
+// one of them has moved. If the log does not know the leader as a voter, it gets no pre-vote request. This node then pings it,
+// so that the leader learns where this node listens, or dismisses it.
+func (d *Driver) recordReportedLeader(from proto.NodeID, r *proto.VoteResponse) {
 	a, c := &d.addresses, d.core
 	if r.Leader == "" || r.LeaderAddress == "" || c.Leader() != "" {
 		return
 	}
 	if _, known := c.Configuration().Member(r.Leader); known {
 		a.RecordAdvertised(r.Leader, r.LeaderAddress)
-		return
+	} else {
+		a.RecordNewLeader(r.Leader, r.LeaderAddress)
 	}
-	a.RecordNewLeader(r.Leader, r.LeaderAddress)
-	d.pingLeader(r.Leader, 0)
+	if r.Leader != from && !c.Configuration().Votes(r.Leader) {
+		d.pingLeader(r.Leader, 0)
+	}
 }
 
 // recordLeaderOfHeartbeat records a leader that addresses an empty node by its lost incarnation. The node asks that leader to add

@@ -278,7 +278,7 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 		}
 	case *proto.VoteResponse:
 		if receipt.IsOfMember || e.From == d.core.Inviter().ID && r.Leader != e.From {
-			d.recordReportedLeader(r)
+			d.recordReportedLeader(e.From, r)
 		}
 		d.readDismissal(now, e.From, r)
 	case *proto.TimeoutNowResponse:

@@ -331,6 +331,24 @@ func TestMemberThatMissedItsRemovalFindsOutAndStaysStopped(t *testing.T) {
 	})
 }
 
+func TestRemovedMemberFindsOutFromALeaderThatItKnowsAsALearner(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
+		c.Join("d")
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("d")))
+		c.AwaitReady("d")
+		c.Network.Isolate("c")
+		require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")))
+		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "c"))
+		require.NoError(t, c.Node("a").TransferLeadership(fixture.TimeoutContext(t), "d"))
+		time.Sleep(30 * electionTimeout)
+		c.Network.Heal()
+		c.Eventually(5*electionTimeout, "its end", func() bool { return c.Node("c").Err() != nil })
+		require.ErrorIs(t, c.Node("c").Err(), raft.ErrRemoved)
+	})
+}
+
 func TestMemberThatMissedOnlyTheCommitOfItsRemovalFindsOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
