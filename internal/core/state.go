@@ -196,6 +196,9 @@ func (t *Transfer) Size() uint64 { return t.size }
 // Next returns the offset that is needed next.
 func (t *Transfer) Next() uint64 { return t.next }
 
+// LeastSize returns how many bytes a leader knows its snapshot to have.
+func (t *Transfer) LeastSize() uint64 { return max(t.size, t.readTo) }
+
 // Index returns the last entry that the snapshot covers.
 func (t *Transfer) Index() proto.Index { return t.id.Index }
 

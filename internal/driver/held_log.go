@@ -37,8 +37,8 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 			*h = hold{of: t, earlier: applied - d.compaction.markAt(t.Index()).bytes, applied: applied}
 		}
 		h.excused, h.applied = d.excusedBytes(now, p), d.compaction.bytes
-		h.pinned = max(t.Size(), t.Next()) + h.excused
-		h.after, h.bytes, h.movedAt = t.Index(), h.earlier+h.pinned+d.holdSlack(), now
+		h.pinned = t.LeastSize() + h.excused
+		h.after, h.bytes, h.movedAt = t.Index(), h.earlier+max(t.Size(), t.Next())+h.excused+d.holdSlack(), now
 		h.target, h.since = c.Log().Last(), now
 		return
 	}
@@ -81,6 +81,7 @@ func (d *Driver) holdSlack() uint64 {
 }
 
 // heldAfter returns up to which entry the holds let the log be compacted. They give way to commands that wait for the space.
+// A host that is short of LogBytes holds only what is pinned, because the rest would make this leader full.
 func (d *Driver) heldAfter(now time.Duration) proto.Index {
 	after, p := proto.Index(math.MaxUint64), &d.compaction
 	if d.mustDropPrecautions(now) && (d.space.IsTight() || d.space.Disk().Share.Bytes > d.pin.bytes) {
@@ -88,7 +89,11 @@ func (d *Driver) heldAfter(now time.Duration) proto.Index {
 	}
 	for _, f := range d.followers {
 		if h := &f.hold; h.after > 0 {
-			after = min(after, max(h.after, p.indexWithinBytes(appliedMark{d.applied, p.bytes}, h.bytes)))
+			bytes := h.bytes
+			if d.space.Disk().Share.IsLong {
+				bytes = min(bytes, pinFactor*h.pinned)
+			}
+			after = min(after, max(h.after, p.indexWithinBytes(appliedMark{d.applied, p.bytes}, bytes)))
 		}
 	}
 	return after

@@ -17,6 +17,10 @@ type pin struct {
 // pinsAll is the size of a pin that covers the whole log.
 const pinsAll = math.MaxInt64
 
+// pinFactor is how many times the size of a snapshot is pinned. Entries go on coming during its restore, or while a hold that
+// has failed is compacted.
+const pinFactor = 2
+
 // neededPin returns how many bytes the log must keep for the sake of a state.
 func (d *Driver) neededPin() int64 {
 	if d.mustGrowLog() {
@@ -26,7 +30,7 @@ func (d *Driver) neededPin() int64 {
 	for _, p := range d.followers {
 		bytes = max(bytes, p.hold.pinned)
 	}
-	return 2 * int64(bytes) // entries go on coming during the restore, or while a hold that has failed is compacted
+	return pinFactor * int64(bytes)
 }
 
 func (d *Driver) advancePin() {

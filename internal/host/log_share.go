@@ -70,7 +70,15 @@ func (t *Tenant) logCeiling(all, ownUnwritten int64) int64 {
 	}
 	own, _ := t.host.countedBytes(t.key())
 	own += ownUnwritten
-	return max(lowest, limit-limit/16-2*own, all+t.host.shortLogBytes()-own)
+	return max(lowest, limit-limit/16-2*own, all+t.host.shortLogBytes()-own, all+min(t.unusedPin(), limit)-ownUnwritten)
+}
+
+// unusedPin returns by how many bytes the group's log can grow before they count.
+func (t *Tenant) unusedPin() int64 {
+	p := &t.host.pins
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(0, p.bytes[t.key()]-t.LogBytes())
 }
 
 // pins has the pinned bytes of the few logs that have any, by key.

@@ -216,3 +216,34 @@ func TestRestoreFindsAQuotaBeforeItsDecision(t *testing.T) {
 		})
 	}
 }
+
+// The held log cannot be compacted, so its commands must not wait for space below the ceiling.
+func TestMoveGoesOnAfterOthersHaveFilledTheLog(t *testing.T) {
+	t.Parallel()
+	all, o := withLargeState(1 << 20)
+	o.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
+		if group == 1 {
+			return all[id], nil
+		}
+		return new(noSnapshots), nil
+	}
+	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+		f.foundLarge()
+		var others []raft.GroupID
+		for group := range raft.GroupID(12) {
+			others = append(others, group+10)
+			f.create("a", group+10, "a")
+		}
+		f.fillLogs(others...)
+		f.beginStream()
+		term := f.leading(1).Status().Term
+		for range 4 {
+			began := time.Now()
+			f.write(1, 1, make([]byte, 200<<10))
+			require.Less(t, time.Since(began), heartbeat)
+		}
+		f.eventually("d has the state", func() bool { return all["d"].Count() == all["a"].Count() })
+		require.Equal(t, term, f.leading(1).Status().Term)
+		require.EqualValues(t, 1, all["a"].Views.Load())
+	})
+}
