@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -101,4 +102,12 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 	}
 	w.world.Count("catch-ups under load")
 	return nil
+}
+
+// waitForView returns for how long a task waits for the open view of a large database. Some do, before they grow their file.
+func (n *node) waitForView() time.Duration {
+	if n.settings.durable && n.ballast > 0 && n.machine.hasView && n.random.IntN(8) == 0 {
+		return 3 * electionTimeout / 2
+	}
+	return 0
 }

@@ -67,7 +67,7 @@ func (e env) Apply(task driver.ApplyTask) {
 	if task.Restore != (proto.EntryID{}) {
 		n.restores++
 	}
-	n.later(n.upTo(time.Millisecond)+time.Duration(n.slowApply*float64(n.upTo(3*time.Second))), n.runTask)
+	n.later(n.upTo(time.Millisecond)+time.Duration(n.slowApply*float64(n.upTo(3*time.Second)))+n.waitForView(), n.runTask)
 }
 
 func (e env) Run(j replica.Job) {

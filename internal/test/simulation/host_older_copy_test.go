@@ -130,3 +130,11 @@ func (n *node) checkCurrent(message any) {
 		n.judge.Failf("a known older copy promises nothing", "%s sends a %T: %+v", n.id, message, message)
 	}
 }
+
+// joinsOlderCopy reports whether a new replica is given up with an older copy, and records that. The host had one replica when it
+// found that copy, so it recorded nothing, and finds it again.
+func (n *node) joinsOlderCopy(cause error) bool {
+	joins := errors.Is(cause, proto.ErrOlderCopy) && n.last == 0 && n.host.count(func(other *node) bool { return other.isOutdated }) > 0
+	n.isOutdated = n.isOutdated || joins
+	return joins
+}

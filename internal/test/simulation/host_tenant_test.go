@@ -133,8 +133,7 @@ func (n *node) failHosted(cause error) {
 		n.judge.Failf("a repair keeps trying", "%v", cause)
 	case store.IsDamage(cause) && n.isDamaged():
 		n.world.Count("repairs given up")
-	case errors.Is(cause, proto.ErrOlderCopy) && n.last == 0 && n.host.count(func(other *node) bool { return other.isOutdated }) > 0:
-		n.isOutdated = true // the host had one replica when it found that, so it recorded nothing, and finds it again
+	case n.joinsOlderCopy(cause):
 	case !n.host.isFaultOfDisk(cause):
 		n.judge.Failf("no node has to stop", "%v", cause)
 	}

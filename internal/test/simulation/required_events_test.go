@@ -110,6 +110,7 @@ func wardEvents() []string {
 		"majorities that served beside sick members", "sick leaders replaced", "illnesses that readiness showed", "link is unfit",
 		"members stopped after all were ready", "members that missed their removal and found out",
 		"catch-ups under load", "catch-ups that held more than the usual log", "chunks of streams", "syncs that lagged",
+		"streams that wrote ahead", "backups that were checked without a trial",
 	}
 	for _, ill := range illnesses {
 		events = append(events, ill.name)

@@ -185,6 +185,7 @@ func (o operator) disturbRestore(n *node) {
 			return restore().To == n.driver.Compacted() && restore().To.Index == n.driver.Last() && n.driver.Last() > 0
 		},
 		func() bool { return restore().To.Index == n.driver.Last() && n.driver.Role() == proto.Candidate },
+		func() bool { return slices.ContainsFunc(o.nodes, (*node).isBehindRestore) },
 	}
 	stage := random.IntN(len(stages) + 3)
 	if n.settings.durable && random.IntN(3) == 0 { // only such a machine keeps a state on trial
@@ -207,9 +208,37 @@ func (o operator) disturbRestore(n *node) {
 			return isOver
 		}
 		o.world.Count("restores that were disturbed")
-		o.world.Inject(sim.Plan{fault}, o.network, o.faults)
+		plan := sim.Plan{fault}
+		for _, other := range o.nodes {
+			if other != n && stage == len(stages)-1 { // so that the others campaign without the snapshot
+				plan = append(plan, sim.Fault{Kind: sim.NoFiles, Node: other.number, For: 4 * electionTimeout, Seed: random.Uint64()})
+			}
+		}
+		o.world.Inject(plan, o.network, o.faults)
 		return true
 	})
+}
+
+// isBehindRestore reports whether a node is in the term after a restore, and has yet to build its snapshot.
+func (n *node) isBehindRestore() bool {
+	if n.driver == nil {
+		return false
+	}
+	r := n.driver.Configuration().Restore
+	return r.IsDecided() && n.driver.Term() >= r.To.Term
+}
+
+// checkBackup judges the state of a backup, and leaves the own one as it is.
+func (m *stateMachine) checkBackup(_ context.Context, r io.Reader) (proto.Index, error) {
+	var state machineSnapshot
+	if err := json.NewDecoder(r).Decode(&state); err != nil {
+		return 0, err
+	}
+	m.node.world.Count("backups that were checked without a trial")
+	if state.Foreign.IsRefused {
+		return 0, errRefusedState
+	}
+	return state.Index, nil
 }
 
 // restoreForeign restores the state of a backup, for a trial or for good.

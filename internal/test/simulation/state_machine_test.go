@@ -128,6 +128,9 @@ func (m *stateMachine) Sync() (proto.Index, error) {
 // resume returns the functions that the machine has in this run. A durable machine continues with its saved state.
 func (m *stateMachine) resume() replica.MachineFuncs {
 	n, funcs := m.node, m.inSteps(m.withFaults(m.Funcs()))
+	if n.seed%4 == 0 {
+		funcs.CheckBackup = m.checkBackup
+	}
 	if !n.settings.durable {
 		funcs.AppliedIndex, funcs.Sync = nil, nil
 	} else if n.kept != nil {
