@@ -56,7 +56,7 @@ func (n *node) tend() {
 		}
 	case errors.Is(cause, proto.ErrOtherDisk):
 		n.delete()
-	case isFounder || n.mayBelong(n):
+	case isFounder || n.mayBelong(n) && !n.isLeftOut():
 		n.create(n.usualPeers())
 	case n.random.IntN(2) == 0 && n.mayDelete():
 		n.delete()
@@ -263,4 +263,11 @@ func (o operator) addReplica(then func()) bool {
 		}
 	})
 	return true
+}
+
+// isLeftOut reports whether the faults are over, and the leader's log does not name this node. A replica that an operator
+// creates then asks to join for ever.
+func (n *node) isLeftOut() bool {
+	leader := n.simulation.leader()
+	return n.faultsOver && leader != nil && leader.driver.Configuration().Slot(n.id).ID == ""
 }
