@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"runtime"
 	"slices"
@@ -54,7 +55,7 @@ func withoutRateLimit(o *fixture.Options) {
 	limited := o.Configure
 	o.Configure = func(config *raft.Config) {
 		limited(config)
-		config.SnapshotRate = 1 << 40
+		config.SnapshotRate = min(1<<40, math.MaxInt)
 	}
 }
 
