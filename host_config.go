@@ -104,7 +104,7 @@ func (c HostConfig) validate() error {
 
 func (c *HostConfig) hostSettings() host.Settings {
 	s := host.Settings{
-		ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(),
+		ID: c.ID, Address: c.Address, Cluster: c.Cluster, Peers: c.Peers, FS: vfs.OS(), Dir: c.DataDir, Log: c.logOptions(), Repairs: c.Repair,
 		HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, DiskStallLimit: c.DiskStallLimit,
 		BalanceLeaders: c.BalanceLeaders, Random: engine.RandomOdd(), SnapshotRate: c.SnapshotRate,
 		MemoryBytes: c.MemoryBytes, LogBytes: c.LogBytes, MaxGroups: c.MaxGroups,

@@ -105,6 +105,9 @@ func (h *Host) run(started chan<- struct{}) (err error) {
 	if h.shared, err = host.Open(h.sharing, hostEnv{h}); err != nil {
 		return joinClose(fmt.Errorf("raft: host %s cannot open its directory: %w", c.ID, err), h.transport.Close())
 	}
+	if damage := h.shared.DamageAtStart; damage != nil {
+		h.log.Error("repair all replicas", zap.String("because", proto.ErrorText(damage)))
+	}
 	tenants := h.shared.Tenants()
 	homes := make([]*hostedHome, len(tenants))
 	for i, t := range tenants {

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync"
 
+	"go.uber.org/zap"
+
 	"github.com/raft/raft/internal/engine/workpool"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
@@ -99,10 +101,9 @@ func (h *Host) write(ctx context.Context) {
 
 // scrub is one pass over the files of all replicas.
 func (h *Host) scrub(pace vfs.Pace) error {
-	if err := store.DiskError(h.shared.Log().Scrub(pace)); err != nil {
-		if store.IsDamage(err) {
-			h.failForDamage(err)
-		}
+	if err := h.shared.ScrubLog(pace); store.IsDamage(err) {
+		h.log.Warn("rewrite the log", zap.String("because", proto.ErrorText(err)))
+	} else if err != nil {
 		return err
 	}
 	for _, home := range h.sortedHomes() {
@@ -111,7 +112,7 @@ func (h *Host) scrub(pace vfs.Pace) error {
 	return nil
 }
 
-// failForDamage stops the host, because the damage could hide the vote of any group.
+// failForDamage stops the host, because the file that it writes to is gone.
 func (h *Host) failForDamage(err error) {
 	hostEnv{h}.Fail(fmt.Errorf("raft: the log of host %s is damaged: %w", h.settings.ID, store.DiskError(err)))
 }

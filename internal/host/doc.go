@@ -8,6 +8,7 @@
 //   - listening.go: how the host waits for existing groups in place of their initial members.
 //   - stand_in.go: how it tells initial members of its groups, in place of replicas that do not run.
 //   - older_copy.go: how it finds that its log has lost writes, and gives up all replicas.
+//   - damaged_log.go: how it starts on a log whose records are damaged.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too. label_writes.go: how that changes.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.

@@ -27,6 +27,8 @@ type Host struct {
 	Budgets  *replica.Budgets
 	openedAt time.Duration
 
+	DamageAtStart error // for which it has given up its log; nil: it had none
+
 	writer writer
 	gauge  wal.Gauge
 	book   addressBook
@@ -61,6 +63,8 @@ type Settings struct {
 	FS  vfs.FS
 	Dir string
 	Log wal.Options
+
+	Repairs bool // see damaged_log.go
 
 	HeartbeatInterval, ElectionTimeout, DiskStallLimit time.Duration
 	BalanceLeaders                                     bool
@@ -101,12 +105,12 @@ func Open(settings Settings, env Env) (*Host, error) {
 	if settings.Log.KeepsReserve {
 		settings.FS = vfs.VolumeOf(settings.FS, settings.Dir)
 	}
-	log, err := openLog(settings)
+	log, damage, err := openOrRepairLog(settings)
 	if err != nil {
 		return nil, err
 	}
 	h := &Host{
-		settings: settings, env: env, log: log, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
+		settings: settings, env: env, log: log, DamageAtStart: damage, Budgets: replica.NewBudgets(settings.MemoryBytes, settings.SnapshotRate),
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
 		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host detected that before its last start",
 		pulses: pulses{
@@ -130,6 +134,8 @@ func Open(settings Settings, env Env) (*Host, error) {
 	return h, nil
 }
 
+var errLogIsMissing = errors.New("the log of these groups is missing")
+
 // openLog makes no log beside the directories of groups, whose own log must then be lost.
 func openLog(s Settings) (*wal.Shared, error) {
 	orphans, err := groupDirs(s.FS, s.Dir)
@@ -139,9 +145,9 @@ func openLog(s Settings) (*wal.Shared, error) {
 	s.Log.MustExist = s.Log.MustExist || len(orphans) > 0
 	log, err := wal.OpenShared(s.FS, s.Dir, s.Log)
 	if errors.Is(err, wal.ErrNoLog) && len(orphans) > 0 {
-		return nil, &proto.CorruptError{File: s.Dir + groupsDir,
-			Reason: "the log of these groups is missing: bring it back. If it is lost, keep this directory, " +
-				"whose snapshots may be the last copies, and start the host in another one"}
+		return nil, proto.WithSentinel(&proto.CorruptError{File: s.Dir + groupsDir,
+			Reason: errLogIsMissing.Error() + ": bring it back. If it is lost, keep this directory, " +
+				"whose snapshots may be the last copies, and start the host in another one"}, errLogIsMissing)
 	}
 	return log, store.DiskError(err)
 }

@@ -23,8 +23,11 @@ type label struct {
 	// No replica of it is an initial member here again: that replica might repeat a vote, or begin a second history.
 	exists bool
 
-	replacesLostDisk bool                    // a leader that missed an earlier replica has opened this one
-	peers            map[proto.NodeID]string // whom it asks until it is a member
+	// replacesLostDisk says that a leader that missed an earlier replica has opened this one. In a tombstone it says that
+	// a leader may do so, because the replica may have been lost and not deleted.
+	replacesLostDisk bool
+
+	peers map[proto.NodeID]string // whom it asks until it is a member
 
 	adoption adoption
 

@@ -38,7 +38,7 @@ func (h *Host) stored(group proto.GroupID) (s proto.HardState, last proto.Index)
 }
 
 // checkAcknowledged marks all replicas as outdated if a heartbeat proves that the log has lost an entry. Only a leader of
-// a later term can have removed it.
+// a later term can have removed it. A replica with damaged entries may know less of its end than it did.
 func (h *Host) checkAcknowledged(beat *proto.Heartbeat) {
 	if uint64(beat.Match) <= h.log.LastIndex(beat.Group) || beat.To != h.settings.ID || proto.CheckRequest(beat) != nil {
 		return
@@ -46,7 +46,7 @@ func (h *Host) checkAcknowledged(beat *proto.Heartbeat) {
 	group := proto.GroupID(beat.Group)
 	s, last := h.stored(group)
 	if own := (identity{s.Incarnation, s.Fingerprint}); !own.covers(proto.HardState{Incarnation: beat.Disk, Fingerprint: beat.Fingerprint}) ||
-		beat.Term < s.Term || beat.Match <= last {
+		beat.Term < s.Term || beat.Match <= last || h.log.Damage(beat.Group) != nil {
 		return
 	}
 	h.mu.Lock()
@@ -63,7 +63,10 @@ func (t *Tenant) reportOlderCopy(finding error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	isNews := h.outdated[t.Group].incarnation != s.Incarnation // even if the replica was recovered since
-	hasPeers := slices.ContainsFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool { return !h.isLone(group) })
+	hasPeers := slices.ContainsFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool {
+		s, _ := h.stored(group)
+		return !isLone(s)
+	})
 	if isNews && hasPeers && len(h.tenants) > 1 { // its own mark records that the others have had theirs
 		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))
 	}
@@ -86,9 +89,8 @@ func (h *Host) markOutdated(proof string) {
 	}
 }
 
-// isLone reports whether the last configuration in the log of a group has one member.
-func (h *Host) isLone(group proto.GroupID) bool {
-	s, _ := h.stored(group)
+// isLone reports whether the last configuration of a replica has one member.
+func isLone(s proto.HardState) bool {
 	if len(s.Configurations) == 0 {
 		return false
 	}

@@ -96,7 +96,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 		return nil, finalRefusal(err)
 	case err != nil:
 		return nil, err
-	case last.state == labelDeleted && !call.isQuestion: // the leader counts on what was deleted, and may not bring it back unasked
+	case last.state == labelDeleted && !last.replacesLostDisk && !call.isQuestion: // the leader counts on what was deleted, and may not bring it back unasked
 		return nil, h.absentError(group)
 	case h.refusals[group] != nil && h.env.Now() < h.refusedUntil:
 		return nil, h.refusals[group]

@@ -187,7 +187,10 @@
 //
 // # Damage in the shared log
 //
-// Damage to a header, a head or records may hide a vote of any key, so it is an error for the whole log.
+// Damage to a header, a head or records may hide a vote of any key, so OpenShared refuses the whole log. A log that
+// is open has all records in its index. Once a scrub has found such damage, cleaning relocates and removes all segments
+// up to the damaged one. [OpenRemains] begins a new log with the labels and states that can still be read.
+//
 // A damaged body in a batch that is known to have been durable harms only its key, and only while the key
 // keeps those entries. Cleaning records such entries as lost. If the last complete batch has a damaged body,
 // recovery adds an empty batch, so that the evidence outlasts the repair.

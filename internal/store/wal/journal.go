@@ -69,6 +69,17 @@ type catalog interface {
 
 // open locks a directory, replays its batches, and prepares for appending.
 func (j *journal) open(fs vfs.FS, dir string, options Options, replay replayer) error {
+	if err := j.lockDir(fs, dir, options, replay.target()); err != nil {
+		return err
+	}
+	if err := j.start(replay); err != nil {
+		return errors.Join(err, j.release())
+	}
+	return nil
+}
+
+// lockDir makes a journal without segments, which must be released.
+func (j *journal) lockDir(fs vfs.FS, dir string, options Options, c catalog) error {
 	if options.SegmentBytes == 0 {
 		options.SegmentBytes = 32 << 20
 	}
@@ -90,10 +101,7 @@ func (j *journal) open(fs vfs.FS, dir string, options Options, replay replayer) 
 	if err != nil {
 		return err
 	}
-	j.init(fs, dir, options, lock, replay.target())
-	if err := j.start(replay); err != nil {
-		return errors.Join(err, j.release())
-	}
+	j.init(fs, dir, options, lock, c)
 	return nil
 }
 
@@ -115,9 +123,7 @@ func (j *journal) start(replay replayer) error {
 		j.failed = errReadOnly
 		return nil
 	}
-	if space := j.space(); space.IsKnown() {
-		j.reserve = j.reserveFor(space.Total)
-	}
+	j.sizeReserve()
 	if len(j.segments) == 0 {
 		if err := j.addSegment(1, 0); err != nil {
 			return err
@@ -128,6 +134,12 @@ func (j *journal) start(replay replayer) error {
 	}
 	j.startSpare()
 	return nil
+}
+
+func (j *journal) sizeReserve() {
+	if space := j.space(); space.IsKnown() {
+		j.reserve = j.reserveFor(space.Total)
+	}
 }
 
 // checkExists returns ErrNoLog if a directory has never held a log.

@@ -285,7 +285,7 @@ func (r *recovery) wasDurable(s *segment, h head) (bool, error) {
 	if next+headBytes+sealBytes > s.size {
 		return false, nil
 	}
-	_, found, err := r.findWitness(s, next, h.number)
+	_, _, found, err := r.findWitness(s, next, h.number)
 	return found, err
 }
 
@@ -296,19 +296,19 @@ func (r *recovery) checkTail(s *segment) error {
 	if r.sealed {
 		return vfs.Corruptf(r.journal.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
 	}
-	witness, found, err := r.findWitness(s, r.end, r.journal.next)
+	witness, _, found, err := r.findWitness(s, r.end, r.journal.next)
 	if found {
 		return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, witness)
 	}
 	return err
 }
 
-// findWitness returns the number in a head, at or after an offset, that was written when a batch was durable.
-func (r *recovery) findWitness(s *segment, from int64, batch uint64) (number uint64, found bool, err error) {
+// findWitness returns the number and the offset of the first head, at or after an offset, that was written when a batch was durable.
+func (r *batchReader) findWitness(s *segment, from int64, batch uint64) (number uint64, at int64, found bool, err error) {
 	for pos := from; pos < s.size; {
 		b, err := r.window.at(pos, min(windowBytes, s.size-pos))
 		if err != nil {
-			return 0, false, err
+			return 0, 0, false, err
 		}
 		n := len(b)
 		if pos+int64(n) < s.size {
@@ -316,12 +316,12 @@ func (r *recovery) findWitness(s *segment, from int64, batch uint64) (number uin
 		}
 		for i := findHead(b, 0); i < n; i = findHead(b, i+1) {
 			if h, ok := decodeHead(b[i:], s.salt, pos+int64(i)); ok && h.syncedThrough >= batch {
-				return h.number, true, nil
+				return h.number, pos + int64(i), true, nil
 			}
 		}
 		pos += int64(n)
 	}
-	return 0, false, nil
+	return 0, 0, false, nil
 }
 
 // findHead returns the first offset at or after from where a batch head may begin. It searches for the

@@ -35,25 +35,37 @@ type Shared struct {
 	cleaner cleaner
 	written sharedRecords
 	stalled bool // the last Append was a step of cleaning that found no space
+
+	unread []uint64 // the segments that OpenRemains has found, until they are set aside
+	waits  bool     // nothing was written since OpenRemains
 }
 
 // OpenShared opens the shared log in a directory, as Open opens a Log. Damage to the body of a run does
 // not fail it, and is reported by Shared.Damage.
 func OpenShared(fs vfs.FS, dir string, options Options) (*Shared, error) {
-	s := &Shared{index: sharedIndex{first: 1, keys: make(map[uint64]*keyLog)}}
-	s.draft.newKeys = make(map[uint64]bool)
+	s := newShared()
 	options.evenSegments = true
 	if err := s.open(fs, dir, options, &sharedReplay{log: s}); err != nil {
 		return nil, err
 	}
-	s.promised.Store(s.reserve) // after a restart each leader needs an entry
-	if s.reserve > 0 {
-		s.maxReserve = s.SegmentLimit(s.space()) / 4
-	}
+	s.promiseReserve()
 	if !options.ReadOnly {
 		s.removeCleaned()
 	}
 	return s, nil
+}
+
+func newShared() *Shared {
+	s := &Shared{index: sharedIndex{first: 1, keys: make(map[uint64]*keyLog)}}
+	s.draft.newKeys = make(map[uint64]bool)
+	return s
+}
+
+func (s *Shared) promiseReserve() {
+	s.promised.Store(s.reserve) // after a restart each leader needs an entry
+	if s.reserve > 0 {
+		s.maxReserve = s.SegmentLimit(s.space()) / 4
+	}
 }
 
 // Owner returns what SetOwner has recorded, or nil.

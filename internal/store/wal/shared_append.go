@@ -58,10 +58,21 @@ func (s *Shared) Append(changes []Change) error {
 	if err := s.appendError(); err != nil {
 		return err
 	}
+	if s.waits && len(changes) == 0 {
+		return nil
+	}
+	s.waits, s.stalled = false, false
 	if err := s.shrink(); err != nil {
 		return s.fail(err)
 	}
-	s.stalled = false
+	if err := s.leaveDamage(); err != nil {
+		return s.fail(err)
+	}
+	return s.appendAll(changes)
+}
+
+// appendAll is Append for the holder of the turn.
+func (s *Shared) appendAll(changes []Change) error {
 	for {
 		u := s.measure()
 		s.elections = u.elections
@@ -125,10 +136,11 @@ func (s *Shared) writeAndApply() error {
 	if err != nil {
 		panic(fmt.Sprintf("wal: batch %d does not fit the index: %v", s.next-1, err))
 	}
-	if s.written.first != 0 {
-		s.removeCleaned()
+	if s.written.first == 0 {
+		return nil
 	}
-	return nil
+	s.removeCleaned()
+	return s.setAsideUnread()
 }
 
 // SetOwner durably records up to 4 KiB about the whole log. An empty owner removes the record. After an

@@ -33,7 +33,7 @@ const (
 
 // NeedsCleaning reports whether Append(nil) would make progress. It is false while cleaning lacks space.
 func (s *Shared) NeedsCleaning() bool {
-	return s.appendError() == nil && (s.shrinks.Load() || !s.stalled && s.canStep(s.measure()))
+	return s.appendError() == nil && !s.waits && (s.shrinks.Load() || !s.stalled && (s.active().isDamaged.Load() || s.canStep(s.measure())))
 }
 
 // canStep reports whether a batch without changes would clean.
@@ -47,7 +47,7 @@ func (u usage) shouldClean(oldest *sharedSegment, batch int64) bool {
 		return true
 	}
 	isDue := u.files > 2*u.live+4*u.segment || u.isShort(batch) || oldest.kept <= oldest.size/nearlyDead
-	return isDue && u.dead >= u.segment/2 && spaceToClean(oldest.kept) <= u.available+u.awaited-batch
+	return (isDue && u.dead >= u.segment/2 || oldest.number <= u.lastDamaged) && spaceToClean(oldest.kept) <= u.available+u.awaited-batch
 }
 
 // removeCleaned removes the segments before the first one that a durable record names.

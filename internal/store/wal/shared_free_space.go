@@ -23,6 +23,8 @@ type usage struct {
 	largest   int64 // the most that one segment keeps, and at least segment
 	loosening int64 // how much the files may grow when cleaning packs the same bodies in another order
 
+	lastDamaged uint64 // the number of the newest segment that is known to be damaged, or 0
+
 	left      int64 // in the active segment
 	reserve   int64 // the part of left that is used only if no further file can be had
 	elections int64 // a further such part, only for states and vital entries
@@ -68,6 +70,9 @@ func (s *Shared) usage() (u usage, isRemoving bool) {
 		u.files += segment.size
 		u.dead += segment.dead
 		u.largest = max(u.largest, segment.kept)
+		if segment.isDamaged.Load() {
+			u.lastDamaged = segment.number
+		}
 		if segment.segment != active {
 			// A body is never split, so the end of a segment may stay unused for up to its length.
 			// The reserve may also have grown since the segment was filled.

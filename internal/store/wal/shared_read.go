@@ -51,8 +51,9 @@ func (s *Shared) noteDamage(key, first uint64, in *segment, offset int64) {
 	s.index.noteDamage(key, first, in, offset)
 }
 
-// Scrub reads the durable part of all segments. It returns a *CorruptError for damage that may hide
-// the records of any key. Damage to kept entries goes to Damage.
+// Scrub reads the durable part of all segments. It returns a *CorruptError for damage that would hide
+// the records of any key from the next OpenShared. NeedsCleaning is then true until the log is rewritten.
+// Damage to kept entries goes to Damage.
 func (s *Shared) Scrub(pace vfs.Pace) error {
 	return s.scrub(&batchReader{records: &sharedReplay{log: s}}, pace)
 }

@@ -191,30 +191,23 @@ func TestFailedSyncStopsTheHostAndAllItsNodes(t *testing.T) {
 	})
 }
 
-func TestIdleHostNoticesDamagedRecordsAndLostFiles(t *testing.T) {
+func TestIdleHostNoticesALostFile(t *testing.T) {
 	t.Parallel()
-	for name, harm := range map[string]func(*fleet){
-		"record": func(f *fleet) { f.flip("a", ".wal", "btch") },
-		"file":   func(f *fleet) { require.NoError(t, f.machines["a"].disk.Remove("host/0000000000000001.wal")) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := options{configure: func(c *raft.HostConfig) {
-				repairs(c)
-				if name == "file" {
-					c.ScrubInterval = -1
-				}
-			}}
-			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-				f.found(2)
-				time.Sleep(electionTimeout)
-				harm(f)
-				f.eventually("the host stops", func() bool { return f.host("a").Err() != nil })
-				<-f.host("a").Done()
-				require.ErrorIs(t, f.host("a").Err(), raft.ErrCorrupt)
-				require.Zero(t, f.node("a", 1).Status().Repairs)
-			})
-		})
-	}
+	o := options{configure: func(c *raft.HostConfig) {
+		repairs(c)
+		c.ScrubInterval = -1
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		time.Sleep(electionTimeout)
+		require.NoError(t, f.machines["a"].disk.Remove("host/0000000000000001.wal"))
+		f.eventually("the host stops", func() bool { return f.host("a").Err() != nil })
+		<-f.host("a").Done()
+		require.ErrorIs(t, f.host("a").Err(), raft.ErrCorrupt)
+		require.Zero(t, f.node("a", 1).Status().Repairs)
+		f.start("a")
+		f.awaitWhole(groups...)
+	})
 }
 
 func TestHostDoesNotStartEmptyBesideTheSnapshotsOfALostLog(t *testing.T) {

@@ -125,33 +125,72 @@ func (n *node) readAroundDamage(index proto.Index) (proto.Entries, error) {
 	return entries, err
 }
 
-// corruptRecords flips a bit in the head of a batch. The host must stop and refuse to start, and is replaced empty.
+// corruptRecords flips a bit in the head of a batch. A scrub finds that, or the next start.
 func (m *hostMachine) corruptRecords(random *rand.Rand) {
 	files := m.disk.Files()
 	name := pick(random, segmentsIn(files)...)
-	at := bytes.LastIndex(files[name][:settledBytes(files[name])], []byte("btch"))
-	if at < 0 || !m.mayWipe() {
+	at := bytes.LastIndex(files[name][:random.IntN(1+settledBytes(files[name]))], []byte("btch"))
+	if at < 0 || m.hung || m.olderCopy != nil || m.shared.DamageAtStart != nil {
 		return
 	}
 	at += random.IntN(41) // or in the first byte of its records
-	if err := m.disk.Corrupt(name, int64(at), 1<<random.IntN(8)); err != nil {
-		panic(err)
+	bit := byte(1) << random.IntN(8)
+	flip := func(disk *vfs.Memory) {
+		if content := disk.Files()[name]; len(content) > at && bytes.Equal(content[:at], files[name][:at]) { // cleaning may have removed it
+			_ = disk.Corrupt(name, int64(at), bit)
+		}
 	}
 	m.note("records corrupted", name)
-	damage := store.DiskError(m.shared.Log().Scrub(func(int) error { return nil }))
-	if !store.IsDamage(damage) {
+	if random.IntN(3) > 0 && m.settings.repairs && m.isSettled() && !m.lacksDirectory && m.mayWipe() {
+		m.startOnDamagedRecords(flip)
+		return
+	}
+	flip(m.disk)
+	scrub := func() error { return m.shared.ScrubLog(func(int) error { return nil }) }
+	if !store.IsDamage(scrub()) {
 		m.judge.Failf("scrubbing finds damage", "%s overlooks byte %d of %s", m.id, at, name)
 	}
-	m.stop(damage)
-	if content := m.disk.Files()[name]; len(content) > at && content[at] != files[name][at] { // the last writes may have cleaned it
-		m.requireRefusal(m.hostSettings(), "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
+	for m.failure == nil && m.shared.Log().NeedsCleaning() {
+		m.shared.Write()
 	}
-	if m.mayWipe() {
-		m.wipe()
-	} else if content := m.disk.Files()[name]; len(content) > at && content[at] != files[name][at] {
-		_ = m.disk.Corrupt(name, int64(at), content[at]^files[name][at]) // the file exists
+	switch {
+	case m.disk.Crashed(): // the crash may keep the damaged file
+		m.beforeNextEvent(func() { flip(m.disk) })
+	case m.failure == nil && scrub() == nil:
+		m.world.Count("logs rewritten")
+	case m.failure == nil && m.settings.volumeBytes == 0:
+		m.judge.Failf("a running host rewrites its log", "%s keeps the damage in %s: %v", m.id, name, scrub())
+	default:
+		flip(m.disk)
 	}
-	m.world.After(m.upTo(electionTimeout), m.start)
+}
+
+// startOnDamagedRecords restarts a host with a flipped bit. From then on none of its present replicas may promise anything.
+func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
+	image, s := m.image(), m.hostSettings()
+	flip(image.disk)
+	s.FS, s.Repairs = image.disk.CrashClone(vfs.CrashKill, 0), false
+	m.requireRefusal(s, "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
+	s.Repairs = true
+	trial, err := host.Open(s, hostEnv{m})
+	if err != nil || slices.ContainsFunc(m.replicas, func(n *node) bool { return !n.isRememberedBy(trial) }) {
+		return // the judge cannot follow a host that forgets a replica or a deletion
+	}
+	m.wipe()
+	m.mount(image)
+	for i, n := range m.replicas {
+		n.isOutdated, n.formerDisks, n.kept, n.lastWriteUnknown = n.durable.Incarnation > 0, nil, image.replicas[i].kept, true
+	}
+	m.note("hosts started on damaged records", "")
+	m.start()
+}
+
+func (n *node) isRememberedBy(h *host.Host) bool {
+	var s proto.HardState
+	key := uint64(n.group)
+	_ = proto.UnmarshalHardState(&s, h.Log().Contents(key).State) // no state: no incarnation
+	return s.Incarnation == n.durable.Incarnation && (h.Tenant(n.group) != nil) == (s.Incarnation > 0) && n.saving == nil &&
+		(h.Log().Label(key) == nil) == (n.host.shared.Log().Label(key) == nil)
 }
 
 // tryBadStart starts a host on a copy of the disk, with another ID, with nodes among its groups, or without its log.

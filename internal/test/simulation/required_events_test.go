@@ -72,7 +72,7 @@ var requiredHostEvents = []string{
 	"writes of several groups", "writes that only cleaned", "logs that were cleaned", "logs that were too long", "suffixes truncated",
 	"disks filled", "disk is full", "disk has space", "waits for room",
 	"hosts wiped", "replicas opened by a heartbeat", "wiped replicas that healed", "requests that Admit granted", "requests that Admit refused",
-	"records corrupted", "starts refused over damaged records",
+	"records corrupted", "logs rewritten", "hosts started on damaged records", "starts refused over damaged records",
 	"replicas created", "calls of Create that found a replica", "replicas that Open refused", "replicas deleted", "deletions cut short",
 	"replicas opened by a question", "voters added", "members removed", "removed nodes that ended",
 	"snapshots taken", "install snapshot", "turns without a slot to write", "turns without a slot to send", "turns without a slot to receive",

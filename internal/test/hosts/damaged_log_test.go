@@ -1,0 +1,218 @@
+package hosts_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// segments returns the files of a machine's log.
+func (f *fleet) segments(id raft.NodeID) map[string][]byte {
+	files := f.machines[id].disk.Files()
+	maps.DeleteFunc(files, func(name string, _ []byte) bool { return path.Dir(name) != "host" || path.Ext(name) != ".wal" })
+	return files
+}
+
+// awaitWhole waits until all hosts are ready, and a, b and c are healthy voters of these groups with the same commands.
+func (f *fleet) awaitWhole(groups ...raft.GroupID) {
+	f.t.Helper()
+	for _, id := range abc {
+		f.eventually(fmt.Sprint(id, " is whole"), func() bool {
+			o := f.host(id).Overview(raft.ReadyOptions{})
+			return o.Readiness.Err() == nil && len(o.Groups) == len(groups) && o.Groups[0].State == raft.GroupHealthy
+		})
+	}
+	for _, group := range groups {
+		f.eventually("all vote", func() bool { return f.roles(group) == "a:voter b:voter c:voter " })
+		require.Contains(f.t, f.awaitEqual(group, abc...), "first")
+	}
+}
+
+// end stops and deletes all replicas of a group.
+func (f *fleet) end(group raft.GroupID) {
+	for _, id := range abc {
+		require.NoError(f.t, f.node(id, group).Stop(f.context()))
+	}
+	for _, id := range abc {
+		require.NoError(f.t, f.host(id).Delete(f.context(), group))
+	}
+}
+
+func TestRunningHostRewritesDamagedRecordsAndKeepsItsVotes(t *testing.T) {
+	t.Parallel()
+	o := options{configure: func(c *raft.HostConfig) { c.ScrubInterval = 2 * electionTimeout }} // without Repair
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		groups := f.found(3)
+		f.stop("c")
+		f.flip("a", ".wal", "btch")
+		f.eventually("the file is gone", func() bool { return f.segments("a")["host/0000000000000001.wal"] == nil })
+		for _, group := range groups {
+			f.propose(group, "second")
+		}
+		f.crash("a")
+		f.start("a", "c")
+		f.awaitWhole(groups...)
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(1, abc...))
+	})
+}
+
+func TestHostWithDamagedRecordsChangesNoFileAndGivesNoVoteWithoutALeader(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.stop(abc...)
+		f.flip("a", ".wal", "btch")
+		damaged := f.segments("a")
+		f.start("a", "b")
+		time.Sleep(40 * electionTimeout)
+		for _, group := range groups {
+			require.Empty(t, f.leaderNow(group), "a has voted")
+		}
+		require.Error(t, f.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+		f.stop("a")
+		require.Equal(t, damaged, f.segments("a"))
+
+		f.start("a", "c")
+		f.awaitWhole(groups...)
+		require.Equal(t, damaged["host/0000000000000001.wal"], f.machines["a"].disk.Files()["host/damaged/0000000000000001.wal"])
+	})
+}
+
+func TestReplicaWithoutALeaderStaysDamagedAfterOthersAreRepaired(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.stop("a")
+		f.flip("a", ".wal", "btch")
+		require.NoError(t, f.node("c", 2).Stop(f.context()))
+		f.eventually("group 2 has no leader", func() bool { return f.leaderNow(2) == "" })
+		f.start("a")
+		f.awaitRepair("a", 1)
+		f.crash("a")
+		f.start("a")
+		time.Sleep(20 * electionTimeout)
+		require.Empty(t, f.leaderNow(2), "a has voted")
+		f.create("c", 2)
+		f.awaitWhole(groups...)
+	})
+}
+
+func TestDamagedRecordsStopAHostWithoutRepairOrPeers(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		configure func(*raft.HostConfig)
+		members   []raft.NodeID
+	}{"without Repair": {admitAll, abc}, "without peers": {repairs, abc[:1]}} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, options{configure: c.configure}, func(t *testing.T, f *fleet) {
+				for _, id := range c.members {
+					f.create(id, 1, c.members...)
+				}
+				f.propose(1, "first")
+				f.stop("a")
+				f.flip("a", ".wal", "btch")
+				damaged := f.segments("a")
+				require.ErrorIs(t, f.build("a").Start(f.context()), raft.ErrCorrupt)
+				require.Equal(t, damaged, f.segments("a"))
+			})
+		})
+	}
+}
+
+func TestRepairOfALogSurvivesACrashAtEveryOperation(t *testing.T) {
+	t.Parallel()
+	for operation := 1; operation < 90; operation += testenv.Size(7, 1) {
+		inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+			groups := f.found(2)
+			f.stop("a")
+			f.flip("a", ".wal", "btch")
+			disk := f.machines["a"].disk
+			disk.FailAfter(disk.Operations() + operation)
+			_ = f.build("a").Start(f.context()) // the crash may come that early
+			time.Sleep(4 * electionTimeout)
+			f.crash("a")
+			f.start("a")
+			f.awaitWhole(groups...)
+		})
+	}
+}
+
+// The log has single commands, so about half of its bytes are records. One group has ended.
+func TestRandomFlipsNeedNoOperatorAndCostNoMajority(t *testing.T) {
+	t.Parallel()
+	for seed := range testenv.Size(12, 200) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+				groups := f.found(4)
+				for i := range 24 {
+					f.propose(groups[i%4], fmt.Sprintf("%0128d", i))
+				}
+				f.end(4)
+				groups = groups[:3]
+				f.propose(1, "last")
+				f.awaitWhole(groups...)
+				random := rand.New(rand.NewPCG(uint64(seed), 0))
+				[]func(...raft.NodeID){func(...raft.NodeID) {}, f.stop, f.crash}[seed%3]("b")
+				f.flipAnyBit("b", random)
+				if f.machines["b"].host == nil {
+					f.start("b")
+				}
+				for i := range 12 {
+					f.propose(groups[i%3], fmt.Sprint("after ", i))
+					time.Sleep(electionTimeout / 2)
+				}
+				f.awaitWhole(groups...)
+
+				f.stop("a", "b") // b is whole on its disk too
+				f.start("b")
+				for _, group := range groups {
+					f.propose(group, "without a")
+					require.GreaterOrEqual(t, len(f.awaitEqual(group, "b", "c")), 1+6+4+1)
+					require.Zero(t, f.node("b", group).Status().Repairs)
+				}
+				require.False(t, f.has("b", 4))
+				_, err := f.host("b").Create(f.context(), 4, peers("b"))
+				require.ErrorIs(t, err, raft.ErrOtherDisk, "it has forgotten that group 4 has existed")
+			})
+		})
+	}
+}
+
+func (f *fleet) flipAnyBit(id raft.NodeID, random *rand.Rand) {
+	files := f.segments(id)
+	names := slices.Sorted(maps.Keys(files))
+	name := names[random.IntN(len(names))]
+	at := random.IntN(len(bytes.TrimRight(files[name], "\x00")))
+	require.NoError(f.t, f.machines[id].disk.Corrupt(name, int64(at), 1<<random.IntN(8)))
+}
+
+// Each batch in turn is unreadable: the one with a label, a tombstone or a vote.
+func TestLossOfAnyBatchIsRepaired(t *testing.T) {
+	t.Parallel()
+	for batch, isLeft := 0, true; isLeft; batch += testenv.Size(3, 1) {
+		inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+			groups := f.found(2)
+			f.awaitWhole(groups...)
+			f.end(2)
+			f.propose(1, "last")
+			f.stop("b")
+			const name = "host/0000000000000001.wal"
+			parts := bytes.SplitAfter(f.segments("b")[name], []byte("btch"))
+			if isLeft = batch < len(parts)-1; isLeft {
+				require.NoError(t, f.machines["b"].disk.Corrupt(name, int64(len(bytes.Join(parts[:batch+1], nil))), 1))
+				f.start("b")
+				f.awaitWhole(1)
+			}
+		})
+	}
+}
