@@ -140,6 +140,30 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	return err
 }
 
+// ReplaceMember gives old's role to member, in one change, once member can serve. old may be dead. Any leader completes it.
+//
+// member must be running with Config.Join, or be a host. It is a learner until it has caught up, as in [Node.AddVoter], and may
+// be one already. Its Role is ignored. The number of voters stays the same throughout. ReplaceMember works on any member, even
+// without Config.ForwardAll, and may be repeated: it returns nil if member belongs to the cluster and old does not.
+//
+// If ctx ends once member is a learner, the error is an [*OutcomeUnknownError], and the replacement goes on. To cancel it,
+// remove member. If member cannot keep up or does not answer, the error matches [ErrCannotFollow]: old stays, and a new member
+// is removed again. The call waits while one of the two is part of another replacement.
+//
+// The error matches [ErrUnknownMember] if old is no member, [ErrMemberExists] if member is a voter already or has another
+// address, and [ErrUnsupported] if the leader runs version 0.3.0 or earlier. [Node.ChangeMembers] lists further errors.
+func (n *Node) ReplaceMember(ctx context.Context, old NodeID, member Member) error {
+	member.Metadata = bytes.Clone(member.Metadata)
+	_, err := n.engine.RunProcedure(ctx, procedure.NewReplaceMember(old, member, n.engine.DeadlineOf(ctx)))
+	if old == n.config.ID && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
+		last := proto.Configuration{Members: n.Status().Members}
+		if last.Slot(old).ID == "" && last.Slot(member.ID).ID != "" {
+			return nil
+		}
+	}
+	return err
+}
+
 // AddLearner adds a member that receives the log but does not count in elections and commits. It
 // returns once the change is committed, and the learner catches up afterwards. It ignores the Role
 // of member.

@@ -175,6 +175,8 @@ const (
 	ForwardFound          ForwardKind = proto.ForwardFound    // to a node that waits to be bootstrapped, see Node.Found
 	ForwardPulse          ForwardKind = proto.ForwardPulse    // a host heartbeat, from host to host; as urgent as a Heartbeat
 	ForwardProbe          ForwardKind = proto.ForwardProbe    // a test of the link to any member or host; as urgent as a Heartbeat
+	ForwardReplaceMember  ForwardKind = proto.ForwardReplaceMember
+	ForwardRoster         ForwardKind = proto.ForwardRoster // a list of groups, from host to host
 )
 
 // adaptTransport returns a transport in the form in which a node or a host uses it.

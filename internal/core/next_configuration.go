@@ -55,10 +55,35 @@ func ApplyChanges(c proto.Configuration, changes []proto.MemberChange, stated ma
 			}
 		}
 	}
-	if err := CheckMembers(next, append(displacedMembers(c), dead...)...); err != nil {
+	replaced := continueReplacements(c, next, changes)
+	if err := CheckMembers(next, slices.Concat(displacedMembers(c), dead, replaced)...); err != nil {
 		return proto.Configuration{}, err
 	}
 	return next, nil
+}
+
+// continueReplacements updates Intent.Replaces in next, and returns the members that are to be replaced. A replacement outlasts a
+// repair and a new incarnation of the learner. It ends with the removal of the member that it was to replace.
+func continueReplacements(c, next proto.Configuration, changes []proto.MemberChange) (replaced []proto.NodeID) {
+	for _, change := range changes {
+		was, s := c.Slot(change.Member.ID), next.Slot(change.Member.ID)
+		isRenewed := s.IsVacant || was.IsVacant || s.Intent.Stage == proto.StageMayRepair && s.Intent.Stage != was.Intent.Stage
+		if was.Intent.Replaces != "" && s.ID != "" && isRenewed && s.Intended().Role == was.Intended().Role && (s.IsVacant || !proto.Votes(s.Role)) {
+			s.Intent.Replaces = was.Intent.Replaces
+			next.Intents[s.ID] = s.Intent
+		}
+	}
+	for _, id := range proto.SortedKeys(next.Intents) {
+		switch meant, old := next.Intents[id], next.Slot(next.Intents[id].Replaces); {
+		case meant.Replaces == "" || next.Slot(id).ID == "":
+		case old.ID == "" || old.Role == proto.Leaving:
+			meant.Replaces = ""
+			next.Intents[id] = meant
+		default:
+			replaced = append(replaced, old.ID)
+		}
+	}
+	return replaced
 }
 
 // intentAfterAddition returns the intent with which an id is added. A member that fills a vacancy is not new. It

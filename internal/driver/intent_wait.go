@@ -18,6 +18,8 @@ type (
 		Role proto.MemberRole
 		Done
 
+		Replaces proto.NodeID // if not empty, that member must be gone too, and its role takes the place of Role
+
 		// If Withdrawal is set, the caller gives up an intent with a fallback that it has stated after the entry
 		// StatedAfter. It waits for that fallback, and gets Withdrawal.
 		Withdrawal  error
@@ -87,14 +89,21 @@ func (d *Driver) finishIntentWaits(now time.Duration) {
 }
 
 func (d *Driver) intentOutcome(now time.Duration, w intentWait) (isOver bool, err error) {
-	switch s := d.core.Configuration().Slot(w.ID); {
-	case s.IsMember() && (proto.Votes(s.Role) || w.Role == proto.Learner):
+	s, role := d.core.Configuration().Slot(w.ID), w.Role
+	if w.Replaces != "" {
+		role = s.Intended().Role
+	}
+	isReplacing := w.Replaces != "" && d.core.Configuration().Slot(w.Replaces).ID != ""
+	switch {
+	case isReplacing && s.ID != "" && s.Intent.Replaces != w.Replaces:
+		return true, cmp.Or(w.failure, fmt.Errorf("%w: %s was given a role meanwhile, and %s stays", proto.ErrInvalidChange, w.ID, w.Replaces))
+	case s.IsMember() && !isReplacing && (proto.Votes(s.Role) || role == proto.Learner):
 		return true, nil
 	case w.Withdrawal != nil && w.failure == nil && !w.withdraws(s):
 		return true, &proto.OutcomeUnknownError{Cause: w.Withdrawal}
 	case s.ID == "":
 		return true, cmp.Or(w.failure, RemovedError(w.ID))
-	case proto.Votes(w.Role) && !proto.Votes(s.Intended().Role):
+	case proto.Votes(role) && !proto.Votes(s.Intended().Role):
 		return true, cmp.Or(w.failure, DemotedError(w.ID))
 	case s.IsVacant && now >= max(w.since, d.searchOf(w.ID).since)+10*d.core.ElectionTimeout():
 		return true, silentNewcomer(w.ID, 10*d.core.ElectionTimeout(), d.searchOf(w.ID).lastError)

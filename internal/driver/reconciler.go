@@ -102,12 +102,15 @@ func (d *Driver) advanceCatchUp(now time.Duration, u *catchUp) {
 	}
 }
 
-// finishCatchUp promotes a learner that has caught up, or ends the consent to its repair. An error is a permanent
+// finishCatchUp promotes a learner that has caught up, has it replace another member, or ends the consent to its repair. An error is a permanent
 // refusal.
 func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) error {
 	mayRepair := s.Intent.Stage == proto.StageMayRepair
 	if mayRepair && d.follower(s.ID).penalty >= fitness.Unready { // it may hold a ticket, see [Driver.asksForRepair]
 		return nil
+	}
+	if s.Intent.Replaces != "" {
+		return d.tryChange(now, replacement(s.Member, d.core.Configuration().Slot(s.Intent.Replaces)), nil)
 	}
 	e := UpdateChange(s.Intended(), proto.Intent{})
 	if !proto.Votes(s.Intent.Role) {
@@ -117,6 +120,14 @@ func (d *Driver) finishCatchUp(now time.Duration, u *catchUp, s proto.Slot) erro
 		return d.promoteOrSwap(now, u, s, e)
 	}
 	return d.tryChange(now, e, nil)
+}
+
+// replacement returns the change that gives a learner the role of a member, and removes that member.
+func replacement(learner proto.Member, old proto.Slot) ChangeRequested {
+	learner.Role = old.Intended().Role
+	e := UpdateChange(learner, proto.Intent{})
+	e.Changes = append(e.Changes, proto.MemberChange{Kind: proto.ChangeRemove, Member: old.Member})
+	return e
 }
 
 // applyFallback applies the fallback of a learner.

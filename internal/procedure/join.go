@@ -208,7 +208,7 @@ func (p *publishMetadata) Step(m *StepContext) Action {
 		case !m.Counts || !m.IsCurrent:
 			return m.pause(m.ElectionTimeout)
 		}
-		p.call = &ensureOnAnyMember{member: wanted}
+		p.call = NewEnsureMember(wanted, 0)
 	}
 	next := p.call.Step(m)
 	if end, _ := next.(Finish); end.Err != nil && m.Ended == nil {

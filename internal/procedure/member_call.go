@@ -24,6 +24,8 @@ func ForMemberCall(kind proto.ForwardKind, c proto.MemberCall) Procedure {
 		return &addMember{member: proto.MergeMember(c.Changes[0].Member, proto.Member{Role: proto.Learner})}
 	case proto.ForwardEnsureMember:
 		return &ensureMember{member: c.Changes[0].Member, overruledAfter: c.Expected}
+	case proto.ForwardReplaceMember:
+		return &replaceMember{member: c.Changes[0].Member, old: c.Changes[1].Member.ID, overruledAfter: c.Expected}
 	}
 	return &OneAction{Begin: func(m *StepContext) Action {
 		if i := slices.IndexFunc(c.Changes, func(change proto.MemberChange) bool { return change.Kind >= proto.ChangeVacate }); i >= 0 {
@@ -134,9 +136,10 @@ func (p *confirmRead) Step(m *StepContext) Action {
 	}
 }
 
-// ensureOnAnyMember is EnsureMember on any member. It calls each leader in turn, until one decides.
+// ensureOnAnyMember is EnsureMember or ReplaceMember on any member. It calls each leader in turn, until one decides.
 type ensureOnAnyMember struct {
-	member   proto.Member
+	kind     proto.ForwardKind
+	call     proto.MemberCall
 	deadline time.Duration
 
 	confirmation confirmRead
@@ -149,7 +152,12 @@ type ensureOnAnyMember struct {
 
 // NewEnsureMember returns the procedure of EnsureMember. A deadline of 0 means none.
 func NewEnsureMember(member proto.Member, deadline time.Duration) Procedure {
-	return &ensureOnAnyMember{member: member, deadline: deadline}
+	return &ensureOnAnyMember{kind: proto.ForwardEnsureMember, call: proto.NewMemberCall(member), deadline: deadline}
+}
+
+// NewReplaceMember returns the procedure of ReplaceMember. A deadline of 0 means none.
+func NewReplaceMember(old proto.NodeID, member proto.Member, deadline time.Duration) Procedure {
+	return &ensureOnAnyMember{kind: proto.ForwardReplaceMember, call: proto.NewReplacementCall(old, member), deadline: deadline}
 }
 
 func (p *ensureOnAnyMember) Step(m *StepContext) Action {
@@ -157,18 +165,18 @@ func (p *ensureOnAnyMember) Step(m *StepContext) Action {
 		if next := p.confirmation.Step(m); !isSuccess(next) {
 			return next
 		}
-		p.confirmed, p.hadSlot = max(m.Committed.Index, core.BootstrapIndex), m.Committed.Slot(p.member.ID).ID != ""
+		p.confirmed, p.hadSlot = max(m.Committed.Index, core.BootstrapIndex), m.Committed.Slot(p.call.Changes[0].Member.ID).ID != ""
 	}
 	if p.attempt == nil {
 		if m.Ended != nil {
 			return p.giveUp(m)
 		}
-		call := proto.NewMemberCall(p.member)
+		call := p.call
 		call.Basis = m.Commit
 		if p.hadSlot || p.hasChanged {
 			call.Expected = p.confirmed
 		}
-		p.attempt = &memberCallOnLeader{kind: proto.ForwardEnsureMember, call: call, deadline: p.deadline, mayForward: true}
+		p.attempt = &memberCallOnLeader{kind: p.kind, call: call, deadline: p.deadline, mayForward: true}
 	}
 	next := p.attempt.Step(m)
 	end, isOver := next.(Finish)

@@ -32,6 +32,8 @@ func StepOf(p Procedure) string {
 		return fmt.Sprint("adding ", p.state)
 	case *ensureMember:
 		return fmt.Sprint("ensuring ", p.state)
+	case *replaceMember:
+		return fmt.Sprint("swapping ", p.state)
 	case *forwardCall:
 		return fmt.Sprint("forwarding ", p.state)
 	case *grantRepair:
@@ -90,5 +92,6 @@ func AllSteps() (steps []string) {
 	add("resigning", uint8(resignPausing), uint8(resignCheckingFiles))
 	add("replacing", uint8(replaceClosing), uint8(replaceOpening))
 	add("returning", uint8(rejoinAsking), uint8(rejoinDiscardingTicket))
+	add("swapping", uint8(swapProposing), uint8(swapAwaiting))
 	return steps
 }

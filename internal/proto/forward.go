@@ -21,7 +21,7 @@ func IsKnownCall(kind ForwardKind) bool {
 // IsMembershipCall reports whether a call changes the members or the leader.
 func IsMembershipCall(k ForwardKind) bool {
 	switch k {
-	case ForwardChangeMembers, ForwardTransfer, ForwardAddVoter, ForwardAddLearner, ForwardEnsureMember:
+	case ForwardChangeMembers, ForwardTransfer, ForwardAddVoter, ForwardAddLearner, ForwardEnsureMember, ForwardReplaceMember:
 		return true
 	default:
 		return false

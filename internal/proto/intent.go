@@ -23,6 +23,10 @@ type Intent struct {
 
 	// LacksVote says that a member had no vote when it began to replace its incarnation, whatever it is meant to be.
 	LacksVote bool
+
+	// Replaces is the member whose role this learner gets once it has caught up, in the change that removes that member.
+	// A leader up to version 0.3.0 only promotes the learner.
+	Replaces NodeID
 }
 
 // Stage is how far a member is with the replacement of its incarnation. The numbers are part of the format.
@@ -52,6 +56,9 @@ func (i Intent) WithRole(role MemberRole, fallback Fallback) Intent {
 		next.Stage = stageNone
 	}
 	next.LacksVote = next.Stage == StageMayRepair && (i.LacksVote || role == Learner)
+	if Votes(role) && Votes(i.Role) {
+		next.Replaces = i.Replaces
+	}
 	return next
 }
 
@@ -62,16 +69,22 @@ func (i Intent) WithoutRemoval() Intent {
 }
 
 // IsPending reports whether a leader has something to do for a member with this intent.
-func (i Intent) IsPending() bool { return Votes(i.Role) || i.Stage == StageMayRepair }
+func (i Intent) IsPending() bool {
+	return Votes(i.Role) || i.Stage == StageMayRepair || i.Replaces != ""
+}
 
-// encode appends [role, stage, fallback, generation, incarnation, added], followed by LacksVote if that is set.
+// encode appends [role, stage, fallback, generation, incarnation, added], followed by LacksVote and Replaces as far as they are set.
 func (i Intent) encode(dst []byte) []byte {
-	dst = wire.AppendArrayLen(dst, 6+int(BoolToUint(i.LacksVote)))
+	fields := 6 + int(max(BoolToUint(i.LacksVote), 2*BoolToUint(i.Replaces != "")))
+	dst = wire.AppendArrayLen(dst, fields)
 	for _, n := range [...]uint64{uint64(i.Role), uint64(i.Stage), uint64(i.Fallback), uint64(i.Generation), i.Incarnation, uint64(i.Added)} {
 		dst = wire.AppendUint(dst, n)
 	}
-	if i.LacksVote {
-		dst = wire.AppendBool(dst, true)
+	if fields > 6 {
+		dst = wire.AppendBool(dst, i.LacksVote)
+	}
+	if fields > 7 {
+		dst = wire.AppendString(dst, string(i.Replaces))
 	}
 	return dst
 }
@@ -84,6 +97,9 @@ func decodeIntent(r *wire.Reader) Intent {
 		Incarnation: r.Uint(), Added: Index(r.Uint())}
 	if fields > 6 {
 		i.LacksVote, fields = r.Bool(), fields-1
+	}
+	if fields > 6 {
+		i.Replaces, fields = NodeID(r.String(MaxIDBytes)), fields-1
 	}
 	r.Skip(fields - 6)
 	if fields < 6 || i.Role > Learner {

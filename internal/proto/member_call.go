@@ -11,7 +11,7 @@ import (
 
 // MemberCall holds the arguments of a call about members. Calls about one member have one change.
 type MemberCall struct {
-	// For ChangeMembers, the configuration that the changes are based on. For EnsureMember, the entry after
+	// For ChangeMembers, the configuration that the changes are based on. For EnsureMember and ReplaceMember, the entry after
 	// which a removal or a demotion by another call prevails. 0: none.
 	Expected Index
 	Changes  []MemberChange
@@ -25,8 +25,12 @@ type MemberCall struct {
 // DecodeMemberCall returns the call in a request.
 func DecodeMemberCall(request *ForwardRequest) (c MemberCall, err error) {
 	err = c.unmarshal(request.Payload)
-	if err == nil && len(c.Changes) == 0 && request.Kind != ForwardChangeMembers {
+	switch {
+	case err != nil || request.Kind == ForwardChangeMembers:
+	case len(c.Changes) == 0:
 		err = fmt.Errorf("%w: a call of kind %d names no member", ErrInvalidMessage, request.Kind)
+	case len(c.Changes) == 1 && request.Kind == ForwardReplaceMember:
+		err = fmt.Errorf("%w: a replacement names only one member", ErrInvalidMessage)
 	}
 	return c, err
 }
@@ -34,6 +38,11 @@ func DecodeMemberCall(request *ForwardRequest) (c MemberCall, err error) {
 // NewMemberCall returns the call about one member.
 func NewMemberCall(member Member) MemberCall {
 	return MemberCall{Changes: []MemberChange{{Member: member}}}
+}
+
+// NewReplacementCall returns the call of ReplaceMember.
+func NewReplacementCall(old NodeID, member Member) MemberCall {
+	return MemberCall{Changes: []MemberChange{{Member: member}, {Kind: ChangeRemove, Member: Member{ID: old}}}}
 }
 
 // Removes reports whether one of the changes removes a member.

@@ -562,6 +562,8 @@ const (
 	ForwardFound          ForwardKind = 15 // to a node that waits
 	ForwardPulse          ForwardKind = 16 // from host to host
 	ForwardProbe          ForwardKind = 17 // to any member, or from host to host
+	ForwardReplaceMember  ForwardKind = 18
+	ForwardRoster         ForwardKind = 19 // from host to host
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

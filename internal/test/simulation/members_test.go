@@ -174,6 +174,10 @@ func withPromotions(one proto.Configuration) []proto.Configuration {
 			promoted := variants[i]
 			promoted.Incoming = append(slices.Clip(promoted.Incoming), m.ID)
 			variants = append(variants, promoted)
+			if old := one.Intents[m.ID].Replaces; old != "" {
+				promoted.Incoming = driver.Without(promoted.Incoming, old)
+				variants = append(variants, promoted)
+			}
 		}
 	}
 	return variants

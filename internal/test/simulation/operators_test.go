@@ -45,7 +45,11 @@ func (m injector) Operate(f sim.Fault) {
 	case sim.RemoveLeader:
 		o.remove("leaders removed", o.leader.id)
 	case sim.Joint:
-		o.joint()
+		if o.random.IntN(3) == 0 {
+			o.replace()
+		} else {
+			o.joint()
+		}
 	case sim.ReplaceAll:
 		o.replaceAll()
 	case sim.LeaveOne:
@@ -291,6 +295,25 @@ func (o operator) add(kind proto.ForwardKind, name string) {
 			}
 			p := procedure.NewLeaderCall(kind, proto.NewMemberCall(m), deadline)
 			o.call(n, p, []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}}, o.counting(name))
+		}
+	}
+}
+
+// replace calls ReplaceMember, with a newcomer or a learner.
+func (o operator) replace() {
+	old, _ := o.pick(proto.Voter, proto.Voter, proto.Learner)
+	ids := o.newcomers(1)
+	if m, ok := o.pick(proto.Learner); ok && o.random.IntN(3) == 0 {
+		ids = []proto.NodeID{m.ID}
+	}
+	for _, id := range ids {
+		if o.leader.driver == nil || o.changing() || o.nodes[o.leader.numberOf(id)].isDamaged() {
+			return
+		}
+		m := o.member(id, proto.Voter)
+		changes := []proto.MemberChange{{Kind: proto.ChangeAdd, Member: m}, remove(old.ID)}
+		if o.isSafe(changes...) {
+			o.call(o.pickNode(true), procedure.NewReplaceMember(old.ID, m, 0), changes, o.counting("members replaced"))
 		}
 	}
 }

@@ -34,7 +34,7 @@ var requiredEvents = []string{
 	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",
-	"bootstrap cluster", "members ensured", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
+	"bootstrap cluster", "members ensured", "members replaced", "new disks at new addresses", "nodes that were added before they ran", "copies checked",
 	"calls of Found that succeeded", "calls of Found that failed", "waiting nodes wiped", "timeouts do not fit", "values of forwarded commands",
 	"foundings after faults of a disk", "foundings over a bad network",
 	"requests that Admit granted", "requests that Admit refused",

@@ -72,6 +72,8 @@ func (s *simulation) runScenario(random *rand.Rand) {
 		count := o.counting("voters added")
 		p := procedure.ForMemberCall(proto.ForwardAddVoter, proto.NewMemberCall(absent))
 		o.leader.runProcedure(p, 0, func(_ proto.Result, err error) { count(0, err) })
+	case name == "swapping":
+		o.replace()
 	case name == "adding" && random.IntN(2) == 0:
 		o.update(proto.Voter, proto.Learner, "voters demoted")
 	case name == "adding" || name == "forwarding" || len(o.configuration().Incoming) < 3:
