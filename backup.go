@@ -83,7 +83,7 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 // filled and not replaced, so it may be a mount point. After an error it is as before. After a crash no node
 // starts on it until RestoreBackup is called again.
 //
-// dataDir cannot be a group of a [Host]: restore into another directory, and call [AdoptDataDir]. A missing
+// dataDir cannot be a group of a [Host]: use [RestoreHost]. A missing
 // directory with a path such as data/groups/7 counts as a group, even if there is no host yet. To use such a path
 // for a plain node, create the directory first.
 //
@@ -100,5 +100,26 @@ func RestoreBackup(r io.Reader, dataDir string, member Member) error {
 // InspectBackup reads and checks a whole backup. It returns the last entry that the backup covers, and the
 // size of its state. Its input and its errors are those of [RestoreBackup].
 func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
-	return recovery.CheckBackup(r)
+	info, err := DescribeBackup(r)
+	return EntryID{Index: info.Index, Term: info.Term}, info.StateBytes, err
 }
+
+// BackupInfo says what a backup covers, and where it is from.
+//
+// Its fields are:
+//
+//	Index      Index  // the last entry that it covers
+//	Term       Term   // of that entry
+//	StateBytes int64  // the size of its state
+//	Checksum   uint32 // the CRC-32C of its state
+//
+//	// The rest is zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup, or a release up to 0.3.0.
+//	Group       *GroupID  // nil unless it is from a replica on a Host
+//	Cluster     string    // Config.Cluster
+//	Fingerprint string    // as in Status
+//	Time        time.Time // when it was taken
+type BackupInfo = recovery.BackupInfo
+
+// DescribeBackup is [InspectBackup], and also says where the backup is from. [Node.Restore] and [RestoreBackup] accept a
+// backup of any group and cluster, so check that with this function first.
+func DescribeBackup(r io.Reader) (BackupInfo, error) { return recovery.CheckBackup(r) }

@@ -52,7 +52,8 @@ func NewHost(config HostConfig, transport Transport) (*Host, error) {
 // applies nothing for 5 s by default (10 election timeouts). A replica that cannot start does not stop the host:
 // see [Host.Status] and [Node.Err].
 //
-// The error matches [ErrDataDirInUse], [ErrNoData] or [ErrCorrupt] in the same cases as for a node. ctx bounds
+// The error matches [ErrDataDirInUse], [ErrNoData] or [ErrCorrupt] in the same cases as for a node. With Config.Repair,
+// a host whose log has damaged records starts, and each of its replicas asks for a repair. ctx bounds
 // only the start: if ctx ends first, the host stops, and Start returns the error of ctx. Start may be called once.
 func (h *Host) Start(ctx context.Context) error { return h.engine.Start(ctx) }
 
@@ -74,6 +75,5 @@ func (h *Host) Stop(ctx context.Context) error { return h.engine.Stop(ctx) }
 func (h *Host) Done() <-chan struct{} { return h.engine.Done() }
 
 // Err returns why the host stopped. It returns nil while the host runs and after a clean stop. A host stops by
-// itself only if its transport panics, if its log cannot be written, or if the log has damage that is not confined
-// to one group.
+// itself only if its transport panics, or if its log cannot be written.
 func (h *Host) Err() error { return h.engine.Err() }

@@ -20,7 +20,8 @@ type HostConfig struct {
 	// Config has the settings of the host, and the defaults of its groups. These fields belong to the host: ID,
 	// Address, Cluster, DataDir, RequireExisting, SegmentBytes, HeartbeatInterval, ElectionTimeout,
 	// DiskStallLimit, ScrubInterval, ScrubRate and SnapshotRate. The two rates bound all groups together. Peers is
-	// optional, and only names further addresses to try. Join has no effect, and Storage must be nil.
+	// optional. It names further addresses to try, and hosts that may have a second cluster under the number of a
+	// group. Join has no effect, and Storage must be nil.
 	Config
 
 	// Open returns the state machine of a replica. It is called whenever the replica starts: with the host, by
@@ -71,6 +72,10 @@ type HostConfig struct {
 	// first leads for at least 5 s by default (10 election timeouts). So balancing also undoes a
 	// [Node.TransferLeadership].
 	BalanceLeaders bool
+
+	// Zone names the rack, the data centre or whatever else may fail together with this host. The host only reports it.
+	// Package placement then keeps the majority of each group out of any one zone.
+	Zone string
 }
 
 // testDisk is a Storage that stands for the file system of a host. Only this module can implement it.

@@ -26,7 +26,8 @@ import (
 // Create has returned.
 //
 // Once a host has deleted its replica of a group, that group cannot be bootstrapped again with this host among the
-// initial members.
+// initial members. If peers lists this host then, and all others answer that they have deleted theirs too, the
+// group has ended or moved away, and the error matches [ErrOtherDisk].
 //
 // The error matches [ErrOverloaded] if the host has MaxGroups replicas, [ErrConfig] if peers is invalid, and
 // [ErrStopped] if the host is not running. If HostConfig.Open fails or the replica fails to start, the error wraps

@@ -31,7 +31,7 @@ type HostStatus struct {
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
-	// Busiest lists up to ten groups that have applied the most entries lately.
+	// Busiest lists up to ten groups that have had the most entries and reads lately.
 	Busiest []GroupLoad `json:"busiest,omitempty"`
 
 	// Troubled lists up to ten groups: first those that have stopped with an error, then those whose logs exceed
@@ -49,7 +49,10 @@ type GroupTrouble struct {
 type GroupLoad struct {
 	Group            GroupID `json:"group"`
 	EntriesPerSecond float64 `json:"entries_per_second"` // applied entries, as a moving average over about ten seconds
+	ReadsPerSecond   float64 `json:"reads_per_second"`   // reads of any level on this replica, likewise
 }
+
+func (l GroupLoad) total() float64 { return l.EntriesPerSecond + l.ReadsPerSecond }
 
 // HostPeer is what a host knows about another host.
 type HostPeer struct {
@@ -95,7 +98,7 @@ func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 		if n, ok := h.Node(t.Group); ok {
 			leadership = n.Leader()
 			s.Asleep += int(proto.BoolToUint(n.replica.IsAsleep()))
-			s.noteLoad(GroupLoad{t.Group, n.replica.Meters.EntriesPerSecond(now)})
+			s.noteLoad(GroupLoad{t.Group, n.replica.Meters.EntriesPerSecond(now), n.replica.Meters.ReadsPerSecond(now)})
 		}
 		s.Groups++
 		switch hasEnded, err := t.Ended(); {
@@ -122,20 +125,23 @@ func (h *Host) countGroups(s *HostStatus, tenants []*host.Tenant) {
 
 func (s *HostStatus) noteLoad(load GroupLoad) {
 	place, _ := slices.BinarySearchFunc(s.Busiest, load, func(a, b GroupLoad) int {
-		return cmp.Or(cmp.Compare(b.EntriesPerSecond, a.EntriesPerSecond), cmp.Compare(a.Group, b.Group))
+		return cmp.Or(cmp.Compare(b.total(), a.total()), cmp.Compare(a.Group, b.Group))
 	})
-	if load.EntriesPerSecond > 0 && place < maxListed {
+	if load.total() > 0 && place < maxListed {
 		s.Busiest = slices.Insert(s.Busiest[:min(len(s.Busiest), maxListed-1)], place, load)
 	}
 }
 
 // HostOverview is the health of a host and of all its groups, as far as its replicas know. It is a copy.
 type HostOverview struct {
-	Status HostStatus `json:"status"`
+	Status  HostStatus `json:"status"`
+	Address string     `json:"address,omitempty"` // as in its HostConfig
+	Zone    string     `json:"zone,omitempty"`    // likewise
 
 	// Readiness says whether this host is ready. A rolling update may continue with the next host once all hosts
 	// are ready. The two checks below come first. Those of [Status.Readiness] follow, and each covers all replicas
-	// that are neither joining nor removed.
+	// that are neither joining nor removed. They leave out a poisoned group, in which the application has failed on so
+	// many replicas that no majority was left, until all of those have been started again.
 	//
 	//	host      the host is running
 	//	replicas  the host has at least one replica; no replica that a group depends on is missing or damaged;
@@ -151,10 +157,22 @@ type HostOverview struct {
 func (h *Host) Overview(options ReadyOptions) HostOverview {
 	judged := h.engine.Overview(proto.ReadyOptions(options))
 	o := HostOverview{Status: h.statusOf(judged.Tenants), Readiness: readinessOf(judged.Readiness), Groups: make([]GroupStatus, len(judged.Groups))}
+	o.Address, o.Zone = h.config.Address, h.config.Zone
+	ids := make([]NodeID, 0, 4*len(judged.Groups)) // one array for all groups
+	clone := func(members []NodeID) []NodeID {
+		if len(members) == 0 {
+			return nil
+		}
+		ids = append(ids, members...)
+		return slices.Clip(ids[len(ids)-len(members):])
+	}
 	for i, g := range judged.Groups {
 		o.Groups[i] = GroupStatus{
 			Group: g.Group, State: GroupState(g.State), Reason: g.Reason, Causes: g.Causes,
 			Leader: g.Leader, Term: g.Term, AppliedIndex: g.AppliedIndex, Asleep: g.Asleep, EntriesPerSecond: g.EntriesPerSecond,
+			ReadsPerSecond: g.ReadsPerSecond, SnapshotBytes: g.SnapshotBytes, LogBytes: g.LogBytes,
+			Fingerprint: g.Fingerprint, Founding: g.Founding, OtherCluster: clone(g.OtherCluster),
+			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing,
 			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: slices.Clone(g.Transfers),
 		}
 	}
@@ -173,6 +191,18 @@ type GroupStatus struct {
 	AppliedIndex     Index   `json:"applied_index"`
 	Asleep           bool    `json:"asleep,omitempty"`
 	EntriesPerSecond float64 `json:"entries_per_second"` // see [GroupLoad]
+	ReadsPerSecond   float64 `json:"reads_per_second"`
+
+	Fingerprint  string   `json:"fingerprint,omitempty"`
+	Founding     string   `json:"founding,omitempty"`
+	OtherCluster []NodeID `json:"other_cluster,omitempty"`
+
+	Voters   []NodeID `json:"voters,omitempty"` // including those that are Leaving
+	Learners []NodeID `json:"learners,omitempty"`
+	Changing bool     `json:"changing,omitempty"` // these members are joint, or not known to be committed
+
+	SnapshotBytes uint64 `json:"snapshot_bytes"`
+	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes
 
 	Damaged    bool      `json:"damaged,omitempty"` // the last scrub of its files has found a problem
 	LastRepair time.Time `json:"last_repair,omitzero"`

@@ -88,8 +88,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // Special cases:
 //
 //   - On a host, RecoverCluster recovers only the group that dataDir names, see [InspectSurvivor]. The other
-//     groups stay as they are. The other hosts keep their directories, and discard only their replicas of that
-//     group, with [Host.Delete].
+//     hosts must discard their replicas of that group, with [Host.Delete]. [RecoverHost] does both, for all groups.
 //   - A sole voter can be recovered too, for example to give it a new address. It loses no entry, but its learners
 //     are removed.
 //   - The survivor's state becomes the cluster's, even if a comparison has found that it differs from the
@@ -130,8 +129,7 @@ func SalvageBackup(dataDir string, w io.Writer) (last EntryID, err error) {
 //
 // Group 0 may have members that are plain nodes, so a cluster that becomes group 0 can convert one member at a
 // time while it serves. For any other group, stop all members and adopt each under the same number. If their
-// addresses change, name the new addresses in the Peers of the hosts. To make a group from a backup, adopt the
-// directory that [RestoreBackup] has filled.
+// addresses change, name the new addresses in the Peers of the hosts.
 //
 // An adopted replica may be treated as a copy of the member, like any node: see Config.Cluster. A replica of group
 // 0 leaves its cluster if the host differs from the node in both Address and Cluster. In any other group a

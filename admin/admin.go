@@ -17,13 +17,17 @@ import (
 
 // Options are the settings of a [Handler] or a [HostHandler]. The zero value is read-only.
 type Options struct {
-	// AllowChanges lets every client change the members, transfer leadership, drain a host, take snapshots, run
-	// Actions and download the whole state. Requests that a browser makes for another site are refused.
+	// AllowChanges lets every client change the members, transfer leadership, drain a host, stop and start its replicas, take
+	// snapshots, run Actions and download the whole state. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
 	// AllowRestore lets every client replace the whole state of the cluster by a backup, see [raft.Node.Restore].
 	// It is independent of AllowChanges. Requests that a browser makes for another site are refused.
 	AllowRestore bool
+
+	// AllowDelete lets every client delete any replica of a host, with its log and its snapshots. Without it a client can delete
+	// only a replica that its group has removed. Both need AllowChanges.
+	AllowDelete bool
 
 	// Hosts are the DNS names under which the handler is reached, without ports. They guard against a site that
 	// points its own name at the handler's address (DNS rebinding). IP addresses and localhost always work. If
@@ -60,6 +64,7 @@ type Action struct {
 type handler struct {
 	node    *raft.Node
 	options Options
+	group   *raft.GroupID // nil unless the node is a replica on a host
 }
 
 // Handler returns the handler for a node. To mount it below a path, use [http.StripPrefix].
@@ -68,7 +73,7 @@ type handler struct {
 // The handler's goroutine and all event streams end when the node stops. [http.Server.Shutdown] waits for these
 // streams, so stop the node first, or cancel the contexts of their requests.
 func Handler(node *raft.Node, options Options) http.Handler {
-	h, history := &handler{node, options.usable()}, newEventHistory()
+	h, history := &handler{node: node, options: options.usable()}, newEventHistory()
 	go history.record(node.Events(context.Background()))
 	return h.options.guard(route(h.routes("", history)))
 }
@@ -111,6 +116,9 @@ func (o Options) usable() Options {
 // view serves what a page must know of the options.
 func (o Options) view(group string) view {
 	shown := object{"allow_changes": o.AllowChanges, "actions": o.Actions}
+	if o.AllowDelete {
+		shown["allow_delete"] = true
+	}
 	if group != "" {
 		shown["group"] = group
 	}

@@ -46,7 +46,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Peers of {{ or $labels.exported_node $labels.node }} belong to another cluster. raftctl status names them."
+          summary: "Peers of {{ or $labels.exported_node $labels.node }} belong to another cluster. raftctl status names them, and on hosts raftctl groups."
       - alert: RaftLeaderFlapping
         expr: increase(raft_leader_changes_total[15m]) > 4 unless increase(raft_leader_changes_total[15m]) <= 4 * sum without(state) (raft_host_replicas)
         for: 5m

@@ -16,6 +16,12 @@ var (
 	errUnknownAction = errors.New("unknown action")
 )
 
+// statusError is an error with its HTTP status.
+type statusError struct {
+	error
+	status int
+}
+
 // rewordForClient replaces advice for Go programs by advice that a client can follow.
 func rewordForClient(r *http.Request, err error) error {
 	var notLeader *raft.NotLeaderError
@@ -38,12 +44,16 @@ var statuses = []struct {
 	{http.StatusMisdirectedRequest, []error{raft.ErrNotLeader}},
 	{http.StatusBadRequest, []error{errBadRequest, raft.ErrInvalidChange}},
 	{http.StatusNotFound, []error{errUnknownAction, raft.ErrUnknownMember}},
-	{http.StatusConflict, []error{errDiverged, raft.ErrChangeInProgress, raft.ErrMemberExists, raft.ErrCannotFollow, raft.ErrTransferFailed}},
+	{http.StatusConflict, []error{errDiverged, raft.ErrDataDirInUse, raft.ErrChangeInProgress, raft.ErrMemberExists, raft.ErrCannotFollow, raft.ErrTransferFailed}},
 	{http.StatusServiceUnavailable, []error{errNoState, errStale, raft.ErrNotAccepted}},
 	{http.StatusGatewayTimeout, []error{context.DeadlineExceeded, context.Canceled}},
 }
 
 func statusOf(err error) int {
+	var own statusError
+	if errors.As(err, &own) {
+		return own.status
+	}
 	var notLeader *raft.NotLeaderError
 	if errors.As(err, &notLeader) && notLeader.Leader == "" && !errors.Is(err, raft.ErrOutcomeUnknown) {
 		return http.StatusServiceUnavailable // there may be no better node to ask

@@ -12,24 +12,36 @@ import (
 	"github.com/raft/raft"
 )
 
-// serveGroup passes a request to the handler of one replica. That is made for the request, so idle groups cost nothing.
-func (h *hostHandler) serveGroup(w http.ResponseWriter, r *http.Request) {
+// groupIn returns the group in the path of a request. A group has one path, for middleware that guards it.
+func groupIn(r *http.Request) (raft.GroupID, error) {
 	name := r.PathValue("group")
 	number, _ := strconv.ParseUint(name, 10, 64)
-	prefix := fmt.Sprint("/groups/", number)
-	if !strings.HasPrefix(r.URL.EscapedPath()+"/", prefix+"/") { // a group has one path, for middleware that guards it
-		writeError(w, http.StatusNotFound, fmt.Errorf("%q is not a group: want a decimal number without leading zeros", name))
-		return
+	if !strings.HasPrefix(r.URL.EscapedPath()+"/", fmt.Sprint("/groups/", number, "/")) {
+		return 0, statusError{fmt.Errorf("%q is not a group: want a decimal number without leading zeros", name), http.StatusNotFound}
 	}
-	node, ok := h.host.Node(raft.GroupID(number))
+	return raft.GroupID(number), nil
+}
+
+func noReplicaError(group raft.GroupID) error {
+	return statusError{fmt.Errorf("this host runs no replica of group %d", group), http.StatusNotFound}
+}
+
+// serveGroup passes a request to the handler of one replica. That is made for the request, so idle groups cost nothing.
+func (h *hostHandler) serveGroup(w http.ResponseWriter, r *http.Request) {
+	group, err := groupIn(r)
+	name := r.PathValue("group")
+	prefix := "/groups/" + name
+	node, ok := h.host.Node(group)
 	switch {
+	case err != nil:
+		writeError(w, statusOf(err), err)
 	case !ok:
-		writeError(w, http.StatusNotFound, fmt.Errorf("this host runs no replica of group %d", number))
+		writeError(w, http.StatusNotFound, noReplicaError(group))
 	case r.URL.Path == prefix:
 		redirect(w, r, "./"+name+"/")
 	default:
 		w.Header().Del("Raft-Host")
-		replica := &handler{node: node, options: h.options}
+		replica := &handler{node: node, options: h.options, group: &group}
 		replica.options.Actions = []Action{}
 		mux := replica.routes(name, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			h.histories.of(node, name, h.history).ServeHTTP(w, r)

@@ -65,7 +65,11 @@ func (e *exposition) hostTransfers(transfers []health.Transfer) {
 // findings reports what any replica has found, so that the alerts of nodes also work for hosts.
 func (e *exposition) findings(groups []raft.GroupStatus) {
 	causes, isDamaged, lastRepair := map[raft.Cause]bool{}, false, time.Time{}
+	foreign := map[raft.NodeID]bool{}
 	for _, g := range groups {
+		for _, peer := range g.OtherCluster {
+			foreign[peer] = true
+		}
 		for _, cause := range g.Causes {
 			causes[cause] = true
 		}
@@ -74,6 +78,7 @@ func (e *exposition) findings(groups []raft.GroupStatus) {
 			lastRepair = g.LastRepair
 		}
 	}
+	e.otherClusters(len(foreign))
 	e.causes(slices.Sorted(maps.Keys(causes)))
 	e.damage(isDamaged, lastRepair)
 }

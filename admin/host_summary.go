@@ -47,7 +47,7 @@ func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
 	o, only := h.overview(), r.URL.Query().Get("only")
 	s := hostSummary{Report: health.OfHost(o), Status: o.Status, Leaders: map[raft.NodeID]int{}, Rows: []groupRow{}, Cells: map[string][]groupNumber{}}
 	if err := o.Readiness.Err(); err != nil {
-		s.Unready = map[raft.NodeID]string{o.Status.ID: err.Error()}
+		s.Unready = map[raft.NodeID]string{o.Status.ID: health.FirstLine(err.Error())}
 	}
 	hosts := []raft.NodeID{o.Status.ID}
 	for _, p := range o.Status.Peers {
@@ -55,7 +55,7 @@ func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
 	}
 	s.Disabled = h.options.disabledActions(hosts)
 	healthy := o.Groups[len(o.Groups)-health.CountStates(o.Groups)[raft.GroupHealthy]:]
-	slices.SortStableFunc(healthy, func(a, b raft.GroupStatus) int { return cmp.Compare(b.EntriesPerSecond, a.EntriesPerSecond) })
+	slices.SortStableFunc(healthy, func(a, b raft.GroupStatus) int { return cmp.Compare(health.Load(b), health.Load(a)) })
 	for _, g := range o.Groups {
 		kind := cellOf(g)
 		s.Cells[kind] = append(s.Cells[kind], groupNumber(g.Group))
@@ -63,6 +63,7 @@ func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
 			s.Leaders[g.Leader]++
 		}
 		if len(s.Rows) < maxRows && (only == "" || only == kind) {
+			g.Reason = health.FirstLine(g.Reason) // the page of the group has a stack trace in full
 			s.Rows = append(s.Rows, groupRow{g, groupNumber(g.Group)})
 		}
 	}

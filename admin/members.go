@@ -24,6 +24,8 @@ type memberRequest struct {
 	raft.Member
 	ClearPriority bool `json:"clear_priority"`
 	ClearMetadata bool `json:"clear_metadata"`
+
+	Replaces raft.NodeID `json:"replaces"` // the member whose role it gets
 }
 
 func readMember(r *http.Request) (m memberRequest, err error) {
@@ -42,6 +44,9 @@ func readMember(r *http.Request) (m memberRequest, err error) {
 	if _, err := body.Token(); err != io.EOF {
 		return m, fmt.Errorf("%w: want nothing after the member", errBadRequest)
 	}
+	if m.Replaces != "" && (m.Role != 0 || m.ClearPriority || m.ClearMetadata) {
+		return m, fmt.Errorf("%w: a member that replaces another gets that one's role, and clears nothing", errBadRequest)
+	}
 	return m, nil
 }
 
@@ -58,6 +63,9 @@ func (h *handler) ensureMember(r *http.Request) (object, error) {
 	leader, err := h.node.WaitForLeader(waiting)
 	if err != nil {
 		return nil, &raft.NotLeaderError{}
+	}
+	if m.Replaces != "" {
+		return object{"id": m.ID, "replaces": m.Replaces}, h.node.ReplaceMember(ctx, m.Replaces, m.Member)
 	}
 	if was := memberIn(h.node.Status(), m.ID); was.ID != "" && m.Address != "" && m.Address != was.Address && h.isReachable(ctx, m.ID) {
 		err = h.move(ctx, was, m.Address, leader)

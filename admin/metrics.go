@@ -42,7 +42,11 @@ func (e *exposition) ready(r raft.Readiness) {
 
 func (e *exposition) identity(s raft.Status) {
 	e.info(s)
-	e.gauge("raft_other_cluster_peers", "Nodes of Config.Peers that belong to another cluster.").add(len(s.OtherCluster))
+	e.otherClusters(len(s.OtherCluster))
+}
+
+func (e *exposition) otherClusters(peers int) {
+	e.gauge("raft_other_cluster_peers", "Peers that belong to another cluster, or that have one under the number of a group.").add(peers)
 }
 
 func (e *exposition) info(s raft.Status) {

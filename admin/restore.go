@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
 
@@ -28,14 +29,23 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusForbidden, errRestoreNotAllowed)
 		return
 	}
-	if _, err := parseQuery(r, "POST /restore, with a backup as the body"); err != nil {
+	query, err := parseQuery(r, "POST /restore[?force=true], with a backup as the body", "force")
+	isForced := false
+	if err == nil {
+		isForced, err = boolParameter(query, "force", false)
+	}
+	if err != nil {
 		writeError(w, statusOf(err), err)
 		return
 	}
 	clearWriteDeadline(w)
 	body := newUpload(w, r)
-	index, err := h.node.Restore(r.Context(), backup.Entire{Reader: body}) // so a request that breaks off late changes nothing
-	if body.hasBegun {                                                     // a client that is cut off while it sends may never read the answer
+	var source io.Reader = body
+	if !isForced {
+		source = &ownBackup{source: body, check: h.checkOrigin}
+	}
+	index, err := h.node.Restore(r.Context(), backup.Entire{Reader: source}) // so a request that breaks off late changes nothing
+	if body.hasBegun {                                                       // a client that is cut off while it sends may never read the answer
 		_, _ = io.Copy(io.Discard, body)
 	}
 	var unknown *raft.OutcomeUnknownError
@@ -51,6 +61,35 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 	default:
 		writeError(w, statusOfRefusedRestore(err, body), err)
 	}
+}
+
+// checkOrigin returns an error for a backup of another group or cluster.
+func (h *handler) checkOrigin(info raft.BackupInfo) error {
+	var cluster string
+	_ = h.node.Tune(func(config *raft.Config) { cluster = config.Cluster }) // it changes nothing
+	if err := recovery.Mismatch(info, h.group, cluster); err != nil {
+		return fmt.Errorf("%w: accept that with ?force=true", err)
+	}
+	return nil
+}
+
+// ownBackup is a backup that fails at its first read unless its origin passes a check.
+type ownBackup struct {
+	source  io.Reader
+	check   func(raft.BackupInfo) error // nil after the first read
+	refusal error
+}
+
+func (b *ownBackup) Read(p []byte) (int, error) {
+	if b.check != nil {
+		var info raft.BackupInfo
+		info, b.source = recovery.PeekBackup(b.source)
+		b.refusal, b.check = b.check(info), nil
+	}
+	if b.refusal != nil {
+		return 0, b.refusal
+	}
+	return b.source.Read(p)
 }
 
 // statusOfRefusedRestore returns 503 only if another node may do better, although each refusal matches ErrNotAccepted.

@@ -19,10 +19,10 @@ const outage = id => ({
   advice: "The groups may be fine. Open the page of another host, and check this one's process. This page keeps trying.",
 });
 
-function factsOf({ own }) {
+function factsOf({ own, summary }) {
   const peers = own.peers ?? [];
   return listed(
-    `as ${own.id} sees it`, `${number(own.asleep)} asleep`, `${1 + peers.filter(p => !p.absent).length} of ${1 + peers.length} hosts answering`,
+    `as ${own.id} sees it`, `${number(summary.cells.asleep?.length ?? 0)} asleep`, `${1 + peers.filter(p => !p.absent).length} of ${1 + peers.length} hosts answering`,
     !options.allow_changes && "read-only");
 }
 

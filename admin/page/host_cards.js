@@ -36,6 +36,7 @@ const usageText = own => listed(
 const memberButtons = actionButtons;
 
 function headerButtons() {
+  fill(byId("replica"), ...options.allow_changes ? replicaButtons() : []);
   const drain = button("drain", "", { change: () => post("drain"), obstacle: ({ own }) => own.draining && "It is draining already." });
   drain.append(" ", make("small", "", "soft"));
   const undrain = button("undrain", "", {

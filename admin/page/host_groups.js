@@ -67,13 +67,30 @@ function showRows(body, rows, cellsOf) {
 function groupCells(g, element) {
   const kind = g.state !== "healthy" ? g.state : g.asleep ? "asleep" : "awake";
   element.style.setProperty("--tone", `var(--${tones[kind]})`);
-  return [kind, g.leader || "–", ...[g.term, g.applied_index, g.entries_per_second].map(n => g.term ? number(n) : "–"), g.reason ?? ""];
+  const rates = [g.entries_per_second, g.reads_per_second].map(n => g.term ? number(n) : "–");
+  return [kind, g.leader || "–", g.voters?.join(" ") ?? "–", bytes(g.snapshot_bytes + g.log_bytes), ...rates, g.reason ?? ""];
 }
 
+const typedGroup = () => byId("open").elements.group.value.replace(/[\s,]/g, "").replace(/^0+(?=\d)/, "");
+
+// replicaButtons act on this host's replica of the group whose number is typed.
+function replicaButtons() {
+  const act = (name, send, question) => button(name, "", {
+    change: () => !question || ask(`Group ${typedGroup()}: ${question}`) ? send("groups/" + typedGroup()).then(() => {}) : { words: "cancelled" },
+    obstacle: () => !cells.some(cell => cell.group === typedGroup()) && "Type the number of a group that this host has.",
+  });
+  return [
+    act("stop replica", path => post(path + "/stop"), "stop its replica on this host? The group then has one member fewer that runs."),
+    act("start replica", path => post(path + "/start")),
+    act("delete replica", path => request(path, { method: "DELETE" }), "delete its replica on this host, with its log and its snapshots?"),
+  ];
+}
+
+byId("open").oninput = () => showButtons();
 byId("only").append(...Object.keys(tones).map(kind => make("option", kind)));
 byId("open").onsubmit = event => {
   event.preventDefault();
-  const group = event.target.elements.group.value.replace(/[\s,]/g, "").replace(/^0+(?=\d)/, "");
+  const group = typedGroup();
   if (cells.some(cell => cell.group === group)) location.assign(pageOf(group));
   else notify("", `This host has no replica of group ${group}.`, "failed");
 };

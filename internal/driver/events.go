@@ -31,6 +31,8 @@ type (
 	PartialRemoved struct{}
 	// ScrubDone reports the end of a pass over the files.
 	ScrubDone struct{ Damage error }
+	// OtherClustersFound lists the hosts that serve another cluster under the number of this node's group, sorted.
+	OtherClustersFound struct{ Hosts []proto.NodeID }
 	// RepairAsked sets Driver.asksForRepair.
 	RepairAsked struct{ IsUnderWay bool }
 	// ConsentWithheld reports that a member has asked for a repair while this leader withholds its state.
@@ -64,6 +66,7 @@ func (ResolveCancelled) IsEvent()     {}
 func (ResolveRequested) IsEvent()     {}
 func (RestoreFailed) IsEvent()        {}
 func (SnapshotRestored) IsEvent()     {}
+func (OtherClustersFound) IsEvent()   {}
 func (ScrubDone) IsEvent()            {}
 func (SnapshotRequested) IsEvent()    {}
 func (SnapshotWritten) IsEvent()      {}
@@ -156,6 +159,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case SaveRefused:
 		d.handleSaveRefused(e.Batch)
 	case PartialRemoved:
+	case OtherClustersFound:
+		d.handleOtherClustersFound(e)
 	case ScrubDone:
 		d.handleScrubDone(e)
 	case ReadDamaged:

@@ -25,6 +25,7 @@ type clusterSurvey struct {
 	asking   []proto.NodeID // whose answers are outstanding
 	refusing []proto.NodeID // members that have refused this leader since the last survey, as another cluster would
 	foreign  []proto.NodeID // those of another cluster, sorted
+	byHost   []proto.NodeID // those that the host has found; it needs no replica awake for that
 
 	leaderSeesOther bool // this node's leader, or this node as one, has found another cluster
 
@@ -105,9 +106,25 @@ func isOtherCluster(err error) bool {
 	return errors.Is(err, proto.ErrWrongCluster) && !strings.Contains(err.Error(), fmt.Sprintf("%x", [16]byte{}))
 }
 
+func (d *Driver) handleOtherClustersFound(e OtherClustersFound) {
+	isNews := len(d.survey.byHost) == 0 && len(e.Hosts) > 0
+	if d.survey.byHost = e.Hosts; isNews {
+		d.core.Warn("found another cluster", "", "%s", d.survey.finding())
+	}
+}
+
+// all returns the nodes that are known to belong to another cluster, sorted.
+func (s *clusterSurvey) all() []proto.NodeID {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.foreign, s.byHost))))
+}
+
 // finding says in words what is wrong, if anything.
 func (s *clusterSurvey) finding() string {
-	if len(s.foreign) == 0 {
+	switch {
+	case len(s.byHost) > 0:
+		return fmt.Sprintf("the hosts %v have another cluster under this group's number, which may take writes too: "+
+			"keep one, and delete only this group's replicas of the other", s.all())
+	case len(s.foreign) == 0:
 		return ""
 	}
 	return fmt.Sprintf("%v of its Peers or members belong to another cluster, which may take writes too: correct Peers, or keep one cluster; for each node of the other, "+proto.DiscardData+" and let it join", s.foreign)

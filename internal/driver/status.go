@@ -25,7 +25,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		Asleep:       d.isAsleep,
 		Refused:      d.refused,
 		Comparison:   comparisonStatus(d.comparisonResult()),
-		OtherCluster: append([]proto.NodeID(nil), d.survey.foreign...),
+		OtherCluster: d.survey.all(),
 	}
 	s.Fingerprint, s.Founding = d.clusterIdentity()
 	d.explain(now, &s, shortage)

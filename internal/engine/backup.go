@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
@@ -25,11 +26,19 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (proto.Index, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { job.Abort(replica.ContextError(ctx)) })
 	defer stop()
-	index, err := n.Replica.CopyBackup(ctx, w, job)
+	index, err := n.Replica.CopyBackup(ctx, w, job, n.backupOrigin)
 	if err = errors.Join(err, job.Close()); err != nil {
 		return 0, fmt.Errorf("raft: node %s cannot write a backup: %w", n.settings.ID, err)
 	}
 	return index, nil
+}
+
+func (n *Node) backupOrigin() proto.BackupOrigin {
+	o := proto.BackupOrigin{Cluster: n.settings.Cluster, Fingerprint: n.Status().Fingerprint, Time: time.Now().UnixNano()}
+	if home, isHosted := n.home.(*hostedHome); isHosted {
+		o.IsHosted, o.Group = true, home.tenant.Group
+	}
+	return o
 }
 
 // Restore is raft.Node.Restore.

@@ -160,6 +160,8 @@ func (b *addressBook) updateContested(p *peerAddresses) {
 // publishAddresses passes the current addresses to the env. The book's mu is held.
 func (h *Host) publishAddresses() {
 	current := map[proto.NodeID]string{}
+	maps.Copy(current, h.settings.Peers) // for the rosters
+	delete(current, h.settings.ID)
 	for id, p := range h.book.peers {
 		current[id] = p.current
 	}

@@ -30,6 +30,9 @@ const (
 // OpenMachine has the application open the state machine, and returns what the replica is to start with. It may block,
 // and may call open twice. [Tenant.Apply] may call it once more.
 func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
+	if err := t.checkNotEnded(); err != nil {
+		return replica.MachineFuncs{}, err
+	}
 	isNew := t.IsNew()
 	if !isNew && !t.label.hasOldState {
 		return open(false)
@@ -92,9 +95,10 @@ func (t *Tenant) isInitialMember() bool {
 }
 
 // Questions returns the calls that ask the other initial members whether they know the group. If none does, nothing is at stake,
-// and the application need not open the state machine twice. The calls are optional, and go to the addresses in Peers.
+// and the application need not open the state machine twice. After a deletion they show whether the group has ended. The calls
+// are optional, and go to the addresses in Peers.
 func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
-	if !t.isInitialMember() {
+	if !t.isInitialMember() && !t.followsDeletion() {
 		return nil
 	}
 	for _, peer := range proto.SortedKeys(t.label.peers) {
@@ -109,11 +113,29 @@ func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
 
 // NoteAnswer records the outcome of one of the Questions.
 func (t *Tenant) NoteAnswer(err error) {
-	if errors.Is(err, proto.ErrOtherDisk) {
-		t.host.mu.Lock()
-		defer t.host.mu.Unlock()
-		t.denials++
+	t.host.mu.Lock()
+	defer t.host.mu.Unlock()
+	t.denials += int(proto.BoolToUint(errors.Is(err, proto.ErrOtherDisk)))
+	t.lacking += int(proto.BoolToUint(errors.Is(err, proto.ErrUnknownMember)))
+}
+
+// followsDeletion reports whether Create has begun a replica as an initial member, although the host has deleted one.
+func (t *Tenant) followsDeletion() bool {
+	_, isListed := t.label.peers[t.host.settings.ID]
+	return isListed && t.origin == byCreate && t.label.exists && t.IsNew()
+}
+
+// checkNotEnded returns an error if the replica would wait for ever, because no peer can admit it, and it bootstraps nothing.
+func (t *Tenant) checkNotEnded() error {
+	h := t.host
+	isAgain := t.followsDeletion()
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	if !isAgain || t.lacking < len(t.label.peers)-1 {
+		return nil
 	}
+	return fmt.Errorf("%w: group %d has ended, or has moved to other hosts: host %s has deleted its replica, and none of %v has its entries; "+
+		"a group is never bootstrapped again, so use another number", proto.ErrOtherDisk, t.Group, h.settings.ID, proto.SortedKeys(t.label.peers))
 }
 
 // isQuestion reports whether a call is one of the Questions. The calls of Node.Found name the incarnation of their sender.
@@ -121,13 +143,17 @@ func isQuestion(call *proto.ForwardRequest) bool {
 	return call.Kind == proto.ForwardFound && call.Incarnation == 0
 }
 
-// answerQuestion says whether the host knows a group, whatever its replica does. Both answers are errors, because a host of
+// answerQuestion says whether the host knows a group, whatever its replica does. All answers are errors, because a host of
 // version 0.3.0 without a replica refuses every call with ErrOtherDisk.
 func (h *Host) answerQuestion(group proto.GroupID) error {
-	if l, _ := h.label(group); l.exists || h.log.LastIndex(uint64(group)) > 0 { // Open has checked the labels
+	switch l, _ := h.label(group); { // Open has checked the labels
+	case h.log.LastIndex(uint64(group)) > 0:
 		return fmt.Errorf("%w: host %s knows that group %d exists or has existed", proto.ErrNotAccepted, h.settings.ID, group)
+	case l.exists:
+		return fmt.Errorf("%w: host %s knows that group %d has existed, and has none of its entries", proto.ErrUnknownMember, h.settings.ID, group)
+	default:
+		return h.absentError(group)
 	}
-	return h.absentError(group)
 }
 
 // Apply is [replica.Replica.Apply]. Before the first task that needs the state, it has the old one discarded.

@@ -33,12 +33,16 @@ func (l label) tombstone() label {
 // CheckActive returns an error if the tenant is the copy of an unfinished adoption, which must not start.
 func (t *Tenant) CheckActive() error {
 	if t.label.state == labelAdopting {
-		return unfinishedAdoptionError(t.host.settings.ID, t.Group)
+		return t.label.unfinishedError(t.host.settings.ID, t.Group)
 	}
 	return nil
 }
 
-func unfinishedAdoptionError(id proto.NodeID, group proto.GroupID) error {
+func (l label) unfinishedError(id proto.NodeID, group proto.GroupID) error {
+	if l.isRestoring() {
+		return proto.WithSentinel(fmt.Errorf("raft: the restore of group %d on host %s is unfinished: stop the host and repeat it, "+
+			"or delete the replica", group, id), proto.ErrChangeInProgress)
+	}
 	return proto.WithSentinel(fmt.Errorf("raft: the adoption of group %d by host %s is unfinished: stop the host and repeat AdoptDataDir, "+
 		"or discard the copy with Host.Delete", group, id), proto.ErrChangeInProgress)
 }
@@ -54,10 +58,8 @@ func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
 	if err := o.checkAdoption(source); err != nil {
 		return err
 	}
-	if o.log.Owner() == nil {
-		if err := o.log.SetOwner([]byte(id)); err != nil {
-			return store.DiskError(err)
-		}
+	if err := o.claim(id); err != nil {
+		return err
 	}
 	next := label{generation: o.label.successor().generation, state: labelAdopting, exists: true, adoption: adoption{token, incarnation}}
 	if err := o.writeLabel(next, true); err != nil { // before any file, which a later replica would otherwise inherit
@@ -67,6 +69,14 @@ func (o *Offline) BeginAdoption(source proto.StorageState, token uint64) error {
 		return err
 	}
 	return o.fs.MkdirAll(o.Dir() + store.SnapshotsDir)
+}
+
+// claim makes a new directory that of a host.
+func (h *OfflineHost) claim(id proto.NodeID) error {
+	if h.ID() != "" {
+		return nil
+	}
+	return store.DiskError(h.log.SetOwner([]byte(id)))
 }
 
 func (o *Offline) checkAdoption(source proto.StorageState) error {

@@ -11,9 +11,10 @@
 //   - damaged_log.go: how it starts on a log whose records are damaged.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too. label_writes.go: how that changes.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
-//   - offline.go: one group of a host that does not run. adoption.go: how that gets the data of a node.
+//   - offline.go: a host that does not run. adoption.go, restore.go: how that gets the data of a node, or of backups.
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
+//   - rosters.go: how hosts tell each other of their replicas. findings.go: the second clusters and the poisoned groups that this shows.
 //   - pulses.go: the links on which idle groups sleep. roll.go: how they send heartbeats to a host that has returned.
 //     disk_watch.go: what they miss of the disk. probes.go: which peers this host can call.
 //

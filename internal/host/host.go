@@ -29,11 +29,12 @@ type Host struct {
 
 	DamageAtStart error // for which it has given up its log; nil: it had none
 
-	writer writer
-	gauge  wal.Gauge
-	book   addressBook
-	pulses pulses
-	pins   pins
+	writer  writer
+	gauge   wal.Gauge
+	book    addressBook
+	pulses  pulses
+	pins    pins
+	rosters rosters
 
 	isIntroduced atomic.Bool // all groups of the linked peers have sent their heartbeats since the start
 	freeWatch    freeWatch
@@ -124,10 +125,14 @@ func Open(settings Settings, env Env) (*Host, error) {
 	h.gauge.Measure = h.log.MeasureSpace
 	h.publishLogBytes()
 	h.book.peers = map[proto.NodeID]*peerAddresses{}
+	h.rosters = rosters{own: map[proto.GroupID]proto.RosterEntry{}, version: settings.Random | 1, peers: map[proto.NodeID]*peerRoster{}}
 	if err := h.load(); err != nil {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
 	h.openedAt = env.Now()
+	if len(settings.Peers) > 0 {
+		h.publishAddresses() // nobody else has the host yet
+	}
 	for _, t := range h.Tenants() {
 		t.standIn()
 	}

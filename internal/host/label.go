@@ -41,7 +41,7 @@ type labelState uint8
 const (
 	labelLive     labelState = 1
 	labelDeleted  labelState = 2 // a tombstone
-	labelAdopting labelState = 3 // the inactive copy of an adoption
+	labelAdopting labelState = 3 // the inactive copy of an adoption or a restore
 )
 
 const labelFields, adoptionFields, findingFields = 5, 2, 3

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -13,28 +14,95 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// Offline is the place of one group in the directory of a host that does not run. It is used by one goroutine.
-type Offline struct {
+// OfflineHost is the directory of a host that does not run. One goroutine at a time writes to its log.
+type OfflineHost struct {
 	fs      vfs.FS
 	dir     string
 	options wal.Options
 	log     *wal.Shared
+}
+
+// Offline is the place of one group in such a directory.
+type Offline struct {
+	*OfflineHost
 	group   proto.GroupID
 	label   label
 	encoder store.BatchEncoder
 }
 
-// OpenOffline opens the directory of a host for the sake of one group, and locks it until Close or Abandon.
-func OpenOffline(fs vfs.FS, dir string, group proto.GroupID, options wal.Options) (*Offline, error) {
+// OpenOfflineHost opens the directory of a host, and locks it until Close or Abandon.
+func OpenOfflineHost(fs vfs.FS, dir string, options wal.Options) (*OfflineHost, error) {
 	log, err := openLog(Settings{FS: fs, Dir: dir, Log: options})
 	if err != nil {
 		return nil, err
 	}
-	l, err := readLabel(log, dir, group)
+	return &OfflineHost{fs: fs, dir: dir, options: options, log: log}, nil
+}
+
+// OpenOffline is OpenOfflineHost for the sake of one group.
+func OpenOffline(fs vfs.FS, dir string, group proto.GroupID, options wal.Options) (*Offline, error) {
+	h, err := OpenOfflineHost(fs, dir, options)
 	if err != nil {
-		return nil, errors.Join(err, log.Abandon())
+		return nil, err
 	}
-	return &Offline{fs: fs, dir: dir, options: options, log: log, group: group, label: l}, nil
+	o, err := h.Group(group)
+	if err != nil {
+		return nil, errors.Join(err, h.Abandon())
+	}
+	return o, nil
+}
+
+// ID returns that of the host, or "" if the directory is new.
+func (h *OfflineHost) ID() proto.NodeID { return proto.NodeID(h.log.Owner()) }
+
+// Group returns the place of a group, which need not have a replica.
+func (h *OfflineHost) Group(group proto.GroupID) (*Offline, error) {
+	l, err := readLabel(h.log, h.dir, group)
+	return &Offline{OfflineHost: h, group: group, label: l}, err
+}
+
+// Replicas returns the places that have data, in the order of their groups.
+func (h *OfflineHost) Replicas() (replicas []*Offline, err error) {
+	for _, key := range h.log.Keys() {
+		o, err := h.Group(proto.GroupID(key))
+		if err != nil {
+			return nil, err
+		}
+		if o.label.hasReplica() {
+			replicas = append(replicas, o)
+		}
+	}
+	return replicas, nil
+}
+
+// Number returns that of the group.
+func (o *Offline) Number() proto.GroupID { return o.group }
+
+// Delete does what [Host.Delete] does, for several replicas with one write.
+func (h *OfflineHost) Delete(replicas []*Offline) error {
+	if err := h.relabel(replicas, func(o *Offline) label { return o.label.tombstone() }); err != nil {
+		return err
+	}
+	return h.removeFiles(replicas)
+}
+
+// relabel replaces the labels of replicas, and discards their logs.
+func (h *OfflineHost) relabel(replicas []*Offline, next func(*Offline) label) error {
+	changes := make([]wal.Change, len(replicas))
+	for i, o := range replicas {
+		o.label = next(o)
+		changes[i] = wal.Change{Key: uint64(o.group), Clear: true, Label: o.label.encode()}
+	}
+	return store.DiskError(h.writeAll(changes))
+}
+
+func (h *OfflineHost) removeFiles(replicas []*Offline) error {
+	for _, o := range replicas {
+		if err := vfs.RemoveAll(h.fs, o.Dir()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CheckReplica returns an error that matches ErrNoData unless the group has a replica that a start would run.
@@ -44,7 +112,7 @@ func (o *Offline) CheckReplica() error {
 	case labelLive:
 		return nil
 	case labelAdopting:
-		err = unfinishedAdoptionError(proto.NodeID(o.log.Owner()), o.group)
+		err = o.label.unfinishedError(o.ID(), o.group)
 	case labelDeleted:
 		err = fmt.Errorf("host %s has deleted its replica of group %d", o.log.Owner(), o.group)
 	default:
@@ -87,27 +155,35 @@ func (o *Offline) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	return o.log.MeasureSpace(release), proto.LogShare{}
 }
 
-// write makes a change to the group's log durable. If it finds no space, cleaning may free some.
+// write makes a change to the group's log durable.
 func (o *Offline) write(change wal.Change) error {
 	change.Key = uint64(o.group)
-	changes := []wal.Change{change}
-	err := o.log.Append(changes)
-	if err == nil && errors.Is(changes[0].Err, wal.ErrNoSpace) {
-		for err == nil && o.log.NeedsCleaning() {
-			err = o.log.Append(nil)
+	return o.writeAll([]wal.Change{change})
+}
+
+// writeAll makes changes durable. If some find no space, cleaning may free it.
+func (h *OfflineHost) writeAll(changes []wal.Change) error {
+	isWritten := func(c wal.Change) bool { return c.Err == nil }
+	err := h.log.Append(changes)
+	if changes = slices.DeleteFunc(changes, isWritten); err == nil && len(changes) > 0 && errors.Is(changes[0].Err, wal.ErrNoSpace) {
+		for err == nil && h.log.NeedsCleaning() {
+			err = h.log.Append(nil)
 		}
 		if err == nil {
-			err = o.log.Append(changes)
+			err = h.log.Append(changes)
 		}
 	}
-	return cmp.Or(err, changes[0].Err)
+	for _, c := range changes {
+		err = cmp.Or(err, c.Err)
+	}
+	return err
 }
 
 // Close marks the log as complete and releases the directory.
-func (o *Offline) Close() error { return store.DiskError(o.log.Close()) }
+func (h *OfflineHost) Close() error { return store.DiskError(h.log.Close()) }
 
 // Abandon releases the directory and leaves the files as they are.
-func (o *Offline) Abandon() error { return store.DiskError(o.log.Abandon()) }
+func (h *OfflineHost) Abandon() error { return store.DiskError(h.log.Abandon()) }
 
 // GroupPath returns the path by which offline tools name a group of a host. No file has that path.
 func GroupPath(hostDir, group string) string { return path.Join(hostDir, groupsDir, group) }

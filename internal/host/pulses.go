@@ -19,6 +19,7 @@ type pulses struct {
 	prober        reach.Prober
 	reach         reach.Table          // a copy of the prober's, for the replicas
 	shared        map[proto.NodeID]int // how many groups have each peer as a member
+	sharing       []proto.NodeID       // those peers, as the exchange knows them; never changed
 	hasOtherPeers bool                 // than the exchange knows
 	rolls         map[proto.NodeID]*roll
 	lost          map[proto.NodeID]bool // for the log
@@ -38,15 +39,21 @@ func Epoch(now time.Time, heartbeatInterval, electionTimeout time.Duration) time
 // Pulse does what is due by time, and returns when it must be called again.
 func (h *Host) Pulse() (alarm time.Duration) {
 	alarm = replica.NoAlarm
+	var sharing []proto.NodeID
+	isRunning := false
 	h.withLinks(func(p *pulses, now time.Duration) {
 		if p.hasOtherPeers {
-			p.hasOtherPeers = false
+			p.hasOtherPeers, p.sharing = false, proto.SortedKeys(p.shared)
 			p.exchange.SetPeers(proto.SortedKeys(p.shared))
 			p.prober.SetPeers(now, proto.SortedKeys(p.shared))
 		}
+		sharing, isRunning = p.sharing, true
 		p.stall.sample(now, &h.writer, h.settings.ElectionTimeout)
 		alarm = p.exchange.Tick(now, h.stall() > 0)
 	})
+	if isRunning {
+		alarm = min(alarm, h.advanceRosters(sharing))
+	}
 	return alarm
 }
 

@@ -64,7 +64,7 @@ type answeringEnv struct {
 func (e *answeringEnv) SendPulse(request *proto.ForwardRequest, _ time.Duration, done proto.Responder) {
 	if request.Kind == proto.ForwardPulse {
 		e.respond = done
-	} else {
+	} else if request.Kind == proto.ForwardProbe {
 		e.respondToProbe = done
 	}
 }

@@ -10,9 +10,12 @@ import (
 // Receive passes the request of a peer to the replica of its group, or refuses it. It does not block.
 func (h *Host) Receive(request proto.PeerRequest, respond proto.Responder) {
 	if call, ok := request.(*proto.ForwardRequest); ok && proto.IsForHost(call) {
-		if call.Kind == proto.ForwardProbe {
+		switch call.Kind {
+		case proto.ForwardProbe:
 			respond(h.answerProbe(call))
-		} else {
+		case proto.ForwardRoster:
+			respond(h.answerRoster(call))
+		default:
 			respond(h.answerPulse(call))
 		}
 		return

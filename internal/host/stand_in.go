@@ -10,15 +10,20 @@ import (
 // sends none. Its host stands in for it. It sends pulses to the members that the log names, and the first pulses of each link
 // list the groups that have the receiver as a member. A new replica of a listed group has then met its cluster.
 
-// standIn takes the members and their addresses from the log, until the replica states them itself.
-func (t *Tenant) standIn() {
+// Configuration returns the last one in the log, or the zero value if the replica has been removed.
+func (t *Tenant) Configuration() (c proto.Configuration) {
 	s, last := t.host.stored(t.Group)
-	var c proto.Configuration
 	for _, entry := range s.Configurations {
 		if entry.Index <= last && !s.Removed {
 			c, _ = proto.DecodeConfiguration(entry.Index, entry.Data) // the start of the replica reports an error
 		}
 	}
+	return c
+}
+
+// standIn takes the members and their addresses from the log, until the replica states them itself.
+func (t *Tenant) standIn() {
+	c := t.Configuration()
 	addresses := map[proto.NodeID]string{}
 	for _, m := range slices.Concat(c.Members, c.Vacancies) {
 		if c.Slot(m.ID).ID != "" {
@@ -29,8 +34,9 @@ func (t *Tenant) standIn() {
 	t.pulseTo(proto.SortedKeys(addresses))
 }
 
-// withdraw ends the pulses and drops the addresses of a tenant.
+// withdraw ends the pulses of a tenant, and drops its addresses and its entry in the roster.
 func (t *Tenant) withdraw() {
+	t.editRoster(nil)
 	t.UpdatePeers(nil)
 	t.pulseTo(nil)
 }

@@ -45,10 +45,12 @@ type Tenant struct {
 	held    heldRequest      // that has opened it
 	err     error            // why it has ended
 	denials int              // other initial members that know nothing of the group
+	lacking int              // those that know of it, and have none of its entries
 
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state
 	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
+	findings     findings                // guarded by the lock of the rosters
 	members      []proto.NodeID          // guarded by the lock of the pulses
 
 	mu        sync.Mutex // guards what follows
@@ -130,7 +132,7 @@ func (t *Tenant) Directory() replica.Directory { return t.directory }
 func (t *Tenant) Configure(s *replica.Settings) {
 	s.Budgets, s.LogCeiling, s.Procedures.SharedAddress = t.host.Budgets, t.logCeiling, t.sharedAddress
 	s.SendNotices, s.SetMembers, s.Driver.Balances = t.host.sendNotices, t.SetMembers, t.host.settings.BalanceLeaders
-	s.ReportOlderCopy, s.Invitation, s.PinLog = t.reportOlderCopy, t.invitation, t.pinLog
+	s.ReportOlderCopy, s.ReportCluster, s.Invitation, s.PinLog = t.reportOlderCopy, t.noteCluster, t.invitation, t.pinLog
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
 	if t.Group != 0 && t.IsNew() { // the host ignores requests for a stopped replica, and group 0 may have plain nodes
@@ -208,6 +210,9 @@ func (t *Tenant) End(err error) {
 		t.withdraw()
 	} else {
 		t.standIn()
+	}
+	if isFailure(err) && !t.IsNew() {
+		t.editRoster(func(e *proto.RosterEntry) { e.Failure = proto.Failed })
 	}
 	h.mu.Lock()
 	held := t.held

@@ -66,10 +66,11 @@ func (p *replaceMember) plan(m *StepContext) Action {
 	if err != nil {
 		return fail(err)
 	}
-	change := proto.MemberChange{Kind: proto.ChangeAdd, Member: proto.MergeMember(s.Member, p.member)}
+	change := proto.MemberChange{Kind: proto.ChangeAdd, Member: p.member}
 	next := proto.Intent{Role: old.Intended().Role, Fallback: proto.FallbackRemove}
 	if s.IsMember() {
-		change.Kind, next = proto.ChangeUpdate, s.Intent.WithRole(next.Role, proto.FallbackStay)
+		change = proto.MemberChange{Kind: proto.ChangeUpdate, Member: proto.MergeMember(s.Member, p.member)}
+		next = s.Intent.WithRole(next.Role, proto.FallbackStay)
 	}
 	change.Member.Role, next.Replaces, p.state = proto.Learner, p.old, swapProposing
 	return m.change(driver.ChangeRequested{

@@ -11,15 +11,34 @@ import (
 type BackupMetadata struct {
 	EntryID
 	Sessions []byte
+	Origin   BackupOrigin
 }
 
-// Marshal encodes it as [index, term, sessions], followed by the details of refusals if there are any.
+// BackupOrigin says where a backup is from. Releases up to 0.3.0 write none, and skip it.
+type BackupOrigin struct {
+	IsHosted    bool
+	Group       GroupID
+	Cluster     string // the name
+	Fingerprint string // as in Status
+	Time        int64  // in nanoseconds since 1970; 0: not known
+}
+
+// maxOriginText bounds each text of an origin.
+const maxOriginText = 64 << 10
+
+// Marshal encodes it as [index, term, sessions, details of refusals, [is hosted, group, cluster, fingerprint, time]]. The last
+// two fields are left out as far as they are empty.
 func (m BackupMetadata) Marshal() []byte {
 	table, details := session.Split(m.Sessions)
-	b := wire.AppendArrayLen(nil, 3+min(1, len(details)))
+	fields := 3 + max(min(1, len(details)), 2*int(BoolToUint(m.Origin != BackupOrigin{})))
+	b := wire.AppendArrayLen(nil, fields)
 	b = wire.AppendBytes(wire.AppendUint(wire.AppendUint(b, uint64(m.Index)), uint64(m.Term)), table)
-	if len(details) > 0 {
+	if fields > 3 {
 		b = wire.AppendBytes(b, details)
+	}
+	if o := m.Origin; fields > 4 {
+		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 5), o.IsHosted), uint64(o.Group))
+		b = wire.AppendUint(wire.AppendString(wire.AppendString(b, wire.Clip(o.Cluster, maxOriginText)), o.Fingerprint), uint64(o.Time))
 	}
 	return b
 }
@@ -31,6 +50,11 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	m.Index, m.Term, m.Sessions = Index(r.Uint()), Term(r.Uint()), r.Bytes()
 	if fields > 3 {
 		m.Sessions, fields = slices.Concat(m.Sessions, r.Bytes()), fields-1
+	}
+	if fields > 3 {
+		parts := r.ArrayLen()
+		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), int64(r.Uint())}, fields-1
+		r.Skip(parts - 5)
 	}
 	r.Skip(fields - 3)
 	if r.Err() == nil && (m.Index == 0 || m.Term == 0 || m.Term > MaxTerm) {

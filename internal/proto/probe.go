@@ -19,7 +19,7 @@ const MaxProbedPeers = 128
 
 // IsForHost reports whether a call is meant for a host, and not for one of its groups.
 func IsForHost(r *ForwardRequest) bool {
-	return r.Group == 0 && (r.Kind == ForwardPulse || r.Kind == ForwardProbe && r.Fingerprint == [16]byte{})
+	return r.Group == 0 && (r.Kind == ForwardPulse || r.Kind == ForwardRoster || r.Kind == ForwardProbe && r.Fingerprint == [16]byte{})
 }
 
 func (p *Probe) fields(c *codec) {

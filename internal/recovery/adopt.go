@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	iofs "io/fs"
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
@@ -63,16 +62,21 @@ func AdoptDir(fs vfs.FS, hostDir, nodeDir string, group proto.GroupID, draw func
 	} else {
 		err = a.resume()
 	}
-	if errors.Is(err, wal.ErrNoSpace) || vfs.IsNoSpace(err) {
-		return proto.WithSentinel(err, proto.ErrDiskFull)
-	} else if err != nil {
-		return err
+	if err != nil {
+		return withDiskFull(err)
 	}
 	return wal.RemoveMoved(fs, nodeDir)
 }
 
+func withDiskFull(err error) error {
+	if errors.Is(err, wal.ErrNoSpace) || vfs.IsNoSpace(err) {
+		return proto.WithSentinel(err, proto.ErrDiskFull)
+	}
+	return err
+}
+
 var errSourceIsHosted = proto.WithSentinel(errors.New("the data belongs to a host: want the directory of a node. "+
-	"AddVoter and RemoveMember move a replica between hosts"), proto.ErrInvalidChange)
+	"ReplaceMember moves a replica between hosts"), proto.ErrInvalidChange)
 
 func checkAdoptionDirs(fs vfs.FS, hostDir, nodeDir string) error {
 	if hostDir == nodeDir {
@@ -82,7 +86,7 @@ func checkAdoptionDirs(fs vfs.FS, hostDir, nodeDir string) error {
 		return errSourceIsHosted
 	}
 	if belongsToGroups(fs, hostDir) {
-		return proto.WithSentinel(errors.New("that is the path of a group: want the directory of the host itself"), proto.ErrInvalidChange)
+		return errPathOfGroup
 	}
 	return nil
 }
@@ -155,7 +159,7 @@ func (a *adoption) withSource(do func(*openStorage, Survivor) error) (err error)
 func (a *adoption) withTarget(options wal.Options, do func(*host.Offline) error) error {
 	target, err := host.OpenOffline(a.fs, a.hostDir, a.group, options)
 	if errors.Is(err, wal.ErrNotShared) {
-		return proto.WithSentinel(fmt.Errorf("%s is the directory of a node: want that of a host, or an empty one", a.hostDir), iofs.ErrExist)
+		return nodeDirError(a.hostDir)
 	} else if err != nil {
 		return err
 	}

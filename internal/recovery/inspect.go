@@ -187,7 +187,7 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 
 // VerifyDir is InspectDataDir, and also reads every entry and every snapshot.
 func VerifyDir(dataDir string) (Survivor, error) {
-	survivor, err := InspectDataDir(dataDir, readAllEntries, verifySnapshots)
+	survivor, err := InspectDataDir(dataDir, Thorough...)
 	if errors.Is(err, proto.ErrCorrupt) {
 		err = readLocked(dataDir, func(p place) error { return p.allDamage(err) })
 		return Survivor{}, inspectionError(dataDir, err)

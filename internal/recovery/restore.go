@@ -81,8 +81,8 @@ func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw fu
 	})
 }
 
-// writeRestored writes a data directory with the state of a backup.
-func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir string, member proto.Member, draw func() uint64) error {
+// restoredBatch returns the first save of the only member of a new cluster, which begins with a backup.
+func restoredBatch(m proto.BackupMetadata, member proto.Member, draw func() uint64) (proto.SaveBatch, error) {
 	member.Role = proto.Voter
 	incarnation := draw() | 1
 	alone := proto.Configuration{
@@ -90,7 +90,7 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: draw() | 1,
 	}
 	if err := core.CheckMembers(alone); err != nil {
-		return err
+		return proto.SaveBatch{}, err
 	}
 	configuration := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
 	state := &proto.HardState{
@@ -98,17 +98,31 @@ func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir stri
 		Incarnation: incarnation, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
 	}
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
-		return fmt.Errorf("%w: the backup is of term %d, which is too high for another restore", proto.ErrInvalidChange, m.Term)
+		return proto.SaveBatch{}, fmt.Errorf("%w: the backup is of term %d, which is too high for another restore", proto.ErrInvalidChange, m.Term)
+	}
+	return proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index}, nil
+}
+
+// writeSnapshot stores the state of a backup as the snapshot that goes with its restoredBatch.
+func writeSnapshot(storage store.Storage, source io.Reader, m proto.BackupMetadata, batch proto.SaveBatch) error {
+	snapshots := store.SnapshotsOf(storage)
+	snapshots.Options.WriteBehind = true // no log waits for this disk
+	return snapshots.CopyFrom(source, batch.HardState.Fingerprint,
+		proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: batch.HardState.Configurations[0], Sessions: m.Sessions})
+}
+
+// writeRestored writes a data directory with the state of a backup.
+func writeRestored(fs vfs.FS, source io.Reader, m proto.BackupMetadata, dir string, member proto.Member, draw func() uint64) error {
+	batch, err := restoredBatch(m, member, draw)
+	if err != nil {
+		return err
 	}
 	storage, err := store.OpenDiskStorage(fs, dir, wal.Options{SegmentBytes: offlineSegmentBytes, Inline: true, Random: draw})
 	if err != nil {
 		return err
 	}
-	store.SnapshotsOf(storage).Options.WriteBehind = true // no log waits for this disk
-	err = store.SnapshotsOf(storage).CopyFrom(source, state.Fingerprint,
-		proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: configuration, Sessions: m.Sessions})
-	if err == nil {
-		err = storage.Save(proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index})
+	if err = writeSnapshot(storage, source, m, batch); err == nil {
+		err = storage.Save(batch)
 	}
 	return errors.Join(err, storage.Close())
 }
@@ -124,18 +138,6 @@ func RestoreDataDir(r io.Reader, dataDir string, member proto.Member, draw func(
 		err = RestoreDir(vfs.OS(), r, dir, member, draw)
 	}
 	return backupError("restore a backup to "+dataDir, err)
-}
-
-// CheckBackup reads and checks a whole backup.
-func CheckBackup(r io.Reader) (last proto.EntryID, stateBytes int64, err error) {
-	source, m, err := OpenBackup(r)
-	if err == nil {
-		stateBytes, err = io.Copy(io.Discard, source)
-	}
-	if err != nil {
-		return proto.EntryID{}, 0, backupError("read a backup", err)
-	}
-	return m.EntryID, stateBytes, nil
 }
 
 // StageBackup reads and checks a whole backup, and has stage keep its state.

@@ -48,15 +48,15 @@ func (r *Replica) BeginBackup(target proto.BackupTarget) error {
 	return r.request(driver.BackupRequested{Target: target})
 }
 
-// CopyBackup writes a backup as its state arrives. It blocks, and any goroutine may call it.
-func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob) (proto.Index, error) {
+// CopyBackup writes a backup as its state arrives, and calls origin once that has begun. It blocks, and any goroutine may call it.
+func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob, origin func() proto.BackupOrigin) (proto.Index, error) {
 	piece := make([]byte, 256<<10)
 	size, err := job.state.Read(piece) // waits for the state
 	if err != nil && err != io.EOF {
 		return 0, err
 	}
 	m := <-job.begun
-	b, failed := backup.NewWriter(w, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}.Marshal())
+	b, failed := backup.NewWriter(w, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions, Origin: origin()}.Marshal())
 	if failed != nil {
 		return 0, failed
 	}

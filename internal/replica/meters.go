@@ -41,6 +41,8 @@ type Meters struct {
 
 	mu         sync.Mutex // guards what follows
 	applyRate  meter.Rate
+	readRate   meter.Rate
+	ratedReads uint64 // those that readRate has got
 	peerErrors map[proto.NodeID]uint64
 }
 
@@ -86,6 +88,12 @@ func (o *turnMeter) observeRate(now time.Duration) {
 	defer o.mu.Unlock()
 	o.applyRate.Add(now, o.unsampled)
 	o.unsampled = 0
+	reads := o.Leased.Load()
+	for level := range o.Reads {
+		reads += o.Reads[level].Load()
+	}
+	o.readRate.Add(now, reads-o.ratedReads)
+	o.ratedReads = reads
 }
 
 // observeLog records when the first entry of the log has come.
@@ -221,6 +229,13 @@ func (m *Meters) EntriesPerSecond(now time.Duration) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return math.Round(100*m.applyRate.PerSecond(now)) / 100
+}
+
+// ReadsPerSecond is EntriesPerSecond for reads of any level.
+func (m *Meters) ReadsPerSecond(now time.Duration) float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return math.Round(100*m.readRate.PerSecond(now)) / 100
 }
 
 // OldestEntryAge returns roughly how long the log has held its first entry, or 0 if it is empty.

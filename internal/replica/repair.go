@@ -42,17 +42,25 @@ func (r *Replica) beginMaintenance() {
 	}
 }
 
+func (r *Replica) committedCluster(v *driver.View) proto.ClusterID {
+	return proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: r.core.ConfigurationAt(v.Commit).Founding}
+}
+
+// reportCluster tells the host once which cluster this disk serves.
+func (r *Replica) reportCluster(v *driver.View) {
+	if !r.isClusterReported && v.Commit > core.BootstrapIndex && r.settings.ReportCluster != nil {
+		r.isClusterReported = true
+		r.settings.ReportCluster(r.committedCluster(v))
+	}
+}
+
 // renewClusterRecord writes the cluster record once the bootstrap is committed, and whenever it changes.
 func (r *Replica) renewClusterRecord(v *driver.View) {
 	c, last := r.core, r.recording
 	if v.Commit <= core.BootstrapIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
 		return
 	}
-	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{
-		Cluster:    proto.ClusterID{Fingerprint: v.Header.Fingerprint, Founding: c.ConfigurationAt(v.Commit).Founding},
-		Divergence: c.Divergence(),
-		LastUse:    c.NameAndAddress(),
-	}})
+	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()}})
 }
 
 // requestRepair begins a [procedure.RequestRepair], unless one is under way.

@@ -95,6 +95,9 @@ type Settings struct {
 	SendNotices func([]proto.RoutedNotice)
 	// SetMembers is set with Budgets. It gets the members, and those whose disks are being replaced.
 	SetMembers func([]proto.NodeID)
+
+	// ReportCluster is set with Budgets. It gets the cluster of each disk, once its bootstrap is committed.
+	ReportCluster func(proto.ClusterID)
 	// ReportOlderCopy is set with Budgets. A start calls it if the log lacks entries that the state machine has applied.
 	ReportOlderCopy func(finding error)
 	// Invitation names the leader whose request has made a host open this replica, and its cluster. It may be nil.
@@ -121,11 +124,13 @@ type diskState struct {
 	receiving receiving
 	stream    *store.ViewStream // nil: none
 
-	ticket         *proto.Ticket // nil unless this disk replaces a damaged one
-	recording      *Task         // the last one that writes the cluster record; nil: none
-	hasStaleTicket bool          // of the cluster that the directory has left
-	repairRequest  *Task         // the last RequestRepair; nil: none
-	blockedReason  string        // why the node is not admitted or repaired
+	ticket    *proto.Ticket // nil unless this disk replaces a damaged one
+	recording *Task         // the last one that writes the cluster record; nil: none
+
+	isClusterReported bool   // to the host
+	hasStaleTicket    bool   // of the cluster that the directory has left
+	repairRequest     *Task  // the last RequestRepair; nil: none
+	blockedReason     string // why the node is not admitted or repaired
 
 	jobs       context.Context // ends when the replica leaves the disk
 	cancelJobs context.CancelFunc

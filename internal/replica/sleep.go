@@ -33,6 +33,11 @@ func (r *Replica) PeerReturned(peer proto.NodeID, at time.Duration, done func())
 // GroupSeen tells a new replica that a peer has a replica of its group.
 func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: peer}) }
 
+// ReportOtherClusters tells the replica which hosts serve another cluster under the number of its group.
+func (r *Replica) ReportOtherClusters(hosts []proto.NodeID) {
+	r.Post(driver.OtherClustersFound{Hosts: hosts})
+}
+
 // SpaceChanged has the replica measure its disk space.
 func (r *Replica) SpaceChanged() { r.Post(driver.SpaceChanged{}) }
 

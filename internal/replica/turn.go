@@ -140,6 +140,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	if hasResigned {
 		r.endSending()
 	}
+	r.reportCluster(v)
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}

@@ -181,7 +181,7 @@ var profiles = [HostFaultKinds]struct {
 	FullStreams: {500 * time.Millisecond, 15}, BadStart: {300 * time.Millisecond, 15},
 	AddLearner: {0, 60}, AddVoter: {0, 120}, Ensure: {0, 120}, Promote: {0, 60}, Demote: {0, 30}, Remove: {0, 60}, RemoveLeader: {0, 40},
 	Joint: {0, 100}, ReplaceAll: {0, 40}, LeaveOne: {0, 50}, Race: {0, 40}, Transfer: {0, 80}, Restore: {0, 100},
-	CrashAtOperation: {500 * time.Millisecond, 100}, BadWrite: {0, 25}, FullDisk: {1500 * time.Millisecond, 120}, CorruptRecords: {0, 30},
+	CrashAtOperation: {500 * time.Millisecond, 100}, BadWrite: {0, 25}, FullDisk: {1500 * time.Millisecond, 120}, CorruptRecords: {0, 60},
 	RefuseOpen: {1500 * time.Millisecond, 60}, BlockApply: {2 * time.Second, 60}, Flood: {300 * time.Millisecond, 60},
 	Create: {0, 150}, StopReplica: {0, 60}, Recreate: {500 * time.Millisecond, 120}, MoveReplica: {0, 200}, Adopt: {0, 300},
 	Drain: {time.Second, 40}, SlowOpen: {1500 * time.Millisecond, 40},

@@ -123,7 +123,7 @@ func (t *TCP) CallSnapshot(ctx context.Context, peer proto.NodeID, request *prot
 func (t *TCP) CallForward(ctx context.Context, peer proto.NodeID, request *proto.ForwardRequest) (*proto.ForwardResponse, error) {
 	size := len(request.Payload)
 	call := rpc.Call{Peer: string(peer), Kind: kindForward, Bulk: size > largeForward, Size: size, Request: request}
-	call.Quiet = request.Kind == proto.ForwardStatus || request.Kind == proto.ForwardPulse || request.Kind == proto.ForwardProbe // these also go to nodes that were removed long ago
+	call.Quiet = request.Kind == proto.ForwardStatus || proto.IsForHost(request) || request.Kind == proto.ForwardProbe // these also go to nodes that were removed long ago
 	return callTCP(ctx, t, call, new(proto.ForwardResponse))
 }
 

@@ -23,6 +23,14 @@ type GroupStatus struct {
 	AppliedIndex     proto.Index
 	Asleep           bool
 	EntriesPerSecond float64
+	ReadsPerSecond   float64
+
+	Fingerprint, Founding string
+	OtherCluster          []proto.NodeID
+	Voters, Learners      []proto.NodeID
+	Changing              bool
+	SnapshotBytes         uint64
+	LogBytes              int64
 
 	Damaged    bool
 	LastRepair time.Time
@@ -32,6 +40,9 @@ type GroupStatus struct {
 
 // LongLogReason is the trouble of a replica for which [host.Tenant.HasUsedLogShare] holds.
 const LongLogReason = "its log exceeds its share of LogBytes, and is not compacted yet"
+
+// poisonedReason precedes the trouble of a replica for which [host.Tenant.IsPoisoned] holds.
+const poisonedReason = "the application has failed on a majority of the group, which holds up no update; "
 
 // urgency sorts the groups. What concerns one replica comes before what a lost host does to thousands.
 type urgency uint8
@@ -89,7 +100,8 @@ var lastingCauses = []proto.Cause{proto.CauseDiskFull, proto.CauseSnapshotFailed
 func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptions) groupView {
 	v := groupView{node: n, GroupStatus: GroupStatus{
 		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
-		Transfers: s.Transfers(),
+		Transfers: s.Transfers(), Fingerprint: s.Fingerprint, Founding: s.Founding, OtherCluster: s.OtherCluster, SnapshotBytes: s.SnapshotBytes,
+		Changing: s.Joint || s.ConfigurationIndex > s.CommitIndex,
 	}}
 	readiness := s.Readiness(options)
 	unready := readiness.Err()
@@ -110,9 +122,7 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 	default:
 		v.set(urgencyNone, "")
 	}
-	for _, m := range s.Members {
-		v.members = append(v.members, m.ID)
-	}
+	v.setMembers(s.Members)
 	for _, p := range s.Peers {
 		if p.Trouble != "" && slices.Contains(v.members, p.ID) {
 			v.worsen(urgencyPeerTrouble, string(p.ID)+": "+p.Trouble)
@@ -122,6 +132,16 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 		v.addShortfall()
 	}
 	return v
+}
+
+func (v *groupView) setMembers(members []proto.Member) {
+	for _, m := range members {
+		if v.members = append(v.members, m.ID); m.Role == proto.Learner {
+			v.Learners = append(v.Learners, m.ID)
+		} else {
+			v.Voters = append(v.Voters, m.ID)
+		}
+	}
 }
 
 // addShortfall adds what only a leader knows of the other members.
@@ -144,6 +164,7 @@ func viewOfEnded(t *host.Tenant, err error, options proto.ReadyOptions) groupVie
 		reason = "it has stopped: " + proto.ErrorText(err)
 	}
 	v := viewOf(t, nil, proto.Status{}.Inactive(proto.CauseStopped, reason), options)
+	v.setMembers(t.Configuration().Members)
 	if errors.Is(err, proto.ErrRemoved) {
 		v.Causes = nil
 		v.set(urgencyRemoved, "its group has removed it, so it can be deleted")
@@ -153,10 +174,14 @@ func viewOfEnded(t *host.Tenant, err error, options proto.ReadyOptions) groupVie
 
 // addHostFindings adds what may change while a replica sleeps.
 func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, table reach.Table, now time.Duration) {
+	v.LogBytes = t.LogBytes()
+	if v.urgency < urgencyJoining && t.IsPoisoned() {
+		v.risk, v.failed, v.Reason = "", nil, poisonedReason+v.Reason
+	}
 	if v.node == nil {
 		return
 	}
-	v.EntriesPerSecond = v.node.Replica.Meters.EntriesPerSecond(now)
+	v.EntriesPerSecond, v.ReadsPerSecond = v.node.Replica.Meters.EntriesPerSecond(now), v.node.Replica.Meters.ReadsPerSecond(now)
 	if i := slices.IndexFunc(v.members, func(id proto.NodeID) bool { return links.To(id).IsAbsent }); i >= 0 {
 		v.worsen(urgencyPeerTrouble, string(v.members[i])+" does not answer")
 	}

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft"
 )
@@ -17,6 +18,17 @@ func Urgency(state raft.GroupState) int { return slices.Index(GroupStates, state
 
 // IsTroubled reports whether a replica needs an operator, or will if its state lasts.
 func IsTroubled(g raft.GroupStatus) bool { return Urgency(g.State) <= Urgency(raft.GroupDegraded) }
+
+// Load returns the entries and the reads of a replica in a second.
+func Load(g raft.GroupStatus) float64 { return g.EntriesPerSecond + g.ReadsPerSecond }
+
+// FirstLine cuts a reason before its stack trace.
+func FirstLine(reason string) string {
+	if line, _, hasMore := strings.Cut(reason, "\n"); hasMore {
+		return line + " ..."
+	}
+	return reason
+}
 
 // CountStates counts the replicas in each state.
 func CountStates(groups []raft.GroupStatus) map[raft.GroupState]int {
@@ -57,12 +69,15 @@ func OfHost(o raft.HostOverview) Report {
 	case counts[raft.GroupDegraded] > 0:
 		r.Headline = share(raft.GroupDegraded, "needs", "need") + " attention"
 	case unready != nil:
-		r.Headline, r.Advice = fmt.Sprintf("%s is not ready", s.ID), "Wait for the check "+unready.Error()+"."
+		r.Headline, r.Advice = fmt.Sprintf("%s is not ready", s.ID), "Wait for the check "+FirstLine(unready.Error())+"."
 	default:
 		return Report{State: Healthy, Headline: share(raft.GroupHealthy, "is", "are") + " ready", AllServe: true}
 	}
 	if len(absent) > 0 {
 		r.Advice = "Start or reconnect " + list(absent) + "."
+	}
+	if len(absent) > 0 && counts[raft.GroupLeaderless] > 0 {
+		r.Advice += ` If they are lost for good, see "raftctl help recover".`
 	}
 	r.Advice += " Stop no other host meanwhile."
 	if len(o.Groups) > 0 && !slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return g.Leader != "" }) {

@@ -13,7 +13,7 @@
 //	          |          | u32      | u32      |             |
 //	          +----------+----------+----------+-------------+
 //
-// The first part, of kind 1, has the metadata: the MessagePack array [index, term, sessions]. Parts of
+// The first part, of kind 1, has the metadata: a MessagePack array, which proto.BackupMetadata describes. Parts of
 // kind 2 follow, each with up to 256 KiB of the state. An empty part of kind 3 ends the backup. All
 // numbers are big endian. A checksum is the CRC-32C of the part's content and of all earlier bytes except
 // checksums. So a missing, repeated or foreign part is detected.

@@ -22,7 +22,7 @@ var mayImport = map[string]string{
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver",
 	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver",
-	"recovery":  "host core store proto backup quarantine snapshot vfs wal",
+	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile",
 	"procedure": "core proto driver fitness",
 	"driver":    "core raftlog prefetch proto quorum crc32c reach addresses compare fitness sleep space",
 	"space":     "core raftlog proto",
@@ -49,8 +49,9 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health pagestyle",
-	"raftctl":   "raft backup health",
+	"admin":     "raft backup health pagestyle recovery",
+	"raftctl":   "raft backup health placement recovery textfile",
+	"placement": "raft",
 	"health":    "raft proto quorum",
 	"rafttest":  "raft stepped proto sim vfs testenv",
 	"mutants":   "testenv",

@@ -150,8 +150,10 @@ func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
 		_, err := f.host("a").Create(t.Context(), 1, peers("a"))
 		require.ErrorIs(t, err, raft.ErrOtherDisk)
 		for _, id := range abc {
+			f.network.Isolate(id) // otherwise Create finds out that the group has ended
 			f.create(id, 1, abc...)
 		}
+		f.network.Heal()
 		f.requireNoGroup(1, abc...)
 		f.crash(abc...)
 		f.start(abc...)

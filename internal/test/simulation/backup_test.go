@@ -28,7 +28,7 @@ func (m injector) Backup(i int) {
 	check := func() {
 		defer job.Close()
 		stream := &backupStream{replica: r}
-		switch _, err := r.CopyBackup(context.Background(), stream, job); {
+		switch _, err := r.CopyBackup(context.Background(), stream, job, noOrigin); {
 		case errors.Is(err, proto.ErrStopped) && r.HasStopped(),
 			errors.Is(err, proto.ErrNotLeader) && r.Probe().IsBetweenDisks(),
 			errors.Is(err, errMachine),
@@ -82,7 +82,7 @@ func (n *node) checkCancelledBackup(r *replica.Replica, state []byte) {
 	_, _ = job.Write(state) // it fits into memory
 	job.Abort(replica.ContextError(ctx))
 	var stream bytes.Buffer
-	_, err := r.CopyBackup(ctx, &stream, job)
+	_, err := r.CopyBackup(ctx, &stream, job, noOrigin)
 	if !errors.Is(err, context.Canceled) || errors.Is(err, cause) != (cause == errMachine) {
 		n.judge.Failf("a cancelled backup fails", "that of %s was cancelled by %q, and returns %v", n.id, cause, err)
 	}
@@ -127,3 +127,5 @@ func (n *node) checkBackup(stream io.Reader, atLeast proto.Index) error {
 		n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions),
 	)
 }
+
+func noOrigin() (none proto.BackupOrigin) { return none }

@@ -113,7 +113,7 @@ func (m *hostMachine) checkSecondAdoption(n *node, source map[string][]byte) {
 	require(disk, iofs.ErrExist)
 	m.deleteCopy(disk, n)
 	require(disk, proto.ErrOtherDisk)
-	if other := m.machines[(m.number+1)%len(m.machines)]; other.shared != nil {
+	if other := m.machines[(m.number+1)%len(m.machines)]; other.shared != nil && other.shared.DamageAtStart == nil {
 		require(other.copyDisk(), proto.ErrInvalidChange)
 	}
 }
@@ -123,6 +123,7 @@ func (m *hostMachine) checkInspection() {
 	for _, n := range m.replicas {
 		found, err := recovery.InspectDir(m.disk, host.GroupPath(hostDir, fmt.Sprint(n.group)))
 		switch {
+		case m.count(func(n *node) bool { return n.isOutdated }) > 0 && store.IsDamage(err): // the records of the log may be
 		case n.isDamaged() || n.ticket != nil:
 		case n.durable.Incarnation == 0 && !errors.Is(err, proto.ErrNoData), n.last > 0 && (err != nil || found.LastIndex != n.last):
 			n.judge.Failf("offline tools see what a host sees", "%s has entries up to %d, and InspectDir returns %+v, %v", n.id, n.last, found, err)

@@ -126,7 +126,14 @@ func (n *node) readAroundDamage(index proto.Index) (proto.Entries, error) {
 }
 
 // corruptRecords flips a bit in the head of a batch. A scrub finds that, or the next start.
-func (m *hostMachine) corruptRecords(random *rand.Rand) {
+func (m *hostMachine) corruptRecords(random *rand.Rand, atStart bool) {
+	switch {
+	case m.faultsOver:
+		return
+	case !m.isUsable() || atStart && (!m.isSettled() || m.lacksDirectory || !m.mayWipe()):
+		m.world.After(heartbeatInterval, func() { m.corruptRecords(random, atStart) })
+		return
+	}
 	files := m.disk.Files()
 	name := pick(random, segmentsIn(files)...)
 	at := bytes.LastIndex(files[name][:random.IntN(1+settledBytes(files[name]))], []byte("btch"))
@@ -141,7 +148,7 @@ func (m *hostMachine) corruptRecords(random *rand.Rand) {
 		}
 	}
 	m.note("records corrupted", name)
-	if random.IntN(3) > 0 && m.settings.repairs && m.isSettled() && !m.lacksDirectory && m.mayWipe() {
+	if atStart {
 		m.startOnDamagedRecords(flip)
 		return
 	}
@@ -154,11 +161,11 @@ func (m *hostMachine) corruptRecords(random *rand.Rand) {
 		m.shared.Write()
 	}
 	switch {
-	case m.disk.Crashed(): // the crash may keep the damaged file
-		m.beforeNextEvent(func() { flip(m.disk) })
-	case m.failure == nil && scrub() == nil:
+	case !m.isUsable(): // the damaged file may stay, or come back
+		m.mendBit = flip
+	case scrub() == nil:
 		m.world.Count("logs rewritten")
-	case m.failure == nil && m.settings.volumeBytes == 0:
+	case m.settings.volumeBytes == 0:
 		m.judge.Failf("a running host rewrites its log", "%s keeps the damage in %s: %v", m.id, name, scrub())
 	default:
 		flip(m.disk)

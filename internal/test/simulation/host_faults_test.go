@@ -147,7 +147,7 @@ func (h hostInjector) Operate(f sim.Fault) {
 			h.world.After(f.For, n.freeDisk)
 		}
 	case sim.CorruptRecords:
-		m.corruptRecords(random)
+		m.corruptRecords(random, random.IntN(3) > 0)
 	case sim.RefuseOpen:
 		m.refusesOpen = true
 		h.world.After(f.For, func() { m.refusesOpen = false })

@@ -36,8 +36,9 @@ type hostMachine struct {
 	refusesOpen bool
 	opensFrom   time.Duration // Open does not return before
 
-	lacksDirectory bool       // its own may come back
-	olderCopy      *olderCopy // nil unless it runs from one, and has not noticed
+	lacksDirectory bool              // its own may come back
+	olderCopy      *olderCopy        // nil unless it runs from one, and has not noticed
+	mendBit        func(*vfs.Memory) // before the next start; nil: none is flipped
 
 	offlineFiles []string // of the log, which a recovery has made
 	largestBatch int      // of the entries in one request to it, in bytes
@@ -89,7 +90,7 @@ func (m *hostMachine) beforeNextEvent(do func()) {
 
 func (m *hostMachine) hostSettings() host.Settings {
 	s := host.Settings{
-		ID: m.id, Address: m.replicas[0].address, Cluster: clusterName, FS: m.disk, Dir: hostDir, Repairs: m.settings.repairs,
+		ID: m.id, Address: m.replicas[0].address, Cluster: clusterName, FS: m.disk, Dir: hostDir, Repairs: true,
 		Log:               wal.Options{SegmentBytes: m.settings.segmentBytes, Inline: true, Random: m.salts.Uint64, KeepsReserve: true},
 		HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, DiskStallLimit: 5 * electionTimeout,
 		Random: m.salts.Uint64(), BalanceLeaders: m.sizes.balances, SnapshotRate: m.settings.snapshotRate,
@@ -108,6 +109,10 @@ func (m *hostMachine) hostSettings() host.Settings {
 func (m *hostMachine) start() {
 	if m.shared != nil {
 		return
+	}
+	if m.mendBit != nil {
+		m.mendBit(m.disk)
+		m.mendBit = nil
 	}
 	m.process++
 	m.maxGroups, m.failure, m.isWriting = len(m.groups), nil, false

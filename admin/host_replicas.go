@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/raft/raft"
+)
+
+var errDeleteNotAllowed = statusError{
+	errors.New("this handler deletes only replicas that their groups have removed: the application must set admin.Options.AllowDelete"), http.StatusForbidden,
+}
+
+// onReplica returns the endpoint that does something to the replica of the group in its path.
+func onReplica(do func(context.Context, raft.GroupID) error) change {
+	return func(r *http.Request) (object, error) {
+		group, err := groupIn(r)
+		if err == nil {
+			_, err = parseQueryOnly(r, "POST /groups/N/stop, POST /groups/N/start or DELETE /groups/N, sent to the host of the replica")
+		}
+		if err != nil {
+			return nil, err
+		}
+		return object{"group": group}, do(r.Context(), group)
+	}
+}
+
+// checkReplica returns an error unless the host has a replica of the group, even one that could not be opened.
+func (h *hostHandler) checkReplica(group raft.GroupID) error {
+	if _, ok := h.host.Node(group); ok || slices.ContainsFunc(h.overview().Groups, func(g raft.GroupStatus) bool { return g.Group == group }) {
+		return nil
+	}
+	return noReplicaError(group)
+}
+
+func (h *hostHandler) stopReplica(ctx context.Context, group raft.GroupID) error {
+	if node, ok := h.host.Node(group); ok {
+		return node.Stop(ctx)
+	}
+	return h.checkReplica(group)
+}
+
+func (h *hostHandler) startReplica(ctx context.Context, group raft.GroupID) error {
+	err := h.checkReplica(group)
+	if err == nil {
+		_, err = h.host.Create(ctx, group, nil)
+	}
+	return err
+}
+
+// deleteReplica does not stop a replica that it takes for removed. So Delete refuses one that a leader has just started again.
+func (h *hostHandler) deleteReplica(ctx context.Context, group raft.GroupID) error {
+	node, ok := h.host.Node(group)
+	switch {
+	case h.checkReplica(group) != nil: // so the request may be repeated
+		return nil
+	case ok && errors.Is(node.Err(), raft.ErrRemoved):
+	case !h.options.AllowDelete:
+		return errDeleteNotAllowed
+	case ok:
+		if err := node.Stop(ctx); err != nil {
+			return err
+		}
+	}
+	return h.host.Delete(ctx, group)
+}

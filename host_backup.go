@@ -1,0 +1,110 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/raft/raft/internal/engine"
+	"github.com/raft/raft/internal/recovery"
+)
+
+// GroupBackup is one file in a set of backups. A set is a directory with a backup of each group, and the file manifest.json,
+// which lists them.
+//
+// Its fields are:
+//
+//	Group GroupID
+//	File  string     // its path
+//	Info  BackupInfo // as the manifest has it; zero if there is no manifest
+type GroupBackup = recovery.GroupBackup
+
+// Backup writes a set of backups to dir, with one for each group that has this host as a member. Each has all writes that were
+// acknowledged before the call. They are not of one moment. If groups are spread over more hosts, back up each host, or use
+// "raftctl backup", which takes each group once.
+//
+// dir is created if needed. A set that it has is replaced only once the new one is complete and checked, so after an error or
+// a crash the call may be repeated. Backup waits for a group without a leader. It fails if a replica has stopped, or has
+// diverged. The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir.
+func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
+	var groups []GroupID
+	for _, g := range h.Overview(ReadyOptions{}).Groups {
+		if g.State != GroupJoining && g.State != GroupRemoved {
+			groups = append(groups, g.Group)
+		}
+	}
+	slices.Sort(groups)
+	return recovery.WriteSet(ctx, dir, groups, nil, func(ctx context.Context, group GroupID, file *os.File) error {
+		n, ok := h.Node(group)
+		if !ok {
+			return fmt.Errorf("%w: its replica could not be opened", ErrStopped)
+		}
+		if err := n.awaitCurrent(ctx); err != nil {
+			return err
+		}
+		_, err := n.Backup(ctx, file)
+		return err
+	})
+}
+
+// awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.
+func (n *Node) awaitCurrent(ctx context.Context) error {
+	for {
+		_, err := n.Read(ctx, ReadOptions{Level: ReadConfirmed})
+		switch c := n.Status().Comparison; {
+		case c != nil && (c.Split || slices.Contains(c.Differing, n.config.ID)):
+			return ErrDiverged
+		case err == nil || ctx.Err() != nil || errors.Is(err, ErrStopped):
+			return err
+		}
+		select {
+		case <-time.After(n.config.HeartbeatInterval):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// ReadBackupSet lists the backups of the set in dir, sorted by group. It reads only the manifest. If dir has none, it lists the
+// files that are named after a group, such as 7 or 7.backup, so backups that were taken one by one can be restored together.
+//
+// The error matches [ErrCorrupt] if the set was interrupted or its manifest is damaged, and [ErrNoData] if there is no backup.
+func ReadBackupSet(dir string) ([]GroupBackup, error) { return recovery.ReadSet(dir) }
+
+// VerifyBackupSet is [ReadBackupSet], and also reads and checks each backup. If one is missing, damaged, or not the one that
+// the manifest lists, the error matches [ErrCorrupt].
+func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
+	backups, err := recovery.ReadSet(dir)
+	if err != nil {
+		return nil, err
+	}
+	err = recovery.Each(ctx, len(backups), 1, nil, func(_ context.Context, i int) (err error) {
+		backups[i].Info, err = recovery.CheckGroupBackup(backups[i])
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("raft: cannot verify the set of backups in %s: %w", dir, err)
+	}
+	return backups, nil
+}
+
+// RestoreHost makes each backup a new group in the directory of a host that is not running, as [RestoreBackup] does for a
+// node. member is that host, and the only member of these groups. Restore each group on one host only, and add the other hosts
+// to it afterwards. backups are those of [ReadBackupSet], or some of them.
+//
+// hostDir is created if needed. It may have replicas of other groups. A [DurableStateMachine] must have no data of the restored
+// groups, and HostConfig.Open gets isNew false for them.
+//
+// After an error or a crash, repeat the call. It also succeeds if the restore was complete, unless the host has run since. A host
+// that starts during an unfinished restore counts these groups as stopped, and bootstraps none of them.
+//
+// The error matches
+//   - [ErrCorrupt] if a backup is missing or damaged, is of another group, or is not the one that the manifest lists;
+//   - [fs.ErrExist] if the host has a replica of one of the groups, or hostDir is the directory of a plain node;
+//   - [ErrInvalidChange] if hostDir belongs to another host, two backups are of one group, or their cluster names differ;
+//   - [ErrDataDirInUse] if the host is running, and [ErrDiskFull] if the groups do not fit.
+func RestoreHost(ctx context.Context, hostDir string, member Member, backups []GroupBackup) error {
+	return recovery.HostRestore{Member: member, Backups: backups, Draw: engine.RandomOdd}.Into(ctx, hostDir)
+}

@@ -1,0 +1,58 @@
+package host
+
+import (
+	"fmt"
+	iofs "io/fs"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/wal"
+)
+
+// A restore is an adoption without a source. One write makes all its groups inactive replicas, so a host that is started too
+// early bootstraps none of them. Their snapshots follow, and a second write activates them.
+
+func (l label) isRestoring() bool { return l.state == labelAdopting && l.adoption.token == 0 }
+
+// CheckRestore returns an error if the place has other data than a backup that ends with this entry. It reports whether an earlier
+// restore has completed, and the replica has not run since.
+func (o *Offline) CheckRestore(last proto.EntryID) (isDone bool, err error) {
+	if !o.label.hasReplica() || o.label.isRestoring() {
+		return false, nil
+	}
+	state, err := o.Storage().Load()
+	if err == nil && o.label.state == labelLive && state.Compacted == last && state.Last == last.Index && proto.HistoryOf(state.HardState.Term) > proto.HistoryOf(last.Term) {
+		return true, nil
+	}
+	return false, proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: delete that, leave the group out, or use an empty directory", o.ID(), o.group), iofs.ErrExist)
+}
+
+// BeginRestore makes places that have passed CheckRestore empty, inactive replicas.
+func (h *OfflineHost) BeginRestore(id proto.NodeID, replicas []*Offline) error {
+	if err := h.claim(id); err != nil {
+		return err
+	}
+	err := h.relabel(replicas, func(o *Offline) label {
+		next := o.label.successor()
+		next.state, next.exists = labelAdopting, true
+		return next
+	})
+	if err != nil {
+		return err
+	}
+	return h.removeFiles(replicas)
+}
+
+// EndRestore saves the first batch of each replica, and makes it start with the host.
+func (h *OfflineHost) EndRestore(replicas []*Offline, batches []proto.SaveBatch) error {
+	changes := make([]wal.Change, len(replicas))
+	for i, o := range replicas {
+		encoded, err := o.encoder.Encode(batches[i])
+		if err != nil {
+			return err
+		}
+		o.label.state = labelLive
+		changes[i] = wal.Change{Key: uint64(o.group), Label: o.label.encode(), Batch: encoded}
+	}
+	return store.DiskError(h.writeAll(changes))
+}

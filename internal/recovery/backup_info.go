@@ -1,0 +1,93 @@
+package recovery
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"time"
+
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/wire/crc32c"
+)
+
+// BackupInfo describes a backup. The root package documents its fields.
+type BackupInfo struct {
+	Index       proto.Index    `json:"index"`
+	Term        proto.Term     `json:"term"`
+	StateBytes  int64          `json:"state_bytes"`
+	Checksum    uint32         `json:"checksum"`
+	Group       *proto.GroupID `json:"group,omitempty"`
+	Cluster     string         `json:"cluster,omitempty"`
+	Fingerprint string         `json:"fingerprint,omitempty"`
+	Time        time.Time      `json:"time,omitzero"`
+}
+
+func infoOf(m proto.BackupMetadata) BackupInfo {
+	info := BackupInfo{Index: m.Index, Term: m.Term, Cluster: m.Origin.Cluster, Fingerprint: m.Origin.Fingerprint}
+	if m.Origin.IsHosted {
+		info.Group = &m.Origin.Group
+	}
+	if m.Origin.Time != 0 {
+		info.Time = time.Unix(0, m.Origin.Time).UTC()
+	}
+	return info
+}
+
+// CheckBackup reads and checks a whole backup.
+func CheckBackup(r io.Reader) (BackupInfo, error) {
+	info, err := readBackup(r, discardState)
+	return info, backupError("read a backup", err)
+}
+
+func discardState(state io.Reader, _ proto.BackupMetadata) error {
+	_, err := io.Copy(io.Discard, state)
+	return err
+}
+
+// readBackup has use read the whole state of a backup, and describes that backup.
+func readBackup(r io.Reader, use func(state io.Reader, m proto.BackupMetadata) error) (BackupInfo, error) {
+	source, m, err := OpenBackup(r)
+	if err != nil {
+		return BackupInfo{}, err
+	}
+	state := &summingReader{Reader: source, info: infoOf(m)}
+	if err := use(state, m); err != nil {
+		return BackupInfo{}, err
+	}
+	return state.info, nil
+}
+
+type summingReader struct {
+	io.Reader
+	info BackupInfo
+}
+
+func (r *summingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.info.StateBytes, r.info.Checksum = r.info.StateBytes+int64(n), crc32c.Extend(r.info.Checksum, p[:n])
+	return n, err
+}
+
+// PeekBackup returns what the beginning of a backup says, and a reader of all of it. The description is zero if that beginning
+// cannot be read, which whoever reads the backup finds out too.
+func PeekBackup(r io.Reader) (BackupInfo, io.Reader) {
+	var start bytes.Buffer
+	_, m, err := OpenBackup(io.TeeReader(r, &start))
+	if err != nil {
+		m = proto.BackupMetadata{}
+	}
+	return infoOf(m), io.MultiReader(&start, r)
+}
+
+// Mismatch returns an error if a backup is known to be of another group, or of a cluster with another name. group is nil for a
+// plain node.
+func Mismatch(info BackupInfo, group *proto.GroupID, cluster string) error {
+	switch {
+	case info.Group != nil && group != nil && *info.Group != *group:
+		return fmt.Errorf("the backup is of group %d, and not of group %d", *info.Group, *group)
+	case info.Cluster != "" && cluster != "" && info.Cluster != cluster:
+		return fmt.Errorf("the backup is of the cluster %q, and not of %q", info.Cluster, cluster)
+	default:
+		return nil
+	}
+}

@@ -1,0 +1,158 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// The plan of a recovery is a function of the survivors, in any order. So machines that are given the same descriptions agree on
+// it, and each can do its part alone.
+
+// RecoveryPlan says what a recovery does. The root package documents its fields.
+type RecoveryPlan struct {
+	Lost   []proto.NodeID  `json:"lost"`
+	Groups []GroupRecovery `json:"groups"`
+}
+
+// GroupRecovery is the part of a plan that concerns one group.
+type GroupRecovery struct {
+	Group       proto.GroupID  `json:"group"`
+	HasMajority bool           `json:"has_majority,omitempty"`
+	Survivor    proto.NodeID   `json:"survivor,omitempty"`
+	Discards    []proto.NodeID `json:"discards,omitempty"`
+	Warning     string         `json:"warning,omitempty"`
+
+	LacksSnapshot bool `json:"lacks_snapshot,omitempty"`
+}
+
+// candidate is a replica that may count in its group.
+type candidate struct {
+	*ReplicaSurvivor
+	members proto.Configuration
+}
+
+func (c candidate) compareLog(other candidate) int {
+	return cmp.Or(cmp.Compare(c.LastTerm, other.LastTerm), cmp.Compare(c.LastIndex, other.LastIndex))
+}
+
+// LacksSnapshot reports whether some entries are in no log, snapshot or checkpoint. That is normal for a
+// DurableStateMachine without sessions, and a directory does not tell whether it belongs to one.
+func LacksSnapshot(s Survivor) bool { return max(s.SnapshotIndex, s.CheckpointIndex)+1 < s.FirstIndex }
+
+// Plan decides about each group that has a replica among the survivors.
+func Plan(survivors []HostSurvivor) (plan RecoveryPlan, err error) {
+	groups, isPresent, isLost := map[proto.GroupID][]candidate{}, map[proto.NodeID]bool{}, map[proto.NodeID]bool{}
+	for _, s := range slices.SortedFunc(slices.Values(survivors), func(a, b HostSurvivor) int { return cmp.Compare(a.Host, b.Host) }) {
+		if !proto.IsValidID(s.Host) || isPresent[s.Host] {
+			return plan, proto.WithSentinel(fmt.Errorf("raft: the host %q is invalid, or is given twice", s.Host), proto.ErrInvalidChange)
+		}
+		isPresent[s.Host] = true
+		for i := range s.Replicas {
+			c, err := candidateOf(s.Host, &s.Replicas[i])
+			if err != nil {
+				return plan, proto.WithSentinel(fmt.Errorf("raft: the description of group %d on %s is invalid: %w", c.Group, s.Host, err), proto.ErrInvalidChange)
+			}
+			groups[c.Group] = append(groups[c.Group], c)
+		}
+	}
+	for _, group := range proto.SortedKeys(groups) {
+		if g, members := planGroup(groups[group]); g.Warning != "" || members != nil {
+			g.Group, plan.Groups = group, append(plan.Groups, g)
+			for _, m := range members {
+				isLost[m.ID] = !isPresent[m.ID]
+			}
+		}
+	}
+	plan.Lost = slices.DeleteFunc(proto.SortedKeys(isLost), func(id proto.NodeID) bool { return !isLost[id] })
+	return plan, nil
+}
+
+func candidateOf(host proto.NodeID, r *ReplicaSurvivor) (c candidate, err error) {
+	c.ReplicaSurvivor = r
+	switch {
+	case r.ID != host:
+		err = errors.New("it names another host")
+	case r.ConfigurationIndex > 0:
+		c.members, err = proto.DecodeConfiguration(r.ConfigurationIndex, r.Configuration)
+	}
+	return c, err
+}
+
+// isMember reports whether the replica belongs to its group, as far as it knows.
+func (c candidate) isMember() bool { return c.members.Slot(c.ID).IsMember() || c.Departing != nil }
+
+// planGroup also returns the members that the newest replica knows. It returns nothing if no replica is a member.
+func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
+	usable := slices.DeleteFunc(slices.Clone(replicas), func(c candidate) bool { return c.Problem != "" || !c.isMember() })
+	for _, c := range replicas {
+		if c.Problem != "" {
+			g.Warning = fmt.Sprintf("the replica on %s is left as it is, and may have had more entries: %s", c.ID, c.Problem)
+		}
+	}
+	if len(usable) == 0 {
+		return g, nil
+	}
+	newest := slices.MaxFunc(usable, func(a, b candidate) int {
+		return cmp.Or(a.compareLog(b), compareBool(!a.OlderCopy, !b.OlderCopy), compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), spread(a, b))
+	})
+	var own, others []candidate
+	for _, c := range usable {
+		if c.Cluster == newest.Cluster && core.IsSameBootstrap(c.members.Founding, newest.members.Founding) {
+			own = append(own, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	if hasMajority(others) || slices.ContainsFunc(others, func(c candidate) bool { return !newest.isRecoveredFrom(c) }) {
+		g.Warning = fmt.Sprintf("%s and %s belong to different clusters, whose logs cannot be compared: delete the replicas of one", newest.ID, others[0].ID)
+		return g, newest.Members
+	}
+	if g.HasMajority = hasMajority(own); !g.HasMajority {
+		g.recoverFrom(newest, replicas)
+		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == newest.ID })
+	}
+	for _, c := range others {
+		g.Discards = append(g.Discards, c.ID)
+	}
+	return g, newest.Members
+}
+
+func (g *GroupRecovery) recoverFrom(survivor candidate, replicas []candidate) {
+	g.Survivor, g.LacksSnapshot = survivor.ID, LacksSnapshot(survivor.Survivor)
+	isLater := func(c candidate) bool { return c.Cluster == survivor.Cluster && c.compareLog(survivor) > 0 }
+	switch i := slices.IndexFunc(replicas, isLater); {
+	case g.Warning != "":
+	case i >= 0:
+		g.Warning = fmt.Sprintf("the replica on %s has a later log, but is not a member, and is left as it is", replicas[i].ID)
+	case survivor.OlderCopy:
+		g.Warning = fmt.Sprintf("the directory of %s is an older copy, and may lack acknowledged entries", survivor.ID)
+	}
+}
+
+func compareBool(a, b bool) int { return cmp.Compare(proto.BoolToUint(a), proto.BoolToUint(b)) }
+
+// spread orders replicas with equal logs, in a way that differs from group to group.
+func spread(a, b candidate) int { return cmp.Compare(a.Incarnation, b.Incarnation) }
+
+// isRecoveredFrom reports whether c has a later history of the same bootstrap, which has begun after the last entry of old.
+func (c candidate) isRecoveredFrom(old candidate) bool {
+	return c.members.Founding == old.members.Founding && proto.HistoryOf(c.LastTerm) > proto.HistoryOf(old.Term) && old.LastIndex < c.ConfigurationIndex
+}
+
+// hasMajority reports whether one of the replicas can win an election with the votes of the others (thesis §3.6.1).
+func hasMajority(replicas []candidate) bool {
+	return slices.ContainsFunc(replicas, func(c candidate) bool {
+		votes := func(id proto.NodeID) uint64 {
+			return proto.BoolToUint(slices.ContainsFunc(replicas, func(voter candidate) bool {
+				isCounted := !proto.IncarnationsDiffer(c.members.Incarnation(id), voter.Incarnation)
+				return voter.ID == id && voter.Cluster == c.Cluster && isCounted && !voter.OlderCopy && voter.compareLog(c) <= 0
+			}))
+		}
+		return !c.OlderCopy && c.members.Slot(c.ID).Role != proto.Learner && c.members.QuorumValue(votes) > 0
+	})
+}

@@ -1,0 +1,167 @@
+package hosts_test
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/engine"
+	"github.com/raft/raft/internal/recovery"
+)
+
+func (f *fleet) groupOn(id raft.NodeID, group raft.GroupID) raft.GroupStatus {
+	groups := f.host(id).Overview(raft.ReadyOptions{}).Groups
+	return groups[slices.IndexFunc(groups, func(g raft.GroupStatus) bool { return g.Group == group })]
+}
+
+func (f *fleet) awaitOtherClusters(id raft.NodeID, group raft.GroupID, on ...raft.NodeID) {
+	f.t.Helper()
+	f.eventually("the other cluster is reported", func() bool { return slices.Equal(f.node(id, group).Status().OtherCluster, on) })
+	require.Equal(f.t, len(on) > 0, slices.Contains(f.groupOn(id, group).Causes, raft.CauseOtherCluster))
+}
+
+func TestHostsThatKnowEachOtherReportTwoClustersUnderOneNumber(t *testing.T) {
+	t.Parallel()
+	o := options{configure: func(c *raft.HostConfig) {
+		if c.ID == "a" { // b finds out because it is asked
+			c.Peers = peers("a", "b")
+		}
+	}}
+	inBubble(t, 2, o, func(t *testing.T, f *fleet) {
+		f.create("a", 1, "a")
+		f.create("a", 2, "a")
+		time.Sleep(50 * electionTimeout)
+		f.create("b", 1, "b")
+		f.awaitOtherClusters("a", 1, "b")
+		f.awaitOtherClusters("b", 1, "a")
+		require.Equal(t, raft.GroupDegraded, f.groupOn("a", 1).State)
+		require.Equal(t, raft.GroupHealthy, f.groupOn("a", 2).State)
+		time.Sleep(100 * electionTimeout)
+		f.awaitOtherClusters("b", 1, "a")
+		require.True(t, f.groupOn("a", 1).Asleep)
+
+		f.remove("b", 1)
+		f.awaitOtherClusters("a", 1)
+	})
+}
+
+func TestRecoveredReplicaReportsItsOldGroupWithoutPeers(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.stop(abc...)
+		_, err := recovery.RecoverDir(f.machines["a"].disk, "host/groups/1", raft.Member{ID: "a"}, engine.RandomOdd)
+		require.NoError(t, err)
+		f.start(abc...)
+		f.awaitOtherClusters("a", 1, "b", "c")
+		f.awaitOtherClusters("b", 1, "a")
+		f.stop("b", "c")
+		time.Sleep(30 * electionTimeout)
+		f.awaitOtherClusters("a", 1)
+	})
+}
+
+// poisonable returns options under which the command "poison" panics on the hosts that have not been mended.
+func poisonable(isMended map[raft.NodeID]*atomic.Bool) options {
+	for _, id := range abc {
+		isMended[id] = new(atomic.Bool)
+	}
+	return options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+		panics := !isMended[id].Load()
+		r.before = func(command []byte) {
+			if panics && string(command) == "poison" {
+				panic("poison")
+			}
+		}
+		return r, nil
+	}}
+}
+
+func TestPoisonedGroupHoldsUpNoUpdate(t *testing.T) {
+	t.Parallel()
+	for _, order := range [][]raft.NodeID{{"a", "b", "c"}, {"c", "b", "a"}} {
+		isMended := map[raft.NodeID]*atomic.Bool{}
+		inBubble(t, 3, poisonable(isMended), func(t *testing.T, f *fleet) {
+			groups := f.found(2)
+			_, err := f.makeLeader(1, "a").Propose(f.context(), []byte("poison"))
+			require.Error(t, err)
+			for _, id := range order {
+				time.Sleep(20 * electionTimeout)
+				f.eventually("all hosts are ready", f.areAllReady)
+				if id == order[0] {
+					require.Contains(t, f.groupOn(id, 1).Reason, "holds up no update")
+				}
+				isMended[id].Store(true)
+				f.stop(id)
+				f.start(id)
+				f.propose(2, "during the update")
+			}
+			f.awaitWhole(groups...)
+
+			require.NoError(t, f.node("c", 1).Stop(f.context()))
+			time.Sleep(20 * electionTimeout)
+			require.False(t, f.areAllReady(), "the group counts again")
+		})
+	}
+}
+
+func TestFailureOfOneReplicaHoldsUpAnUpdate(t *testing.T) {
+	t.Parallel()
+	isMended := map[raft.NodeID]*atomic.Bool{}
+	o := poisonable(isMended)
+	isMended["a"].Store(true)
+	isMended["b"].Store(true)
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		_, err := f.makeLeader(1, "a").Propose(f.context(), []byte("poison"))
+		require.NoError(t, err)
+		time.Sleep(40 * electionTimeout)
+		require.Error(t, f.host("c").Overview(raft.ReadyOptions{}).Readiness.Err())
+		require.Error(t, f.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+	})
+}
+
+func TestCreateOfAnEndedGroupSaysSo(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.end(1)
+		for _, id := range abc {
+			_, err := f.host(id).Create(f.context(), 1, peers(abc...))
+			require.ErrorIs(t, err, raft.ErrOtherDisk)
+			require.ErrorContains(t, err, "group 1 has ended")
+			require.False(t, f.has(id, 1))
+		}
+		f.remove("c", 2)
+		f.create("c", 2, abc...) // that group lives
+		f.awaitWhole(2)
+	})
+}
+
+func TestOverviewShowsVotersSizeAndReads(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		leader := f.makeLeader(2, "a")
+		require.NoError(t, leader.AddLearner(f.context(), raft.Member{ID: "d", Address: peers("d")["d"]}))
+		_, err := leader.TakeSnapshot(f.context())
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		for range 300 {
+			_, err := leader.ReadIndex(f.context())
+			require.NoError(t, err)
+			time.Sleep(100 * time.Millisecond)
+		}
+		g := f.groupOn("a", 2)
+		require.Equal(t, abc, g.Voters)
+		require.Equal(t, []raft.NodeID{"d"}, g.Learners)
+		require.InDelta(t, 10, g.ReadsPerSecond, 2)
+		require.Positive(t, g.SnapshotBytes)
+		require.Positive(t, g.LogBytes)
+		require.EqualValues(t, 2, f.host("a").Status().Busiest[0].Group)
+	})
+}
