@@ -89,8 +89,8 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 //
 // The error matches
 //   - [ErrCorrupt] if the backup is damaged or truncated;
-//   - [ErrUnsupported] if a later version of this library wrote it, or if it is compressed or archived in a format
-//     other than gzip;
+//   - [ErrUnsupported] if a later version of this library wrote it, if it is compressed or archived in a format
+//     other than gzip, or if it is a text such as base64 or JSON;
 //   - [fs.ErrExist] if dataDir has files or is among the groups of a host;
 //   - [ErrDataDirInUse] while another restore uses dataDir.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -14,16 +13,16 @@ var errDeleteNotAllowed = statusError{
 }
 
 // onReplica returns the endpoint that does something to the replica of the group in its path.
-func onReplica(do func(context.Context, raft.GroupID) error) change {
+func onReplica(do func(*http.Request, raft.GroupID) error) change {
 	return func(r *http.Request) (object, error) {
 		group, err := groupIn(r)
 		if err == nil {
-			_, err = parseQueryOnly(r, "POST /groups/N/stop, POST /groups/N/start or DELETE /groups/N, sent to the host of the replica")
+			_, err = parseQueryOnly(r, "POST /groups/N/stop, POST /groups/N/start or DELETE /groups/N[?removed=true], sent to the host of the replica")
 		}
 		if err != nil {
 			return nil, err
 		}
-		return object{"group": group}, do(r.Context(), group)
+		return object{"group": group}, do(r, group)
 	}
 }
 
@@ -35,28 +34,34 @@ func (h *hostHandler) checkReplica(group raft.GroupID) error {
 	return noReplicaError(group)
 }
 
-func (h *hostHandler) stopReplica(ctx context.Context, group raft.GroupID) error {
+func (h *hostHandler) stopReplica(r *http.Request, group raft.GroupID) error {
 	if node, ok := h.host.Node(group); ok {
-		return node.Stop(ctx)
+		return node.Stop(r.Context())
 	}
 	return h.checkReplica(group)
 }
 
-func (h *hostHandler) startReplica(ctx context.Context, group raft.GroupID) error {
+func (h *hostHandler) startReplica(r *http.Request, group raft.GroupID) error {
 	err := h.checkReplica(group)
 	if err == nil {
-		_, err = h.host.Create(ctx, group, nil)
+		_, err = h.host.Create(r.Context(), group, nil)
 	}
 	return err
 }
 
 // deleteReplica does not stop a replica that it takes for removed. So Delete refuses one that a leader has just started again.
-func (h *hostHandler) deleteReplica(ctx context.Context, group raft.GroupID) error {
+func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
+	ctx := r.Context()
+	mustBeRemoved, err := boolParameter(r.URL.Query(), "removed", false)
 	node, ok := h.host.Node(group)
 	switch {
+	case err != nil:
+		return err
 	case h.checkReplica(group) != nil: // so the request may be repeated
 		return nil
 	case ok && errors.Is(node.Err(), raft.ErrRemoved):
+	case mustBeRemoved:
+		return statusError{errors.New("the replica does not know of a removal"), http.StatusConflict}
 	case !h.options.AllowDelete:
 		return errDeleteNotAllowed
 	case ok:

@@ -29,10 +29,10 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusForbidden, errRestoreNotAllowed)
 		return
 	}
-	query, err := parseQuery(r, "POST /restore[?force=true], with a backup as the body", "force")
-	isForced := false
+	query, err := parseQuery(r, "POST /restore[?foreign=true], with a backup as the body")
+	mayBeForeign := false
 	if err == nil {
-		isForced, err = boolParameter(query, "force", false)
+		mayBeForeign, err = boolParameter(query, "foreign", false)
 	}
 	if err != nil {
 		writeError(w, statusOf(err), err)
@@ -41,7 +41,7 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 	clearWriteDeadline(w)
 	body := newUpload(w, r)
 	var source io.Reader = body
-	if !isForced {
+	if !mayBeForeign {
 		source = &ownBackup{source: body, check: h.checkOrigin}
 	}
 	index, err := h.node.Restore(r.Context(), backup.Entire{Reader: source}) // so a request that breaks off late changes nothing
@@ -68,7 +68,7 @@ func (h *handler) checkOrigin(info raft.BackupInfo) error {
 	var cluster string
 	_ = h.node.Tune(func(config *raft.Config) { cluster = config.Cluster }) // it changes nothing
 	if err := recovery.Mismatch(info, h.group, cluster); err != nil {
-		return fmt.Errorf("%w: accept that with ?force=true", err)
+		return fmt.Errorf("%w: accept that with ?foreign=true", err)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ nodes=127.0.0.1:8001/raft,127.0.0.1:8002/raft,127.0.0.1:8003/raft
 hosts=127.0.0.1:7111/raft,127.0.0.1:7112/raft,127.0.0.1:7113/raft
 export RAFTCTL_ADDR=$nodes
 
-# start NAME... starts members of kv_store (a to d) or hosts of sharded_kv (host1 to host3).
+# start NAME... starts members of kv_store (a to d) or hosts of sharded_kv (host1 to host5).
 start() {
 	local name
 	for name; do
@@ -20,10 +20,8 @@ start() {
 		b) start_node b 127.0.0.1:5002 127.0.0.1:8002 ;;
 		c) start_node c 127.0.0.1:5003 127.0.0.1:8003 ;;
 		d) start_node d 127.0.0.1:5004 127.0.0.1:8004 ;;
-		host1) start_host host1 127.0.0.1:7111 ;;
-		host2) start_host host2 127.0.0.1:7112 ;;
-		host3) start_host host3 127.0.0.1:7113 ;;
-		*) echo "start: $name is none of a to d and host1 to host3" >&2 && return 2 ;;
+		host[1-5]) start_host "$name" "${name#host}" ;;
+		*) echo "start: $name is none of a to d and host1 to host5" >&2 && return 2 ;;
 		esac || return
 	done
 }
@@ -44,8 +42,10 @@ start_node() {
 	launch "$1" kv_store -id "$1" -raft "$2" -http "$3" -data "$practice/$1.raft" -repair -allow-restore "$join"
 }
 
+# With groups=1000, the store has that many groups.
 start_host() {
-	launch "$1" sharded_kv -id "$1" -http "$2" -dir "$practice/$1.raft" -founders host1=127.0.0.1:7101,host2=127.0.0.1:7102,host3=127.0.0.1:7103
+	launch "$1" sharded_kv -id "$1" -raft "127.0.0.1:710$2" -http "127.0.0.1:711$2" -dir "$practice/$1.raft" -groups "${groups:-64}" \
+		-allow-restore -allow-delete -founders host1=127.0.0.1:7101,host2=127.0.0.1:7102,host3=127.0.0.1:7103
 }
 
 # launch NAME COMMAND... runs a command in the background, with its output in NAME.log.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/backup"
@@ -36,12 +37,28 @@ func (d download) divergence() string {
 }
 
 func (t *tool) backup(ctx context.Context) error {
+	if !t.given["group"] && !isBackupArgument(t.args[0]) { // it may be meant as a directory
+		if err := t.findCluster(ctx); err != nil {
+			return err
+		}
+		if t.hasHosts() {
+			return t.backupSet(ctx)
+		}
+	}
+	if t.only != nil || t.except != nil {
+		return failf(exitUsage, "-only and -except are for a set of backups, which needs the addresses of hosts, a directory, and no -group")
+	}
 	var r receiver
 	isStdout, err := t.writeBackup(t.args[0], func(w io.Writer) error {
 		ctx, stop := t.untilSignal(ctx) // to remove the unfinished file
 		defer stop()
-		if err := t.findCluster(ctx); err != nil {
-			return err
+		if t.all == nil {
+			if err := t.findCluster(ctx); err != nil {
+				return err
+			}
+		}
+		if t.hasHosts() {
+			return failf(exitUsage, "the addresses are those of hosts with many groups: name a directory for all of them, or give backup a -group")
 		}
 		defer t.warnOfSkipped()
 		r = receiver{tool: t, destination: w}
@@ -128,6 +145,15 @@ func (w *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (t *tool) printBackup(last raft.EntryID, size int64) error {
-	return t.printf(object{"index": last.Index, "term": last.Term, "state_bytes": size}, backupSummary, last.Index, last.Term, size)
+// describeBackup says what an intact backup covers, and where it is from.
+func describeBackup(info raft.BackupInfo) string {
+	text := fmt.Sprintf(backupSummary, info.Index, info.Term, info.StateBytes)
+	if info.Time.IsZero() {
+		return text
+	}
+	origin := fmt.Sprintf("the cluster %q (%.8s)", info.Cluster, info.Fingerprint)
+	if info.Group != nil {
+		origin = fmt.Sprintf("group %d of %s", *info.Group, origin)
+	}
+	return fmt.Sprintf("%s It was taken of %s at %s.", text, origin, info.Time.Format(time.RFC3339))
 }

@@ -97,6 +97,9 @@ func (t *tool) member(id, address string) raft.Member {
 func (t *tool) add(ctx context.Context) error {
 	id, address := t.args[0], t.args[1]
 	member := t.member(id, address)
+	if t.replaces != "" {
+		return t.replace(ctx, member)
+	}
 	if t.learner {
 		member.Role = raft.Learner
 	} else if t.given["learner"] {
@@ -111,6 +114,26 @@ func (t *tool) add(ctx context.Context) error {
 		return t.printf(answer, "%s is a member, and is expected at %s.", id, address)
 	}
 	return t.printf(answer, "%s is a member at %s.", id, address)
+}
+
+// memberRequest returns the request that makes a node a voter, or gives it the role of old.
+func memberRequest(member raft.Member, old raft.NodeID) request {
+	if old == "" {
+		member.Role = raft.Voter
+	}
+	body, _ := json.Marshal(struct { // it cannot fail
+		raft.Member
+		Replaces raft.NodeID `json:"replaces,omitempty"`
+	}{member, old})
+	return post("/members", body)
+}
+
+func (t *tool) replace(ctx context.Context, member raft.Member) error {
+	if t.given["learner"] {
+		return failf(exitUsage, "with -replaces the member gets the role of the other one: leave -learner out")
+	}
+	defer t.showProgress(ctx, member.ID)()
+	return t.change(ctx, memberRequest(member, raft.NodeID(t.replaces)), fmt.Sprintf("%s has replaced %s.", member.ID, t.replaces))
 }
 
 // isUnreachable reports whether a member is known not to answer. The handler accepts any address for such a

@@ -42,6 +42,8 @@ func (r request) unanswered(err error) error {
 	switch {
 	case r.path == restorePath: // its advice depends on how far the upload has come
 		return exitError{err, exitUnknown}
+	case strings.HasPrefix(r.path, "/groups/") && r.isChange():
+		return failf(exitUnknown, `%w; the change may still happen: see "raftctl groups"`, err)
 	case r.path == drainPath:
 		return failf(exitUnknown, `%w; the change may still happen: see "raftctl status"`, err)
 	case r.isChange():

@@ -73,6 +73,10 @@ func describeClusters(clusters [][]node) string {
 			ids[i] = append(ids[i], n.status.ID)
 		}
 	}
+	return fmt.Sprintf("the addresses belong to %d different clusters, %s", len(clusters), describeSides(ids))
+}
+
+func describeSides(ids [][]raft.NodeID) string {
 	text := fmt.Sprint(ids)
-	return fmt.Sprintf("the addresses belong to %d different clusters, %s", len(clusters), text[1:len(text)-1])
+	return text[1 : len(text)-1]
 }

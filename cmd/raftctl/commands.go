@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 )
@@ -39,13 +40,14 @@ addresses belong to different clusters.`,
 		example: "members -addr http://127.0.0.1:8001/raft -o json",
 	},
 	{
-		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata", online: true, run: inCluster((*tool).add),
+		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata replaces", online: true, run: inCluster((*tool).add),
 		summary: "add or change a member, or replace one that lost its data",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
 with Config.Join and no data. A host opens a new replica by itself, and keeps its other
 groups. The command may be repeated. A member that lost its data need not be removed
 first: the command does that. If it fails afterwards, start the node and repeat it.
--priority 0 and -metadata "" clear those settings. See docs/operations/members.md.`,
+-priority 0 and -metadata "" clear those settings. With -replaces it takes the place of another
+member in one change, once it has caught up. That one may be dead. See docs/operations/members.md.`,
 		example: "add node4 10.0.0.4:7000 -learner",
 	},
 	{
@@ -75,22 +77,26 @@ and "snapshot restore".`,
 		example: "snapshot",
 	},
 	{
-		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged", online: true, run: (*tool).backup,
-		summary: "save the state of the cluster to a file",
+		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged only except force", online: true, scope: eitherScope, run: (*tool).backup,
+		summary: "save the state of the cluster to a file, or all groups to a directory",
 		details: `The backup comes from the first node that has every acknowledged write. Without a leader
 it comes from the most advanced node, with a warning. FILE is replaced only once the
 backup is complete and checked. It may be a link, a pipe, or - for standard output.
+On hosts, without -group, FILE is a directory. It gets a set: a backup of each group, and
+last a manifest. An earlier set there is replaced once the new one is complete. -force accepts
+that hosts which do not answer may have further groups.
 See docs/operations/backup.md.`,
 		example: "backup monday.backup",
 	},
 	{
-		names: []string{"replace-state"}, args: "FILE", flags: "yes", online: true, run: (*tool).replaceState,
+		names: []string{"replace-state"}, args: "FILE", flags: "yes force only except parallel", online: true, scope: eitherScope, run: (*tool).replaceState,
 		summary: "restore a backup into the running cluster",
 		details: `THIS DISCARDS THE STATE OF ALL MEMBERS. Take a "backup" first. The members stay, indexes
 jump, and all sessions end. -addr must include the leader, whose handler needs AllowRestore.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input, which needs -yes.
 The command waits as long as the leader answers. Only after exit code 5 is it unknown
-whether the state is replaced. To start a new cluster instead, see "raftctl help restore".
+whether the state is replaced. A backup of another group or cluster name needs -force.
+On hosts FILE may be a set, and each of its groups is restored. To start a new cluster instead, see "raftctl help restore".
 See docs/operations/backup.md.`,
 		example: "replace-state monday.backup",
 	},
@@ -101,12 +107,55 @@ See docs/operations/backup.md.`,
 		example: "events -f",
 	},
 	{
-		names: []string{"groups"}, flags: "n", online: true, scope: wholeHosts, run: (*tool).groups,
+		names: []string{"groups"}, flags: "n sort only except wait", online: true, scope: wholeHosts, run: (*tool).groups,
 		summary: "show the groups of hosts, the troubled ones first",
 		details: `Each group has one row, from the host where it is worst off. A table has 40 rows unless -n
-is given. Exits with 4 if a group is troubled, or a host is not ready or does not answer.
-The other commands work on one group with -group.`,
-		example: "groups -n 10",
+is given. Exits with 4 if a group is troubled or has two clusters, or a host is not ready or
+does not answer. -wait waits until none of that holds. The other commands work on one group
+with -group.`,
+		example: "groups -wait -except 17",
+	},
+	{
+		names: []string{"retire"}, args: "HOST...", flags: "yes dry-run voters parallel", online: true, scope: wholeHosts, run: (*tool).retire,
+		summary: "move all replicas off a host, which may be dead",
+		details: `Give -addr all hosts. Shows the plan and asks. Each replica is replaced in one change, and
+is deleted once its group has removed it. If no other host can take it, it is only removed, provided
+that 3 voters are left, or -voters. Groups with fewer than -voters get more. Exits with 1 if a
+group cannot move, and says why. If the command is interrupted, repeat it.
+See docs/operations/placement.md.`,
+		example: "retire host2",
+	},
+	{
+		names: []string{"rebalance"}, flags: "yes dry-run voters parallel", online: true, scope: wholeHosts, run: (*tool).rebalance,
+		summary: "spread the replicas over the hosts and their zones",
+		details: `Give -addr all hosts, new ones too. Works like "retire", and also deletes the replicas
+that their groups have removed. With -voters, groups that have fewer get more, as they need
+after "restore" or "recover". See docs/operations/placement.md.`,
+		example: "rebalance -voters 3",
+	},
+	{
+		names: []string{"replica stop"}, args: "HOST GROUPS", flags: "force", online: true, scope: wholeHosts,
+		run:     replicaCommand{http.MethodPost, "/stop", "%s has stopped %s.", true}.run,
+		summary: "stop replicas on a host",
+		details: `GROUPS is a number, or a list such as 1-8,17. The replicas stay members, and start again with
+the host. -force stops one even if its group has no majority without it.`,
+		example: "replica stop host2 17",
+	},
+	{
+		names: []string{"replica start"}, args: "HOST GROUPS", online: true, scope: wholeHosts,
+		run:     replicaCommand{http.MethodPost, "/start", "%s runs %s.", false}.run,
+		summary: "start replicas that have stopped",
+		details: `GROUPS is a number, or a list such as 1-8,17.`,
+		example: "replica start host2 17",
+	},
+	{
+		names: []string{"replica delete"}, args: "HOST GROUPS", flags: "yes force", online: true, scope: wholeHosts,
+		run:     replicaCommand{http.MethodDelete, "", `%s has deleted %s. If it is to be a member there, run "raftctl add ID ADDRESS -group N".`, true}.run,
+		summary: "delete replicas on a host, with their logs and snapshots",
+		details: `GROUPS is a number, or a list such as 1-8,17. The members of the groups do not change. The handler
+needs AllowDelete, unless the group has removed the replica. -force deletes one even if
+no majority runs without it, WHICH CAN LOSE ACKNOWLEDGED COMMANDS.`,
+		example: "replica delete host2 17",
 	},
 	{
 		names: []string{"drain"}, args: "[ID]", online: true, scope: wholeHosts, run: (*tool).drain,

@@ -6,7 +6,8 @@ var offlineCommands = []*command{
 		names: []string{"inspect", "info"}, args: "DIR...", run: (*tool).inspect,
 		summary: "show which node owns a directory, and where its log ends",
 		details: `Given several directories, it says which to recover. Changes nothing. It skips a
-damaged snapshot, which "verify" reports.`,
+damaged snapshot, which "verify" reports. It lists all groups in the directory of a host,
+or in a set of backups.`,
 		example: "inspect node1.raft node2.raft",
 	},
 	{
@@ -21,24 +22,31 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 		names: []string{"verify"}, args: "DIR", run: (*tool).verify,
 		summary: "check the log and every snapshot",
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
-checks it as a backup. What to do about damage:
+checks it as a backup. It checks all groups in the directory of a host, and all backups in a
+set or a folder. What to do about damage:
   - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
     set a plain node's data aside, start it with Config.Join and "add" it. On a host,
-    keep the directory, delete only that replica with Host.Delete, and "add" it.
+    keep the directory, delete only that replica with "replica delete", and "add" it.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.
 See docs/operations/damage.md.`,
 		example: "verify node1.raft",
 	},
 	{
-		names: []string{"recover"}, args: "DIR ID", flags: "yes force new-address", run: (*tool).recover,
+		names: []string{"recover"}, args: "DIR [ID|DIR|FILE]...", flags: "yes force new-address dry-run", run: (*tool).recover,
 		summary: "make a survivor the only member, after a majority is lost",
 		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost data can be brought back, do that instead.
+For nodes, with the arguments DIR ID:
   1. Stop all remaining nodes, and copy their directories.
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
-  4. Start other plain nodes with Config.Join and no data, and "add" them. On hosts, keep
-     the directories, delete only this group's replicas with Host.Delete, and "add" them.
+  4. Start other plain nodes with Config.Join and no data, and "add" them.
+For hosts, stop all remaining ones and name all their directories. The plan is shown first. It
+recovers each group without a majority from its newest replica, and deletes the older ones.
+If the directories are on several machines:
+  1. On each, run "raftctl inspect DIR -o json >HOST.json". Copy all these files to each machine.
+  2. On each, run "raftctl recover DIR *.json".
+If the command is interrupted, repeat it.
 A directory that lacks its snapshot needs -force. That is right only for a state
 machine that keeps its own state. See docs/operations/lost-majority.md.`,
 		example: "recover node1.raft node1",
@@ -52,13 +60,14 @@ must be outside it. See docs/operations/lost-majority.md.`,
 		example: "salvage node1.raft last.backup",
 	},
 	{
-		names: []string{"restore", "snapshot restore"}, args: "FILE DIR ID ADDRESS", flags: "priority metadata", run: (*tool).restore,
-		summary: "start a new cluster from a backup",
+		names: []string{"restore", "snapshot restore"}, args: "FILE DIR ID ADDRESS", flags: "priority metadata only except", run: (*tool).restore,
+		summary: "start a new cluster from a backup, or all groups from a set",
 		details: `DIR must be missing or empty. It may be a mount point, and have lost+found. ID and the
 Raft ADDRESS are those of the first member. Restore that one only: the others join it.
 FILE is a backup or a .snap file, plain or gzip, or - for standard input.
 If the command is interrupted, repeat it. Until it finishes, no node starts on DIR.
-For a group of a host, restore to a new directory outside its groups, and "adopt" that.
+If FILE is a set, DIR is that of a stopped host, which may have other groups. Restore each
+group on one host only, start all hosts, and run "raftctl rebalance -voters 3".
 For a cluster that runs, see "raftctl help replace-state".
 See docs/operations/backup.md.`,
 		example: "restore monday.backup node1.raft node1 10.0.0.1:7000",

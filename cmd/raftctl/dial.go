@@ -3,27 +3,23 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"time"
 )
 
 func (t *tool) newClient() (*http.Client, error) {
 	config := &tls.Config{}
 	if t.caCert != "" {
-		pem, err := os.ReadFile(t.caCert)
+		authorities, err := readAuthorities(t.caCert)
 		if err != nil {
 			return nil, fmt.Errorf("-cacert: %w", err)
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("-cacert: %s has no certificate in PEM", t.caCert)
-		}
+		config.RootCAs = authorities
 	}
 	if t.cert != "" || t.key != "" {
-		pair, err := tls.LoadX509KeyPair(t.cert, t.key)
+		pair, err := readKeyPair(t.cert, t.key)
 		if err != nil {
 			return nil, fmt.Errorf("-cert and -key: %w", err)
 		}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 )
 
 // isBackupArgument reports whether an argument names a file or standard input, and no directory.
@@ -14,11 +17,23 @@ func isBackupArgument(name string) bool {
 	return name == "-" || err == nil && !info.IsDir()
 }
 
+// isSetArgument reports whether an argument names a directory with files, which is not that of a node or a host.
+func isSetArgument(name string) bool {
+	entries, _ := os.ReadDir(name)
+	isData := func(e os.DirEntry) bool {
+		return filepath.Ext(e.Name()) == ".wal" || slices.Contains([]string{"begun", "snapshots", "groups", "cluster"}, e.Name())
+	}
+	isFile := func(e os.DirEntry) bool { return !e.IsDir() && e.Name() != "LOCK" }
+	return hasManifest(name) || slices.ContainsFunc(entries, isFile) && !slices.ContainsFunc(entries, isData)
+}
+
 func (t *tool) inspect(ctx context.Context) error {
 	switch {
+	case recovery.IsHostDir(t.args[0]):
+		return t.inspectHosts(ctx)
 	case len(t.args) > 1:
 		return t.compareSurvivors()
-	case isBackupArgument(t.args[0]):
+	case isBackupArgument(t.args[0]), isSetArgument(t.args[0]):
 		return t.inspectBackup(ctx)
 	}
 	s, err := raft.InspectSurvivor(t.args[0])
@@ -29,23 +44,22 @@ func (t *tool) inspect(ctx context.Context) error {
 }
 
 func (t *tool) verify(ctx context.Context) error {
-	if isBackupArgument(t.args[0]) {
+	switch name := t.args[0]; {
+	case isBackupArgument(name):
 		return t.inspectBackup(ctx)
+	case isSetArgument(name):
+		return t.inspectSet(ctx, false)
+	case recovery.IsHostDir(name):
+		return t.verifyHost(ctx)
 	}
 	s, err := raft.VerifyDataDir(t.args[0])
 	if err != nil {
 		return t.reportDamage(err)
 	}
-	if lacksSnapshot(s) {
+	if recovery.LacksSnapshot(s) {
 		return t.printSurvivor(s, row{"Verified", "the log is intact, but it lacks a snapshot to start from"})
 	}
 	return t.printSurvivor(s, row{"Verified", "no damage in the log or in a snapshot"})
-}
-
-// lacksSnapshot reports whether some entries are in no log, snapshot or checkpoint. That is normal for a
-// DurableStateMachine without sessions, and a directory does not tell whether it belongs to one.
-func lacksSnapshot(s raft.Survivor) bool {
-	return max(s.SnapshotIndex, s.CheckpointIndex)+1 < s.FirstIndex
 }
 
 // survivorView is a directory as -o json prints it.
@@ -56,7 +70,7 @@ type survivorView struct {
 }
 
 func viewSurvivor(s raft.Survivor) *survivorView {
-	return &survivorView{s, fmt.Sprintf("%x", s.Fingerprint), lacksSnapshot(s)}
+	return &survivorView{s, fmt.Sprintf("%x", s.Fingerprint), recovery.LacksSnapshot(s)}
 }
 
 func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {

@@ -19,9 +19,15 @@ type settings struct {
 	priority, from, limit, group uint64
 	help, learner, follow, yes   bool
 	force, stale, diverged       bool
-	version                      bool
+	version, wait, dryRun        bool
+	replaces, order              string
+	voters, parallel             uint64
+	only, except                 groupList
+	isEachGroup                  bool            // -group all, which is the same as no -group
 	given                        map[string]bool // the names of the flags on the command line
 }
+
+const maxParallel, maxVoters = 256, 99
 
 // flagAliases are other names of flags, as other tools have them.
 var flagAliases = map[string]string{"follow": "f", "output": "o", "y": "yes", "json": "o", "ojson": "o"}
@@ -33,13 +39,26 @@ func (s *settings) flagSet() *flag.FlagSet {
 	f.BoolVar(&s.help, "h", false, "")
 	f.BoolVar(&s.help, "help", false, "")
 	f.BoolVar(&s.version, "version", false, "")
-	s.output, s.timeout = "table", 30*time.Second
+	s.output, s.timeout, s.parallel = "table", 30*time.Second, 16
 	f.Func("o", "output `FORMAT`: table (default) or json", func(format string) error {
 		s.output = strings.ToLower(format)
 		return nil
 	})
 	f.StringVar(&s.addr, "addr", "", "`URL` of a node's admin handler, or several with commas (default $RAFTCTL_ADDR)")
-	f.Func("group", "work on the group with this `NUMBER`, if the addresses are those of hosts", decimal(&s.group))
+	f.Func("group", "work on the group with this `NUMBER`, if the addresses are those of hosts", func(text string) error {
+		if s.isEachGroup = strings.EqualFold(text, "all"); s.isEachGroup {
+			return nil
+		}
+		return decimal(&s.group)(text)
+	})
+	f.Func("only", "work only on these `GROUPS`, such as 1-8,17", s.only.set)
+	f.Func("except", "leave these `GROUPS` out", s.except.set)
+	f.BoolVar(&s.wait, "wait", false, "wait until all is healthy, for -timeout (default 10m)")
+	f.StringVar(&s.order, "sort", "load", "order of the healthy groups, by `COLUMN`: load, size, voters or group")
+	f.BoolVar(&s.dryRun, "dry-run", false, "show the plan, and change nothing")
+	f.Func("voters", "a group should have at least `N` voters", decimal(&s.voters))
+	f.Func("parallel", "move at most `N` groups at a time (default 16)", decimal(&s.parallel))
+	f.StringVar(&s.replaces, "replaces", "", "give it the role of the member with this `ID`, and remove that one")
 	f.Func("timeout", "longest `DURATION` to wait for a silent node (default 30s)", s.setTimeout)
 	f.StringVar(&s.caCert, "cacert", "", "PEM `FILE` with the certificate authorities to trust instead of the system's")
 	f.StringVar(&s.cert, "cert", "", "PEM `FILE` with a client certificate")
@@ -105,6 +124,12 @@ func (s *settings) check() error {
 		return fmt.Errorf("-timeout is %v: want more than 0", s.timeout)
 	case s.priority > math.MaxUint8:
 		return fmt.Errorf("-priority is %d: want at most 255", s.priority)
+	case s.parallel < 1 || s.parallel > maxParallel:
+		return fmt.Errorf("-parallel is %d: want 1 to %d", s.parallel, maxParallel)
+	case s.given["voters"] && (s.voters < 1 || s.voters > maxVoters):
+		return fmt.Errorf("-voters is %d: want 1 to %d", s.voters, maxVoters)
+	case groupOrders[strings.ToLower(s.order)] == nil:
+		return fmt.Errorf("-sort is %q: want load, size, voters or group", s.order)
 	default:
 		return nil
 	}

@@ -3,117 +3,182 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
 )
 
-// defaultRows is how many groups a table has without -n.
-const defaultRows = 40
+// defaultWait is how long -wait lasts without -timeout.
+const defaultWait = 10 * time.Minute
 
-// groupReport is the replica of a group that is worst off.
+// groupReport is the replica of a group that is worst off, with the members, the size and the load of the whole group.
 type groupReport struct {
 	raft.GroupStatus
-	Host raft.NodeID `json:"host"`
+	Host   raft.NodeID `json:"host"`
+	Serves bool        `json:"serves"` // some replica knows a leader
 
 	Transfers []health.Transfer `json:"transfers,omitempty"` // of all hosts, in place of those of this replica
 
 	place int // in the overview of that host, which begins with the most urgent
 }
 
-func (r groupReport) compare(other groupReport) int {
-	return cmp.Or(cmp.Compare(health.Urgency(r.State), health.Urgency(other.State)), cmp.Compare(r.place, other.place), cmp.Compare(r.Group, other.Group))
+func (r groupReport) bytes() uint64 { return r.SnapshotBytes + uint64(r.LogBytes) }
+
+func (r groupReport) compareUrgency(other groupReport) int {
+	return cmp.Or(cmp.Compare(health.Urgency(r.State), health.Urgency(other.State)), cmp.Compare(r.place, other.place))
+}
+
+// groupOrders are the values of -sort. A load below one call in a second counts as none.
+var groupOrders = map[string]func(a, b groupReport) int{
+	"load": func(a, b groupReport) int {
+		return cmp.Compare(math.Floor(health.Load(b.GroupStatus)), math.Floor(health.Load(a.GroupStatus)))
+	},
+	"size":   func(a, b groupReport) int { return cmp.Compare(b.bytes(), a.bytes()) },
+	"voters": func(a, b groupReport) int { return cmp.Compare(len(a.Voters), len(b.Voters)) },
+	"group":  func(a, b groupReport) int { return 0 },
+}
+
+// groupsLook is one look at all groups.
+type groupsLook struct {
+	reports   []groupReport
+	transfers []health.Transfer
+	problems  []string
 }
 
 func (t *tool) groups(ctx context.Context) error {
-	if err := t.findNodes(ctx); err != nil {
-		return err
+	patience := defaultWait
+	if t.given["timeout"] {
+		patience = t.timeout
 	}
-	defer t.warnOfSkipped()
-	hosts, problems, err := t.gatherHosts(ctx)
+	look, err := t.lookAtGroups(ctx)
+	shownAt := time.Now()
+	for end := shownAt.Add(patience); t.wait && (isUnavailable(err) || len(look.problems) > 0) && time.Now().Before(end) && pause(ctx, roundPause); {
+		if time.Since(shownAt) >= progressInterval {
+			shownAt = time.Now()
+			fmt.Fprintf(t.stderr, "Waiting: %s.\n", printable(cmp.Or(strings.Join(look.problems, "; "), "no host answers")))
+		}
+		look, err = t.lookAtGroups(ctx)
+	}
+	if len(t.usable()) > 0 {
+		defer t.warnOfSkipped()
+	}
 	if err != nil {
 		return err
 	}
-	transfers := health.Distinct(health.TransfersOfHosts(hosts...))
-	reports := groupReports(hosts, transfers)
-	counts := map[raft.GroupState]int{}
-	for _, r := range reports {
-		counts[r.State]++
-	}
-	if len(reports) > 0 && health.IsTroubled(reports[0].GroupStatus) {
-		problems = append(problems, "not all groups are healthy")
-	}
-	if err := t.printGroups(reports, transfers, describeStates(counts)); err != nil || len(problems) == 0 {
+	if err := t.printGroups(look); err != nil || len(look.problems) == 0 {
 		return err
 	}
-	return failf(exitUnhealthy, "%s", strings.Join(problems, "; "))
+	return exitError{errors.New(strings.Join(look.problems, "; ")), exitUnhealthy}
 }
 
-// gatherHosts returns the overview of each host, and what is wrong with the hosts.
-func (t *tool) gatherHosts(ctx context.Context) (hosts []raft.HostOverview, problems []string, err error) {
+func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
+	if err := t.findNodes(ctx); err != nil {
+		return look, err
+	}
+	f, err := t.askFleet(ctx)
+	if err != nil {
+		return look, err
+	}
 	if len(t.usable()) < len(t.all) {
-		problems = append(problems, "not all addresses answer")
+		look.problems = append(look.problems, "not all addresses answer")
 	}
-	for _, host := range t.usable() {
-		o, err := t.overviewOf(ctx, host)
-		if err != nil {
-			return nil, nil, err
+	for _, o := range f.overviews {
+		if t.isUnready(o) {
+			look.problems = append(look.problems, fmt.Sprintf("%s is not ready", o.Status.ID))
 		}
-		if o.Readiness.Err() != nil {
-			problems = append(problems, fmt.Sprintf("%s is not ready", o.Status.ID))
-		}
-		hosts = append(hosts, o)
 	}
-	return hosts, problems, nil
+	look.transfers = health.Distinct(health.TransfersOfHosts(f.overviews...))
+	look.reports = t.groupReports(f, look.transfers)
+	if len(look.reports) > 0 && health.IsTroubled(look.reports[0].GroupStatus) {
+		look.problems = append(look.problems, "not all groups are healthy")
+	}
+	var split []raft.GroupID
+	for _, r := range look.reports {
+		if slices.Contains(r.Causes, raft.CauseOtherCluster) {
+			split = append(split, r.Group)
+		}
+	}
+	if slices.Sort(split); len(split) > 0 {
+		look.problems = append(look.problems, "different clusters have the same number in "+describeGroups(split))
+	}
+	return look, nil
 }
 
-// groupReports returns a report for each group, the most urgent first.
-func groupReports(hosts []raft.HostOverview, transfers []health.Transfer) []groupReport {
-	worst, byGroup := map[raft.GroupID]groupReport{}, map[raft.GroupID][]health.Transfer{}
-	for _, t := range transfers {
-		byGroup[t.Group] = append(byGroup[t.Group], t)
-	}
-	for _, o := range hosts {
+// isUnready leaves it to the states of the groups, if a group that is left out is troubled on the host.
+func (t *tool) isUnready(o raft.HostOverview) bool {
+	isExcused := slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return !t.selects(g.Group) && health.IsTroubled(g) })
+	return o.Readiness.Err() != nil && (!isExcused || o.Readiness[0].Failure != "")
+}
+
+// groupReports returns a report for each selected group, the most urgent first.
+func (t *tool) groupReports(f fleet, transfers []health.Transfer) []groupReport {
+	worst := map[raft.GroupID]groupReport{}
+	for _, o := range f.overviews {
 		for place, g := range o.Groups {
-			r := groupReport{GroupStatus: g, Host: o.Status.ID, Transfers: byGroup[g.Group]}
+			r := groupReport{GroupStatus: g, Host: o.Status.ID}
 			if health.IsTroubled(g) {
 				r.place = place
 			}
-			if known, ok := worst[g.Group]; !ok || r.compare(known) < 0 {
+			if known, ok := worst[g.Group]; t.selects(g.Group) && (!ok || r.compareUrgency(known) < 0) {
 				worst[g.Group] = r
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(worst), groupReport.compare)
+	for _, transfer := range transfers {
+		if r, ok := worst[transfer.Group]; ok {
+			r.Transfers = append(r.Transfers, transfer)
+			worst[transfer.Group] = r
+		}
+	}
+	reports := slices.Collect(maps.Values(worst))
+	for i := range reports {
+		reports[i].sumUp(f.replicas[reports[i].Group])
+	}
+	order := groupOrders[strings.ToLower(t.order)]
+	slices.SortFunc(reports, func(a, b groupReport) int {
+		return cmp.Or(a.compareUrgency(b), order(a, b), cmp.Compare(a.Group, b.Group))
+	})
+	return reports
 }
 
-func (t *tool) printGroups(reports []groupReport, transfers []health.Transfer, summary string) error {
-	limit := t.limit
-	if !t.given["n"] && t.output == "table" {
-		limit = defaultRows
+// sumUp adds what the other replicas of the group know.
+func (r *groupReport) sumUp(replicas []replica) {
+	r.ReadsPerSecond = 0
+	for _, other := range replicas {
+		r.ReadsPerSecond = math.Round(100*(r.ReadsPerSecond+other.ReadsPerSecond)) / 100
+		r.EntriesPerSecond, r.Serves = max(r.EntriesPerSecond, other.EntriesPerSecond), r.Serves || other.Leader != ""
+		if other.Leader == other.host {
+			r.Voters, r.Learners, r.SnapshotBytes, r.LogBytes = other.Voters, other.Learners, other.SnapshotBytes, other.LogBytes
+		}
 	}
-	if limit > 0 && limit < uint64(len(reports)) {
-		reports, summary = reports[:limit], fmt.Sprintf("%s. These are the first %d: -n 0 shows all", summary, limit)
+	var clusters [][]raft.NodeID
+	var firsts []replica
+	for _, other := range replicas {
+		i := slices.IndexFunc(firsts, func(first replica) bool {
+			return !differ(first.Fingerprint, other.Fingerprint) && !differ(first.Founding, other.Founding)
+		})
+		switch {
+		case other.Fingerprint == "" || !other.isMember():
+		case i < 0:
+			clusters, firsts = append(clusters, []raft.NodeID{other.host}), append(firsts, other)
+		default:
+			clusters[i] = append(clusters[i], other.host)
+		}
 	}
-	rows := []row{{"GROUP", "STATE", "HOST", "LEADER", "TERM", "APPLIED", "ENTRIES/S", "ASLEEP", "REASON"}}
-	for _, r := range reports {
-		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, r.Term, r.AppliedIndex, r.EntriesPerSecond, r.Asleep, r.Reason})
+	if len(clusters) > 1 {
+		r.Reason = fmt.Sprintf(`%d different clusters have this number, on %s: keep one, and see "raftctl help replica delete"`, len(clusters), describeSides(clusters))
+		if !slices.Contains(r.Causes, raft.CauseOtherCluster) {
+			r.Causes = append(slices.Clip(r.Causes), raft.CauseOtherCluster)
+		}
+		if !health.IsTroubled(r.GroupStatus) {
+			r.State = raft.GroupDegraded
+		}
 	}
-	for _, line := range groupTransferLines(transfers, limit) {
-		rows = append(rows, row{"Transfer: " + line})
-	}
-	return t.print(append([]groupReport{}, reports...), append(rows, row{"Groups: " + summary + "."})...)
-}
-
-func describeStates(counts map[raft.GroupState]int) string {
-	var parts []string
-	byUrgency := func(a, b raft.GroupState) int { return cmp.Compare(health.Urgency(a), health.Urgency(b)) }
-	for _, state := range slices.SortedFunc(maps.Keys(counts), byUrgency) {
-		parts = append(parts, fmt.Sprint(counts[state], " ", state))
-	}
-	return cmp.Or(strings.Join(parts, ", "), "none")
 }

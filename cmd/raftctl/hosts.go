@@ -25,14 +25,27 @@ const (
 // checkScope returns an error if the command does not suit the addresses.
 func (t *tool) checkScope() error {
 	for _, n := range t.usable() {
-		switch name := t.command.names[0]; {
+		switch {
 		case n.isHost && t.command.scope == singleCluster:
-			return failf(exitUsage, `%s is a host with many groups: give %s a -group, or see "raftctl groups"`, n.host(), name)
+			return t.needsGroup(n)
 		case !n.isHost && n.err == nil && t.command.scope == wholeHosts:
-			return failf(exitUsage, "%s serves a single node: %s needs the address of an admin.HostHandler", n.host(), name)
+			return t.needsHost(n)
 		}
 	}
 	return nil
+}
+
+func (t *tool) needsGroup(host node) error {
+	return failf(exitUsage, `%s is a host with many groups: give %s a -group, or see "raftctl groups"`, host.host(), t.command.names[0])
+}
+
+func (t *tool) needsHost(n node) error {
+	return failf(exitUsage, "%s serves a single node: %s needs the address of an admin.HostHandler", n.host(), t.command.names[0])
+}
+
+// hasHosts reports whether the addresses that were found are those of whole hosts.
+func (t *tool) hasHosts() bool {
+	return slices.ContainsFunc(t.usable(), func(n node) bool { return n.isHost })
 }
 
 // chooseHost returns the host that the argument names, or else the first.
@@ -82,7 +95,7 @@ func (t *tool) hostStatus(ctx context.Context) error {
 		rows = append(rows, row{"Transfer", line})
 	}
 	for _, load := range s.Busiest {
-		rows = append(rows, row{"Busy", fmt.Sprintf("group %d, %v entries per second", load.Group, load.EntriesPerSecond)})
+		rows = append(rows, row{"Busy", fmt.Sprintf("group %d, %v entries per second, and %v reads", load.Group, load.EntriesPerSecond, load.ReadsPerSecond)})
 	}
 	withReadiness := struct {
 		raft.HostStatus

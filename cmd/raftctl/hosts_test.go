@@ -41,7 +41,7 @@ func TestGroupsShowsTheTroubledOnesFirst(t *testing.T) {
 func TestCommandsWorkOnOneGroup(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		hosts := s.startHosts()
-		for _, command := range []string{"members", "remove a", "backup file"} {
+		for _, command := range []string{"members", "remove a"} {
 			s.run(command, exitUsage, "is a host with many groups: give .* a -group")
 		}
 		s.run("transfer b -group 0", 0, "b")

@@ -80,6 +80,7 @@ func main() {
 }
 
 func (t *tool) main(ctx context.Context, args []string) int {
+	t.stderr = &lockedWriter{w: t.stderr}
 	err := t.run(ctx, args)
 	if err != nil {
 		fmt.Fprintln(t.stderr, "raftctl:", printable(strings.TrimPrefix(err.Error(), "raft: ")))
@@ -103,6 +104,9 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	}
 	t.given = map[string]bool{}
 	flags.Visit(func(f *flag.Flag) { t.given[f.Name] = true })
+	if t.isEachGroup {
+		delete(t.given, "group")
+	}
 	if t.version || len(words) == 1 && strings.EqualFold(words[0], "version") {
 		return t.printVersion()
 	}

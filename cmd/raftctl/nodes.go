@@ -53,16 +53,22 @@ type probeResult struct {
 // also ensure that only admin handlers get changes. Those of slow addresses continue until ctx ends.
 func (t *tool) findNodes(ctx context.Context) error {
 	bases, err := t.baseURLs()
-	if err == nil {
+	if err == nil && t.client == nil {
 		t.client, err = t.newClient()
 	}
 	if err != nil {
 		return exitError{err, exitUsage}
 	}
-	t.probes = make(chan probeResult, len(bases))
+	return t.probeAll(ctx, bases)
+}
+
+// probeAll is findNodes for these addresses. It forgets earlier probes.
+func (t *tool) probeAll(ctx context.Context, bases []string) error {
+	probes := make(chan probeResult, len(bases))
+	t.all, t.probes = nil, probes
 	for i, base := range bases {
 		t.all = append(t.all, node{base: base, err: errSlow})
-		go func() { t.probes <- probeResult{i, t.probe(ctx, base)} }()
+		go func() { probes <- probeResult{i, t.probe(ctx, base)} }()
 	}
 	for !slices.ContainsFunc(t.all, node.isRunning) && !slices.ContainsFunc(t.all, node.isDenied) && t.receiveProbe(ctx) {
 	}

@@ -7,8 +7,12 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 	"text/tabwriter"
+	"time"
 	"unicode/utf16"
+
+	"github.com/raft/raft/internal/recovery"
 )
 
 type (
@@ -23,7 +27,11 @@ func (t *tool) print(value any, rows ...row) error {
 	if t.output == "json" {
 		return printJSON(t.stdout, value)
 	}
-	w := newTable(t.stdout)
+	return printRows(t.stdout, rows)
+}
+
+func printRows(out io.Writer, rows []row) error {
+	w := newTable(out)
 	for _, r := range rows {
 		cells := make([]string, len(r))
 		for i, cell := range r {
@@ -41,6 +49,29 @@ func (t *tool) printf(value any, format string, args ...any) error {
 
 func (t *tool) warnf(format string, args ...any) {
 	fmt.Fprintln(t.stderr, "Warning:", printable(fmt.Sprintf(format, args...)))
+}
+
+// progress returns a function that reports now and then how far a long command is, such as "3 of 9 groups restored".
+func (t *tool) progress(what string) recovery.Progress {
+	shownAt := time.Now()
+	return func(done, total int) {
+		if time.Since(shownAt) >= progressInterval && done < total {
+			shownAt = time.Now()
+			fmt.Fprintf(t.stderr, "Progress: %d of %d %s.\n", done, total, what)
+		}
+	}
+}
+
+// lockedWriter lets several goroutines write whole lines.
+type lockedWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (l *lockedWriter) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w.Write(p)
 }
 
 // printable escapes characters that a terminal would interpret or hide.

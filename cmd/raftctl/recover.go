@@ -9,11 +9,18 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 )
 
 const addTheOthers = "Then start the others with Config.Join and without their old data, and add those that do not join by themselves. If they are hosts, discard only this group's replica, with Host.Delete."
 
-func (t *tool) recover(context.Context) error {
+func (t *tool) recover(ctx context.Context) error {
+	if recovery.IsHostDir(t.args[0]) || isBackupArgument(t.args[0]) {
+		return t.recoverHosts(ctx)
+	}
+	if len(t.args) != 2 || t.dryRun {
+		return failf(exitUsage, "%s is not the directory of a host: want raftctl recover DIR ID, without -dry-run", t.args[0])
+	}
 	dir, id := t.args[0], raft.NodeID(t.args[1])
 	t.warnOfAddress(t.address)
 	s, err := raft.InspectSurvivor(dir)
@@ -22,7 +29,7 @@ func (t *tool) recover(context.Context) error {
 		return withSalvageHint(err)
 	case s.ID != id:
 		return fmt.Errorf("%s is the directory of %q, not of %q", dir, s.ID, id)
-	case lacksSnapshot(s) && !t.force:
+	case recovery.LacksSnapshot(s) && !t.force:
 		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. "+
 			"Bring the snapshots back first, because they do not fit after a recovery. "+
 			"If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
@@ -38,7 +45,7 @@ func (t *tool) recover(context.Context) error {
 	}
 	next := addTheOthers
 	if wholeDir(dir) != dir {
-		next = "Then stop and delete the replicas of this group on the other hosts, with Host.Delete, and add them again. Keep their directories, which hold other groups too."
+		next = "Then delete the replicas of this group on the other hosts, with \"raftctl replica delete\" or Host.Delete, and add them again. Keep their directories, which hold other groups too."
 	}
 	return t.printf(before, "%s is the only member, with the entries up to %d. Start it as before. %s", id, before.LastIndex, next)
 }
@@ -46,6 +53,15 @@ func (t *tool) recover(context.Context) error {
 func (t *tool) confirmRecovery(s raft.Survivor) error {
 	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. "+
 		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
+	return t.readConfirmation()
+}
+
+// confirm shows a plan, and asks unless -yes is given.
+func (t *tool) confirm(plan []row, question string) error {
+	if err := printRows(t.stderr, plan); err != nil || t.yes {
+		return err
+	}
+	fmt.Fprintf(t.stderr, "\nType yes to %s: ", printable(question))
 	return t.readConfirmation()
 }
 

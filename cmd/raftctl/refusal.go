@@ -21,8 +21,11 @@ var (
 	errCannotForce = errors.New("the node is too old to force a change: upgrade it")
 )
 
+// errReadOnly is matched by the refusal of a handler without AllowChanges.
+var errReadOnly = errors.New("this handler is read-only")
+
 // asFlags turns the parameters in the handler's advice into the flags that set them.
-var asFlags = strings.NewReplacer("?force=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
+var asFlags = strings.NewReplacer("?force=true", "-force", "?foreign=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
 
 // forceAdvice is for Go programs. Only a handler of version 0.2.0 passes it on.
 var forceAdvice = regexp.MustCompile(`(;|, or) set Force.*`)
@@ -40,6 +43,8 @@ func (r request) refusal(response *http.Response) error {
 		return deniedError{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
 	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "clear_`):
 		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotClear)
+	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "replaces`):
+		return fmt.Errorf("%s: the node is too old to replace a member: upgrade it", response.Request.URL.Host)
 	case status == http.StatusBadRequest && isOurs && forceAdvice.MatchString(words):
 		return fmt.Errorf("%s; %w", forceAdvice.ReplaceAllString(err.Error(), ""), errCannotForce)
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
@@ -55,6 +60,8 @@ func (r request) refusal(response *http.Response) error {
 		return fmt.Errorf("%w: begin the address with https://", err)
 	case !isOurs && strings.Contains(words, "certificate"):
 		return fmt.Errorf("%w: check -cert and -key", err)
+	case status == http.StatusForbidden && isOurs && strings.HasPrefix(words, errReadOnly.Error()):
+		return fmt.Errorf("%s: %w%s", response.Request.URL.Host, errReadOnly, strings.TrimPrefix(words, errReadOnly.Error()))
 	case status == http.StatusForbidden && !isOurs:
 		return deniedError{err}
 	case status == http.StatusMisdirectedRequest && isOurs:

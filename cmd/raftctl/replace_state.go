@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
 
@@ -20,6 +21,12 @@ const restorePath = "/restore"
 var errCannotRestore = errors.New("the node is too old to restore a backup while it runs: upgrade all members")
 
 func (t *tool) replaceState(ctx context.Context) error {
+	if isSetArgument(t.args[0]) {
+		return t.replaceStates(ctx)
+	}
+	if t.only != nil || t.except != nil {
+		return failf(exitUsage, "-only and -except are for a set of backups, and %s is none", t.args[0])
+	}
 	if t.args[0] == "-" && !t.yes {
 		return failf(exitUsage, "standard input has the backup, and cannot confirm too: pass -yes")
 	}
@@ -28,12 +35,15 @@ func (t *tool) replaceState(ctx context.Context) error {
 		return err
 	}
 	defer file.Close()
-	summary, err := checkIfRegular(file)
+	summary, err := t.checkIfRegular(file)
 	if err != nil {
 		return t.reportDamage(notRestored(err))
 	}
 	isConfirmed := t.yes
 	return inCluster(func(t *tool, ctx context.Context) error {
+		if t.hasHosts() {
+			return t.needsGroup(t.nodes[0])
+		}
 		if !isConfirmed {
 			if err := t.confirmReplacement(summary); err != nil {
 				return err
@@ -45,7 +55,7 @@ func (t *tool) replaceState(ctx context.Context) error {
 }
 
 // checkIfRegular checks and describes a backup that can be read twice. Others are checked by the leader alone.
-func checkIfRegular(input io.Reader) (summary string, err error) {
+func (t *tool) checkIfRegular(input io.Reader) (summary string, err error) {
 	file, isFile := input.(*os.File)
 	if !isFile {
 		return "", nil
@@ -54,13 +64,21 @@ func checkIfRegular(input io.Reader) (summary string, err error) {
 	if err != nil || !info.Mode().IsRegular() {
 		return "", err
 	}
-	last, size, err := raft.InspectBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
-	return fmt.Sprintf(backupSummary+"\n", last.Index, last.Term, size), err
+	found, err := raft.DescribeBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
+	if group := raft.GroupID(t.group); err == nil && t.given["group"] && !t.force {
+		if err = recovery.Mismatch(found, &group, ""); err != nil {
+			err = fmt.Errorf("%w: accept that with -force", err)
+		}
+	}
+	return printable(describeBackup(found)) + "\n", err
 }
 
 func (t *tool) confirmReplacement(summary string) error {
 	n := bestInformed(t.nodes)
 	cluster := "the cluster at " + n.host()
+	if t.given["group"] {
+		cluster = fmt.Sprintf("group %d at %s", t.group, n.host())
+	}
 	if len(n.status.Members) > 0 {
 		var ids []raft.NodeID
 		for _, m := range n.status.Members {
@@ -109,7 +127,11 @@ func notRestored(err error) error { return fmt.Errorf("%w; nothing is changed", 
 func (t *tool) restoreOn(ctx context.Context, n node, body *upload) (raft.Index, error) {
 	ctx, stop := t.whileAnswering(ctx, n)
 	defer stop()
-	response, err := t.sendUpload(ctx, n.base+restorePath, body)
+	url := n.base + restorePath
+	if t.force {
+		url += "?foreign=true"
+	}
+	response, err := t.sendUpload(ctx, url, body)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return 0, exitError{context.Cause(ctx), exitUnknown}

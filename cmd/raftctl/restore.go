@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
 
@@ -21,20 +23,52 @@ func (t *tool) openInput(name string) (io.ReadCloser, error) {
 	return os.Open(name)
 }
 
-func (t *tool) inspectBackup(context.Context) error {
-	file, err := t.openInput(t.args[0])
+// describeFile reads and checks a backup.
+func (t *tool) describeFile(name string) (raft.BackupInfo, error) {
+	file, err := t.openInput(name)
 	if err != nil {
-		return err
+		return raft.BackupInfo{}, err
 	}
 	defer file.Close()
-	last, size, err := raft.InspectBackup(backup.Entire{Reader: file})
+	return raft.DescribeBackup(backup.Entire{Reader: file})
+}
+
+func (t *tool) inspectBackup(ctx context.Context) error {
+	if isSetArgument(t.args[0]) {
+		return t.inspectSet(ctx, true)
+	}
+	info, err := t.describeFile(t.args[0])
 	if err != nil {
 		return t.reportDamage(err)
 	}
-	return t.printBackup(last, size)
+	return t.print(info, row{describeBackup(info)})
 }
 
-func (t *tool) restore(context.Context) error {
+// restoreSet makes each backup of a set a group of one host.
+func (t *tool) restoreSet(ctx context.Context) error {
+	ctx, stop := t.untilSignal(ctx)
+	defer stop()
+	backups, err := t.readSet(t.args[0])
+	if err != nil {
+		return err
+	}
+	dir, member := t.args[1], t.member(t.args[2], t.args[3])
+	t.warnOfAddress(member.Address)
+	r := recovery.HostRestore{Member: member, Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
+	if err := r.Into(ctx, dir); err != nil {
+		return err
+	}
+	return t.printf(object{"id": member.ID, "groups": groupsOf(backups)}, "Restored %s. Start %s on %s, and restore these groups on no other host. "+
+		`Then start the others without replicas of them, and run "raftctl rebalance -voters 3".`, describeSet(backups), member.ID, dir)
+}
+
+func (t *tool) restore(ctx context.Context) error {
+	if isSetArgument(t.args[0]) {
+		return t.restoreSet(ctx)
+	}
+	if t.only != nil || t.except != nil {
+		return failf(exitUsage, "-only and -except are for a set of backups, and %s is none", t.args[0])
+	}
 	file, err := t.openInput(t.args[0])
 	if err != nil {
 		return err

@@ -56,7 +56,7 @@ func (d *demo) listen(dir string, basePort int) (servers []*server, err error) {
 		id := raft.NodeID(fmt.Sprint("host", n))
 		s, err := listen(settings{
 			id: id, founders: founders, raftAddress: address(n), httpAddress: address(10 + n), dir: filepath.Join(dir, string(id)),
-			log: slog.New(slog.DiscardHandler), actions: d.buttons(id),
+			groups: defaultGroups, allowsDelete: true, log: slog.New(slog.DiscardHandler), actions: d.buttons(id),
 		})
 		if err != nil {
 			return nil, err

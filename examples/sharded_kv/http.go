@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,7 +23,7 @@ const (
 
 var errNoReplica = fmt.Errorf("%w: this host has no replica of the group that knows a leader", raft.ErrNotAccepted)
 
-// routes returns the API for clients, for other hosts, and for operators. It has no authentication.
+// routes returns the API for clients, for other hosts, and for operators. Only TLS authenticates anybody.
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()
 	methods := []string{"GET", "HEAD", "PUT", "DELETE"}
@@ -32,8 +31,8 @@ func (s *server) routes() http.Handler {
 		mux.Handle(method+" /kv/", endpoint(s.serveKey))
 		mux.Handle(method+" /local/kv", endpoint(s.serveLocalKey))
 	}
-	mux.Handle("GET /local/members/{group}", endpoint(s.serveLocalMembers))
-	mux.Handle("/raft/", http.StripPrefix("/raft", admin.HostHandler(s.host, admin.Options{AllowChanges: true, Actions: s.actions})))
+	options := admin.Options{AllowChanges: true, AllowRestore: s.allowsRestore, AllowDelete: s.allowsDelete, Actions: s.actions}
+	mux.Handle("/raft/", http.StripPrefix("/raft", admin.HostHandler(s.host, options)))
 	mux.Handle("GET /{$}", http.RedirectHandler("/raft/", http.StatusFound))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/kv/") && slices.Contains(methods, r.Method) {
@@ -69,7 +68,7 @@ func (s *server) serveKey(r *http.Request, method string, value []byte) answer {
 	if key == "" || len(key) > maxKeyBytes {
 		return answer{http.StatusBadRequest, fmt.Appendf(nil, "the key has %d bytes: want 1 to %d\n", len(key), maxKeyBytes)}
 	}
-	return s.route(r.Context(), groupOf(key), request{method, "/local/kv?key=" + url.QueryEscape(key), value})
+	return s.route(r.Context(), groupOf(key, s.groups), request{method, "/local/kv?key=" + url.QueryEscape(key), value})
 }
 
 // serveLocalKey uses the replica on this host, which passes the call on to its leader.
@@ -78,7 +77,7 @@ func (s *server) serveLocalKey(r *http.Request, method string, value []byte) ans
 	if method == http.MethodGet {
 		return s.get(r.Context(), key)
 	}
-	node, ok := s.host.Node(groupOf(key))
+	node, ok := s.host.Node(groupOf(key, s.groups))
 	if !ok {
 		return failure(method, errNoReplica)
 	}
@@ -90,7 +89,7 @@ func (s *server) serveLocalKey(r *http.Request, method string, value []byte) ans
 }
 
 func (s *server) get(ctx context.Context, key string) answer {
-	_, state, err := s.catchUp(ctx, groupOf(key))
+	state, err := s.catchUp(ctx, groupOf(key, s.groups))
 	if err != nil {
 		return failure(http.MethodGet, err)
 	}
@@ -100,33 +99,18 @@ func (s *server) get(ctx context.Context, key string) answer {
 	return answer{http.StatusNotFound, []byte("there is no such key\n")}
 }
 
-// serveLocalMembers answers only with members that are committed.
-func (s *server) serveLocalMembers(r *http.Request, method string, _ []byte) answer {
-	group, _ := strconv.ParseUint(r.PathValue("group"), 10, 64) // there is no group 0
-	node, _, err := s.catchUp(r.Context(), raft.GroupID(group))
-	if err != nil {
-		return failure(method, err)
-	}
-	status := node.Status()
-	if status.Joint || status.CommitIndex < status.ConfigurationIndex || len(status.Members) == 0 {
-		return failure(method, raft.ErrChangeInProgress)
-	}
-	members, _ := json.Marshal(status.Members) // it cannot fail
-	return answer{http.StatusOK, members}
-}
-
-// catchUp returns the replica of a group and its state, once that has every acknowledged write.
-func (s *server) catchUp(ctx context.Context, group raft.GroupID) (*raft.Node, *shard, error) {
+// catchUp returns the state of a group, once that has every acknowledged write.
+func (s *server) catchUp(ctx context.Context, group raft.GroupID) (*shard, error) {
 	ctx, cancel := context.WithTimeout(ctx, localTimeout)
 	defer cancel()
 	node, ok := s.host.Node(group)
 	if !ok || node.Leader().Leader == "" {
-		return nil, nil, errNoReplica
+		return nil, errNoReplica
 	}
 	state := s.shards[group].Load() // it is that of a later replica only if this one has stopped, and then the read fails
 	if state == nil {
-		return nil, nil, errNoReplica
+		return nil, errNoReplica
 	}
 	_, err := node.ReadIndex(ctx)
-	return node, state, err
+	return state, err
 }

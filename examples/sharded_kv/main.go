@@ -10,8 +10,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -36,19 +38,37 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.StringVar(&s.raftAddress, "raft", "", "with -id: the Raft `address` (default: the one in -founders)")
 	flags.StringVar(&s.httpAddress, "http", "", "with -id: the `address` at which clients and other hosts reach it")
 	flags.StringVar(&s.dir, "dir", "", "with -id: the data `directory`")
+	flags.IntVar(&s.groups, "groups", defaultGroups, "with -id: the `number` of groups, which is the same on all hosts and never changes")
+	flags.StringVar(&s.zone, "zone", "", "with -id: the `name` of the rack or data centre")
+	flags.BoolVar(&s.allowsRestore, "allow-restore", false, "with -id: let raftctl replace the state of a group")
+	flags.BoolVar(&s.allowsDelete, "allow-delete", false, "with -id: let raftctl delete a replica that its group has not removed")
+	authority := flags.String("cacert", "", "with -id: use mutual TLS for Raft and HTTP, and trust the authority in this PEM `file`")
+	cert := flags.String("cert", "", "with -cacert: the PEM `file` with the certificate of this host")
+	key := flags.String("key", "", "with -cacert: the PEM `file` with its key")
 	basePort := flags.Int("base-port", 7100, "without -id: host N has this `port` plus N for Raft, and plus 10 plus N for HTTP; 0: any ports")
 	exits := flags.Bool("exit", false, "without -id: exit once the fourth host has its share")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	switch {
+	var err error
+	var needID []string
+	flags.Visit(func(f *flag.Flag) {
+		if strings.HasPrefix(f.Usage, "with -") {
+			needID = append(needID, "-"+f.Name)
+		}
+	})
+	switch s.tls, err = loadTLS(*authority, *cert, *key); {
 	case flags.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q: see -help", flags.Arg(0))
+	case err != nil:
+		return err
+	case s.groups < 1 || s.groups > maxGroups:
+		return fmt.Errorf("-groups is %d: want 1 to %d", s.groups, maxGroups)
 	case s.id != "":
 		s.log = slog.New(slog.NewTextHandler(stderr, nil))
 		return runOne(ctx, s, stdout)
-	case s.founders != nil || s.raftAddress+s.httpAddress+s.dir != "":
-		return errors.New("-founders, -raft, -http and -dir need -id")
+	case len(needID) > 0:
+		return fmt.Errorf("the flags %v need -id", needID)
 	default:
 		return runDemo(ctx, *basePort, *exits, stdout)
 	}
@@ -56,7 +76,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 
 func (s *settings) setFounders(list string) error {
 	s.founders = map[raft.NodeID]string{}
-	for _, item := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
+	for _, item := range strings.Fields(strings.NewReplacer(",", " ", "\ufeff", "").Replace(list)) {
 		id, address, _ := strings.Cut(item, "=")
 		if id == "" || address == "" || s.founders[raft.NodeID(id)] != "" {
 			return fmt.Errorf("%q is malformed or repeated: want ID=HOST:PORT", item)
@@ -71,15 +91,18 @@ func runOne(ctx context.Context, s settings, stdout io.Writer) error {
 	if s.raftAddress == "" {
 		s.raftAddress = s.founders[s.id]
 	}
-	if len(s.founders) == 0 || s.raftAddress == "" || s.httpAddress == "" || s.dir == "" {
-		return errors.New("-id needs -founders, -http and -dir, and also -raft for a host that is not in -founders")
+	switch {
+	case len(s.founders) == 0 || s.httpAddress == "" || s.dir == "":
+		return errors.New("-id needs -founders, -http and -dir")
+	case s.raftAddress == "":
+		return fmt.Errorf("%q is not among the founders %q: a further host needs also -raft", s.id, slices.Sorted(maps.Keys(s.founders)))
 	}
 	server, err := listen(s)
 	if err != nil {
 		return err
 	}
 	if err = server.start(ctx); err == nil {
-		fmt.Fprintf(stdout, "%s serves. Its page is at http://%s/raft/\n", s.id, server.httpAddress)
+		fmt.Fprintf(stdout, "%s serves. Its page is at %s%s/raft/\n", s.id, server.peers.scheme, server.httpAddress)
 		select {
 		case <-ctx.Done():
 		case <-server.host.Done():

@@ -60,7 +60,7 @@ func TestOneHostServesAllKeys(t *testing.T) {
 		stop()
 		require.NoError(t, <-ended)
 	}()
-	require.Eventually(t, func() bool { return overviewAt(at["http"]).Status.Leading == groups }, settleTimeout, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return overviewAt(at["http"]).Status.Leading == defaultGroups }, settleTimeout, 50*time.Millisecond)
 	checkKeys(t, slices.Repeat([]string{at["http"]}, replicas))
 }
 
@@ -71,6 +71,9 @@ func TestWrongFlagsAreExplained(t *testing.T) {
 		"-id a -founders a":                      "want ID=HOST:PORT",
 		"-id a -founders a=x:1,a=x:2":            "repeated",
 		"-id b -founders a=x:1 -http x:2 -dir d": "also -raft",
+		"-id a -founders A=x:1 -http x:2 -dir d": `"a" is not among the founders ["A"]`,
+		"-id a -cacert ca.pem":                   "all of -cacert, -cert and -key",
+		"-id a -groups 0":                        "want 1 to",
 		"-base-port 70000":                       "another -base-port",
 	} {
 		require.ErrorContains(t, run(t.Context(), strings.Fields(args), io.Discard, io.Discard), want)
@@ -186,11 +189,11 @@ func awaitSettled(t *testing.T, web []string) {
 		all := 0
 		for _, address := range web {
 			o := overviewAt(address)
-			require.Greater(t, len(o.Groups), groups/2)
+			require.Greater(t, len(o.Groups), defaultGroups/2)
 			require.Equal(t, raft.GroupHealthy, o.Groups[0].State, "%s: %+v", o.Status.ID, o.Groups[0])
 			require.NoError(t, o.Readiness.Err())
 			all += len(o.Groups)
 		}
-		require.Equal(t, (groups-1)*replicas+len(web), all)
+		require.Equal(t, (defaultGroups-1)*replicas+len(web), all)
 	}, settleTimeout, 100*time.Millisecond)
 }

@@ -1,149 +1,195 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/placement"
 )
 
-// The library leaves the placement of keys and replicas to its user. Here it is a function of the list of hosts. Each leader
-// moves its own group, so there is no coordinator, and a move that is interrupted continues under the next leader.
+// Each host asks all others for their overviews, and so gets the same plan from package placement. It makes only the moves of
+// the groups that fall to it. So there is no coordinator, and "raftctl rebalance" would make the same moves.
 
 const (
-	groups   = 64 // numbered from 1
-	replicas = 3
+	defaultGroups = 64 // numbered from 1
+	replicas      = 3
 
 	// rosterGroup has a replica on every host. So its members are the list of hosts, with their HTTP addresses as metadata.
 	rosterGroup raft.GroupID = 1
 
 	placeInterval = 500 * time.Millisecond
+	idleInterval  = 10 * time.Second // while all groups are in their places, and the roster stays the same
 	moveTimeout   = time.Minute
+	parallelMoves = 8
 )
 
-func groupOf(key string) raft.GroupID {
-	return 1 + raft.GroupID(crc32.ChecksumIEEE([]byte(key))%groups)
+func groupOf(key string, groups int) raft.GroupID {
+	return 1 + raft.GroupID(crc32.ChecksumIEEE([]byte(key))%uint32(groups))
 }
 
-// ranking returns the hosts in the order in which a group prefers them. A new host displaces at most one of the first three,
-// and no other replica moves (rendezvous hashing).
-func (s *server) ranking(group raft.GroupID) []raft.Member {
-	roster, ok := s.host.Node(rosterGroup)
-	if !ok {
-		return nil
+// roster returns the status of that group, or the zero value.
+func (s *server) roster() raft.Status {
+	if node, ok := s.host.Node(rosterGroup); ok {
+		return node.Status()
 	}
-	hash := func(m raft.Member) []byte {
-		sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", group, m.ID))
-		return sum[:]
-	}
-	return slices.SortedFunc(slices.Values(roster.Status().Members), func(a, b raft.Member) int { return bytes.Compare(hash(a), hash(b)) })
+	return raft.Status{}
 }
 
-// owners returns the hosts that should have a replica of a group.
-func (s *server) owners(group raft.GroupID) []raft.Member {
-	hosts := s.ranking(group)
-	if group == rosterGroup {
-		return hosts
-	}
-	return hosts[:min(replicas, len(hosts))]
-}
-
-// roleOf returns the role of a member, or 0 if there is none with the ID.
-func roleOf(members []raft.Member, id raft.NodeID) raft.MemberRole {
-	if i := slices.IndexFunc(members, func(m raft.Member) bool { return m.ID == id }); i >= 0 {
-		return members[i].Role
-	}
-	return 0
-}
-
-// place moves and deletes replicas, one at a time. While all are in their places it wakes no group.
+// place moves and deletes replicas. While all are in their places it wakes no group.
 func (s *server) place(ctx context.Context) {
+	var settledAt time.Time
+	var settledFor raft.Index
 	for pause(ctx, placeInterval) {
-		for group, node := range s.host.Nodes() {
-			if err := s.placeGroup(ctx, group, node); err != nil {
-				s.log.Debug("postpone a move", "group", group, "because", err)
-			}
+		roster := s.roster()
+		if roster.Leader == "" || roster.ConfigurationIndex == settledFor && time.Since(settledAt) < idleInterval && s.host.Status().Stopped == 0 {
+			continue
+		}
+		if err := s.placeOnce(ctx, roster.Members); err != nil {
+			s.log.Debug("postpone moves", "because", err)
+		} else {
+			settledAt, settledFor = time.Now(), roster.ConfigurationIndex
 		}
 	}
 }
 
-func (s *server) placeGroup(ctx context.Context, group raft.GroupID, node *raft.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
-	defer cancel()
-	switch owners := s.owners(group); {
-	case group == rosterGroup || len(owners) == 0:
-		return nil
-	case node.Leader().IsSelf:
-		return s.move(ctx, group, node)
-	case roleOf(owners, s.id) == 0:
-		return s.deleteIfRemoved(ctx, group, node)
-	default:
-		return nil
-	}
-}
+var errUnsettled = errors.New("replicas are moving")
 
-// move makes the owners voters, and only then removes the other members that run.
-func (s *server) move(ctx context.Context, group raft.GroupID, leader *raft.Node) error {
-	owners, members := s.owners(group), leader.Status().Members
-	for _, owner := range owners {
-		if roleOf(members, owner.ID) != raft.Voter {
-			if err := s.removeAbsent(ctx, leader, owners); err != nil {
-				return err
-			}
-			if err := leader.EnsureMember(ctx, raft.Member{ID: owner.ID, Address: owner.Address, Role: raft.Voter}); err != nil {
-				return err
+// placeOnce returns nil if nothing is left to do.
+func (s *server) placeOnce(ctx context.Context, roster []raft.Member) error {
+	hosts, err := s.overviews(ctx, roster)
+	if err != nil {
+		return err
+	}
+	goal, isChanging := placement.Goal{Voters: replicas, Balance: true}, false
+	for _, o := range hosts {
+		for _, g := range o.Groups {
+			isChanging = isChanging || g.Leader == o.Status.ID && (g.Changing || slices.ContainsFunc(g.Learners, isIn(roster)))
+			for _, id := range g.Voters {
+				if !isIn(roster)(id) && !slices.Contains(goal.Retire, id) {
+					goal.Retire = append(goal.Retire, id)
+				}
 			}
 		}
 	}
-	for _, m := range leader.Status().Members {
-		if roleOf(owners, m.ID) == 0 && len(owners) == replicas {
-			return leader.RemoveMember(ctx, m.ID)
-		}
+	plan := placement.Plan(hosts, goal)
+	s.deleteUnwanted(ctx, hosts)
+	if isChanging { // other hosts are in the middle of their part of an earlier plan
+		return errUnsettled
+	}
+	s.makeMoves(ctx, roster, plan.Moves)
+	if len(plan.Moves)+len(plan.Leftovers) > 0 || slices.ContainsFunc(plan.Obstacles, func(f placement.Finding) bool { return f.Passes }) {
+		return errUnsettled
 	}
 	return nil
 }
 
-// removeAbsent prepares for a new voter, which the library does not promote beside a dead one. It fails while an owner is down.
-func (s *server) removeAbsent(ctx context.Context, leader *raft.Node, owners []raft.Member) error {
-	var absent raft.NodeID
-	for _, peer := range s.host.Status().Peers {
-		switch {
-		case !peer.Absent:
-		case roleOf(owners, peer.ID) != 0:
-			return fmt.Errorf("its owner %s does not answer", peer.ID)
-		case roleOf(leader.Status().Members, peer.ID) != 0:
-			absent = peer.ID
-		}
+func isIn(members []raft.Member) func(raft.NodeID) bool {
+	return func(id raft.NodeID) bool {
+		return slices.ContainsFunc(members, func(m raft.Member) bool { return m.ID == id })
 	}
-	if absent == "" || len(owners) < replicas {
-		return nil
-	}
-	return leader.RemoveMember(ctx, absent)
 }
 
-// deleteIfRemoved asks the group, because a replica may never learn of its removal.
-func (s *server) deleteIfRemoved(ctx context.Context, group raft.GroupID, node *raft.Node) error {
-	answer := s.route(ctx, group, request{method: http.MethodGet, path: fmt.Sprint("/local/members/", group)})
-	if answer.status != http.StatusOK {
-		return errors.New(string(answer.body))
+// overviews returns those of all hosts, without the roster. It fails while one is down, or is drained for an operator's job.
+func (s *server) overviews(ctx context.Context, roster []raft.Member) ([]raft.HostOverview, error) {
+	hosts := make([]raft.HostOverview, len(roster))
+	for i, m := range roster {
+		a := s.peers.send(ctx, string(m.Metadata), request{method: http.MethodGet, path: "/raft/groups"})
+		if json.Unmarshal(a.body, &hosts[i]) != nil || hosts[i].Status.ID != m.ID || hosts[i].Status.Draining {
+			return nil, fmt.Errorf("%s does not answer, or is draining", m.ID)
+		}
+		hosts[i].Groups = slices.DeleteFunc(hosts[i].Groups, func(g raft.GroupStatus) bool { return g.Group == rosterGroup })
 	}
-	var members []raft.Member
-	if err := json.Unmarshal(answer.body, &members); err != nil || roleOf(members, s.id) != 0 {
-		return err
+	return hosts, nil
+}
+
+// makeMoves makes the first move of each group that falls to this host.
+func (s *server) makeMoves(ctx context.Context, roster []raft.Member, moves []placement.Move) {
+	moves = slices.CompactFunc(slices.Clone(moves), func(a, b placement.Move) bool { return a.Group == b.Group })
+	places := make(chan struct{}, parallelMoves)
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	for _, move := range moves {
+		node, ok := s.host.Node(move.Group)
+		if !ok || moverOf(move, node.Status().Members, roster) != s.id {
+			continue
+		}
+		places <- struct{}{}
+		moving.Go(func() {
+			if err := makeMove(ctx, node, move); err != nil {
+				s.log.Debug("postpone a move", "group", move.Group, "because", err)
+			}
+			<-places
+		})
 	}
-	if err := node.Stop(ctx); err != nil {
-		return err
+}
+
+// moverOf returns the member that makes a move. Any will do, if all hosts choose the same.
+func moverOf(move placement.Move, members, roster []raft.Member) raft.NodeID {
+	members = slices.DeleteFunc(members, func(m raft.Member) bool { return m.Role != raft.Voter || !isIn(roster)(m.ID) })
+	if len(members) == 0 {
+		return ""
 	}
-	s.shards[group].Store(nil)
-	return s.host.Delete(ctx, group)
+	return members[int(move.Group)%len(members)].ID
+}
+
+func makeMove(ctx context.Context, node *raft.Node, move placement.Move) error {
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	switch {
+	case move.To.ID == "":
+		return node.RemoveMember(ctx, move.From)
+	case move.From == "":
+		move.To.Role = raft.Voter
+		return node.EnsureMember(ctx, move.To)
+	default:
+		return node.ReplaceMember(ctx, move.From, move.To)
+	}
+}
+
+// deleteUnwanted deletes the replicas here that the leaders of their groups do not have as members.
+func (s *server) deleteUnwanted(ctx context.Context, hosts []raft.HostOverview) {
+	for _, o := range hosts {
+		for _, g := range o.Groups {
+			node, ok := s.host.Node(g.Group)
+			if !ok || g.Leader != o.Status.ID || g.Changing || slices.Contains(g.Voters, s.id) || slices.Contains(g.Learners, s.id) {
+				continue
+			}
+			if err := s.deleteIfUnused(ctx, g.Group, node); err != nil {
+				s.log.Debug("postpone a deletion", "group", g.Group, "because", err)
+			}
+		}
+	}
+}
+
+// deleteIfUnused deletes a replica that knows of its removal, or that createGroups has begun in vain. The group may be adding
+// this host by now, so it looks at that one again once it has stopped.
+func (s *server) deleteIfUnused(ctx context.Context, group raft.GroupID, node *raft.Node) error {
+	if !errors.Is(node.Err(), raft.ErrRemoved) {
+		if status := node.Status(); status.LastIndex > 0 || !slices.Contains(status.Causes, raft.CauseNotAdmitted) {
+			return nil
+		}
+		if err := node.Stop(ctx); err != nil {
+			return err
+		}
+		if node.Status().LastIndex > 0 {
+			_, err := s.host.Create(ctx, group, nil)
+			return err
+		}
+	}
+	state := s.shards[group].Load()
+	err := s.host.Delete(ctx, group)
+	if err == nil {
+		s.shards[group].CompareAndSwap(state, nil)
+	}
+	return err
 }
 
 // pause waits for d, and reports false if ctx ends first.

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +20,23 @@ const (
 	retryInterval  = 50 * time.Millisecond
 )
 
-var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute}}
+// client calls hosts over HTTP.
+type client struct {
+	scheme string
+	http   *http.Client
+}
+
+// newClient uses TLS unless config is nil.
+func newClient(config *tls.Config) client {
+	c := client{"http://", &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, TLSClientConfig: config}}}
+	if config != nil {
+		c.scheme = "https://"
+	}
+	return c
+}
+
+// send is for hosts without TLS.
+var send = newClient(nil).send
 
 type request struct {
 	method, path string
@@ -46,7 +63,8 @@ func (s *server) route(ctx context.Context, group raft.GroupID, r request) answe
 	last := answer{http.StatusServiceUnavailable, []byte("no host with a leader of the group answers\n")}
 	for end := time.Now().Add(requestTimeout); ; {
 		for _, address := range s.candidates(group) {
-			if last = send(ctx, address, r); last.status != http.StatusServiceUnavailable {
+			if last = s.peers.send(ctx, address, r); last.status != http.StatusServiceUnavailable {
+				s.servedAt[group].Store(&address)
 				return last
 			}
 		}
@@ -56,13 +74,19 @@ func (s *server) route(ctx context.Context, group raft.GroupID, r request) answe
 	}
 }
 
-// candidates returns the HTTP addresses of the hosts that answer, the likeliest first. During a move any host may have the group.
+// candidates returns the HTTP addresses of the hosts that answer, the likeliest first. Any of them may have the group.
 func (s *server) candidates(group raft.GroupID) (addresses []string) {
 	if node, ok := s.host.Node(group); ok && node.Leader().Leader != "" {
 		addresses = append(addresses, s.httpAddress)
 	}
 	peers := s.host.Status().Peers
-	for _, m := range s.ranking(group) {
+	hosts := s.roster().Members
+	if last := s.servedAt[group].Load(); last != nil {
+		if i := slices.IndexFunc(hosts, func(m raft.Member) bool { return string(m.Metadata) == *last }); i > 0 {
+			hosts[0], hosts[i] = hosts[i], hosts[0]
+		}
+	}
+	for _, m := range hosts {
 		if m.ID != s.id && len(m.Metadata) > 0 && !slices.Contains(peers, raft.HostPeer{ID: m.ID, Absent: true}) {
 			addresses = append(addresses, string(m.Metadata))
 		}
@@ -70,14 +94,14 @@ func (s *server) candidates(group raft.GroupID) (addresses []string) {
 	return addresses
 }
 
-func send(ctx context.Context, address string, r request) answer {
+func (c client) send(ctx context.Context, address string, r request) answer {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	out, err := http.NewRequestWithContext(ctx, r.method, "http://"+address+r.path, bytes.NewReader(r.body))
+	out, err := http.NewRequestWithContext(ctx, r.method, c.scheme+address+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return failure(r.method, err)
 	}
-	response, err := client.Do(out)
+	response, err := c.http.Do(out)
 	if err != nil {
 		return failure(r.method, err)
 	}

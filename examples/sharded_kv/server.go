@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -15,11 +17,17 @@ import (
 	"github.com/raft/raft/admin"
 )
 
+const maxGroups = 16_384
+
 type settings struct {
 	id                       raft.NodeID
 	founders                 map[raft.NodeID]string
 	raftAddress, httpAddress string
-	dir                      string
+	dir, zone                string
+	groups                   int
+	tls                      *tls.Config // nil: none
+	allowsRestore            bool
+	allowsDelete             bool
 	log                      *slog.Logger
 	actions                  []admin.Action
 }
@@ -29,21 +37,27 @@ type server struct {
 	settings
 	raftListener, httpListener net.Listener
 
-	host    *raft.Host
-	shards  [groups + 1]atomic.Pointer[shard] // by group
-	web     http.Server
-	cancel  context.CancelFunc
-	workers sync.WaitGroup
+	host     *raft.Host
+	shards   []atomic.Pointer[shard]  // by group
+	servedAt []atomic.Pointer[string] // by group: the address that has last taken a request
+	peers    client
+	web      http.Server
+	cancel   context.CancelFunc
+	workers  sync.WaitGroup
 }
 
 // listen returns a server that has its ports. Call stop on it, even if start fails.
 func listen(given settings) (s *server, err error) {
-	s = &server{settings: given}
+	s = &server{settings: given, peers: newClient(given.tls)}
+	s.shards, s.servedAt = make([]atomic.Pointer[shard], s.groups+1), make([]atomic.Pointer[string], s.groups+1)
 	if s.raftListener, err = listenAt(&s.raftAddress); err != nil {
 		return nil, err
 	}
 	if s.httpListener, err = listenAt(&s.httpAddress); err != nil {
 		return nil, errors.Join(err, s.raftListener.Close())
+	}
+	if s.tls != nil {
+		s.httpListener = tls.NewListener(s.httpListener, s.tls)
 	}
 	return s, nil
 }
@@ -58,13 +72,19 @@ func listenAt(address *string) (net.Listener, error) {
 }
 
 func (s *server) start(ctx context.Context) (err error) {
+	options := []raft.TCPOption{raft.WithListener(s.raftListener)}
+	if s.tls != nil {
+		options = append(options, raft.WithTLS(s.tls))
+	}
+	known := maps.Clone(s.founders) // the host reports it if they have another cluster under the number of a group
+	known[s.id] = s.raftAddress
 	s.host, err = raft.NewHost(raft.HostConfig{
 		Config: raft.Config{
 			ID: s.id, Address: s.raftAddress, Metadata: []byte(s.httpAddress), Cluster: "sharded_kv", DataDir: s.dir,
-			ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
+			Peers: known, ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
 		},
-		Open: s.open, BalanceLeaders: true,
-	}, raft.NewTCPTransport(nil, time.Second, raft.WithListener(s.raftListener)))
+		Open: s.open, BalanceLeaders: true, Zone: s.zone, MaxGroups: maxGroups,
+	}, raft.NewTCPTransport(nil, time.Second, options...))
 	if err != nil {
 		return err
 	}
@@ -80,8 +100,8 @@ func (s *server) start(ctx context.Context) (err error) {
 
 // open needs no isNew, because a shard stores nothing itself.
 func (s *server) open(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
-	if group < 1 || group > groups {
-		return nil, errors.New("the store has no such group")
+	if group < 1 || group > raft.GroupID(s.groups) {
+		return nil, errors.New("the store has no such group: all hosts need the same -groups")
 	}
 	config.Admit = func(_ context.Context, r raft.JoinRequest) error {
 		if group != rosterGroup && r.Current == nil {
@@ -100,9 +120,9 @@ func (s *server) createGroups(ctx context.Context) error {
 	if _, isDone := s.host.Node(rosterGroup); isDone {
 		return nil
 	}
-	for group := raft.GroupID(groups); group >= rosterGroup; group-- {
+	for group := raft.GroupID(s.groups); group >= rosterGroup; group-- {
 		if group == rosterGroup || s.founders[s.id] != "" {
-			if _, err := s.host.Create(ctx, group, s.founders); err != nil {
+			if _, err := s.host.Create(ctx, group, s.founders); err != nil && !errors.Is(err, raft.ErrOtherDisk) { // otherwise the group has left the founders
 				return err
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/raft/raft"
@@ -21,7 +22,7 @@ func tour(ctx context.Context, servers []*server, out io.Writer) error {
 		}
 		addresses = append(addresses, s.httpAddress)
 	}
-	fmt.Fprintf(out, "Three hosts bootstrap %d groups. The page is at http://%s/raft/\n\n", groups, addresses[0])
+	fmt.Fprintf(out, "Three hosts bootstrap %d groups. The page is at http://%s/raft/\n\n", defaultGroups, addresses[0])
 	fmt.Fprintf(out, "Any host takes any key:\n  curl -X PUT -d blue http://%s/kv/colour\n  curl http://%s/kv/colour\n\n", addresses[1], addresses[2])
 	if err := showShares(ctx, founders, out); err != nil {
 		return err
@@ -58,17 +59,19 @@ func showShares(ctx context.Context, servers []*server, out io.Writer) error {
 	return nil
 }
 
-// checkSettled returns an error unless all hosts are ready, and have exactly the replicas that they own.
+// checkSettled returns an error unless all hosts are ready, and have equal shares and no further replicas.
 func checkSettled(servers []*server) error {
-	for _, s := range servers {
-		if err := s.host.Overview(raft.ReadyOptions{}).Readiness.Err(); err != nil {
+	shares := make([]int, len(servers))
+	left := (defaultGroups-1)*replicas + len(servers)
+	for i, s := range servers {
+		o := s.host.Overview(raft.ReadyOptions{})
+		if err := o.Readiness.Err(); err != nil {
 			return fmt.Errorf("%s is not ready: %w", s.id, err)
 		}
-		for group := raft.GroupID(1); group <= groups; group++ {
-			if _, has := s.host.Node(group); has != (roleOf(s.owners(group), s.id) != 0) || len(s.ranking(group)) != len(servers) {
-				return fmt.Errorf("group %d has not moved to or from %s", group, s.id)
-			}
-		}
+		shares[i], left = len(o.Groups), left-len(o.Groups)
+	}
+	if left != 0 || slices.Max(shares) > slices.Min(shares)+1 {
+		return fmt.Errorf("the hosts have %v replicas", shares)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func changeProgram(t *testing.T, from, to string) {
 	}{
 		{0, os.Interrupt, to}, {0, os.Interrupt, from}, {0, os.Interrupt, to}, {1, os.Kill, to}, {2, os.Interrupt, to},
 	} {
-		for group := 1; group <= groups; group += 8 { // the others start from their logs
+		for group := 1; group <= defaultGroups; group += 8 { // the others start from their logs
 			a := send(t.Context(), web[step.host], request{method: http.MethodPost, path: fmt.Sprintf("/raft/groups/%d/snapshot", group)})
 			require.Equal(t, http.StatusOK, a.status, "%s", a.body)
 		}
@@ -81,14 +81,14 @@ func changeProgram(t *testing.T, from, to string) {
 // writeToEachGroup returns the keys that it has written. Each is its own value.
 func writeToEachGroup(t *testing.T, address, prefix string) (keys []string) {
 	isWritten := map[raft.GroupID]bool{}
-	for n, limit := 0, time.Now().Add(settleTimeout); len(keys) < groups; n++ {
+	for n, limit := 0, time.Now().Add(settleTimeout); len(keys) < defaultGroups; n++ {
 		key := fmt.Sprint(prefix, "/", n)
-		if isWritten[groupOf(key)] {
+		if isWritten[groupOf(key, defaultGroups)] {
 			continue
 		}
 		a := send(t.Context(), address, request{http.MethodPut, "/kv/" + key, []byte(key)})
 		if a.status == http.StatusNoContent {
-			keys, isWritten[groupOf(key)] = append(keys, key), true
+			keys, isWritten[groupOf(key, defaultGroups)] = append(keys, key), true
 		}
 		require.True(t, time.Now().Before(limit), "only %d groups commit; the last answer is %d %s", len(keys), a.status, a.body)
 	}
@@ -96,7 +96,7 @@ func writeToEachGroup(t *testing.T, address, prefix string) (keys []string) {
 }
 
 // configurationsAt returns the index of each group's configuration, once the founders have added their metadata.
-func configurationsAt(t *testing.T, address string) (indexes [groups]raft.Index) {
+func configurationsAt(t *testing.T, address string) (indexes [defaultGroups]raft.Index) {
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		for i := range indexes {
 			a := send(t.Context(), address, request{method: http.MethodGet, path: fmt.Sprintf("/raft/groups/%d/status", i+1)})

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
+)
+
+// backupSet takes each group from its best member.
+func (t *tool) backupSet(ctx context.Context) error {
+	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
+	defer stop()
+	for t.awaitSlow(ctx) {
+	}
+	defer t.warnOfSkipped()
+	f, err := t.askFleet(ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.checkDistinct(), t.only.checkWithin(f.groups(), "on these hosts"), t.checkCovered(f)); err != nil {
+		return err
+	}
+	var mu sync.Mutex // guards doubts
+	var doubts findings
+	groups := slices.DeleteFunc(f.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
+	backups, err := recovery.WriteSet(ctx, t.args[0], groups, t.progress("groups backed up"), func(ctx context.Context, group raft.GroupID, file *os.File) error {
+		doubt, err := t.backupGroup(ctx, f, group, file)
+		if doubt != "" {
+			mu.Lock()
+			defer mu.Unlock()
+			doubts.add(group, doubt)
+		}
+		return err
+	})
+	if errors.Is(err, raft.ErrDataDirInUse) {
+		return fmt.Errorf("another backup is under way in %s: wait for it to end", t.args[0])
+	} else if err != nil {
+		return err
+	}
+	verdict := "Each has every acknowledged write."
+	for _, line := range doubts.lines() {
+		t.warnf("%s.", line)
+		verdict = "Some may lack acknowledged writes, or have a wrong state."
+	}
+	return t.printf(object{"backups": backups, "current": len(doubts.texts) == 0}, "The set is complete, with %s. %s", describeSet(backups), verdict)
+}
+
+// checkCovered returns an error if so many hosts are absent that they may have all replicas of a group.
+func (t *tool) checkCovered(f fleet) error {
+	absent := f.absent()
+	mayHide := func(r replica) bool { return r.isMember() && len(r.Voters) > 0 && len(r.Voters) <= len(absent) }
+	for _, replicas := range f.replicas {
+		if t.only == nil && !t.force && slices.ContainsFunc(replicas, mayHide) {
+			return failf(exitUnhealthy, "the hosts %v do not answer or are not in -addr, and may have groups that no other host has: accept that with -force", absent)
+		}
+	}
+	if len(absent) > 0 {
+		t.warnf("the hosts %v do not answer or are not in -addr. The set lacks any group that only they have.", absent)
+	}
+	return nil
+}
+
+// backupGroup also says what may be wrong with the backup.
+func (t *tool) backupGroup(ctx context.Context, f fleet, group raft.GroupID, file *os.File) (doubt string, err error) {
+	one, err := t.forGroup(ctx, f, group)
+	r := receiver{tool: one, destination: tempFile{file}}
+	if err == nil {
+		err = r.fromBestNode(ctx)
+	}
+	switch {
+	case err != nil && ctx.Err() == nil:
+		return "", fmt.Errorf("%w; -except %d leaves this group out", err, group)
+	case err != nil:
+		return "", err
+	case r.received.divergence() != "":
+		return "the state " + r.received.divergence(), nil
+	case !r.received.isCurrent:
+		return "the backup may be old and lack acknowledged writes, because no leader has confirmed it", nil
+	default:
+		return "", nil
+	}
+}
+
+func groupsOf(backups []raft.GroupBackup) (groups []raft.GroupID) {
+	for _, b := range backups {
+		groups = append(groups, b.Group)
+	}
+	return groups
+}
+
+// describeSet names the groups of a set, and what its manifest says of them.
+func describeSet(backups []raft.GroupBackup) string {
+	text, bytes := describeGroups(groupsOf(backups)), uint64(0)
+	for _, b := range backups {
+		bytes += uint64(b.Info.StateBytes)
+	}
+	if first := backups[0].Info; !first.Time.IsZero() {
+		text += fmt.Sprintf(" of the cluster %q from %s", first.Cluster, first.Time.Format("2006-01-02T15:04:05Z"))
+	}
+	if backups[0].Info.Index != 0 {
+		text += fmt.Sprintf(", and %s of state", describeBytes(bytes))
+	}
+	return text
+}
+
+func hasManifest(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, recovery.ManifestName))
+	return err == nil
+}
+
+// readSet returns the backups of a set that -only and -except select.
+func (t *tool) readSet(dir string) ([]raft.GroupBackup, error) {
+	backups, err := raft.ReadBackupSet(dir)
+	if err == nil {
+		err = t.only.checkWithin(groupsOf(backups), "in "+dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !hasManifest(dir) {
+		t.warnf("%s has no manifest, so nothing shows whether a group is missing.", dir)
+	}
+	if backups = slices.DeleteFunc(backups, func(b raft.GroupBackup) bool { return !t.selects(b.Group) }); len(backups) == 0 {
+		return nil, failf(exitUsage, "-only and -except leave no group")
+	}
+	return backups, nil
+}
+
+// checkBackups reads each backup, and fills in its Info. It prints those that fail, and then returns an error.
+func (t *tool) checkBackups(ctx context.Context, backups []raft.GroupBackup, check func(raft.GroupBackup) (raft.BackupInfo, error)) error {
+	failures := make([]error, len(backups))
+	err := recovery.Each(ctx, len(backups), 4, t.progress("backups checked"), func(_ context.Context, i int) error {
+		backups[i].Info, failures[i] = check(backups[i])
+		return nil
+	})
+	var list []object
+	var rows []row
+	code := exitFailed
+	for i, failure := range failures {
+		if failure != nil {
+			list, rows = append(list, object{"file": backups[i].File, "reason": failure.Error()}), append(rows, row{failure})
+		}
+		if errors.Is(failure, raft.ErrCorrupt) {
+			code = exitDamaged
+		}
+	}
+	if err != nil || len(list) == 0 {
+		return err
+	}
+	return errors.Join(failf(code, "%d of %d backups cannot be used", len(list), len(backups)), t.print(object{"damage": list}, rows...))
+}
+
+// inspectSet checks a set, and with lists also prints each of its backups.
+func (t *tool) inspectSet(ctx context.Context, lists bool) error {
+	backups, err := t.readSet(t.args[0])
+	if errors.Is(err, raft.ErrNoData) {
+		return t.inspectFolder(ctx, err)
+	}
+	if err == nil {
+		err = t.checkBackups(ctx, backups, recovery.CheckGroupBackup)
+	}
+	if err != nil {
+		return err
+	}
+	var rows []row
+	if lists {
+		rows = []row{{"GROUP", "INDEX", "TERM", "STATE", "FILE"}}
+		for _, b := range backups {
+			rows = append(rows, row{b.Group, b.Info.Index, b.Info.Term, describeBytes(uint64(b.Info.StateBytes)), filepath.Base(b.File)})
+		}
+	}
+	return t.print(object{"backups": backups}, append(rows, row{"All backups are intact: " + describeSet(backups) + "."})...)
+}
+
+// inspectFolder checks each file of a directory as a backup. It returns isEmpty if there is none.
+func (t *tool) inspectFolder(ctx context.Context, isEmpty error) error {
+	var files []raft.GroupBackup
+	entries, _ := os.ReadDir(t.args[0]) // readSet has listed it
+	for _, entry := range entries {
+		if !entry.IsDir() && entry.Name()[0] != '.' {
+			files = append(files, raft.GroupBackup{File: filepath.Join(t.args[0], entry.Name())})
+		}
+	}
+	if len(files) == 0 {
+		return isEmpty
+	}
+	err := t.checkBackups(ctx, files, func(b raft.GroupBackup) (raft.BackupInfo, error) {
+		info, err := t.describeFile(b.File)
+		if err != nil {
+			err = fmt.Errorf("%s: %w", b.File, err)
+		}
+		return info, err
+	})
+	if err != nil {
+		return err
+	}
+	list, rows := []object{}, []row{}
+	for _, b := range files {
+		list, rows = append(list, object{"file": b.File, "backup": b.Info}), append(rows, row{b.File, describeBackup(b.Info)})
+	}
+	return t.print(object{"backups": list}, rows...)
+}

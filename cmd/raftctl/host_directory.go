@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
+)
+
+// readHost describes the directory of a stopped host.
+func (t *tool) readHost(ctx context.Context, dir string, more ...recovery.Inspection) (raft.HostSurvivor, error) {
+	s, err := recovery.InspectHost(ctx, dir, t.progress("groups read"), more...)
+	if errors.Is(err, raft.ErrCorrupt) {
+		err = fmt.Errorf(`%w. With Config.Repair the host starts, and other members repair it. If no other has a group, `+
+			`"raftctl salvage %s/groups/N FILE" makes a backup from its newest good snapshot`, err, dir)
+	}
+	return s, err
+}
+
+// inspectHosts lists the replicas of each directory. Its JSON is what "recover" takes for a host on another machine.
+func (t *tool) inspectHosts(ctx context.Context) (damage error) {
+	for _, dir := range t.args {
+		s, err := t.readHost(ctx, dir)
+		if err != nil {
+			return err
+		}
+		rows := []row{{"HOST", "GROUP", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT INDEX", "SNAPSHOT", "MEMBERS", "NOTE"}}
+		for _, r := range s.Replicas {
+			var ids []raft.NodeID
+			for _, m := range r.Members {
+				ids = append(ids, m.ID)
+			}
+			rows = append(rows, row{s.Host, r.Group, fmt.Sprintf("%.8s", r.Cluster), r.LastTerm, r.LastIndex, r.CommitIndex, r.SnapshotIndex, joinIDs(ids), noteOn(r, ids)})
+		}
+		if err := t.print(s, append(rows, row{fmt.Sprintf("%s has %d replicas.", s.Host, len(s.Replicas))})...); err != nil {
+			return err
+		}
+		damage = errors.Join(damage, damagedReplicas(s))
+	}
+	return damage
+}
+
+func noteOn(r raft.ReplicaSurvivor, members []raft.NodeID) string {
+	switch {
+	case r.Problem != "":
+		return r.Problem
+	case r.OlderCopy:
+		return "it is an older copy"
+	case !slices.Contains(members, r.ID):
+		return "it is not a member"
+	case recovery.LacksSnapshot(r.Survivor):
+		return fmt.Sprintf("no snapshot has the entries before %d", r.FirstIndex)
+	default:
+		return ""
+	}
+}
+
+func damagedReplicas(s raft.HostSurvivor) error {
+	var groups []raft.GroupID
+	for _, r := range s.Replicas {
+		if r.Damaged {
+			groups = append(groups, r.Group)
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	return failf(exitDamaged, `%s has damage in %s. "raftctl help verify" says what to do`, s.Host, describeGroups(groups))
+}
+
+func (t *tool) verifyHost(ctx context.Context) error {
+	s, err := t.readHost(ctx, t.args[0], recovery.Thorough...)
+	if err != nil {
+		return err
+	}
+	var rows []row
+	for _, r := range s.Replicas {
+		if r.Problem != "" {
+			rows = append(rows, row{fmt.Sprint("group ", r.Group), r.Problem})
+		}
+	}
+	summary := fmt.Sprintf("Verified: %d of the %d replicas of %s have an intact log and intact snapshots.", len(s.Replicas)-len(rows), len(s.Replicas), s.Host)
+	return errors.Join(damagedReplicas(s), t.print(s, append(rows, row{summary})...))
+}

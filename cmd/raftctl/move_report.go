@@ -1,0 +1,82 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/raft/raft/placement"
+)
+
+// describePlan sums the moves up by their hosts. -o json has each one.
+func (m *mover) describePlan() (rows []row) {
+	var moves findings
+	var bytes uint64
+	before := maps.Clone(m.plan.Replicas)
+	for _, move := range m.plan.Moves {
+		action := fmt.Sprintf("move from %s to %s", move.From, move.To.ID)
+		if move.From == "" {
+			action = fmt.Sprint("add ", move.To.ID)
+		} else if move.To.ID == "" {
+			action = fmt.Sprint("remove ", move.From)
+		}
+		moves.add(move.Group, action+", because "+move.Reason)
+		before[move.From]++
+		before[move.To.ID]--
+		bytes += move.Bytes
+	}
+	for _, l := range m.leftovers() {
+		moves.add(l.Group, fmt.Sprintf("delete the removed replica on %s", l.Host))
+	}
+	rows = append(rows, row{"HOST", "REPLICAS", "AFTERWARDS"})
+	for _, id := range slices.Sorted(maps.Keys(m.plan.Replicas)) {
+		rows = append(rows, row{id, before[id], m.plan.Replicas[id]})
+	}
+	for _, line := range slices.Concat(moves.lines(), labelled("Cannot move ", m.plan.Obstacles), labelled("Risk for ", m.plan.Risks)) {
+		rows = append(rows, row{line + "."})
+	}
+	return append(rows, row{fmt.Sprintf("Plan: %d moves, which copy about %s. An old replica is deleted once its group has removed it.", len(m.plan.Moves), describeBytes(bytes))})
+}
+
+func labelled(label string, found []placement.Finding) (lines []string) {
+	var all findings
+	for _, f := range found {
+		all.add(f.Group, f.Reason)
+	}
+	for _, line := range all.lines() {
+		lines = append(lines, label+line)
+	}
+	return lines
+}
+
+// report prints the outcome. It returns an error if the goal is not reached.
+func (m *mover) report() error {
+	var kept findings
+	for _, l := range m.leftovers() {
+		kept.add(l.Group, fmt.Sprintf(`%s is no member, and keeps a replica that has not confirmed that: see "raftctl help replica delete"`, l.Host))
+	}
+	for _, line := range slices.Concat(kept.lines(), labelled("", m.plan.Risks)) {
+		m.warnf("%s.", line)
+	}
+	problems := labelled("Cannot move ", m.plan.Obstacles)
+	if len(m.plan.Moves) > 0 {
+		for _, line := range m.failures.lines() {
+			problems = append(problems, "Failed to move "+line)
+		}
+	}
+	var rows []row
+	for _, line := range problems {
+		rows = append(rows, row{line + "."})
+	}
+	var failure error
+	verdict := "The hosts are balanced."
+	switch {
+	case len(problems) > 0:
+		verdict, failure = "The rest is left.", failf(exitFailed, "not all groups could move: mend the causes, and repeat the command")
+	case !m.goal.Balance:
+		verdict = fmt.Sprintf("No group has %s as a member.", joinIDs(m.goal.Retire))
+	}
+	outcome := object{"moved": m.moved, "deleted": m.deleted, "done": failure == nil, "problems": append([]string{}, problems...), "left": m.plan}
+	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %d moves, and deleted %d removed replicas. %s", m.moved, m.deleted, verdict)})...), failure)
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
+)
+
+// replicaCommand is what "replica stop", "replica start" and "replica delete" differ in.
+type replicaCommand struct {
+	method, suffix, done string
+	endsReplica          bool
+}
+
+func (c replicaCommand) run(t *tool, ctx context.Context) error {
+	id := raft.NodeID(t.args[0])
+	var wanted groupList
+	if err := wanted.set(t.args[1]); err != nil {
+		return failf(exitUsage, "the groups are %q: %w", t.args[1], err)
+	}
+	f, err := t.findHosts(ctx)
+	if err != nil {
+		return err
+	}
+	defer t.warnOfSkipped()
+	host, answers := f.nodes[id]
+	if !answers {
+		return failf(exitUnreachable, "no address of -addr answers as host %q", id)
+	}
+	var groups []raft.GroupID
+	for group, replicas := range f.replicas {
+		if wanted.has(group) && slices.ContainsFunc(replicas, func(r replica) bool { return r.host == id }) {
+			groups = append(groups, group)
+		}
+	}
+	slices.Sort(groups)
+	if c.method == http.MethodDelete && len(groups) == 0 { // the command may be a repetition
+		return t.printf(object{"id": id, "groups": []raft.GroupID{}}, "%s has no such replica.", id)
+	}
+	if err := c.check(t, f, wanted, groups); err != nil {
+		return err
+	}
+	err = recovery.Each(ctx, len(groups), int(t.parallel), t.progress("replicas done"), func(ctx context.Context, i int) error {
+		return t.call(ctx, []node{host}, request{method: c.method, path: fmt.Sprint("/groups/", groups[i], c.suffix)}, new(object))
+	})
+	if err != nil {
+		return err
+	}
+	return t.printf(object{"id": id, "groups": groups}, c.done, id, describeGroups(groups))
+}
+
+// check refuses to end a replica that its group needs, and asks before a deletion.
+func (c replicaCommand) check(t *tool, f fleet, wanted groupList, groups []raft.GroupID) error {
+	id := raft.NodeID(t.args[0])
+	if c.method != http.MethodDelete {
+		if err := wanted.checkWithin(groups, "on "+string(id)); err != nil {
+			return err
+		}
+	}
+	needed := slices.DeleteFunc(slices.Clone(groups), func(group raft.GroupID) bool { return canSpare(f.replicas[group], id) })
+	if c.endsReplica && len(needed) > 0 && !t.force {
+		return fmt.Errorf("without %s, no majority is known to run in %s, and nothing is changed: give -addr all hosts, or accept that with -force", id, describeGroups(needed))
+	}
+	if c.method != http.MethodDelete {
+		return nil
+	}
+	plan := []row{{fmt.Sprintf("%s deletes its log and its snapshots of %s.", id, describeGroups(groups))}}
+	if len(needed) > 0 {
+		plan = append(plan, row{fmt.Sprintf("IT MAY HAVE THE LAST COPY OF ACKNOWLEDGED COMMANDS in %s.", describeGroups(needed))})
+	}
+	return t.confirm(plan, "delete")
+}
+
+// canSpare reports whether a group has a leader, and a majority that runs without a host's replica. That majority may belong to
+// another cluster.
+func canSpare(replicas []replica, id raft.NodeID) bool {
+	return slices.ContainsFunc(replicas, func(view replica) bool {
+		running := 0
+		for _, r := range replicas {
+			if r.host != id && r.Leader != "" && r.Fingerprint == view.Fingerprint && slices.Contains(view.Voters, r.host) {
+				running++
+			}
+		}
+		return view.host == id && view.State == raft.GroupRemoved || view.Leader != "" && running > len(view.Voters)/2
+	})
+}
