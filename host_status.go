@@ -199,7 +199,9 @@ type GroupStatus struct {
 
 	Voters   []NodeID `json:"voters,omitempty"` // including those that are Leaving
 	Learners []NodeID `json:"learners,omitempty"`
-	Changing bool     `json:"changing,omitempty"` // these members are joint, or not known to be committed
+
+	// Changing says that these members are joint or not known to be committed, or that this leader is about to promote a learner.
+	Changing bool `json:"changing,omitempty"`
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes

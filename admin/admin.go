@@ -29,6 +29,10 @@ type Options struct {
 	// only a replica that its group has removed. Both need AllowChanges.
 	AllowDelete bool
 
+	// Delete is called in place of [raft.Host.Delete], for a replica that has stopped. Set it if the state machines store data
+	// themselves, and have it drop that too. It may be called for several groups at once.
+	Delete func(ctx context.Context, group raft.GroupID) error
+
 	// Hosts are the DNS names under which the handler is reached, without ports. They guard against a site that
 	// points its own name at the handler's address (DNS rebinding). IP addresses and localhost always work. If
 	// Hosts is set, every request under any other name is refused. If Hosts is empty, only the changes that
@@ -59,6 +63,9 @@ type Action struct {
 	// Enabled reports whether the page offers the button. If Enabled is nil, the page always offers it. Enabled is
 	// called often, and must not block. It does not keep a client from running Do.
 	Enabled func(member raft.NodeID) bool `json:"-"`
+
+	// Hint says when the action applies. The page shows it as the reason while Enabled is false.
+	Hint string `json:"hint,omitempty"`
 }
 
 type handler struct {

@@ -69,5 +69,8 @@ func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 			return err
 		}
 	}
+	if h.options.Delete != nil {
+		return h.options.Delete(ctx, group)
+	}
 	return h.host.Delete(ctx, group)
 }

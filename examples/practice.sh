@@ -20,7 +20,11 @@ start() {
 		b) start_node b 127.0.0.1:5002 127.0.0.1:8002 ;;
 		c) start_node c 127.0.0.1:5003 127.0.0.1:8003 ;;
 		d) start_node d 127.0.0.1:5004 127.0.0.1:8004 ;;
-		host[1-5]) start_host "$name" "${name#host}" ;;
+		host1) start_host host1 127.0.0.1:7101 127.0.0.1:7111 ;;
+		host2) start_host host2 127.0.0.1:7102 127.0.0.1:7112 ;;
+		host3) start_host host3 127.0.0.1:7103 127.0.0.1:7113 ;;
+		host4) start_host host4 127.0.0.1:7104 127.0.0.1:7114 ;;
+		host5) start_host host5 127.0.0.1:7105 127.0.0.1:7115 ;;
 		*) echo "start: $name is none of a to d and host1 to host5" >&2 && return 2 ;;
 		esac || return
 	done
@@ -44,7 +48,7 @@ start_node() {
 
 # With groups=1000, the store has that many groups.
 start_host() {
-	launch "$1" sharded_kv -id "$1" -raft "127.0.0.1:710$2" -http "127.0.0.1:711$2" -dir "$practice/$1.raft" -groups "${groups:-64}" \
+	launch "$1" sharded_kv -id "$1" -raft "$2" -http "$3" -dir "$practice/$1.raft" -groups "${groups:-64}" \
 		-allow-restore -allow-delete -founders host1=127.0.0.1:7101,host2=127.0.0.1:7102,host3=127.0.0.1:7103
 }
 

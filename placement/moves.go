@@ -130,15 +130,19 @@ func (g *group) mayChange() bool {
 	return g.obstacle.Reason == ""
 }
 
+// requireMembers records the obstacle of a group whose members no host names, because it may be one that has to change.
+func (g *group) requireMembers() {
+	for _, replica := range g.replicas {
+		if len(g.voters) == 0 && replica.State != raft.GroupRemoved && replica.State != raft.GroupJoining {
+			g.mayChange()
+		}
+	}
+}
+
 // retire moves the members away that have to go, first those that do not run.
 func (p *planner) retire(g *group) {
 	leaving := slices.DeleteFunc(slices.Concat(g.voters, g.learners), func(h *host) bool { return !h.retires })
 	slices.SortStableFunc(leaving, func(a, b *host) int { return cmp.Compare(g.working([]*host{a}), g.working([]*host{b})) })
-	for h, replica := range g.replicas { // a host of an earlier release names no members
-		if h.retires && len(g.voters) == 0 && replica.State != raft.GroupRemoved && replica.State != raft.GroupJoining {
-			g.mayChange()
-		}
-	}
 	for _, from := range leaving {
 		to, least := p.target(g, from), cmp.Or(p.goal.Voters, keptVoters)
 		switch {
@@ -187,7 +191,9 @@ func (p *planner) spread(g *group) {
 func (p *planner) balance() {
 	groups := slices.Clone(p.groups)
 	sizeClass := func(g *group) int { return bits.Len64(g.bytes() >> 20) } // coarse, so that writes do not change a plan
-	slices.SortStableFunc(groups, func(a, b *group) int { return cmp.Compare(sizeClass(a), sizeClass(b)) })
+	slices.SortStableFunc(groups, func(a, b *group) int {
+		return cmp.Or(compareBool(a.hasApplicant(), b.hasApplicant()), cmp.Compare(sizeClass(a), sizeClass(b)))
+	})
 	hosts := slices.DeleteFunc(slices.Clone(p.hosts), func(h *host) bool { return !h.accepts })
 	given := map[*host][]*group{}
 	for _, g := range groups {

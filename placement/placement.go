@@ -72,6 +72,7 @@ type Result struct {
 func Plan(hosts []raft.HostOverview, goal Goal) Result {
 	p := newPlanner(hosts, goal)
 	for _, g := range p.groups {
+		g.requireMembers()
 		p.retire(g)
 		p.grow(g)
 	}

@@ -182,3 +182,11 @@ func BenchmarkPlanOfManyGroups(b *testing.B) {
 		placement.Plan(hosts, placement.Goal{Balance: true})
 	}
 }
+
+func TestGroupThatAHostIsJoiningMovesLast(t *testing.T) {
+	hosts := world{up: "abcd", groups: slices.Repeat([]string{"abc"}, 4)}.overviews()
+	hosts[3].Groups = []raft.GroupStatus{{Group: 0, State: raft.GroupJoining}}
+	moves := placement.Plan(hosts, placement.Goal{Balance: true}).Moves
+	require.Len(t, moves, 3)
+	require.EqualValues(t, 1, moves[0].Group)
+}

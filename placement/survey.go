@@ -37,6 +37,16 @@ func (g *group) has(h *host) bool {
 	return slices.Contains(g.voters, h) || slices.Contains(g.learners, h)
 }
 
+// hasApplicant reports whether a replica waits to be added, so that the members may be about to change anyway.
+func (g *group) hasApplicant() bool {
+	for h, r := range g.replicas {
+		if r.State == raft.GroupJoining && !g.has(h) {
+			return true
+		}
+	}
+	return false
+}
+
 func (g *group) bytes() uint64 { return g.view.SnapshotBytes + uint64(max(0, g.view.LogBytes)) }
 
 // planner is one call of Plan.
@@ -102,7 +112,6 @@ func (g *group) whyBlocked(holders []*host) Finding {
 		r := g.replicas[h]
 		return r.State != raft.GroupRemoved && (differ(r.Fingerprint, g.view.Fingerprint) || differ(r.Founding, g.view.Founding))
 	}
-	isJoining := func(h *host) bool { return g.replicas[h] != nil && g.replicas[h].State == raft.GroupJoining }
 	isOld := func(h *host) bool { return h.address == "" }
 	f := Finding{Group: g.id}
 	switch {
@@ -110,9 +119,11 @@ func (g *group) whyBlocked(holders []*host) Finding {
 		f.Reason = fmt.Sprintf("%s does not report its members: upgrade it", holders[slices.IndexFunc(holders, isOld)].id)
 	case slices.ContainsFunc(holders, isOther):
 		f.Reason = "two clusters have its number: delete the replicas of one"
-	case g.view.Leader == "" || len(g.voters) == 0:
+	case len(g.voters) == 0:
+		f.Reason, f.Passes = "no host knows its members", g.view.State != raft.GroupStopped
+	case g.view.Leader == "":
 		f.Reason, f.Passes = "it has no leader", g.working(g.voters) > len(g.voters)/2
-	case g.view.Changing || slices.ContainsFunc(g.learners, isJoining):
+	case g.view.Changing:
 		f.Reason, f.Passes = "its members are changing", true
 	}
 	return f
@@ -143,7 +154,7 @@ func compareBool(a, b bool) int {
 }
 
 func (p *planner) result() Result {
-	r := Result{Replicas: map[raft.NodeID]int{}}
+	r := Result{Moves: []Move{}, Obstacles: []Finding{}, Risks: []Finding{}, Leftovers: []Leftover{}, Replicas: map[raft.NodeID]int{}}
 	for _, h := range p.hosts {
 		r.Replicas[h.id] = h.load
 	}

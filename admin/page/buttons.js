@@ -78,7 +78,7 @@ function actionButtons(id) {
   const query = id && "?member=" + encodeURIComponent(id);
   return (options.actions ?? []).filter(a => !!a.for_member === !!id).map(a => button(a.name, id, {
     change: () => post("actions/" + encodeURIComponent(a.name) + query),
-    obstacle: sample => sample.disabled.get(a.name)?.includes(id) && "This does not apply at present.",
+    obstacle: sample => sample.disabled.get(a.name)?.includes(id) && (a.hint ?? "This does not apply at present."),
     question: a.confirm && (id ? `${id}: ${a.confirm}` : a.confirm),
   }));
 }

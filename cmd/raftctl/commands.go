@@ -96,7 +96,8 @@ jump, and all sessions end. -addr must include the leader, whose handler needs A
 FILE is a backup or a .snap file, plain or gzip, or - for standard input, which needs -yes.
 The command waits as long as the leader answers. Only after exit code 5 is it unknown
 whether the state is replaced. A backup of another group or cluster name needs -force.
-On hosts FILE may be a set, and each of its groups is restored. To start a new cluster instead, see "raftctl help restore".
+On hosts FILE may be a set, and each of its groups is restored. A set also needs -force if it is
+from before a restore or a recovery. To start a new cluster instead, see "raftctl help restore".
 See docs/operations/backup.md.`,
 		example: "replace-state monday.backup",
 	},
@@ -107,12 +108,12 @@ See docs/operations/backup.md.`,
 		example: "events -f",
 	},
 	{
-		names: []string{"groups"}, flags: "n sort only except wait", online: true, scope: wholeHosts, run: (*tool).groups,
+		names: []string{"groups"}, flags: "n sort only except wait voters", online: true, scope: wholeHosts, run: (*tool).groups,
 		summary: "show the groups of hosts, the troubled ones first",
 		details: `Each group has one row, from the host where it is worst off. A table has 40 rows unless -n
-is given. Exits with 4 if a group is troubled or has two clusters, or a host is not ready or
-does not answer. -wait waits until none of that holds. The other commands work on one group
-with -group.`,
+is given. Exits with 4 if a group is troubled or has two clusters, or a host does not answer, or
+has part in a group and is not ready. With -voters it does so too if a group has fewer. -wait
+waits until none of that holds. The other commands work on one group with -group.`,
 		example: "groups -wait -except 17",
 	},
 	{
@@ -120,7 +121,7 @@ with -group.`,
 		summary: "move all replicas off a host, which may be dead",
 		details: `Give -addr all hosts. Shows the plan and asks. Each replica is replaced in one change, and
 is deleted once its group has removed it. If no other host can take it, it is only removed, provided
-that 3 voters are left, or -voters. Groups with fewer than -voters get more. Exits with 1 if a
+that 3 voters are left, or -voters. With -voters, groups with fewer get more. Exits with 1 if a
 group cannot move, and says why. If the command is interrupted, repeat it.
 See docs/operations/placement.md.`,
 		example: "retire host2",
@@ -150,7 +151,7 @@ the host. -force stops one even if its group has no majority without it.`,
 	},
 	{
 		names: []string{"replica delete"}, args: "HOST GROUPS", flags: "yes force", online: true, scope: wholeHosts,
-		run:     replicaCommand{http.MethodDelete, "", `%s has deleted %s. If it is to be a member there, run "raftctl add ID ADDRESS -group N".`, true}.run,
+		run:     replicaCommand{http.MethodDelete, "", `%s has no replica of %s any more. "raftctl help add" says how it becomes a member again.`, true}.run,
 		summary: "delete replicas on a host, with their logs and snapshots",
 		details: `GROUPS is a number, or a list such as 1-8,17. The members of the groups do not change. The handler
 needs AllowDelete, unless the group has removed the replica. -force deletes one even if

@@ -101,6 +101,24 @@ func (f fleet) absent() []raft.NodeID {
 	return slices.Sorted(maps.Keys(found))
 }
 
+// isSpare reports whether a host runs beside the groups and has no part in any, as a new or a retired one does.
+func (f fleet) isSpare(o raft.HostOverview) bool {
+	hasIt := func(r replica) bool {
+		return slices.Contains(r.Voters, o.Status.ID) || slices.Contains(r.Learners, o.Status.ID)
+	}
+	for _, replicas := range f.replicas {
+		if slices.ContainsFunc(replicas, hasIt) {
+			return false
+		}
+	}
+	return len(f.replicas) > 0 && len(o.Groups) == 0 && !hasStopped(o)
+}
+
+// hasStopped reports whether the first check of a host fails, which is that it runs.
+func hasStopped(o raft.HostOverview) bool {
+	return len(o.Readiness) > 0 && o.Readiness[0].Failure != ""
+}
+
 // membersOf returns the handlers of a group's members, its leader first.
 func (f fleet) membersOf(group raft.GroupID) (nodes []node) {
 	members := slices.DeleteFunc(slices.Clone(f.replicas[group]), func(r replica) bool { return !r.isMember() })
@@ -124,4 +142,22 @@ func (t *tool) forGroup(ctx context.Context, f fleet, group raft.GroupID) (*tool
 		bases = append(bases, n.base)
 	}
 	return &one, one.probeAll(ctx, bases)
+}
+
+// clustersOf returns the hosts of each cluster that has the number of a group.
+func clustersOf(replicas []replica) (clusters [][]raft.NodeID) {
+	var firsts []replica
+	for _, other := range replicas {
+		i := slices.IndexFunc(firsts, func(first replica) bool {
+			return !differ(first.Fingerprint, other.Fingerprint) && !differ(first.Founding, other.Founding)
+		})
+		switch {
+		case other.Fingerprint == "" || !other.isMember():
+		case i < 0:
+			clusters, firsts = append(clusters, []raft.NodeID{other.host}), append(firsts, other)
+		default:
+			clusters[i] = append(clusters[i], other.host)
+		}
+	}
+	return clusters
 }

@@ -45,6 +45,9 @@ func (t *tool) printGroups(look groupsLook) error {
 	for _, line := range groupTransferLines(look.transfers, limit) {
 		rows = append(rows, row{"Transfer: " + line})
 	}
+	if len(look.spares) > 0 {
+		rows = append(rows, row{fmt.Sprintf(`Without replicas: %s. "raftctl rebalance" gives a new host its share.`, joinIDs(look.spares))})
+	}
 	return t.print(append([]groupReport{}, reports...), append(rows, row{"Groups: " + summary + "." + remarksOn(look.reports)})...)
 }
 

@@ -50,6 +50,7 @@ type groupsLook struct {
 	reports   []groupReport
 	transfers []health.Transfer
 	problems  []string
+	spares    []raft.NodeID
 }
 
 func (t *tool) groups(ctx context.Context) error {
@@ -90,8 +91,10 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 		look.problems = append(look.problems, "not all addresses answer")
 	}
 	for _, o := range f.overviews {
-		if t.isUnready(o) {
-			look.problems = append(look.problems, fmt.Sprintf("%s is not ready", o.Status.ID))
+		if f.isSpare(o) {
+			look.spares = append(look.spares, o.Status.ID)
+		} else if t.isUnready(o) {
+			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "raftctl status %[1]s")`, o.Status.ID))
 		}
 	}
 	look.transfers = health.Distinct(health.TransfersOfHosts(f.overviews...))
@@ -99,8 +102,11 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 	if len(look.reports) > 0 && health.IsTroubled(look.reports[0].GroupStatus) {
 		look.problems = append(look.problems, "not all groups are healthy")
 	}
-	var split []raft.GroupID
+	var split, few []raft.GroupID
 	for _, r := range look.reports {
+		if uint64(len(r.Voters)) < t.voters {
+			few = append(few, r.Group)
+		}
 		if slices.Contains(r.Causes, raft.CauseOtherCluster) {
 			split = append(split, r.Group)
 		}
@@ -108,13 +114,16 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 	if slices.Sort(split); len(split) > 0 {
 		look.problems = append(look.problems, "different clusters have the same number in "+describeGroups(split))
 	}
+	if slices.Sort(few); len(few) > 0 {
+		look.problems = append(look.problems, fmt.Sprintf("there are fewer than %d voters in %s", t.voters, describeGroups(few)))
+	}
 	return look, nil
 }
 
 // isUnready leaves it to the states of the groups, if a group that is left out is troubled on the host.
 func (t *tool) isUnready(o raft.HostOverview) bool {
 	isExcused := slices.ContainsFunc(o.Groups, func(g raft.GroupStatus) bool { return !t.selects(g.Group) && health.IsTroubled(g) })
-	return o.Readiness.Err() != nil && (!isExcused || o.Readiness[0].Failure != "")
+	return o.Readiness.Err() != nil && (!isExcused || hasStopped(o))
 }
 
 // groupReports returns a report for each selected group, the most urgent first.
@@ -158,21 +167,7 @@ func (r *groupReport) sumUp(replicas []replica) {
 			r.Voters, r.Learners, r.SnapshotBytes, r.LogBytes = other.Voters, other.Learners, other.SnapshotBytes, other.LogBytes
 		}
 	}
-	var clusters [][]raft.NodeID
-	var firsts []replica
-	for _, other := range replicas {
-		i := slices.IndexFunc(firsts, func(first replica) bool {
-			return !differ(first.Fingerprint, other.Fingerprint) && !differ(first.Founding, other.Founding)
-		})
-		switch {
-		case other.Fingerprint == "" || !other.isMember():
-		case i < 0:
-			clusters, firsts = append(clusters, []raft.NodeID{other.host}), append(firsts, other)
-		default:
-			clusters[i] = append(clusters[i], other.host)
-		}
-	}
-	if len(clusters) > 1 {
+	if clusters := clustersOf(replicas); len(clusters) > 1 {
 		r.Reason = fmt.Sprintf(`%d different clusters have this number, on %s: keep one, and see "raftctl help replica delete"`, len(clusters), describeSides(clusters))
 		if !slices.Contains(r.Causes, raft.CauseOtherCluster) {
 			r.Causes = append(slices.Clip(r.Causes), raft.CauseOtherCluster)

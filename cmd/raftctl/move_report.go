@@ -36,7 +36,7 @@ func (m *mover) describePlan() (rows []row) {
 	for _, line := range slices.Concat(moves.lines(), labelled("Cannot move ", m.plan.Obstacles), labelled("Risk for ", m.plan.Risks)) {
 		rows = append(rows, row{line + "."})
 	}
-	return append(rows, row{fmt.Sprintf("Plan: %d moves, which copy about %s. An old replica is deleted once its group has removed it.", len(m.plan.Moves), describeBytes(bytes))})
+	return append(rows, row{fmt.Sprintf("Plan: %s, with about %s to copy. An old replica is deleted once its group has removed it.", count(len(m.plan.Moves), "move"), describeBytes(bytes))})
 }
 
 func labelled(label string, found []placement.Finding) (lines []string) {
@@ -78,5 +78,5 @@ func (m *mover) report() error {
 		verdict = fmt.Sprintf("No group has %s as a member.", joinIDs(m.goal.Retire))
 	}
 	outcome := object{"moved": m.moved, "deleted": m.deleted, "done": failure == nil, "problems": append([]string{}, problems...), "left": m.plan}
-	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %d moves, and deleted %d removed replicas. %s", m.moved, m.deleted, verdict)})...), failure)
+	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %s, and deleted %s. %s", count(m.moved, "move"), count(m.deleted, "removed replica"), verdict)})...), failure)
 }

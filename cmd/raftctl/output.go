@@ -106,3 +106,11 @@ func printJSON(w io.Writer, value any) error {
 	_, err = fmt.Fprintln(w, line.String())
 	return err
 }
+
+// count returns a number with its noun, such as "1 move" or "2 moves".
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}

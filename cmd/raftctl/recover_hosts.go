@@ -52,15 +52,15 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 			return err
 		}
 	}
-	rows := []row{{fmt.Sprintf("Recovered %v.", dirs)}}
+	rows := []row{{fmt.Sprintf("Recovered %s.", strings.Join(dirs, ", "))}}
 	if len(dirs) < len(survivors) {
 		rows = append(rows, row{"Run this command with the same files for each of the other directories, before you start any host."})
 	}
-	next := "rebalance"
+	rows = append(rows, row{"Start the hosts, and any new ones. Then give each group its voters back: raftctl rebalance -voters 3"})
 	if len(plan.Lost) > 0 {
-		next = "retire " + strings.ReplaceAll(joinIDs(plan.Lost), ",", " ")
+		rows = append(rows, row{fmt.Sprintf("Unless new hosts take the ids of the lost ones, run this instead: raftctl retire %s -voters 3",
+			strings.ReplaceAll(joinIDs(plan.Lost), ",", " "))})
 	}
-	rows = append(rows, row{fmt.Sprintf(`Start the hosts, and any new ones. Then give each group its voters back: raftctl %s -voters 3`, next)})
 	return errors.Join(t.print(plan, rows...), unrecovered(plan))
 }
 
@@ -145,7 +145,8 @@ func describeRecovery(plan raft.RecoveryPlan) (rows []row) {
 		rows = append(rows, row{"Warning: " + line + "."})
 	}
 	if len(plan.Lost) > 0 {
-		rows = append(rows, row{fmt.Sprintf("These hosts count as lost for good: %s. Acknowledged commands that only they have are lost.", joinIDs(plan.Lost))})
+		rows = append(rows, row{fmt.Sprintf("These hosts count as lost for good: %s. Acknowledged commands that only they have are lost. "+
+			"A group that only they have is not listed, and needs a backup.", joinIDs(plan.Lost))})
 	}
 	return rows
 }

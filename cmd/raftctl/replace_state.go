@@ -35,7 +35,7 @@ func (t *tool) replaceState(ctx context.Context) error {
 		return err
 	}
 	defer file.Close()
-	summary, err := t.checkIfRegular(file)
+	info, err := t.checkIfRegular(file)
 	if err != nil {
 		return t.reportDamage(notRestored(err))
 	}
@@ -44,8 +44,11 @@ func (t *tool) replaceState(ctx context.Context) error {
 		if t.hasHosts() {
 			return t.needsGroup(t.nodes[0])
 		}
+		if own := bestInformed(t.nodes).status.Fingerprint; differ(own, info.Fingerprint) {
+			t.warnf("the backup is from the cluster %.8s, and this is %.8s. That is normal after a restore or a recovery.", info.Fingerprint, own)
+		}
 		if !isConfirmed {
-			if err := t.confirmReplacement(summary); err != nil {
+			if err := t.confirmReplacement(info); err != nil {
 				return err
 			}
 			isConfirmed = true
@@ -55,25 +58,28 @@ func (t *tool) replaceState(ctx context.Context) error {
 }
 
 // checkIfRegular checks and describes a backup that can be read twice. Others are checked by the leader alone.
-func (t *tool) checkIfRegular(input io.Reader) (summary string, err error) {
+func (t *tool) checkIfRegular(input io.Reader) (found raft.BackupInfo, err error) {
 	file, isFile := input.(*os.File)
 	if !isFile {
-		return "", nil
+		return found, nil
 	}
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		return "", err
+		return found, err
 	}
-	found, err := raft.DescribeBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
+	found, err = raft.DescribeBackup(backup.Entire{Reader: io.NewSectionReader(file, 0, info.Size())})
 	if group := raft.GroupID(t.group); err == nil && t.given["group"] && !t.force {
 		if err = recovery.Mismatch(found, &group, ""); err != nil {
 			err = fmt.Errorf("%w: accept that with -force", err)
 		}
 	}
-	return printable(describeBackup(found)) + "\n", err
+	return found, err
 }
 
-func (t *tool) confirmReplacement(summary string) error {
+func (t *tool) confirmReplacement(info raft.BackupInfo) error {
+	if info.Index != 0 {
+		fmt.Fprintln(t.stderr, printable(describeBackup(info)))
+	}
 	n := bestInformed(t.nodes)
 	cluster := "the cluster at " + n.host()
 	if t.given["group"] {
@@ -86,8 +92,8 @@ func (t *tool) confirmReplacement(summary string) error {
 		}
 		cluster += fmt.Sprintf(", with the members %v and the entries up to %d", ids, n.status.CommitIndex)
 	}
-	fmt.Fprintf(t.stderr, "%sThis is %s.\n\nIts state is replaced on all members, and all sessions end. "+
-		"Acknowledged commands that are not in the backup are lost.\nType yes to replace the state: ", summary, printable(cluster))
+	fmt.Fprintf(t.stderr, "This is %s.\n\nIts state is replaced on all members, and all sessions end. "+
+		"Acknowledged commands that are not in the backup are lost.\nType yes to replace the state: ", printable(cluster))
 	return t.readConfirmation()
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
@@ -31,6 +33,9 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	if missing := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { _, runs := slices.BinarySearch(running, group); return runs }); len(missing) > 0 {
 		return notRestored(fmt.Errorf(`no host has %s: leave that out with -except, and see "raftctl help restore"`, describeGroups(missing)))
 	}
+	if foreign := f.foreignGroups(backups); len(foreign) > 0 && !t.force {
+		return notRestored(fmt.Errorf("the backups of %s are from other clusters, or from before a restore or a recovery: accept that with -force", describeGroups(foreign)))
+	}
 	plan := []row{{"The backups are intact: " + describeSet(backups) + "."},
 		{"The states of these groups are replaced on all members, and their sessions end. Acknowledged commands that are not in the backups are lost."}}
 	if err := t.confirm(plan, "replace the states"); err != nil {
@@ -39,15 +44,34 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	ctx, stop := t.untilSignal(ctx)
 	defer stop()
 	err = recovery.Each(ctx, len(backups), int(t.parallel), t.progress("groups restored"), func(ctx context.Context, i int) error {
-		if err := t.replaceStateOf(ctx, f, backups[i]); err != nil {
+		err := t.replaceStateOf(ctx, f, backups[i])
+		for end := time.Now().Add(t.timeout); mayPass(err) && time.Now().Before(end) && pause(ctx, roundPause); {
+			err = t.replaceStateOf(ctx, f, backups[i])
+		}
+		if err != nil {
 			return fmt.Errorf("group %d: %w", backups[i].Group, err)
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w. Other groups may have the states of their backups: keep the clients away, and repeat the command", err)
+		return fmt.Errorf("%w. That concerns only this group. Others may have the states of their backups: keep the clients away, and repeat the command", err)
 	}
 	return t.printf(object{"groups": groupsOf(backups)}, "The states of the backups are in %s.", describeGroups(groupsOf(backups)))
+}
+
+// mayPass reports whether a restore has changed nothing, only because the leader or the members were changing.
+func mayPass(err error) bool {
+	return isUnavailable(err) || exitCode(err) == exitFailed && strings.Contains(err.Error(), strings.TrimPrefix(raft.ErrChangeInProgress.Error(), "raft: "))
+}
+
+// foreignGroups returns those whose backups have another fingerprint than their members.
+func (f fleet) foreignGroups(backups []raft.GroupBackup) (groups []raft.GroupID) {
+	for _, b := range backups {
+		if slices.ContainsFunc(f.replicas[b.Group], func(r replica) bool { return r.isMember() && differ(r.Fingerprint, b.Info.Fingerprint) }) {
+			groups = append(groups, b.Group)
+		}
+	}
+	return groups
 }
 
 func (t *tool) replaceStateOf(ctx context.Context, f fleet, b raft.GroupBackup) error {

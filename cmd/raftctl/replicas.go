@@ -72,6 +72,9 @@ func (c replicaCommand) check(t *tool, f fleet, wanted groupList, groups []raft.
 	if len(needed) > 0 {
 		plan = append(plan, row{fmt.Sprintf("IT MAY HAVE THE LAST COPY OF ACKNOWLEDGED COMMANDS in %s.", describeGroups(needed))})
 	}
+	if split := slices.DeleteFunc(slices.Clone(groups), func(group raft.GroupID) bool { return len(clustersOf(f.replicas[group])) < 2 }); len(split) > 0 {
+		plan = append(plan, row{fmt.Sprintf("There are several clusters in %s. Commands that only the one on %s has are lost.", describeGroups(split), id)})
+	}
 	return t.confirm(plan, "delete")
 }
 

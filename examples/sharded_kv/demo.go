@@ -76,7 +76,8 @@ func (d *demo) buttons(own raft.NodeID) []admin.Action {
 		applies := func(id raft.NodeID) bool {
 			return id != own && d.isFree.Load() && d.hosts[id] != nil && (d.hosts[id].server.Load() != nil) == isForRunning
 		}
-		return admin.Action{Name: name, ForMember: true, Confirm: question, Enabled: applies, Do: func(ctx context.Context, id raft.NodeID) error {
+		hint := "Wait until the fourth host has its share. Then this works on any other host that " + map[bool]string{true: "runs.", false: "is stopped."}[isForRunning]
+		return admin.Action{Name: name, ForMember: true, Confirm: question, Enabled: applies, Hint: hint, Do: func(ctx context.Context, id raft.NodeID) error {
 			d.changing.Lock()
 			defer d.changing.Unlock()
 			if !applies(id) {

@@ -71,7 +71,7 @@ func (s *server) placeOnce(ctx context.Context, roster []raft.Member) error {
 	goal, isChanging := placement.Goal{Voters: replicas, Balance: true}, false
 	for _, o := range hosts {
 		for _, g := range o.Groups {
-			isChanging = isChanging || g.Leader == o.Status.ID && (g.Changing || slices.ContainsFunc(g.Learners, isIn(roster)))
+			isChanging = isChanging || g.Leader == o.Status.ID && g.Changing
 			for _, id := range g.Voters {
 				if !isIn(roster)(id) && !slices.Contains(goal.Retire, id) {
 					goal.Retire = append(goal.Retire, id)

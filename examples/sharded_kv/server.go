@@ -93,9 +93,12 @@ func (s *server) start(ctx context.Context) (err error) {
 	if err := s.host.Start(ctx); err != nil {
 		return err
 	}
+	if err := s.createGroups(ctx); err != nil {
+		return err
+	}
 	s.workers.Go(func() { _ = s.web.Serve(s.httpListener) }) // until stop
 	s.workers.Go(func() { s.place(running) })
-	return s.createGroups(ctx)
+	return nil
 }
 
 // open needs no isNew, because a shard stores nothing itself.

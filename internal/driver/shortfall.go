@@ -12,6 +12,7 @@ type Shortfall struct {
 	Vacant   proto.NodeID // it is between two incarnations
 	NewVoter proto.NodeID // it has got its vote before the log, and so takes itself for a newcomer
 	Missing  proto.NodeID // its host answers, and has not shown that it has this voter
+	Awaited  proto.NodeID // it is a learner that gets another role or replaces a member once it has caught up, and its host answers
 }
 
 // Shortfall returns one member of each kind, if there is one.
@@ -34,6 +35,9 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 		}
 		if d.missesVoter(now, p.ID()) {
 			s.Missing = p.ID()
+		}
+		if slot := c.Configuration().Slot(p.ID()); slot.Role == proto.Learner && slot.Intent.IsPending() && !d.isHostDown(p.ID()) {
+			s.Awaited = p.ID()
 		}
 	}
 	return s

@@ -24,7 +24,7 @@ func (o *Offline) CheckRestore(last proto.EntryID) (isDone bool, err error) {
 	if err == nil && o.label.state == labelLive && state.Compacted == last && state.Last == last.Index && proto.HistoryOf(state.HardState.Term) > proto.HistoryOf(last.Term) {
 		return true, nil
 	}
-	return false, proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: delete that, leave the group out, or use an empty directory", o.ID(), o.group), iofs.ErrExist)
+	return false, proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: delete that, or leave the group out", o.ID(), o.group), iofs.ErrExist)
 }
 
 // BeginRestore makes places that have passed CheckRestore empty, inactive replicas.

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"slices"
+	"time"
 
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/wire"
@@ -18,9 +19,9 @@ type BackupMetadata struct {
 type BackupOrigin struct {
 	IsHosted    bool
 	Group       GroupID
-	Cluster     string // the name
-	Fingerprint string // as in Status
-	Time        int64  // in nanoseconds since 1970; 0: not known
+	Cluster     string    // the name
+	Fingerprint string    // as in Status
+	Time        time.Time // only for people; zero: not known
 }
 
 // maxOriginText bounds each text of an origin.
@@ -38,7 +39,7 @@ func (m BackupMetadata) Marshal() []byte {
 	}
 	if o := m.Origin; fields > 4 {
 		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 5), o.IsHosted), uint64(o.Group))
-		b = wire.AppendUint(wire.AppendString(wire.AppendString(b, wire.Clip(o.Cluster, maxOriginText)), o.Fingerprint), uint64(o.Time))
+		b = wire.AppendTime(wire.AppendString(wire.AppendString(b, wire.Clip(o.Cluster, maxOriginText)), o.Fingerprint), o.Time)
 	}
 	return b
 }
@@ -53,7 +54,7 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	}
 	if fields > 3 {
 		parts := r.ArrayLen()
-		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), int64(r.Uint())}, fields-1
+		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), r.Time()}, fields-1
 		r.Skip(parts - 5)
 	}
 	r.Skip(fields - 3)

@@ -23,12 +23,9 @@ type BackupInfo struct {
 }
 
 func infoOf(m proto.BackupMetadata) BackupInfo {
-	info := BackupInfo{Index: m.Index, Term: m.Term, Cluster: m.Origin.Cluster, Fingerprint: m.Origin.Fingerprint}
+	info := BackupInfo{Index: m.Index, Term: m.Term, Cluster: m.Origin.Cluster, Fingerprint: m.Origin.Fingerprint, Time: m.Origin.Time}
 	if m.Origin.IsHosted {
 		info.Group = &m.Origin.Group
-	}
-	if m.Origin.Time != 0 {
-		info.Time = time.Unix(0, m.Origin.Time).UTC()
 	}
 	return info
 }

@@ -63,7 +63,7 @@ func (b GroupBackup) read(use func(io.Reader, proto.BackupMetadata) error) (Back
 // checkBeginning returns an error if the metadata of the file is not that of the listed backup.
 func (b GroupBackup) checkBeginning(found BackupInfo) error {
 	err, listed := Mismatch(found, &b.Group, ""), b.Info
-	if err == nil && listed.Index != 0 && (found.Index != listed.Index || found.Term != listed.Term || found.Fingerprint != listed.Fingerprint) {
+	if err == nil && listed.Index != 0 && (found.Index != listed.Index || found.Term != listed.Term || !found.Time.Equal(listed.Time)) {
 		err = errors.New("it is another backup than the manifest lists")
 	}
 	if err != nil {

@@ -62,7 +62,8 @@ func Plan(survivors []HostSurvivor) (plan RecoveryPlan, err error) {
 	}
 	for _, group := range proto.SortedKeys(groups) {
 		if g, members := planGroup(groups[group]); g.Warning != "" || members != nil {
-			g.Group, plan.Groups = group, append(plan.Groups, g)
+			g.Group = group
+			plan.Groups = append(plan.Groups, g)
 			for _, m := range members {
 				isLost[m.ID] = !isPresent[m.ID]
 			}

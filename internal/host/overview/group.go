@@ -147,6 +147,7 @@ func (v *groupView) setMembers(members []proto.Member) {
 // addShortfall adds what only a leader knows of the other members.
 func (v *groupView) addShortfall() {
 	s := v.node.Replica.Shortfall()
+	v.Changing = v.Changing || s.Awaited != ""
 	if s.Vacant != "" {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the data directory that was admitted")
 	}

@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 )
 
-// Read returns the content of a file of at most maxBytes, as [Decode] does.
+// Read returns the content of a file of at most maxBytes, without a byte order mark, and in UTF-8 if it was UTF-16.
 func Read(name string, maxBytes int64) ([]byte, error) {
 	file, err := os.Open(name)
 	if err != nil {
@@ -24,11 +24,11 @@ func Read(name string, maxBytes int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Decode(data), nil
+	return decode(data), nil
 }
 
-// Decode drops a byte order mark, and turns UTF-16 with such a mark into UTF-8. Other bytes stay as they are.
-func Decode(data []byte) []byte {
+// decode recognizes UTF-16 by its byte order mark. Other bytes stay as they are.
+func decode(data []byte) []byte {
 	var order binary.ByteOrder
 	switch {
 	case bytes.HasPrefix(data, []byte{0xff, 0xfe}):

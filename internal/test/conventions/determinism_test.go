@@ -75,7 +75,8 @@ func checkStepped(t *testing.T, s source) {
 }
 
 // LS6: setting the wall clock has no effect. Times are compared only with each other, by their
-// monotonic readings, and never leave the process. The methods listed here drop that reading.
+// monotonic readings, and leave the process only as the date of a backup, which decides nothing. The methods listed here
+// drop that reading.
 //
 // Scenario LS6.
 func TestTimeOfDayIsNotUsed(t *testing.T) {

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/admin"
+)
+
+func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcd", 3)
+		r.found(7, "d")
+		time.Sleep(3 * time.Second)
+		s.run("backup set", 0, `complete, with 4 groups \(1-3,7\) of the cluster "rack" from 2000-.* Each has every acknowledged write`)
+		s.run("backup part -group all -only 1-3 -except 2 -o json", 0, `^{"backups":\[{"group":1,.*{"group":3,.*"current":true}`)
+		s.run("backup a", exitFailed, "it is a data directory")
+		s.run("verify set", 0, "^All backups are intact: 4 groups")
+		s.run("inspect set", 0, `\n7 .* group-7.1.backup`)
+		s.run("inspect set/group-2.1.backup", 0, `taken of group 2 of the cluster "rack"`)
+		s.run("replace-state set", exitFailed, "(?s)4 groups.*not confirmed")
+		s.run("replace-state set -yes", 0, "The states of the backups are in 4 groups")
+		s.run("replace-state set/group-2.1.backup -group 1 -yes", exitFailed, "of group 2, and not of group 1: accept that with -force")
+		s.run("replace-state set/group-2.1.backup -group 1 -yes -force", 0, "has the state of the backup")
+
+		r.down("abcd")
+		s.run("restore set x x x:1 -only 9", exitFailed, "there is no group 9 in set")
+		s.run("restore set x x x:1 -only 1-2", 0, `Restored 2 groups \(1-2\)`)
+		s.run("restore set y y y:1 -except 1-2", 0, `Restored 2 groups \(3,7\)`)
+		r.up("xyz")
+		s.run("rebalance -voters 3 -yes", 0, "Made 8 moves")
+		s.run("groups -wait", 0, `(x,y,z .*\n.*){4}Groups: 4 healthy.\n`)
+		s.run("replace-state set -yes", exitFailed, "from other clusters, .*-force; nothing is changed")
+		s.run("replace-state set/group-2.1.backup -group 2 -yes", 0, "Warning: the backup is from the cluster")
+		s.run("replace-state set -yes -force", 0, "4 groups")
+	})
+}
+
+func TestSetSaysWhatItMayLack(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abc", 2)
+		r.down("bc")
+		time.Sleep(5 * time.Second)
+		s.run("backup set", 0, `(?s)hosts \[b c\] do not answer.*2 groups \(1-2\): the backup may be old`)
+		r.found(3, "a")
+		time.Sleep(3 * time.Second)
+		s.run("backup set", exitUnhealthy, "may have groups that no other host has")
+		s.run("backup set -force -o json", 0, `"current":false`)
+	})
+}
+
+func TestVerifyNamesEachFileThatIsNoBackup(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		newRack(s, "abc", 2)
+		s.run("backup set", 0, "complete")
+		backup, err := os.ReadFile("set/group-1.1.backup")
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile("set/group-1.1.backup", backup[:len(backup)-1], 0o600))
+		s.run("verify set", exitDamaged, `(?s)group-1.1.backup.*1 of 2 backups cannot be used`)
+		s.run("replace-state set -yes", exitDamaged, "nothing is changed")
+
+		require.NoError(t, os.Mkdir("folder", 0o700))
+		require.NoError(t, os.WriteFile("folder/monday", backup, 0o600))
+		s.run("verify folder", 0, "monday +The backup is intact")
+		for content, want := range map[string]string{
+			base64.StdEncoding.EncodeToString(backup): "base64", "\xff\xfer\x00a\x00": "UTF-16", `{"error":"no leader"}`: "JSON", "<html>": "markup",
+		} {
+			require.NoError(t, os.WriteFile("folder/tuesday", []byte(content), 0o600))
+			s.run("verify folder", exitFailed, "tuesday: .*this is not a backup: it is "+want)
+		}
+	})
+}
+
+func TestReplacingAllStatesWaitsForAChangeOfTheMembers(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "a", 0)
+		r.found(1, "a")
+		time.Sleep(3 * time.Second)
+		s.run("backup set", 0, "complete")
+		clear(s.env)
+		handler, refusals := admin.HostHandler(r.hosts["a"], r.options), 2
+		s.serve(asAdmin(func(w http.ResponseWriter, request *http.Request) {
+			if request.Method == http.MethodPost && refusals > 0 {
+				refusals--
+				http.Error(w, fmt.Sprintf(`{"error":%q}`, raft.ErrChangeInProgress), http.StatusConflict)
+				return
+			}
+			handler.ServeHTTP(w, request)
+		}))
+		s.run("replace-state set -yes", 0, "are in group 1")
+		require.Zero(t, refusals)
+	})
+}

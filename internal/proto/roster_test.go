@@ -1,0 +1,24 @@
+package raft
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func FuzzRoster(f *testing.F) {
+	sample := Roster{Version: 3, Known: 5, HasEntries: true, Entries: []RosterEntry{{1, 2, 3, NotFailed}, {1 << 63, 0, 0, Poisoned}}}
+	var read Roster
+	require.NoError(f, read.Unmarshal(sample.Marshal()))
+	require.Equal(f, sample, read)
+	f.Add(sample.Marshal())
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var r, again Roster
+		if err := r.Unmarshal(data); err != nil {
+			require.ErrorIs(t, err, ErrInvalidMessage)
+			return
+		}
+		require.NoError(t, again.Unmarshal(r.Marshal()))
+		require.Equal(t, r, again)
+	})
+}
