@@ -53,7 +53,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
-	state, last, err := recovery.StageBackup(backup, func(state io.Reader) (*store.StagedState, error) { return n.Replica.Stage(ctx, state) })
+	state, last, err := n.stage(ctx, backup)
 	if err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
@@ -64,4 +64,9 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
 	outcome := <-ended // only the loop knows whether the restore may still happen
 	return outcome.index, outcome.err
+}
+
+func (n *Node) stage(ctx context.Context, backup io.Reader) (*store.StagedState, proto.EntryID, error) {
+	defer n.Replica.BeginStaging()()
+	return recovery.StageBackup(backup, func(state io.Reader) (*store.StagedState, error) { return n.Replica.Stage(ctx, state) })
 }

@@ -20,11 +20,15 @@ func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause
 	return r.beginRestore(&driver.RestoreCall{Done: done})
 }
 
+// BeginStaging keeps a leader from handing over for a mere preference, while a caller reads a backup.
+func (r *Replica) BeginStaging() (end func()) {
+	r.Post(driver.StagingChanged{By: 1})
+	return func() { r.Post(driver.StagingChanged{By: -1}) }
+}
+
 // Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
 // CheckRestore has succeeded.
 func (r *Replica) Stage(ctx context.Context, state io.Reader) (*store.StagedState, error) {
-	r.Post(driver.StagingChanged{By: 1})
-	defer r.Post(driver.StagingChanged{By: -1})
 	return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
 }
 

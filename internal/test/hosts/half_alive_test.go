@@ -208,7 +208,7 @@ func TestBalancingInterruptsNoRestore(t *testing.T) {
 		_, err := f.leading(1).Backup(f.context(), &backup)
 		require.NoError(t, err)
 		require.NoError(t, f.leading(1).TransferLeadership(f.context(), ""))
-		_, err = f.leading(1).Restore(t.Context(), &slowReader{&backup, 15 * electionTimeout / time.Duration(backup.Len())})
+		_, err = f.leading(1).Restore(t.Context(), &slowReader{&backup, electionTimeout})
 		require.NoError(t, err)
 		f.eventually("the balance", func() bool { return f.leaderNow(1) == preferred })
 	})

@@ -174,7 +174,7 @@ var testFunction = regexp.MustCompile(`\nfunc (\w+)\(`)
 // indexTests finds the tests and the scripts of a module.
 func indexTests(root string) (testIndex, error) {
 	index, module := testIndex{}, os.DirFS(root)
-	for _, dir := range []string{".", "internal/*", "internal/*/*", "internal/test/acceptance/*"} {
+	for _, dir := range []string{".", "admin", "internal/*", "internal/*/*", "internal/test/acceptance/*"} {
 		names, _ := fs.Glob(module, path.Join(dir, "*_test.go")) // the pattern is valid
 		for _, name := range names {
 			content, err := fs.ReadFile(module, name)

@@ -68,6 +68,7 @@ func (o operator) restore() *sim.Operation {
 			if o.random.IntN(20) == 0 {
 				return r.Stage(endedContext, state)
 			}
+			defer r.BeginStaging()()
 			return r.Stage(context.Background(), state)
 		})
 		if err != nil {
