@@ -26,7 +26,7 @@ import (
 // Create has returned.
 //
 // Once a host has deleted its replica of a group, that group cannot be bootstrapped again with this host among the
-// initial members. If peers lists this host then, and all others answer that they have deleted theirs too, the
+// initial members. If peers lists this host then, and the others answer that they have deleted or lost theirs, the
 // group has ended or moved away, and the error matches [ErrOtherDisk].
 //
 // The error matches [ErrOverloaded] if the host has MaxGroups replicas, [ErrConfig] if peers is invalid, and

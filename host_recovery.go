@@ -27,8 +27,10 @@ type HostSurvivor = recovery.HostSurvivor
 //	Problem string
 //	Damaged bool // that is the reason
 //
-//	Incarnation   uint64 // for PlanRecovery
-//	Configuration []byte // likewise
+//	// The rest is for PlanRecovery.
+//	Incarnation     uint64
+//	Configuration   []byte
+//	IsJustRecovered bool // it has not run since a recovery
 type ReplicaSurvivor = recovery.ReplicaSurvivor
 
 // InspectHost is [InspectSurvivor] for all replicas of a host. Damage that is confined to one of them is no error, and shows

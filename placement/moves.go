@@ -60,12 +60,13 @@ func (g *group) mayGoTo(h *host) bool {
 	return h.accepts && !g.has(h) && (r == nil || r.State != raft.GroupStopped) && !slices.ContainsFunc(g.moves, func(m Move) bool { return m.From == h.id })
 }
 
-// refusal says why the leader would refuse a move, if it would: it takes no new voter beside a dead one, unless the group can
-// spare one more.
+// refusal says why the leader would refuse a move, if it would. A majority must run afterwards. It takes no new voter beside a
+// dead one, unless the group can spare one more.
 func (g *group) refusal(from, to *host) string {
 	after := g.votersAfter(from, to)
 	working := g.working(after)
-	if to == nil || slices.Contains(g.learners, from) || working == len(after) || working-1 > len(after)/2 {
+	spare := working - (len(after)/2 + 1)
+	if slices.Contains(g.learners, from) || working == len(after) || spare > 0 || spare == 0 && to == nil {
 		return ""
 	}
 	dead := after[slices.IndexFunc(after, func(h *host) bool { return g.working([]*host{h}) == 0 })]

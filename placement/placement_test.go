@@ -190,3 +190,11 @@ func TestGroupThatAHostIsJoiningMovesLast(t *testing.T) {
 	require.Len(t, moves, 3)
 	require.EqualValues(t, 1, moves[0].Group)
 }
+
+func TestRemovalLeavesAMajorityThatRuns(t *testing.T) {
+	w := world{up: "abc", groups: []string{"abcde"}}
+	r := w.plan(placement.Goal{Retire: idsOf("a")})
+	require.Empty(t, r.Moves)
+	require.Contains(t, reasons(r.Obstacles), "its voter d does not run")
+	require.Equal(t, []string{"abc"}, w.after(t, w.plan(placement.Goal{Retire: idsOf("de")})).groups)
+}

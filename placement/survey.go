@@ -178,7 +178,7 @@ func (g *group) leftovers() (found []Leftover) {
 	for _, h := range slices.SortedFunc(maps.Keys(g.replicas), byID) {
 		r := g.replicas[h]
 		wasMember := slices.Contains(g.view.Voters, h.id) || slices.Contains(g.view.Learners, h.id)
-		if !wasMember && !g.has(h) && (r.State == raft.GroupRemoved || r.State == raft.GroupStopped || r.AppliedIndex > 0) {
+		if !wasMember && !g.has(h) && (r.State != raft.GroupJoining || r.AppliedIndex > 0) {
 			found = append(found, Leftover{g.id, h.id, r.State == raft.GroupRemoved})
 		}
 	}

@@ -30,6 +30,7 @@ func (t *tool) backupSet(ctx context.Context) error {
 	var mu sync.Mutex // guards doubts
 	var doubts findings
 	groups := slices.DeleteFunc(f.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
+	earlier, _ := raft.ReadBackupSet(t.args[0]) // there may be none
 	backups, err := recovery.WriteSet(ctx, t.args[0], groups, t.progress("groups backed up"), func(ctx context.Context, group raft.GroupID, file *os.File) error {
 		doubt, err := t.backupGroup(ctx, f, group, file)
 		if doubt != "" {
@@ -43,6 +44,10 @@ func (t *tool) backupSet(ctx context.Context) error {
 		return fmt.Errorf("another backup is under way in %s: wait for it to end", t.args[0])
 	} else if err != nil {
 		return err
+	}
+	isRenewed := func(group raft.GroupID) bool { _, is := slices.BinarySearch(groups, group); return is }
+	if dropped := slices.DeleteFunc(groupsOf(earlier), isRenewed); len(dropped) > 0 {
+		t.warnf("the earlier set had %s, and this one has not. Those files stay, and the manifest does not list them.", describeGroups(dropped))
 	}
 	verdict := "Each has every acknowledged write."
 	for _, line := range doubts.lines() {

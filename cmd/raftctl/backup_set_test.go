@@ -21,6 +21,8 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.run("backup set", 0, `complete, with 4 groups \(1-3,7\) of the cluster "rack" from 2000-.* Each has every acknowledged write`)
 		s.run("backup part -group all -only 1-3 -except 2 -o json", 0, `^{"backups":\[{"group":1,.*{"group":3,.*"current":true}`)
+		s.run("backup part -only 1", 0, "the earlier set had group 3, and this one has not")
+		require.FileExists(t, "part/group-3.1.backup")
 		s.run("backup a", exitFailed, "it is a data directory")
 		s.run("verify set", 0, "^All backups are intact: 4 groups")
 		s.run("inspect set", 0, `\n7 .* group-7.1.backup`)

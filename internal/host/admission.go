@@ -128,10 +128,10 @@ func (t *Tenant) followsDeletion() bool {
 // checkNotEnded returns an error if the replica would wait for ever, because no peer can admit it, and it bootstraps nothing.
 func (t *Tenant) checkNotEnded() error {
 	h := t.host
-	isAgain := t.followsDeletion()
+	isAgain, others := t.followsDeletion(), len(t.label.peers)-1
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if !isAgain || t.lacking < len(t.label.peers)-1 {
+	if !isAgain || t.lacking < min(1, others) || t.lacking+t.denials < others {
 		return nil
 	}
 	return fmt.Errorf("%w: group %d has ended, or has moved to other hosts: host %s has deleted its replica, and none of %v has its entries; "+

@@ -75,14 +75,15 @@ func (l label) afterDamage(k wal.KeyRemains, latestDir uint64) label {
 	if latestDir > l.generation || !l.hasReplica() && k.State != nil {
 		l = label{generation: max(latestDir, l.generation+1), state: labelLive, exists: l.generation > 0}
 	}
+	s, _ := stateOf(k)
 	l.exists = l.exists || k.Last > 1 || latestDir > 0
 	switch {
 	case !l.exists:
 		return label{}
 	case l.state == labelDeleted:
-	case latestDir == l.generation:
+	case !s.Removed && (latestDir == l.generation || isLone(s)): // no leader could open a sole member again
 		l.state = labelLive // its activation may be lost
-	default: // so is its tombstone, or else it had no file to keep
+	default: // no leader would repair it, or its tombstone is lost, or it had no file to keep
 		l = l.tombstone()
 		l.replacesLostDisk = true
 	}
@@ -93,10 +94,17 @@ func (l label) afterDamage(k wal.KeyRemains, latestDir uint64) label {
 func hasOnlyLoneReplicas(remains *wal.Remains) bool {
 	var areLone []bool
 	for _, key := range proto.SortedKeys(remains.Keys) {
-		var s proto.HardState
-		if proto.UnmarshalHardState(&s, remains.Keys[key].State) == nil {
+		if s, isKnown := stateOf(remains.Keys[key]); isKnown {
 			areLone = append(areLone, isLone(s))
 		}
 	}
 	return len(areLone) > 0 && !slices.Contains(areLone, false)
+}
+
+// stateOf returns the last hard state of a group that can be read, or the zero value.
+func stateOf(k wal.KeyRemains) (s proto.HardState, isKnown bool) {
+	if proto.UnmarshalHardState(&s, k.State) != nil {
+		return proto.HardState{}, false
+	}
+	return s, true
 }

@@ -14,17 +14,18 @@ import (
 
 func (l label) isRestoring() bool { return l.state == labelAdopting && l.adoption.token == 0 }
 
-// CheckRestore returns an error if the place has other data than a backup that ends with this entry. It reports whether an earlier
-// restore has completed, and the replica has not run since.
-func (o *Offline) CheckRestore(last proto.EntryID) (isDone bool, err error) {
+// CheckRestore returns an error if the place has data, other than an earlier restore of a backup that ends with this entry. That
+// must not have run since, and is made anew, because the entry does not prove that it was the same backup.
+func (o *Offline) CheckRestore(last proto.EntryID) error {
 	if !o.label.hasReplica() || o.label.isRestoring() {
-		return false, nil
+		return nil
 	}
 	state, err := o.Storage().Load()
-	if err == nil && o.label.state == labelLive && state.Compacted == last && state.Last == last.Index && proto.HistoryOf(state.HardState.Term) > proto.HistoryOf(last.Term) {
-		return true, nil
+	isUnused := err == nil && state.Compacted == last && state.Last == last.Index && proto.HistoryOf(state.HardState.Term) > proto.HistoryOf(last.Term)
+	if isUnused && isLone(state.HardState) && o.label.adoption.token == 0 {
+		return nil
 	}
-	return false, proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: delete that, or leave the group out", o.ID(), o.group), iofs.ErrExist)
+	return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: delete that, or leave the group out", o.ID(), o.group), iofs.ErrExist)
 }
 
 // BeginRestore makes places that have passed CheckRestore empty, inactive replicas.

@@ -222,6 +222,10 @@ func (p *ReplaceDisk) Step(m *StepContext) Action {
 		return fail(err)
 	case p.state == replaceClosing && err != nil: // the state machine was interrupted in the middle of a change
 		return fail(p.Damage)
+	case m.IsHosted && errors.Is(err, proto.ErrDiskFull): // it begins again, as the next process of a node would
+		p.state = replaceClosing
+		m.setBlockedReason("its repair has to wait: " + proto.ErrorText(err) + "; " + proto.ErrorText(p.Damage))
+		return m.pause(4 * m.ElectionTimeout)
 	case err != nil:
 		return p.giveUp(err)
 	}

@@ -63,16 +63,9 @@ func AdoptDir(fs vfs.FS, hostDir, nodeDir string, group proto.GroupID, draw func
 		err = a.resume()
 	}
 	if err != nil {
-		return withDiskFull(err)
+		return store.WithDiskFull(err)
 	}
 	return wal.RemoveMoved(fs, nodeDir)
-}
-
-func withDiskFull(err error) error {
-	if errors.Is(err, wal.ErrNoSpace) || vfs.IsNoSpace(err) {
-		return proto.WithSentinel(err, proto.ErrDiskFull)
-	}
-	return err
 }
 
 var errSourceIsHosted = proto.WithSentinel(errors.New("the data belongs to a host: want the directory of a node. "+

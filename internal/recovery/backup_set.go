@@ -38,7 +38,7 @@ type manifest struct {
 
 var (
 	// setFile matches the names that WriteSet gives to backups: the group, and the number of the run.
-	setFile = regexp.MustCompile(`^group-\d+\.(\d{1,9})\.backup$`)
+	setFile = regexp.MustCompile(`^group-(\d+)\.(\d{1,9})\.backup$`)
 
 	// looseFile matches the names of backups that were taken one by one.
 	looseFile = regexp.MustCompile(`^(?:group[-_]?|g)?(\d+)(?:\.(?:backup|bak|snap))?(?:\.gz)?$`)
@@ -58,11 +58,11 @@ func WriteSet(ctx context.Context, dir string, groups []proto.GroupID, progress 
 		return nil, err
 	}
 	defer func() { _ = vfs.RemoveLock(lock) }() // the outcome does not depend on its file
-	defer removeUnlisted(dir)
+	defer removeObsolete(dir, run)
 	backups = make([]GroupBackup, len(groups))
 	err = Each(ctx, len(groups), parallelFiles, progress, func(ctx context.Context, i int) (err error) {
 		b := &backups[i]
-		b.Group, b.File = groups[i], filepath.Join(dir, fmt.Sprintf("group-%d.%d.backup", groups[i], run))
+		b.Group, b.File = groups[i], filepath.Join(dir, setFileName(groups[i], run))
 		if err = writeSynced(b.File, func(file *os.File) error { return take(ctx, b.Group, file) }); err == nil {
 			b.Info, err = b.check()
 		}
@@ -101,7 +101,7 @@ func beginSet(fs vfs.FS, dir string) (run int, lock io.Closer, err error) {
 	names, _ := fs.List(dir) // then no file can be made either
 	for _, name := range names {
 		if match := setFile.FindStringSubmatch(name); match != nil {
-			number, _ := strconv.Atoi(match[1])
+			number, _ := strconv.Atoi(match[2])
 			run = max(run, number)
 		}
 	}
@@ -143,22 +143,27 @@ func writeManifest(fs vfs.FS, dir string, backups []GroupBackup) error {
 	return fs.SyncDir(dir)
 }
 
-// removeUnlisted removes the backups of other runs than that of the manifest. The next run removes what is left.
-func removeUnlisted(dir string) {
+// removeObsolete removes the files that a run leaves without a use: its own if the manifest does not list them, and otherwise the
+// earlier ones of its groups. Those of other groups may be their last backups.
+func removeObsolete(dir string, run int) {
 	backups, err := readManifest(dir)
 	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return
 	}
-	isListed := map[string]bool{}
+	isRenewed := map[string]bool{}
 	for _, b := range backups {
-		isListed[filepath.Base(b.File)] = true
+		isRenewed[fmt.Sprint(b.Group)] = filepath.Base(b.File) == setFileName(b.Group, run)
 	}
 	files, _ := os.ReadDir(dir)
 	for _, file := range files {
-		if setFile.MatchString(file.Name()) && !isListed[file.Name()] {
+		if match := setFile.FindStringSubmatch(file.Name()); match != nil && isRenewed[match[1]] != (match[2] == strconv.Itoa(run)) {
 			_ = os.Remove(filepath.Join(dir, file.Name()))
 		}
 	}
+}
+
+func setFileName(group proto.GroupID, run int) string {
+	return fmt.Sprintf("group-%d.%d.backup", group, run)
 }
 
 func readManifest(dir string) ([]GroupBackup, error) {

@@ -28,8 +28,9 @@ type ReplicaSurvivor struct {
 	Problem string `json:"problem,omitempty"`
 	Damaged bool   `json:"damaged,omitempty"`
 
-	Incarnation   uint64 `json:"incarnation,string"`
-	Configuration []byte `json:"configuration"`
+	Incarnation     uint64 `json:"incarnation,string"`
+	Configuration   []byte `json:"configuration"`
+	IsJustRecovered bool   `json:"is_just_recovered,omitempty"`
 }
 
 // Thorough are the inspections that read every entry and every snapshot.
@@ -111,6 +112,7 @@ func (r *ReplicaSurvivor) read(storage store.Storage, more []Inspection) (err er
 		return err
 	}
 	r.Cluster, r.Incarnation, r.Configuration = fmt.Sprintf("%x", r.Fingerprint), c.Settings().Incarnation, c.Configuration().Data
+	r.IsJustRecovered = proto.HistoryOf(r.LastTerm) > 0 && c.Log().LastTermStart() == r.ConfigurationIndex && r.LastIndex == r.ConfigurationIndex
 	for _, inspect := range more {
 		err = errors.Join(err, inspect(storage))
 	}

@@ -109,7 +109,7 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 			others = append(others, c)
 		}
 	}
-	if hasMajority(others) || slices.ContainsFunc(others, func(c candidate) bool { return !newest.isRecoveredFrom(c) }) {
+	if hasMajority(others) || slices.ContainsFunc(others, func(c candidate) bool { return !newest.IsJustRecovered || !newest.isRecoveredFrom(c) }) {
 		g.Warning = fmt.Sprintf("%s and %s belong to different clusters, whose logs cannot be compared: delete the replicas of one", newest.ID, others[0].ID)
 		return g, newest.Members
 	}
@@ -118,7 +118,11 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == newest.ID })
 	}
 	for _, c := range others {
-		g.Discards = append(g.Discards, c.ID)
+		if LacksSnapshot(newest.Survivor) && !LacksSnapshot(c.Survivor) {
+			g.Warning = fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, newest.ID)
+		} else {
+			g.Discards = append(g.Discards, c.ID)
+		}
 	}
 	return g, newest.Members
 }
@@ -140,7 +144,8 @@ func compareBool(a, b bool) int { return cmp.Compare(proto.BoolToUint(a), proto.
 // spread orders replicas with equal logs, in a way that differs from group to group.
 func spread(a, b candidate) int { return cmp.Compare(a.Incarnation, b.Incarnation) }
 
-// isRecoveredFrom reports whether c has a later history of the same bootstrap, which has begun after the last entry of old.
+// isRecoveredFrom reports whether c has a later history of the same bootstrap, and members that are later than
+// the last entry of old. Only while c has not run does that prove that it has all of these entries.
 func (c candidate) isRecoveredFrom(old candidate) bool {
 	return c.members.Founding == old.members.Founding && proto.HistoryOf(c.LastTerm) > proto.HistoryOf(old.Term) && old.LastIndex < c.ConfigurationIndex
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
 
@@ -25,7 +26,7 @@ func (r HostRecovery) In(ctx context.Context, hostDir string) error {
 		err = r.InDir(ctx, vfs.OS(), dir)
 	}
 	if err != nil {
-		return fmt.Errorf("raft: cannot recover the groups of the host in %s: %w", hostDir, withDiskFull(err))
+		return fmt.Errorf("raft: cannot recover the groups of the host in %s: %w", hostDir, store.WithDiskFull(err))
 	}
 	return nil
 }

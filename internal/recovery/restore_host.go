@@ -11,6 +11,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
 )
@@ -32,7 +33,7 @@ func (r HostRestore) Into(ctx context.Context, hostDir string) error {
 	if err == nil {
 		err = r.IntoDir(ctx, vfs.OS(), dir)
 	}
-	return backupError("restore backups to the host in "+hostDir, withDiskFull(err))
+	return backupError("restore backups to the host in "+hostDir, store.WithDiskFull(err))
 }
 
 // IntoDir checks the beginning of each backup before it changes anything.
@@ -96,30 +97,28 @@ func (r HostRestore) fill(ctx context.Context, h *host.OfflineHost, lasts []prot
 		return proto.WithSentinel(fmt.Errorf("it is the directory of host %s, and not of %s", id, r.Member.ID), proto.ErrInvalidChange)
 	}
 	var replicas []*host.Offline
-	var backups []GroupBackup
 	for i, b := range r.Backups {
 		replica, err := h.Group(b.Group)
+		if err == nil {
+			err = replica.CheckRestore(lasts[i])
+		}
 		if err != nil {
 			return err
 		}
-		if isDone, err := replica.CheckRestore(lasts[i]); err != nil {
-			return err
-		} else if !isDone {
-			replicas, backups = append(replicas, replica), append(backups, b)
-		}
+		replicas = append(replicas, replica)
 	}
 	if err := h.BeginRestore(r.Member.ID, replicas); err != nil {
 		return err
 	}
 	batches := make([]proto.SaveBatch, len(replicas))
 	err := Each(ctx, len(replicas), parallelFiles, r.Progress, func(ctx context.Context, i int) error {
-		_, err := backups[i].read(func(state io.Reader, m proto.BackupMetadata) (err error) {
+		_, err := r.Backups[i].read(func(state io.Reader, m proto.BackupMetadata) (err error) {
 			if batches[i], err = restoredBatch(m, r.Member, r.Draw); err != nil {
 				return err
 			}
 			return writeSnapshot(replicas[i].Storage(), interruptible{ctx, state}, m, batches[i])
 		})
-		return groupError(backups[i].Group, err)
+		return groupError(r.Backups[i].Group, err)
 	})
 	if err != nil {
 		return fmt.Errorf("%w; none of these groups starts until the restore is repeated", err)

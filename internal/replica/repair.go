@@ -215,7 +215,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 	fs, dir := d.FS, d.Path
 	earlier, unreadable := ResumeRepair(d, r.ID())
 	if unreadable != nil && !store.IsDamage(unreadable) {
-		return unreadable
+		return store.WithDiskFull(unreadable)
 	}
 	if err := fs.MkdirAll(dir); err != nil { // the damage may be that it was deleted
 		return err
@@ -270,7 +270,7 @@ func (r *Replica) quarantineFiles(d Directory, a procedure.QuarantineFiles) erro
 		r.repairedAt.Store(int64(r.env.Now()))
 		r.repairs.Add(1)
 	}
-	return err
+	return store.WithDiskFull(err)
 }
 
 // UnlockDirectory releases the lock of examineDisk, if it is held. No job between two disks may be under way.

@@ -46,3 +46,11 @@ func IsSuperseded(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
 // IsOpenFailure reports whether err says that the system cannot open a snapshot at the moment, for
 // example because the process has too many files open.
 func IsOpenFailure(err error) bool { return errors.Is(err, snapshot.ErrNotOpened) }
+
+// WithDiskFull makes an error match ErrDiskFull if a write has found no space.
+func WithDiskFull(err error) error {
+	if errors.Is(err, wal.ErrNoSpace) || vfs.IsNoSpace(err) {
+		return proto.WithSentinel(err, proto.ErrDiskFull)
+	}
+	return err
+}

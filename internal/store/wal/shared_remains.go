@@ -104,7 +104,8 @@ func (s *Shared) removeSpares() error {
 	return err
 }
 
-// setAsideUnread moves the files that OpenRemains has found to DamagedDir, where they replace those of an earlier log.
+// setAsideUnread moves the files that OpenRemains has found to DamagedDir, beside those of any earlier log, which
+// may have the last copy of a key that is still damaged.
 func (s *Shared) setAsideUnread() error {
 	if len(s.unread) == 0 {
 		return nil
@@ -115,13 +116,6 @@ func (s *Shared) setAsideUnread() error {
 		return err
 	}
 	var err error
-	earlier := segmentNumbers(s.fs, aside)
-	for next := unread; len(next) > 0 && len(earlier) > 0 && earlier[len(earlier)-1]+1 == next[0]; { // an interrupted move has left these
-		next, earlier = earlier[len(earlier)-1:], earlier[:len(earlier)-1]
-	}
-	for _, number := range earlier {
-		err = errors.Join(err, s.fs.Remove(aside+"/"+fileName(number, segmentSuffix)))
-	}
 	for _, number := range unread {
 		if name := fileName(number, segmentSuffix); err == nil {
 			err = errors.Join(s.fs.Rename(s.path(name), aside+"/"+name), s.fs.SyncDir(aside))

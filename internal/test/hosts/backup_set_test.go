@@ -236,3 +236,19 @@ func TestHostStartsNoGroupOfARestoreThatHasFailed(t *testing.T) {
 	require.NoError(t, restoreOn(t.Context(), disk, backups))
 	onDisk(t, disk, func(_ *testing.T, f *fleet) { f.requireRestored(1, 2, 3) })
 }
+
+func TestRestoreOfAnotherSetIsNoRepetition(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMemory()
+	for _, command := range []string{"wrong", "right"} {
+		dir := testenv.TempDir(t)
+		inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+			f.create("a", 1, "a")
+			f.propose(1, command)
+			backups, err := f.host("a").Backup(f.context(), dir)
+			require.NoError(t, err)
+			require.NoError(t, restoreOn(t.Context(), disk, backups))
+		})
+	}
+	onDisk(t, disk, func(t *testing.T, f *fleet) { require.Equal(t, []string{"right"}, f.awaitEqual(1, "a")) })
+}

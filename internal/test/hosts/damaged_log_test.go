@@ -216,3 +216,57 @@ func TestLossOfAnyBatchIsRepaired(t *testing.T) {
 		})
 	}
 }
+
+// The host has no Repair at first, so the group has no directory that would tell of it.
+func TestOnlyCopyOfAGroupOutlastsTwoRepairsOfTheLog(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.create("a", 2, "a")
+		f.propose(2, "precious")
+		f.options.configure = repairs
+		for range 2 {
+			f.propose(1, "next")
+			f.stop("a")
+			f.flip("a", slices.Min(slices.Collect(maps.Keys(f.segments("a")))), "btch")
+			f.start("a")
+			time.Sleep(40 * electionTimeout)
+			f.awaitEqual(1, abc...)
+			require.True(t, f.has("a", 2))
+			require.ErrorContains(t, f.unready("a"), "group 2")
+		}
+		require.Contains(t, string(f.machines["a"].disk.Files()["host/damaged/0000000000000001.wal"]), "precious")
+	})
+}
+
+func TestRemovedReplicaHoldsUpNoRepairOfTheLog(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "a"))
+		f.eventually("a knows", func() bool { return f.node("a", 2).Err() != nil })
+		f.stop("a")
+		f.flip("a", ".wal", "btch")
+		f.start("a")
+		f.awaitRepair("a", 1)
+		f.eventually("a is ready", func() bool { return f.unready("a") == nil })
+		require.False(t, f.has("a", 2))
+	})
+}
+
+func TestRepairOfALogWaitsForSpace(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		groups := f.found(2)
+		f.stop("a")
+		disk := f.machines["a"].disk
+		used, _ := disk.Used()
+		disk.SetCapacity(used)
+		f.flip("a", ".wal", "btch")
+		f.start("a")
+		time.Sleep(40 * electionTimeout)
+		require.Contains(t, f.groupOn("a", 1).Reason, "no space")
+		disk.SetCapacity(1 << 30)
+		f.awaitWhole(groups...)
+	})
+}

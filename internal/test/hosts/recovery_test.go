@@ -173,3 +173,36 @@ func TestVerifyHostNamesTheDamagedGroup(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrDataDirInUse)
 	})
 }
+
+func TestRecoveryKeepsAWholeReplicaBesideOneWithoutItsSnapshot(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, options{}, func(t *testing.T, f *fleet) {
+		f.loseThreeOfFive()
+		survivors := f.describe("a", "b")
+		survivors[0].Replicas[3].FirstIndex = 3
+		plan, err := raft.PlanRecovery(survivors...)
+		require.NoError(t, err)
+		require.Contains(t, plan.Groups[3].Warning, "the replica on b is left")
+		require.Equal(t, raft.GroupRecovery{Group: 4, Survivor: "a", LacksSnapshot: true, Warning: plan.Groups[3].Warning}, plan.Groups[3])
+	})
+}
+
+func TestSecondRecoveryKeepsWhatTheFirstHasLost(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.makeLeader(1, "c")
+		f.stop("a")
+		f.propose(1, "acknowledged")
+		f.crash("b", "c")
+		require.NoError(t, f.recoverHost("a", f.describe("a")))
+		f.start("a")
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("x")))
+		require.NoError(t, f.leading(1).RemoveMember(f.context(), "x"))
+		f.stop("a")
+		plan, err := raft.PlanRecovery(f.describe("a", "c")...)
+		require.NoError(t, err)
+		require.Empty(t, plan.Groups[0].Discards)
+		require.Contains(t, plan.Groups[0].Warning, "different clusters")
+	})
+}

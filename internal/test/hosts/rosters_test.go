@@ -136,6 +136,10 @@ func TestCreateOfAnEndedGroupSaysSo(t *testing.T) {
 			require.ErrorContains(t, err, "group 1 has ended")
 			require.False(t, f.has(id, 1))
 		}
+		f.wipe("c")
+		_, err := f.host("a").Create(f.context(), 1, peers(abc...))
+		require.ErrorContains(t, err, "group 1 has ended")
+		f.awaitWhole(2)
 		f.remove("c", 2)
 		f.create("c", 2, abc...) // that group lives
 		f.awaitWhole(2)

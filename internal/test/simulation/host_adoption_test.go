@@ -22,7 +22,7 @@ const nodeDir = "data"
 // adopt moves a plain node into the host of its machine. The first attempt may meet a crash or a full disk.
 func (m *hostMachine) adopt(random *rand.Rand) {
 	n := m.groups[0].nodes[m.number]
-	if n.host != nil || n.driver == nil || n.last == 0 { // an adopted node founds nothing
+	if n.host != nil || n.driver == nil || n.last == 0 || m.hasDamagedRecords() { // an adopted node founds nothing
 		return
 	}
 	n.kill()
@@ -135,4 +135,5 @@ func (m *hostMachine) checkInspection() {
 		}
 	}
 	m.world.Count("hosts inspected")
+	m.checkOfflineJobs()
 }

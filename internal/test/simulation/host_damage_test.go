@@ -13,6 +13,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 )
 
 // A host loses data only if each of its groups can spare it.
@@ -233,4 +234,13 @@ func (m *hostMachine) requireRefusal(s host.Settings, what string, isRight func(
 		m.judge.Failf("a bad start is refused", "%s starts with %s, and gets %v", m.id, what, err)
 	}
 	m.world.Count(fmt.Sprint("starts refused over ", what))
+}
+
+// hasDamagedRecords reports whether offline tools refuse the log.
+func (m *hostMachine) hasDamagedRecords() bool {
+	h, err := host.OpenOfflineHost(m.copyDisk(), hostDir, wal.Options{ReadOnly: true})
+	if err == nil {
+		_ = h.Abandon() // the disk is a copy
+	}
+	return store.IsDamage(err)
 }

@@ -131,10 +131,31 @@ func (c *client) proposeInSession(n *node, ended func()) {
 // maxTries bounds the attempts at a command.
 const maxTries = 12
 
+// data has the state machine return some responses as errors.
+func (x *sessionCommand) data() string {
+	if x.place.Sequence%4 == 3 {
+		return x.op.Command + errorSuffix
+	}
+	return x.op.Command
+}
+
+// withResponse turns such an error back into the response.
+func (x *sessionCommand) withResponse(result proto.Result, err error) (proto.Result, error) {
+	var refusal *proto.ApplyError
+	switch isRefusal, asError := errors.As(err, &refusal), x.data() != x.op.Command; {
+	case isRefusal && asError && refusal.Index == result.Index:
+		result.Response, err = []byte(refusal.Err.Error()), nil
+		x.world.Count("errors of state machines in sessions")
+	case isRefusal || asError && err == nil:
+		x.judge.Failf("exact outcomes", "%q in a session ends with %+v and %v", x.data(), result, err)
+	}
+	return result, err
+}
+
 // try makes an attempt on a node.
 func (x *sessionCommand) try(n *node) {
 	x.tries++
-	data, err := (&proto.SessionCommand{SessionPlace: x.place, Command: []byte(x.op.Command)}).Marshal()
+	data, err := (&proto.SessionCommand{SessionPlace: x.place, Command: []byte(x.data())}).Marshal()
 	if err != nil {
 		panic(err)
 	}
@@ -163,7 +184,8 @@ func (x *sessionCommand) try(n *node) {
 
 // send passes the entry of an attempt to a node, which may forward it. The leader gets less time than a Session
 // gives it, so that short faults end an attempt too.
-func (x *sessionCommand) send(n *node, data []byte, done func(proto.Result, error)) {
+func (x *sessionCommand) send(n *node, data []byte, ended func(proto.Result, error)) {
+	done := func(result proto.Result, err error) { ended(x.withResponse(result, err)) }
 	if x.job != nil {
 		x.proposeAndWait(n, proto.EntrySessionCommand, data, clientTimeout, done)
 		return
