@@ -172,7 +172,7 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 			Leader: g.Leader, Term: g.Term, AppliedIndex: g.AppliedIndex, Asleep: g.Asleep, EntriesPerSecond: g.EntriesPerSecond,
 			ReadsPerSecond: g.ReadsPerSecond, SnapshotBytes: g.SnapshotBytes, LogBytes: g.LogBytes,
 			Fingerprint: g.Fingerprint, Founding: g.Founding, OtherCluster: clone(g.OtherCluster),
-			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing,
+			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing, Promoting: g.Promoting,
 			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: slices.Clone(g.Transfers),
 		}
 	}
@@ -199,9 +199,10 @@ type GroupStatus struct {
 
 	Voters   []NodeID `json:"voters,omitempty"` // including those that are Leaving
 	Learners []NodeID `json:"learners,omitempty"`
+	Changing bool     `json:"changing,omitempty"` // these members are joint, or not known to be committed
 
-	// Changing says that these members are joint or not known to be committed, or that this leader is about to promote a learner.
-	Changing bool `json:"changing,omitempty"`
+	// Promoting is a learner to which this leader means to give a vote, or the role of another member. It names one of several.
+	Promoting NodeID `json:"promoting,omitempty"`
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes

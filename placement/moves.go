@@ -75,6 +75,9 @@ func (g *group) refusal(from, to *host) string {
 
 // target returns the best host to take a replica, or nil. from is nil for a further voter.
 func (p *planner) target(g *group, from *host) (best *host) {
+	if h := g.promoting; h != nil && h.accepts && !slices.Contains(g.learners, from) {
+		return h
+	}
 	for _, h := range p.hosts {
 		if g.mayGoTo(h) && (best == nil || g.compareTargets(from, h, best) < 0) {
 			best = h
@@ -105,6 +108,10 @@ func (g *group) move(from, to *host, reason string) bool {
 	} else if i >= 0 {
 		g.learners = slices.Delete(g.learners, i, i+1)
 	}
+	if to != nil && to == g.promoting {
+		g.learners, g.promoting = slices.DeleteFunc(g.learners, func(h *host) bool { return h == to }), nil
+		to.load--
+	}
 	if from != nil {
 		m.From = from.id
 		from.load--
@@ -131,8 +138,11 @@ func (g *group) mayChange() bool {
 	return g.obstacle.Reason == ""
 }
 
-// requireMembers records the obstacle of a group whose members no host names, because it may be one that has to change.
+// requireMembers records the obstacle of a group whose members are unknown or disputed, because it may be one that has to change.
 func (g *group) requireMembers() {
+	if g.isSplit() {
+		g.mayChange()
+	}
 	for _, replica := range g.replicas {
 		if len(g.voters) == 0 && replica.State != raft.GroupRemoved && replica.State != raft.GroupJoining {
 			g.mayChange()

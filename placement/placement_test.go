@@ -198,3 +198,16 @@ func TestRemovalLeavesAMajorityThatRuns(t *testing.T) {
 	require.Contains(t, reasons(r.Obstacles), "its voter d does not run")
 	require.Equal(t, []string{"abc"}, w.after(t, w.plan(placement.Goal{Retire: idsOf("de")})).groups)
 }
+
+func TestLearnerThatWaitsForItsVoteReplacesADeadVoter(t *testing.T) {
+	withLearner := func(up string, goal placement.Goal) placement.Result {
+		hosts := world{up: up, groups: []string{"abc"}}.overviews()
+		hosts[0].Groups[0].Learners, hosts[0].Groups[0].Promoting = idsOf("e"), "e"
+		return placement.Plan(hosts, goal)
+	}
+	r := withLearner("abde", placement.Goal{Retire: idsOf("c"), Voters: 3})
+	require.Equal(t, []placement.Move{{From: "c", To: raft.Member{ID: "e", Address: "e:1"}, Reason: "c retires"}}, r.Moves)
+	require.Equal(t, map[raft.NodeID]int{"a": 1, "b": 1, "c": 0, "d": 0, "e": 1}, r.Replicas)
+	require.Contains(t, reasons(withLearner("abde", placement.Goal{Voters: 4}).Obstacles), "its voter c does not run")
+	require.Contains(t, reasons(withLearner("abcde", placement.Goal{Retire: idsOf("c")}).Obstacles), "are changing")
+}

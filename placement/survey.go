@@ -24,6 +24,7 @@ type host struct {
 type group struct {
 	id               raft.GroupID
 	voters, learners []*host
+	promoting        *host // a learner that waits for its vote; nil: none
 	replicas         map[*host]*raft.GroupStatus
 	view             *raft.GroupStatus // of the replica that knows most
 	isLeaders        bool              // that is the leader
@@ -104,29 +105,38 @@ func (p *planner) survey(g *group) {
 		return hosts
 	}
 	g.voters, g.learners = members(g.view.Voters), members(g.view.Learners)
+	if i := slices.Index(g.view.Learners, g.view.Promoting); i >= 0 {
+		g.promoting = g.learners[i]
+	}
 	g.blocked = g.whyBlocked(holders)
 }
 
 func (g *group) whyBlocked(holders []*host) Finding {
-	isOther := func(h *host) bool {
-		r := g.replicas[h]
-		return r.State != raft.GroupRemoved && (differ(r.Fingerprint, g.view.Fingerprint) || differ(r.Founding, g.view.Founding))
-	}
 	isOld := func(h *host) bool { return h.address == "" }
 	f := Finding{Group: g.id}
 	switch {
 	case slices.ContainsFunc(holders, isOld):
 		f.Reason = fmt.Sprintf("%s does not report its members: upgrade it", holders[slices.IndexFunc(holders, isOld)].id)
-	case slices.ContainsFunc(holders, isOther):
+	case g.isSplit():
 		f.Reason = "two clusters have its number: delete the replicas of one"
 	case len(g.voters) == 0:
 		f.Reason, f.Passes = "no host knows its members", g.view.State != raft.GroupStopped
 	case g.view.Leader == "":
 		f.Reason, f.Passes = "it has no leader", g.working(g.voters) > len(g.voters)/2
-	case g.view.Changing:
+	case g.view.Changing || g.promoting != nil && g.working(g.voters) == len(g.voters): // beside a dead voter it may wait for ever
 		f.Reason, f.Passes = "its members are changing", true
 	}
 	return f
+}
+
+// isSplit reports whether two clusters have the number of the group.
+func (g *group) isSplit() bool {
+	for _, r := range g.replicas {
+		if r.State != raft.GroupRemoved && (differ(r.Fingerprint, g.view.Fingerprint) || differ(r.Founding, g.view.Founding)) {
+			return true
+		}
+	}
+	return false
 }
 
 // working counts the voters that run, or that are yet to be added.

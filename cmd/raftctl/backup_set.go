@@ -15,8 +15,6 @@ import (
 
 // backupSet takes each group from its best member.
 func (t *tool) backupSet(ctx context.Context) error {
-	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
-	defer stop()
 	for t.awaitSlow(ctx) {
 	}
 	defer t.warnOfSkipped()
@@ -30,7 +28,11 @@ func (t *tool) backupSet(ctx context.Context) error {
 	var mu sync.Mutex // guards doubts
 	var doubts findings
 	groups := slices.DeleteFunc(f.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
-	earlier, _ := raft.ReadBackupSet(t.args[0]) // there may be none
+	if err := t.confirmSmallerSet(groups); err != nil {
+		return err
+	}
+	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
+	defer stop()
 	backups, err := recovery.WriteSet(ctx, t.args[0], groups, t.progress("groups backed up"), func(ctx context.Context, group raft.GroupID, file *os.File) error {
 		doubt, err := t.backupGroup(ctx, f, group, file)
 		if doubt != "" {
@@ -45,16 +47,31 @@ func (t *tool) backupSet(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	isRenewed := func(group raft.GroupID) bool { _, is := slices.BinarySearch(groups, group); return is }
-	if dropped := slices.DeleteFunc(groupsOf(earlier), isRenewed); len(dropped) > 0 {
-		t.warnf("the earlier set had %s, and this one has not. Those files stay, and the manifest does not list them.", describeGroups(dropped))
-	}
 	verdict := "Each has every acknowledged write."
 	for _, line := range doubts.lines() {
 		t.warnf("%s.", line)
 		verdict = "Some may lack acknowledged writes, or have a wrong state."
 	}
 	return t.printf(object{"backups": backups, "current": len(doubts.texts) == 0}, "The set is complete, with %s. %s", describeSet(backups), verdict)
+}
+
+// confirmSmallerSet warns if the directory has a set with further groups. It asks if the flags leave one of those out.
+func (t *tool) confirmSmallerSet(groups []raft.GroupID) error {
+	earlier, _ := raft.ReadBackupSet(t.args[0]) // there may be none
+	dropped := without(groupsOf(earlier), groups)
+	if len(dropped) == 0 {
+		return nil
+	}
+	t.warnf("the earlier set has %s, and the new one will not. Those files stay, and the manifest will not list them.", describeGroups(dropped))
+	if slices.ContainsFunc(dropped, func(group raft.GroupID) bool { return !t.selects(group) }) {
+		return t.confirm(nil, "replace the set")
+	}
+	return nil
+}
+
+// without returns the groups that a sorted list lacks.
+func without(groups, sorted []raft.GroupID) []raft.GroupID {
+	return slices.DeleteFunc(groups, func(group raft.GroupID) bool { _, isFound := slices.BinarySearch(sorted, group); return isFound })
 }
 
 // checkCovered returns an error if so many hosts are absent that they may have all replicas of a group.
@@ -167,6 +184,8 @@ func (t *tool) inspectSet(ctx context.Context, lists bool) error {
 	backups, err := t.readSet(t.args[0])
 	if errors.Is(err, raft.ErrNoData) {
 		return t.inspectFolder(ctx, err)
+	} else if errors.Is(err, raft.ErrCorrupt) && !hasManifest(t.args[0]) { // its files may still be of use
+		return errors.Join(err, t.inspectFolder(ctx, nil))
 	}
 	if err == nil {
 		err = t.checkBackups(ctx, backups, recovery.CheckGroupBackup)

@@ -21,7 +21,8 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.run("backup set", 0, `complete, with 4 groups \(1-3,7\) of the cluster "rack" from 2000-.* Each has every acknowledged write`)
 		s.run("backup part -group all -only 1-3 -except 2 -o json", 0, `^{"backups":\[{"group":1,.*{"group":3,.*"current":true}`)
-		s.run("backup part -only 1", 0, "the earlier set had group 3, and this one has not")
+		s.run("backup part -only 1", exitFailed, "(?s)the earlier set has group 3, and the new one will not.*not confirmed")
+		s.run("backup part -only 1 -yes", 0, "complete, with group 1")
 		require.FileExists(t, "part/group-3.1.backup")
 		s.run("backup a", exitFailed, "it is a data directory")
 		s.run("verify set", 0, "^All backups are intact: 4 groups")
@@ -33,6 +34,7 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		s.run("replace-state set/group-2.1.backup -group 1 -yes -force", 0, "has the state of the backup")
 
 		r.down("abcd")
+		s.run("restore set x x:1 x", exitUsage, "want the ID first")
 		s.run("restore set x x x:1 -only 9", exitFailed, "there is no group 9 in set")
 		s.run("restore set x x x:1 -only 1-2", 0, `Restored 2 groups \(1-2\)`)
 		s.run("restore set y y y:1 -except 1-2", 0, `Restored 2 groups \(3,7\)`)
@@ -67,6 +69,9 @@ func TestVerifyNamesEachFileThatIsNoBackup(t *testing.T) {
 		require.NoError(t, os.WriteFile("set/group-1.1.backup", backup[:len(backup)-1], 0o600))
 		s.run("verify set", exitDamaged, `(?s)group-1.1.backup.*1 of 2 backups cannot be used`)
 		s.run("replace-state set -yes", exitDamaged, "nothing is changed")
+		require.NoError(t, os.Remove("set/manifest.json"))
+		require.NoError(t, os.Remove("set/group-1.1.backup"))
+		s.run("verify set", exitDamaged, `(?s)group-2.1.backup +The backup is intact.*has no manifest.json`)
 
 		require.NoError(t, os.Mkdir("folder", 0o700))
 		require.NoError(t, os.WriteFile("folder/monday", backup, 0o600))

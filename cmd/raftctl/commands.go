@@ -77,7 +77,7 @@ and "snapshot restore".`,
 		example: "snapshot",
 	},
 	{
-		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged only except force", online: true, scope: eitherScope, run: (*tool).backup,
+		names: []string{"backup", "snapshot save"}, args: "FILE", flags: "stale diverged only except force yes", online: true, scope: eitherScope, run: (*tool).backup,
 		summary: "save the state of the cluster to a file, or all groups to a directory",
 		details: `The backup comes from the first node that has every acknowledged write. Without a leader
 it comes from the most advanced node, with a warning. FILE is replaced only once the

@@ -19,7 +19,7 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 		example: "log node1.raft -from 100 -n 20",
 	},
 	{
-		names: []string{"verify"}, args: "DIR", run: (*tool).verify,
+		names: []string{"verify"}, args: "DIR...", run: (*tool).verify,
 		summary: "check the log and every snapshot",
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
 checks it as a backup. It checks all groups in the directory of a host, and all backups in a

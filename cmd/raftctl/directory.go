@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -43,7 +44,16 @@ func (t *tool) inspect(ctx context.Context) error {
 	return t.printSurvivor(s)
 }
 
-func (t *tool) verify(ctx context.Context) error {
+func (t *tool) verify(ctx context.Context) (failures error) {
+	for _, name := range t.args {
+		one := *t
+		one.args = []string{name}
+		failures = errors.Join(failures, one.verifyOne(ctx))
+	}
+	return failures
+}
+
+func (t *tool) verifyOne(ctx context.Context) error {
 	switch name := t.args[0]; {
 	case isBackupArgument(name):
 		return t.inspectBackup(ctx)

@@ -51,6 +51,7 @@ type groupsLook struct {
 	transfers []health.Transfer
 	problems  []string
 	spares    []raft.NodeID
+	absent    []raft.NodeID
 }
 
 func (t *tool) groups(ctx context.Context) error {
@@ -72,6 +73,9 @@ func (t *tool) groups(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	if len(look.absent) > 0 && len(t.usable()) == len(t.all) {
+		t.warnf("the hosts %v are voters, and are not in -addr. Their replicas, and groups that only they have, are not looked at.", look.absent)
 	}
 	if err := t.printGroups(look); err != nil || len(look.problems) == 0 {
 		return err
@@ -97,6 +101,7 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "raftctl status %[1]s")`, o.Status.ID))
 		}
 	}
+	look.absent = f.absent()
 	look.transfers = health.Distinct(health.TransfersOfHosts(f.overviews...))
 	look.reports = t.groupReports(f, look.transfers)
 	if len(look.reports) > 0 && health.IsTroubled(look.reports[0].GroupStatus) {

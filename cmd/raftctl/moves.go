@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -91,7 +92,8 @@ func (m *mover) warnOfUnknownHosts() {
 	}
 	for _, id := range m.goal.Retire {
 		if _, isKnown := m.plan.Replicas[id]; !isKnown {
-			m.warnf("no host answers as %q, and no group has it as a member. It is retired already, or its ID is misspelt.", id)
+			m.warnf("no host answers as %q, and no group has it as a member. It is retired already, or its ID is misspelt. The hosts are %v.",
+				id, slices.Sorted(maps.Keys(m.plan.Replicas)))
 		}
 	}
 }

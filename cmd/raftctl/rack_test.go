@@ -21,6 +21,7 @@ type rack struct {
 	addresses map[string]string
 	zones     map[string]string
 	options   admin.Options
+	admits    bool // any host that asks
 
 	moving, mostMoving atomic.Int32 // requests that change members
 }
@@ -50,8 +51,12 @@ func (r *rack) found(group raft.GroupID, ids string) {
 
 func (r *rack) up(ids string) {
 	for id := range strings.SplitSeq(ids, "") {
+		config := raft.Config{ID: raft.NodeID(id), Address: id + ":1", Cluster: "rack", DataDir: id, SegmentBytes: 64 << 10}
+		if r.admits {
+			config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
+		}
 		host, err := raft.NewHost(raft.HostConfig{
-			Config: raft.Config{ID: raft.NodeID(id), Address: id + ":1", Cluster: "rack", DataDir: id, SegmentBytes: 64 << 10}, Zone: r.zones[id],
+			Config: config, Zone: r.zones[id],
 			Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return constantMachine{}, nil },
 		}, r.network.Transport(raft.NodeID(id)))
 		require.NoError(r, err)

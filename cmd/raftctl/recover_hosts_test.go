@@ -34,7 +34,7 @@ func TestTwoOfFourHostsAreLost(t *testing.T) {
 				s.run("groups", exitUnhealthy, `No host has a leader for 2: .*help recover`)
 				s.run("recover a b -yes", exitFailed, "Stop the node first")
 				r.down("ab")
-				s.run("verify a", 0, "Verified: 2 of the 2 replicas of a")
+				s.run("verify a b", 0, "(?s)Verified: 2 of the 2 replicas of a.*replicas of b")
 				s.run("inspect a b", 0, `(?s)a +2 .* a,c,d.*b has 2 replicas`)
 				require.NoError(t, os.WriteFile("a.json", []byte(s.run("inspect a -o json", 0, "")), 0o600))
 				require.NoError(t, os.WriteFile("b.json", asPowerShellSaves(s.run("inspect b -o json", 0, "")), 0o600))

@@ -29,8 +29,7 @@ func (t *tool) replaceStates(ctx context.Context) error {
 		return err
 	}
 	defer t.warnOfSkipped()
-	running := f.groups()
-	if missing := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { _, runs := slices.BinarySearch(running, group); return runs }); len(missing) > 0 {
+	if missing := without(groupsOf(backups), f.groups()); len(missing) > 0 {
 		return notRestored(fmt.Errorf(`no host has %s: leave that out with -except, and see "raftctl help restore"`, describeGroups(missing)))
 	}
 	if foreign := f.foreignGroups(backups); len(foreign) > 0 && !t.force {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"os"
 
 	"github.com/raft/raft"
@@ -53,6 +54,9 @@ func (t *tool) restoreSet(ctx context.Context) error {
 		return err
 	}
 	dir, member := t.args[1], t.member(t.args[2], t.args[3])
+	if isHostPort(string(member.ID)) && !isHostPort(member.Address) {
+		return failf(exitUsage, "the ID is %q, and the address is %q: want the ID first", member.ID, member.Address)
+	}
 	t.warnOfAddress(member.Address)
 	r := recovery.HostRestore{Member: member, Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
 	if err := r.Into(ctx, dir); err != nil {
@@ -83,4 +87,9 @@ func (t *tool) restore(ctx context.Context) error {
 		return err
 	}
 	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s. Without Config.Join, its Peers must list only itself. %s", member.ID, dir, addTheOthers)
+}
+
+func isHostPort(text string) bool {
+	_, _, err := net.SplitHostPort(text)
+	return err == nil
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -174,6 +175,10 @@ func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
 		require.Contains(t, s.run("inspect c"), "c has 0 replicas")
 
 		s.stop("d", os.Kill)
+		require.Eventually(t, func() bool {
+			return slices.Contains(overviewAt(s.web("a")).Status.Peers, raft.HostPeer{ID: "d", Absent: true})
+		}, settleTimeout, 100*time.Millisecond)
+		time.Sleep(2 * time.Second) // group 1 then gives no new host a vote beside d
 		s.start("ef")
 		require.Eventually(t, func() bool { return len(overviewAt(s.web("e")).Groups)*len(overviewAt(s.web("f")).Groups) > 0 }, settleTimeout, 100*time.Millisecond)
 		s.interrupt("retire d -yes")

@@ -71,12 +71,9 @@ func (s *server) placeOnce(ctx context.Context, roster []raft.Member) error {
 	goal, isChanging := placement.Goal{Voters: replicas, Balance: true}, false
 	for _, o := range hosts {
 		for _, g := range o.Groups {
-			isChanging = isChanging || g.Leader == o.Status.ID && g.Changing
-			for _, id := range g.Voters {
-				if !isIn(roster)(id) && !slices.Contains(goal.Retire, id) {
-					goal.Retire = append(goal.Retire, id)
-				}
-			}
+			gone := slices.DeleteFunc(slices.Clone(g.Voters), isIn(roster))
+			isChanging = isChanging || g.Leader == o.Status.ID && (g.Changing || g.Promoting != "" && len(gone) == 0)
+			goal.Retire = slices.Compact(slices.Sorted(slices.Values(append(goal.Retire, gone...))))
 		}
 	}
 	plan := placement.Plan(hosts, goal)

@@ -29,6 +29,7 @@ type GroupStatus struct {
 	OtherCluster          []proto.NodeID
 	Voters, Learners      []proto.NodeID
 	Changing              bool
+	Promoting             proto.NodeID
 	SnapshotBytes         uint64
 	LogBytes              int64
 
@@ -147,7 +148,7 @@ func (v *groupView) setMembers(members []proto.Member) {
 // addShortfall adds what only a leader knows of the other members.
 func (v *groupView) addShortfall() {
 	s := v.node.Replica.Shortfall()
-	v.Changing = v.Changing || s.Awaited != ""
+	v.Promoting = s.Awaited
 	if s.Vacant != "" {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the data directory that was admitted")
 	}

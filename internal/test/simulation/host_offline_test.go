@@ -28,7 +28,9 @@ func (m *hostMachine) checkOfflineJobs() {
 	}
 	replicas, err := h.Replicas()
 	require(err, nil, "the listing")
-	state := &proto.HardState{ID: m.id, Term: proto.NextHistory(last.Term, 1), Incarnation: 1}
+	alone := proto.Configuration{Members: []proto.Member{{ID: m.id, Address: "restored", Role: proto.Voter}}, Incoming: []proto.NodeID{m.id}}
+	state := &proto.HardState{ID: m.id, Term: proto.NextHistory(last.Term, 1), Incarnation: m.salts.Uint64() | 1,
+		Configurations: []proto.ConfigurationEntry{{Index: last.Index, Data: alone.Encode()}}}
 	var batches []proto.SaveBatch
 	for _, o := range replicas {
 		require(o.CheckRestore(last), iofs.ErrExist, "a restore over a replica")
@@ -42,6 +44,7 @@ func (m *hostMachine) checkOfflineJobs() {
 	require(h.BeginRestore(m.id, replicas), nil, "the beginning of a restore")
 	for _, o := range replicas {
 		require(o.CheckReplica(), proto.ErrChangeInProgress, "the use of an unfinished restore")
+		require(o.BeginAdoption(proto.StorageState{HardState: *state}, 1), iofs.ErrExist, "an adoption over an unfinished restore")
 	}
 	require(errors.Join(h.EndRestore(replicas, batches), h.Close()), nil, "the end of a restore")
 	m.checkRestored(disk.CrashClone(vfs.CrashLose, 0), replicas, last)
@@ -53,7 +56,7 @@ func (m *hostMachine) checkRestored(disk *vfs.Memory, replicas []*host.Offline, 
 		var state proto.StorageState
 		if err == nil {
 			state, err = o.Storage().Load()
-			err = errors.Join(err, o.CheckReplica(), o.Abandon())
+			err = errors.Join(err, o.CheckReplica(), o.CheckRestore(last), o.Abandon())
 		}
 		if err != nil || state.Compacted != last || state.Last != last.Index {
 			m.judge.Failf("offline jobs work on any log", "after a restore, group %d on %s has the entries up to %d: %v", was.Number(), m.id, state.Last, err)

@@ -203,21 +203,23 @@ func (o operator) disturbRestore(n *node) {
 	if fault.Kind == sim.LoseMajority {
 		fault.Node, fault.For = random.IntN(o.settings.nodes), 0
 	}
-	o.world.Poll(func() bool {
-		isOver := o.faultsOver || n.replica != r || n.driver == nil
-		if isOver || !stages[stage]() {
-			return isOver
-		}
-		o.world.Count("restores that were disturbed")
-		plan := sim.Plan{fault}
-		for _, other := range o.nodes {
-			if other != n && stage == len(stages)-1 { // so that the others campaign without the snapshot
-				plan = append(plan, sim.Fault{Kind: sim.NoFiles, Node: other.number, For: 4 * electionTimeout, Seed: random.Uint64()})
+	at := func(isReached func() bool, plan ...sim.Fault) {
+		o.world.Poll(func() bool {
+			isOver := o.faultsOver || n.replica != r || n.driver == nil
+			if isOver || !isReached() {
+				return isOver
 			}
+			o.world.Count("restores that were disturbed")
+			o.world.Inject(plan, o.network, o.faults)
+			return true
+		})
+	}
+	for _, other := range o.nodes {
+		if other != n && stage == len(stages)-1 { // so that the others campaign without the snapshot
+			at(stages[3], sim.Fault{Kind: sim.NoFiles, Node: other.number, For: 8 * electionTimeout, Seed: random.Uint64()})
 		}
-		o.world.Inject(plan, o.network, o.faults)
-		return true
-	})
+	}
+	at(stages[stage], fault)
 }
 
 // isBehindRestore reports whether a node is in the term after a restore, and has yet to build its snapshot.
