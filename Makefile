@@ -5,7 +5,7 @@ QUICK = format tidy vet staticcheck doc workflows test adapter pebble race linch
 
 # The parts of long, which has all other checks. Each but pebble-kills takes less than ten minutes on two cores.
 LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
-	nested simcover seeds-nodes seeds-hosts explore fuzz processes pebble-kills vet-platforms
+	nested simcover seeds-nodes seeds-hosts explore fuzz processes host-jobs pebble-kills vet-platforms
 
 # The tag of each release, or its commit if it has none. The newest comes first.
 RELEASES = 0380a0a7 9588e15 192f7d2
@@ -65,7 +65,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep bench-sick bench-move mutants mutants-quick
+	bench bench-headline bench-peers bench-groups bench-sleep bench-sick bench-move bench-jobs mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -216,6 +216,10 @@ processes:
 	$(ONE_TEST) TestProcessesHealUnderLoad ./examples/kv_store -healing 10s -history "$(CURDIR)/bin/processes.jsonl"
 	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/processes.jsonl"
 
+# The jobs of an operator on hosts. full-rest runs them with 64 groups.
+host-jobs:
+	$(ONE_TEST) TestEachJobIsOneCommandAndOutlastsKills ./examples/sharded_kv -job-groups 1000
+
 pebble-kills:
 	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
 
@@ -280,6 +284,10 @@ bench-sleep:
 bench-sick:
 	cd internal/bench && $(GO) run . -rows '^sick' -rounds $(ROUNDS) -seconds 12 -out ../../bin/sick -page ../../docs/reference/performance.md
 	grep . bin/sick/results.jsonl >internal/bench/results/sick.jsonl
+
+# Backup, retirement and restore of 1,000 groups.
+bench-jobs:
+	$(GO) test -run '^$$' -bench '^BenchmarkJobs$$' -benchtime 1x -count $(ROUNDS) ./cmd/raftctl
 
 # A replica with a large state in Pebble moves to a fourth host, beside dragonboat. Measured anew each time.
 bench-move: ROUNDS = 1

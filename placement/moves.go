@@ -233,10 +233,13 @@ func (g *group) level(from, to *host) bool {
 	return isFree && excess(g.votersAfter(from, to)) <= excess(g.voters) && g.move(from, to, fmt.Sprintf("%s has more replicas than %s", from.id, to.id))
 }
 
-// explainImbalance names the groups that cannot move now, and so keep a host fuller than another.
+// explainImbalance names the groups that cannot move now, and so keep a host fuller than another, or that only seem to be on one.
 func (p *planner) explainImbalance() {
 	for _, g := range p.groups {
 		for _, from := range slices.Concat(g.voters, g.learners) {
+			if len(g.moves) == 0 && g.lacksReplica(from) {
+				g.obstacle = cmp.Or(g.obstacle, g.missingReplica(from))
+			}
 			i := slices.IndexFunc(p.hosts, func(to *host) bool {
 				return to.load+1 < from.load && g.mayGive(from) && g.mayGoTo(to) && excess(g.votersAfter(from, to)) <= excess(g.voters)
 			})

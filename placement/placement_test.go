@@ -203,6 +203,7 @@ func TestLearnerThatWaitsForItsVoteReplacesADeadVoter(t *testing.T) {
 	withLearner := func(up string, goal placement.Goal) placement.Result {
 		hosts := world{up: up, groups: []string{"abc"}}.overviews()
 		hosts[0].Groups[0].Learners, hosts[0].Groups[0].Promoting = idsOf("e"), "e"
+		hosts[len(hosts)-1].Groups = []raft.GroupStatus{{State: raft.GroupHealthy}}
 		return placement.Plan(hosts, goal)
 	}
 	r := withLearner("abde", placement.Goal{Retire: idsOf("c"), Voters: 3})
@@ -210,4 +211,10 @@ func TestLearnerThatWaitsForItsVoteReplacesADeadVoter(t *testing.T) {
 	require.Equal(t, map[raft.NodeID]int{"a": 1, "b": 1, "c": 0, "d": 0, "e": 1}, r.Replicas)
 	require.Contains(t, reasons(withLearner("abde", placement.Goal{Voters: 4}).Obstacles), "its voter c does not run")
 	require.Contains(t, reasons(withLearner("abcde", placement.Goal{Retire: idsOf("c")}).Obstacles), "are changing")
+}
+
+func TestHostsAreNotBalancedWhileAMemberHasNoReplica(t *testing.T) {
+	hosts := world{up: "abc", groups: []string{"abc"}}.overviews()
+	hosts[2].Groups = nil
+	require.Contains(t, reasons(placement.Plan(hosts, placement.Goal{Balance: true}).Obstacles), "its member c has no replica")
 }

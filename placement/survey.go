@@ -123,10 +123,20 @@ func (g *group) whyBlocked(holders []*host) Finding {
 		f.Reason, f.Passes = "no host knows its members", g.view.State != raft.GroupStopped
 	case g.view.Leader == "":
 		f.Reason, f.Passes = "it has no leader", g.working(g.voters) > len(g.voters)/2
+	case g.promoting != nil && g.lacksReplica(g.promoting):
+		f = g.missingReplica(g.promoting)
 	case g.view.Changing || g.promoting != nil && g.working(g.voters) == len(g.voters): // beside a dead voter it may wait for ever
 		f.Reason, f.Passes = "its members are changing", true
 	}
 	return f
+}
+
+// lacksReplica reports whether a host that stays is a member, and has no replica.
+func (g *group) lacksReplica(h *host) bool { return h.isUp && !h.retires && g.replicas[h] == nil }
+
+// missingReplica passes if the host is about to open the replica. One that it has deleted does not return by itself.
+func (g *group) missingReplica(h *host) Finding {
+	return Finding{Group: g.id, Reason: fmt.Sprintf("its member %s has no replica: add that member again", h.id), Passes: true}
 }
 
 // isSplit reports whether two clusters have the number of the group.

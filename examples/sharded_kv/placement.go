@@ -77,12 +77,12 @@ func (s *server) placeOnce(ctx context.Context, roster []raft.Member) error {
 		}
 	}
 	plan := placement.Plan(hosts, goal)
-	s.deleteUnwanted(ctx, hosts)
-	if isChanging { // other hosts are in the middle of their part of an earlier plan
-		return errUnsettled
+	isFinal := !isChanging && len(plan.Moves) == 0 && !slices.ContainsFunc(plan.Obstacles, func(f placement.Finding) bool { return f.Passes })
+	s.deleteUnwanted(ctx, hosts, isFinal)
+	if !isChanging { // otherwise other hosts are in the middle of their part of an earlier plan
+		s.makeMoves(ctx, roster, plan.Moves)
 	}
-	s.makeMoves(ctx, roster, plan.Moves)
-	if len(plan.Moves)+len(plan.Leftovers) > 0 || slices.ContainsFunc(plan.Obstacles, func(f placement.Finding) bool { return f.Passes }) {
+	if !isFinal || len(plan.Leftovers) > 0 {
 		return errUnsettled
 	}
 	return nil
@@ -151,12 +151,16 @@ func makeMove(ctx context.Context, node *raft.Node, move placement.Move) error {
 	}
 }
 
-// deleteUnwanted deletes the replicas here that the leaders of their groups do not have as members.
-func (s *server) deleteUnwanted(ctx context.Context, hosts []raft.HostOverview) {
+// deleteUnwanted deletes the replicas here that the leaders of their groups do not have as members. One that was never a
+// member stays until the places are final, because a leader that is adding it would wait for it in vain.
+func (s *server) deleteUnwanted(ctx context.Context, hosts []raft.HostOverview, isFinal bool) {
 	for _, o := range hosts {
 		for _, g := range o.Groups {
 			node, ok := s.host.Node(g.Group)
 			if !ok || g.Leader != o.Status.ID || g.Changing || slices.Contains(g.Voters, s.id) || slices.Contains(g.Learners, s.id) {
+				continue
+			}
+			if !isFinal && !errors.Is(node.Err(), raft.ErrRemoved) {
 				continue
 			}
 			if err := s.deleteIfUnused(ctx, g.Group, node); err != nil {
