@@ -43,7 +43,10 @@ func chooseRemains(s Settings, remains *wal.Remains, damage error) error {
 	for _, name := range names {
 		group, generation, _ := parseDirName(name)
 		key := uint64(group)
-		latestDirs[key], remains.Keys[key] = max(latestDirs[key], generation), remains.Keys[key]
+		latestDirs[key] = max(latestDirs[key], generation)
+		if _, isRead := remains.Keys[key]; !isRead {
+			remains.Keys[key] = wal.KeyRemains{}
+		}
 	}
 	if remains.Owner == nil && len(remains.Keys) == 0 || hasOnlyLoneReplicas(remains) { // it may not be a host's, or has the last copies
 		return damage
