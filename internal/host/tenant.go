@@ -93,9 +93,9 @@ func (t *Tenant) IsNew() bool {
 	return !l.hasReplica()
 }
 
-// mayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one.
+// mayResumeAddition reports whether the replica starts with its host, and the label knows of no earlier one that it replaces.
 func (t *Tenant) mayResumeAddition() bool {
-	return !t.isAsked() && t.label.generation == 1 && !t.label.replacesLostDisk
+	return !t.isAsked() && (t.label.generation == 1 || len(t.label.peers) == 0) && !t.label.replacesLostDisk
 }
 
 // Peers returns whom the replica asks to admit it, and with whom it may bootstrap its group. The host may have moved

@@ -156,6 +156,14 @@ func (o *Oracle) Lose(last uint64) (lost []*Operation) {
 	return lost
 }
 
+// AwaitsApply reports whether a client was told of the commit of a command that no node has applied yet.
+func (o *Oracle) AwaitsApply() bool {
+	return slices.ContainsFunc(o.Operations, func(op *Operation) bool {
+		_, appears := o.at[op.Command]
+		return op.Executed && !appears
+	})
+}
+
 // Check compares what the clients saw with what was applied. Each response must match a replay of the log, and no
 // refused command may appear. An operation that began after another had ended must come later in the log. Together
 // this is linearizability, where an operation of unknown outcome may or may not happen.

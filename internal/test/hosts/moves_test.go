@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -71,5 +72,30 @@ func TestEnsureMemberPassesOverAnotherClusterAtTheOldAddress(t *testing.T) {
 		time.Sleep(2 * electionTimeout)
 		require.NoError(t, f.node("a", 1).EnsureMember(f.context(), raft.Member{ID: "c", Address: "elsewhere"}))
 		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
+	})
+}
+
+// A rebalance is interrupted while it brings a replica back to a host that has had one.
+func TestAbandonedAdditionAfterADeletionLeavesTheHostReady(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		leader := f.makeLeader(2, "a")
+		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		f.remove("c", 2)
+		time.Sleep(20 * electionTimeout)
+		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			_, isAnswer := message.(*raft.VoteResponse)
+			return raft.Verdict{Drop: isAnswer && to == "a"}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
+		defer cancel()
+		require.Error(t, leader.AddVoter(ctx, fixture.Member("c")))
+		f.network.Intercept(nil)
+		time.Sleep(4 * electionTimeout)
+		f.stop("c")
+		f.start("c")
+		require.Equal(t, raft.GroupJoining, f.groupOn("c", 2).State)
+		f.eventually("c is ready", func() bool { return f.unready("c") == nil })
 	})
 }

@@ -46,6 +46,9 @@ func (r *hostRun) checkHostLiveness() error {
 	if err := r.checkEnding(); err != nil {
 		return err
 	}
+	for _, g := range r.groups {
+		r.world.RunUntil(r.world.Now()+10*electionTimeout, func() bool { return r.hasFailed() || !g.oracle.AwaitsApply() })
+	}
 	for _, m := range r.machines {
 		if err := m.checkMeters(); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A recovery or a restore begins a new history of the cluster, and clients live through it.
@@ -99,6 +100,7 @@ func (n *node) recoverDir(dir string) bool {
 		if after, err = recovery.InspectDir(n.disk, dir); err == nil && after.Fingerprint == before.Fingerprint {
 			err = attempt()
 		}
+		n.setDisk(n.disk.CrashClone(vfs.CrashKeep, 0)) // the kill may have come before the sync, and the judge cannot follow a second loss
 	}
 	switch {
 	case errors.Is(err, proto.ErrInvalidChange) || errors.Is(err, proto.ErrNoData):

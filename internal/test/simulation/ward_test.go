@@ -97,12 +97,13 @@ func (s *simulation) needsOperator() bool {
 }
 
 // isStray reports whether a host has a replica outside its group that only an operator can end: an operator has created or
-// stopped it, or it is damaged, and so knows nobody to ask.
+// stopped it, or it is damaged, and so knows nobody to ask. So it is with an empty one that a late message for its
+// predecessor has reached, if the addition was then given up.
 func (n *node) isStray() bool {
 	if n.host == nil || n.isMember() || !n.mayBelong(n) && n.hasLeft() {
 		return false
 	}
-	return n.driver == nil || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited)
+	return n.driver == nil || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.replica.HasLostDisk())
 }
 
 // within runs the world until a condition holds, and reports whether it does.
