@@ -159,3 +159,5 @@ func (p Probe) CheckWaiting()    { p.d.checkWaiting() }
 
 // CheckEachStep says whether the driver makes these checks after every step.
 func (p Probe) CheckEachStep(on bool) { p.d.verify = on }
+
+func (p Probe) HasLostDisk(now time.Duration) bool { return p.d.HasLostDisk(now) }

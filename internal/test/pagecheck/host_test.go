@@ -86,3 +86,20 @@ func (b *tab) follow(expression string) {
 		return err == nil && now != before
 	})
 }
+
+func TestButtonsStopStartAndDeleteAReplica(t *testing.T) {
+	hosts := testhosts.Start(t, raft.Config{ElectionTimeout: 2 * time.Second})
+	hosts.Found(1, 2)
+	b := open(t, serve(t, admin.HostHandler(hosts.ByID["a"], admin.Options{AllowChanges: true, AllowDelete: true}).ServeHTTP))
+	b.awaitHeadline("Healthy", "2 of 2")
+	b.awaitText("#rows tr", "a b c")
+	b.eval(`$("#open").elements.group.value = "2", $("#open").oninput(), true`)
+	require.Contains(t, b.clickAndAnswer(button("stop replica"), true), "Group 2")
+	b.awaitText("#rows tr", "2stopped")
+	b.checkLayouts("host-replica")
+	b.click(button("start replica"))
+	b.awaitHeadline("Healthy", "2 of 2")
+	b.clickAndAnswer(button("delete replica"), false)
+	b.clickAndAnswer(button("delete replica"), true)
+	eventually(t, "the replica is gone", func() bool { return hosts.ByID["a"].Status().Groups == 1 })
+}

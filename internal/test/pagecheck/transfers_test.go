@@ -34,7 +34,7 @@ func TestPagesShowAStreamedStateAndItsRestore(t *testing.T) {
 
 	close(moves.Streams)
 	b.awaitText(card("b")+" .transfers", "restores a snapshot: 1\u00a0MiB of 2\u00a0MiB")
-	require.Equal(t, "0.5", b.eval(`$("progress").value`))
+	require.Equal(t, "0.5", b.eval(`$("`+card("b")+` progress").value`))
 	b.screenshot("restore")
 	close(moves.Restores)
 	b.awaitHeadline("Healthy", "3 of 3")

@@ -103,7 +103,7 @@ func (n *node) isStray() bool {
 	if n.host == nil || n.isMember() || !n.mayBelong(n) && n.hasLeft() {
 		return false
 	}
-	return n.driver == nil || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.replica.HasLostDisk())
+	return n.driver == nil || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
 }
 
 // within runs the world until a condition holds, and reports whether it does.
