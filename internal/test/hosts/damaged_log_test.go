@@ -79,6 +79,7 @@ func TestHostWithDamagedRecordsChangesNoFileAndGivesNoVoteWithoutALeader(t *test
 			require.Empty(t, f.leaderNow(group), "a has voted")
 		}
 		require.Error(t, f.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+		require.Contains(t, f.groupOn("a", 1).Reason, "0000000000000001.wal")
 		f.stop("a")
 		require.Equal(t, damaged, f.segments("a"))
 
