@@ -27,8 +27,10 @@ type GroupBackup = recovery.GroupBackup
 // "raftctl backup", which takes each group once.
 //
 // dir is created if needed. A set that it has is replaced only once the new one is complete and checked, so after an error or
-// a crash the call may be repeated. The backups of groups that the new set lacks stay in dir, unlisted. Backup waits for a group without a leader. It fails if a replica has stopped, or has
-// diverged. The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir.
+// a crash the call may be repeated. The backups of groups that the new set lacks stay in dir, unlisted.
+//
+// Backup waits for a group without a leader. It fails if a replica has stopped, or has diverged.
+// The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir.
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	var groups []GroupID
 	for _, g := range h.Overview(ReadyOptions{}).Groups {

@@ -201,7 +201,7 @@ type GroupStatus struct {
 	Learners []NodeID `json:"learners,omitempty"`
 	Changing bool     `json:"changing,omitempty"` // these members are joint, or not known to be committed
 
-	// Promoting is a learner to which this leader means to give a vote, or the role of another member. It names one of several.
+	// Promoting is a learner to which this leader means to give a vote, or the role of another member. If there are several, it is any of them.
 	Promoting NodeID `json:"promoting,omitempty"`
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`

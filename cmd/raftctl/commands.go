@@ -151,7 +151,7 @@ the host. -force stops one even if its group has no majority without it.`,
 	},
 	{
 		names: []string{"replica delete"}, args: "HOST GROUPS", flags: "yes force", online: true, scope: wholeHosts,
-		run:     replicaCommand{http.MethodDelete, "", `%s has no replica of %s any more. "raftctl help add" says how it becomes a member again.`, true}.run,
+		run:     replicaCommand{http.MethodDelete, "", `%s has no replica of %s. "raftctl help add" says how it becomes a member again.`, true}.run,
 		summary: "delete replicas on a host, with their logs and snapshots",
 		details: `GROUPS is a number, or a list such as 1-8,17. The members of the groups do not change. The handler
 needs AllowDelete, unless the group has removed the replica. -force deletes one even if

@@ -21,7 +21,7 @@ func TestGroupsReportsTwoClustersUnderOneNumber(t *testing.T) {
 		s.run("groups", exitUnhealthy, `(?s)1 +degraded .*2 different clusters have this number, on \[b\] \[a\].*2 have fewer than 3 voters.*same number in group 1`)
 		s.run("backup set", exitUnhealthy, "group 1: .*different clusters")
 		s.run("rebalance -voters 2 -yes", exitFailed, "Cannot move group 1: two clusters have its number")
-		s.run("replica delete b 1 -yes", 0, "(?s)several clusters in group 1.*b has no replica of group 1 any more")
+		s.run("replica delete b 1 -yes", 0, "(?s)several clusters in group 1.*b has no replica of group 1\\. ")
 		s.run("groups -wait", 0, "2 healthy")
 		s.run("groups -voters 3", exitUnhealthy, `fewer than 3 voters in 2 groups \(1-2\)`)
 	})

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"flag"
 	"fmt"
@@ -175,10 +176,7 @@ func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
 		require.Contains(t, s.run("inspect c"), "c has 0 replicas")
 
 		s.stop("d", os.Kill)
-		require.Eventually(t, func() bool {
-			return slices.Contains(overviewAt(s.web("a")).Status.Peers, raft.HostPeer{ID: "d", Absent: true})
-		}, settleTimeout, 100*time.Millisecond)
-		time.Sleep(2 * time.Second) // group 1 then gives no new host a vote beside d
+		require.Eventually(t, func() bool { return s.countsAsDead("a", "d") || s.countsAsDead("b", "d") }, settleTimeout, 100*time.Millisecond)
 		s.start("ef")
 		require.Eventually(t, func() bool { return len(overviewAt(s.web("e")).Groups)*len(overviewAt(s.web("f")).Groups) > 0 }, settleTimeout, 100*time.Millisecond)
 		s.interrupt("retire d -yes")
@@ -225,6 +223,14 @@ func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
 	s.awaitAnswers()
 	s.interrupt("rebalance -voters 3 -yes")
 	s.requireAllKeys("c")
+}
+
+// countsAsDead reports whether a host leads group 1, and has missed a member for so long that it gives no new host a vote.
+func (s *site) countsAsDead(leader string, member raft.NodeID) bool {
+	var status raft.Status
+	a := send(s.Context(), s.web(leader), request{method: http.MethodGet, path: "/raft/groups/1/status"})
+	isSilent := func(p raft.PeerStatus) bool { return p.ID == member && p.LastContact > 3*time.Second }
+	return json.Unmarshal(a.body, &status) == nil && slices.ContainsFunc(status.Peers, isSilent)
 }
 
 func (s *site) wipe(ids string) {
