@@ -63,7 +63,7 @@ func TestGroupsWaitsForAHostAndListsTheBusiestFirst(t *testing.T) {
 			require.NoError(t, err)
 			time.Sleep(100 * time.Millisecond)
 		}
-		s.run("groups", 0, `READS/S.*\n2 +healthy +\w +a +a,b,c .* [89]\.\d+ `)
+		s.run("groups", 0, `READS/S.*\n2 +healthy +\w +a +a,b,c .* [89](\.\d+)? +(true|false) `)
 		s.run("groups -addr pipe:1/raft", 0, `Warning: the hosts \[b c\] are voters, and are not in -addr`)
 		s.run("groups -sort group", 0, `REASON\n1 `)
 		s.run("groups -sort colour", exitUsage, "want load, size")
