@@ -281,8 +281,15 @@ func (h *faultRun) restartAll() {
 func (h *faultRun) heal() {
 	h.Network.Heal()
 	h.restartAll()
+	ctx, cancel := context.WithTimeout(h.T.Context(), time.Minute)
+	defer cancel()
 	leader := h.Leader()
-	h.Propose(leader, "the last word")
+	_, err := h.Node(leader).Propose(ctx, []byte("the last word"))
+	if errors.Is(err, raft.ErrNotLeader) { // a handover that began under the faults has ended
+		leader = h.Leader()
+		_, err = h.Node(leader).Propose(ctx, []byte("the last word"))
+	}
+	require.NoError(h.T, err)
 	h.Eventually(convergeTime, "the last word everywhere", func() bool {
 		for _, id := range h.IDs {
 			if s := h.Status(id); s.AppliedIndex != h.Status(leader).LastIndex {
