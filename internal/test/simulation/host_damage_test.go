@@ -180,6 +180,7 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	s.FS, s.Repairs = image.disk.CrashClone(vfs.CrashKill, 0), false
 	m.requireRefusal(s, "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
 	s.Repairs = true
+	m.tryStartOnDamagedHeads(s)
 	trial, err := host.Open(s, hostEnv{m})
 	if err != nil || slices.ContainsFunc(m.replicas, func(n *node) bool { return !n.isRememberedBy(trial) }) {
 		return // the judge cannot follow a host that forgets a replica or a deletion
@@ -191,6 +192,32 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	}
 	m.note("hosts started on damaged records", "")
 	m.start()
+}
+
+// tryStartOnDamagedHeads starts a host on a copy of the disk in which the first batch of each file is damaged. That may
+// hide whose log it is, and the labels of its groups.
+func (m *hostMachine) tryStartOnDamagedHeads(s host.Settings) {
+	disk := m.copyDisk()
+	files, flips := disk.Files(), 0
+	for _, name := range segmentsIn(files) {
+		if at := bytes.Index(files[name][:settledBytes(files[name])], []byte("btch")); at >= 0 && disk.Corrupt(name, int64(at), 1) == nil {
+			flips++
+		}
+	}
+	if flips == 0 {
+		return
+	}
+	s.FS, files = disk, disk.Files()
+	trial, err := host.Open(s, hostEnv{m})
+	if err == nil {
+		err = trial.DamageAtStart
+	}
+	after := disk.Files()
+	isChanged := slices.ContainsFunc(segmentsIn(files), func(name string) bool { return !bytes.Equal(files[name], after[name]) })
+	if !store.IsDamage(err) || isChanged {
+		m.judge.Failf("a start reports a damaged log, and keeps it", "%s gets %v; files changed: %t", m.id, err, isChanged)
+	}
+	m.world.Count("starts on damaged heads")
 }
 
 func (n *node) isRememberedBy(h *host.Host) bool {
