@@ -181,7 +181,7 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	m.requireRefusal(s, "damaged records", func(err error) bool { return errors.Is(err, proto.ErrCorrupt) })
 	s.Repairs = true
 	m.tryStartOnDamagedHeads(s)
-	trial, err := host.Open(s, hostEnv{m})
+	trial, err := host.Open(s, trialEnv{hostEnv{m}})
 	if err != nil || slices.ContainsFunc(m.replicas, func(n *node) bool { return !n.isRememberedBy(trial) }) {
 		return // the judge cannot follow a host that forgets a replica or a deletion
 	}
@@ -193,6 +193,11 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	m.note("hosts started on damaged records", "")
 	m.start()
 }
+
+// trialEnv serves a host that is opened beside the running one, which must keep its addresses.
+type trialEnv struct{ hostEnv }
+
+func (trialEnv) UpdatePeers(map[proto.NodeID]string) {}
 
 // tryStartOnDamagedHeads starts a host on a copy of the disk in which the first batch of each file is damaged. That may
 // hide whose log it is, and the labels of its groups.
@@ -208,7 +213,7 @@ func (m *hostMachine) tryStartOnDamagedHeads(s host.Settings) {
 		return
 	}
 	s.FS, files = disk, disk.Files()
-	trial, err := host.Open(s, hostEnv{m})
+	trial, err := host.Open(s, trialEnv{hostEnv{m}})
 	if err == nil {
 		err = trial.DamageAtStart
 	}
