@@ -65,7 +65,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep bench-sick bench-move bench-jobs mutants mutants-quick
+	bench bench-headline bench-peers bench-groups bench-sleep bench-calls bench-sick bench-move bench-jobs mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -279,6 +279,12 @@ bench-sleep: ROUNDS = 7
 bench-sleep:
 	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/reference/performance.md
 	grep . bin/sleep/results.jsonl >internal/bench/results/sleep.jsonl
+
+# Calls with a deadline each, on any member and in sessions, likewise.
+bench-calls: ROUNDS = 7
+bench-calls:
+	cd internal/bench && $(GO) run . -rows '^calls' -rounds $(ROUNDS) -out ../../bin/calls -page ../../docs/reference/performance.md
+	grep . bin/calls/results.jsonl >internal/bench/results/calls.jsonl
 
 # Lasting faults of the leader, beside the other libraries, likewise.
 bench-sick:

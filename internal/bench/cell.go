@@ -47,6 +47,8 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.lag(ctx, p, s)
 	case manyGroups:
 		err = t.groups(ctx, s)
+	case calls:
+		err = t.calls(ctx, p, s)
 	case sleeping:
 		err = t.sleep(ctx, s)
 	case move:
@@ -76,7 +78,9 @@ func (t task) options() options {
 		Groups:        t.Row.Groups,
 		Sleeps:        t.Row.Kind == sleeping,
 		RoundTrip:     t.Row.RoundTrip,
-		Forward:       t.Row.Kind == rolling,
+		Forward:       t.Row.Kind == rolling || t.Row.Kind == calls,
+		Session:       t.Row.Session,
+		TLS:           t.Row.TLS,
 		LeaseReads:    t.Row.Kind == leaseRead,
 		WholeLog:      t.Row.Kind == restart,
 		NoRateLimit:   t.Row.Kind == move && t.Row.Move != limitedMove && t.Row.Move != noMove,
@@ -103,6 +107,11 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 	l := proposals(c, t.Row, t.Dir)
 	if slices.Contains([]kind{leaderRead, followerRead, leaseRead}, t.Row.Kind) {
 		if l, err = t.reads(c); err != nil {
+			return err
+		}
+	}
+	if t.Row.Kind == calls {
+		if l.do, err = t.Row.callAt(c); err != nil {
 			return err
 		}
 	}

@@ -23,10 +23,11 @@ import (
 // node (etcd_loop.go). Others send and receive (etcd_network.go), apply (etcd_apply.go) and, with
 // asynchronous writes, write the log (etcd_storage.go).
 type etcdNode struct {
-	id    uint64
-	async bool
-	tick  time.Duration
-	keep  uint64 // applied entries that stay in memory
+	id       uint64
+	async    bool
+	forwards bool
+	tick     time.Duration
+	keep     uint64 // applied entries that stay in memory
 
 	raw     *raft.RawNode
 	memory  *raft.MemoryStorage
@@ -89,7 +90,7 @@ func (w *etcdWaiter) Wait() error {
 
 func openEtcd(o options, async bool) (node, error) {
 	n := &etcdNode{
-		id: etcdID(o.Node), async: async, tick: 100 * time.Millisecond, keep: 20_000,
+		id: etcdID(o.Node), async: async, forwards: o.Forward, tick: 100 * time.Millisecond, keep: 20_000,
 		memory: raft.NewMemoryStorage(), machine: new(machine),
 		wake: make(chan struct{}, 1), confirmed: make(chan etcdConfirmed, 16), compacted: 1,
 		toApply: newEtcdQueue(), toWrite: newEtcdQueue(), stop: make(chan struct{}),

@@ -93,7 +93,7 @@ func (n *etcdNode) applyEntries(entries []*raftpb.Entry) {
 	}
 	index := entries[len(entries)-1].GetIndex()
 	n.applied.Store(index)
-	if n.leads.Load() {
+	if n.forwards || n.leads.Load() {
 		n.pending.complete(n.id, entries)
 	}
 	if s := n.snapshot.Load(); s == nil || index >= s.index+n.keep/4 {

@@ -97,7 +97,7 @@ func (n *etcdNode) step(proposals []*etcdWaiter) {
 		return
 	}
 	defer clear(proposals)
-	if !n.leads.Load() {
+	if !n.forwards && !n.leads.Load() {
 		refuse(proposals)
 		return
 	}
@@ -171,7 +171,7 @@ func (n *etcdNode) ready() {
 	rd := n.raw.Ready()
 	if rd.SoftState != nil {
 		leads := rd.RaftState == raft.StateLeader
-		if n.leads.Swap(leads) && !leads {
+		if n.leads.Swap(leads) && !leads || n.forwards && rd.Lead == raft.None {
 			n.pending.fail()
 		}
 	}

@@ -181,7 +181,7 @@ func (h *hostProcess) spread(ctx context.Context) int {
 
 func (h *hostProcess) startLoad() (err error) {
 	if h.stopProfile, err = h.profile(); err == nil {
-		h.load = startGroupLoad(h.replicas, h.Row)
+		h.load = startGroupLoad(h.replicas, h.Row, h.Node)
 	}
 	return err
 }

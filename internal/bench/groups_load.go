@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// groupLoad is a host's share of the callers. Every host has all callers, and lets those run whose group it
-// leads. So the callers follow a leader that moves, and no library has to forward commands.
+// groupLoad is a host's share of the callers. Unless the row has a site, every host has all callers, and lets those
+// run whose group it leads. So the callers follow a leader that moves, and no library has to forward commands.
 type groupLoad struct {
 	load
 	groups   []loadedGroup
@@ -22,15 +22,26 @@ type loadedGroup struct {
 }
 
 // startGroupLoad starts the callers of a row, and deals them out to the groups in turn.
-func startGroupLoad(replicas []replica, r row) *groupLoad {
-	l := &groupLoad{load: load{bytes: r.Bytes, callers: r.Callers}, groups: make([]loadedGroup, len(replicas))}
+func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
+	l := &groupLoad{load: load{bytes: r.Bytes}, groups: make([]loadedGroup, len(replicas))}
 	for i := range l.groups {
 		l.groups[i].replica = replicas[i]
 	}
-	groupOf := func(caller int) *loadedGroup { return &l.groups[caller%len(l.groups)] }
-	l.await = func(caller int) { groupOf(caller).awaitOpen() }
+	var groupOf []*loadedGroup
+	for caller := range r.Callers {
+		if r.runsOn(host, caller) {
+			groupOf = append(groupOf, &l.groups[caller%len(l.groups)])
+		}
+	}
+	l.callers = len(groupOf)
+	if r.At == "" {
+		l.await = func(caller int) { groupOf[caller].awaitOpen() }
+	}
 	l.do = func(ctx context.Context, caller int, command []byte) error {
-		return groupOf(caller).Propose(ctx, command)
+		return groupOf[caller].Propose(ctx, command)
+	}
+	if r.Kind == calls {
+		l.do = withDeadline(l.do)
 	}
 	l.retry = func(ctx context.Context) { _ = pause(ctx, groupHeartbeat) } // until the gate is up to date
 

@@ -36,7 +36,7 @@ func TestCallersFollowTheLeader(t *testing.T) {
 		a, b := new(fakeReplica), new(fakeReplica)
 		a.leads.Store(true)
 		a.term.Store(7)
-		l := startGroupLoad([]replica{a, b}, row{Callers: 6})
+		l := startGroupLoad([]replica{a, b}, row{Callers: 6}, 0)
 		time.Sleep(1050 * time.Millisecond)
 		require.InDelta(t, 3*1050, a.commands.Load(), 3, "half of the callers")
 		require.Zero(t, l.failed.Load())

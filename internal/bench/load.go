@@ -20,11 +20,11 @@ type load struct {
 	duration time.Duration // measured, after a warm-up
 	count    int           // a number of operations, all measured, instead of duration
 
-	do    func(ctx context.Context, caller int, command []byte) error // one operation of a caller
-	start func(command []byte) (future, error)                        // one of a submitter
-	retry func(ctx context.Context)                                   // before the next one, after an error
-	await func(caller int)                                            // blocks while the caller must not begin an operation; may be nil
-	dir   string                                                      // on the disk whose flushes count
+	do    operation                            // of a caller
+	start func(command []byte) (future, error) // one of a submitter
+	retry func(ctx context.Context)            // before the next one, after an error
+	await func(caller int)                     // blocks while the caller must not begin an operation; may be nil
+	dir   string                               // on the disk whose flushes count
 
 	stage     atomic.Int32
 	issued    atomic.Int64
@@ -32,6 +32,8 @@ type load struct {
 	firstErr  atomic.Pointer[error]
 	latencies [16]histogram // several, to reduce contention between callers
 }
+
+type operation func(ctx context.Context, caller int, command []byte) error
 
 // The stages of a load that lasts for a time. A load of a number of operations
 // stays in the first one.

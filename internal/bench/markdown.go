@@ -51,6 +51,7 @@ var tables = []table{
 	commandRates,
 	readRates,
 	groupRates,
+	callRates,
 	{"Elections, a restart, a dead follower", "", slices.Concat(
 		linesNamed(wrote, 0, election, "ms until a leader that is %s is replaced by one that has committed a command"),
 		linesNamed(applied, 0, restart, "ms from the start of three nodes until 1,000,000 commands of 128 B are applied again"),
@@ -185,6 +186,8 @@ func (r row) label() string {
 		return r.illness().label
 	case move:
 		return string(r.Move)
+	case calls:
+		return r.callLabel()
 	case election:
 		return r.end()
 	case rolling:

@@ -8,6 +8,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft"
@@ -18,6 +19,34 @@ type ourNode struct {
 	*raft.Node
 	machine *machine
 	cancel  context.CancelFunc
+	session *ourSession // nil: commands are proposed without one
+}
+
+// ourSession is a session that the first command opens.
+type ourSession struct {
+	opened  atomic.Pointer[raft.Session]
+	opening sync.Mutex
+}
+
+func newOurSession(o options) *ourSession {
+	if !o.Session {
+		return nil
+	}
+	return new(ourSession)
+}
+
+func (s *ourSession) on(ctx context.Context, n *raft.Node) (*raft.Session, error) {
+	if session := s.opened.Load(); session != nil {
+		return session, nil
+	}
+	s.opening.Lock()
+	defer s.opening.Unlock()
+	if session := s.opened.Load(); session != nil {
+		return session, nil
+	}
+	session, err := n.OpenSession(ctx)
+	s.opened.Store(session)
+	return session, err
 }
 
 // ourMachine adapts machine to this library's interface.
@@ -73,6 +102,13 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	if o.RoundTrip > 0 {
 		tcp = append(tcp, raft.WithDialer(delayedDialer(o.RoundTrip)))
 	}
+	if o.TLS {
+		mutual, err := sharedTLS(o.Members)
+		if err != nil {
+			return config, nil, err
+		}
+		tcp = append(tcp, raft.WithTLS(mutual))
+	}
 	return config, raft.NewTCPTransport(addresses, 2*time.Second, tcp...), nil
 }
 
@@ -88,7 +124,7 @@ func openOurs(o options) (node, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { _ = n.Run(ctx) }()
-	return &ourNode{n, m, cancel}, nil
+	return &ourNode{n, m, cancel, newOurSession(o)}, nil
 }
 
 // configure overrides fields of config from JSON.
@@ -119,7 +155,14 @@ func (n *ourNode) Transfer(ctx context.Context, to int) error {
 }
 
 func (n *ourNode) Propose(ctx context.Context, command []byte) error {
-	_, err := n.Node.Propose(ctx, command)
+	if n.session == nil {
+		_, err := n.Node.Propose(ctx, command)
+		return err
+	}
+	session, err := n.session.on(ctx, n.Node)
+	if err == nil {
+		_, err = session.Propose(ctx, command)
+	}
 	return err
 }
 

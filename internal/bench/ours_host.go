@@ -12,6 +12,7 @@ import (
 // ourHost is a Host of this library, with its defaults.
 type ourHost struct {
 	*raft.Host
+	options  options
 	peers    map[raft.NodeID]string
 	machines []machine // by group, which counts from 1; the last is for stepBegin
 }
@@ -21,7 +22,7 @@ func openOurHost(o options) (host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &ourHost{machines: make([]machine, 2+o.Groups)}
+	h := &ourHost{options: o, machines: make([]machine, 2+o.Groups)}
 	return h, h.start(config, transport, func(group raft.GroupID, _ bool, _ *raft.Config) (raft.StateMachine, error) {
 		return ourMachine{&h.machines[group]}, nil
 	})
@@ -40,7 +41,7 @@ func (h *ourHost) Create(ctx context.Context, group int) (replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ourNode{Node: n, machine: &h.machines[group]}, nil
+	return &ourNode{Node: n, machine: &h.machines[group], session: newOurSession(h.options)}, nil
 }
 
 func (h *ourHost) AwaitSleep(ctx context.Context) error {

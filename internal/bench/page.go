@@ -20,20 +20,21 @@ type section struct {
 // The rows of groups have their own sections, because they need longer cells.
 var (
 	nodeSection  = section{name: "bench", shows: row.isOnPage, hasPicture: true, write: func(w io.Writer, rs results) { writeTables(w, rs, pageTables) }}
-	groupSection = sectionOf(manyGroups, groupRates, groupCosts)
-	sleepSection = sectionOf(sleeping, sleepCosts)
-	sickSection  = sectionOf(sick, outages)
+	groupSection = sectionOf(manyGroups, groupRates.write, groupCosts.write)
+	sleepSection = sectionOf(sleeping, sleepCosts.write)
+	sickSection  = sectionOf(sick, outages.write)
+	callSection  = sectionOf(calls, writeCallCosts, callRates.write)
 )
 
 func (s section) beginMark() string { return "<!-- " + s.name + ": begin -->" }
 func (s section) endMark() string   { return "<!-- " + s.name + ": end -->" }
 
 // sectionOf returns the section for the rows of one kind.
-func sectionOf(k kind, tables ...table) section {
+func sectionOf(k kind, tables ...func(io.Writer, results)) section {
 	return section{name: string(k), shows: func(r row) bool { return r.Kind == k }, write: func(w io.Writer, rs results) {
 		fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(summary(rs)))
-		for _, t := range tables {
-			t.write(w, rs)
+		for _, write := range tables {
+			write(w, rs)
 		}
 	}}
 }
@@ -70,7 +71,7 @@ func (r row) isOnPage() bool {
 
 // updatePage puts tables into the first section of a Markdown file that the results fill, and its picture beside the file.
 func updatePage(name string, rs results, picture []byte) error {
-	sections := []section{nodeSection, groupSection, sleepSection, sickSection}
+	sections := []section{nodeSection, groupSection, sleepSection, sickSection, callSection}
 	filled := slices.IndexFunc(sections, rs.fill)
 	if filled < 0 {
 		return fmt.Errorf("%s keeps its tables: these are others, or not all", name)

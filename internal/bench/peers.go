@@ -15,6 +15,8 @@ type peer struct {
 	title string // in tables
 	lacks []kind // kinds of rows that it does not support
 
+	forwards bool // a follower passes commands on to the leader
+
 	open     func(options) (node, error) // nil: it has only rows of groups
 	openHost func(options) (host, error) // nil: it has no rows of groups
 
@@ -32,13 +34,13 @@ const (
 var baselines = []string{limit, plain, pipe}
 
 var peers = []peer{
-	{name: ours, title: "this library", open: openOurs, openHost: openOurHost, openDatabaseHost: openOurDatabaseHost},
+	{name: ours, title: "this library", forwards: true, open: openOurs, openHost: openOurHost, openDatabaseHost: openOurDatabaseHost},
 	{name: "hashicorp-wal", title: "hashicorp/raft, raft-wal", open: openHashicorp, lacks: []kind{followerRead, leaseRead}},
-	{name: "etcdraft", title: "etcd raft, etcd wal", open: func(o options) (node, error) { return openEtcd(o, false) }},
-	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", open: func(o options) (node, error) { return openEtcd(o, true) }, lacks: []kind{sick}},
-	{name: "dragonboat-tan", title: "dragonboat, tan", open: openDragonboat, lacks: []kind{leaseRead}},
-	{name: "dragonboat", title: "dragonboat, best setting", openHost: openDragonboatHost, openDatabaseHost: openDragonboatDatabaseHost},
-	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, election, restart, lag, beside, sick}},
+	{name: "etcdraft", title: "etcd raft, etcd wal", forwards: true, open: func(o options) (node, error) { return openEtcd(o, false) }},
+	{name: "etcdraft-async", title: "etcd raft, asynchronous writes", forwards: true, open: func(o options) (node, error) { return openEtcd(o, true) }, lacks: []kind{sick}},
+	{name: "dragonboat-tan", title: "dragonboat, tan", forwards: true, open: openDragonboat, lacks: []kind{leaseRead}},
+	{name: "dragonboat", title: "dragonboat, best setting", forwards: true, openHost: openDragonboatHost, openDatabaseHost: openDragonboatDatabaseHost},
+	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, calls, election, restart, lag, beside, sick}},
 	{name: plain, title: "plain Node", openHost: openPlain},
 	{name: pipe, title: "pipe"},
 }
@@ -79,6 +81,9 @@ func choosePeers(names string) ([]peer, error) {
 
 // can reports whether the peer is measured in a row.
 func (p peer) can(r row) bool {
+	if (r.Session || r.TLS) && p.name != ours || r.At != "" && !p.forwards {
+		return false
+	}
 	if r.Kind == move {
 		return p.name == ours || r.Move.isCompared() && (p.openDatabaseHost != nil || p.name == pipe)
 	}
@@ -104,7 +109,9 @@ type options struct {
 	WholeLog      bool          // no snapshots: a node that resumes applies every entry
 	Ours          string        // overrides of this library's Config, in JSON
 	RoundTrip     time.Duration // added between any two nodes; this library only
-	Forward       bool          // followers forward commands; this library only
+	Forward       bool          // followers forward commands
+	Session       bool          // commands are proposed in a session; this library only
+	TLS           bool          // mutual; this library only
 	NoRateLimit   bool          // snapshots are sent as fast as possible, as the other libraries always do
 	CountWrites   bool          // in ourWrittenBytes; this library only
 }

@@ -31,6 +31,7 @@ func writeReport(out, page string, progress io.Writer) error {
 	}
 	report, picture := bytes.NewBufferString("# What was measured\n"), new(bytes.Buffer)
 	writeTables(report, rs, tables)
+	writeCallCosts(report, rs)
 	drawPicture(picture, rs)
 	err = errors.Join(
 		os.WriteFile(filepath.Join(out, reportFile), report.Bytes(), 0o644),

@@ -16,6 +16,7 @@ const (
 	leaderRead   kind = "read/leader"   // linearizable reads on the leader
 	followerRead kind = "read/follower" // and on another node
 	leaseRead    kind = "read/lease"    // by the leader's clock
+	calls        kind = "calls"         // commands with a deadline each, by where and how they are proposed
 	election     kind = "election"      // from the leader's end to the next one's first write
 	restart      kind = "restart"       // from three processes' start to all of a long log applied
 	lag          kind = "lag"           // commands while one follower is dead
@@ -51,6 +52,10 @@ type row struct {
 	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
 	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
 	Illness   int           `json:"illness,omitempty"`   // which of illnesses the leader gets, from 1
+
+	At      site `json:"at,omitempty"`      // of the callers; "": the leader
+	Session bool `json:"session,omitempty"` // the callers of a member share a session
+	TLS     bool `json:"tls,omitempty"`     // mutual
 
 	Move       moveCase `json:"move,omitempty"`
 	StateBytes int      `json:"stateBytes,omitempty"` // of the values in a database
@@ -110,7 +115,7 @@ func allRows() []row {
 	all = append(all,
 		row{Kind: sleeping, Bytes: 128, Groups: 1000},
 		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
-	return append(all, moveRows()...)
+	return slices.Concat(all, callRows(), moveRows())
 }
 
 // name returns the row's name in results and for -rows.
@@ -122,6 +127,8 @@ func (r row) name() string {
 		return fmt.Sprintf("%s/%s", r.Kind, r.illness().name)
 	case move:
 		return fmt.Sprintf("%s/%s", r.Kind, r.Move)
+	case calls:
+		return r.callName()
 	case clusterSize:
 		return fmt.Sprintf("%s/%d", r.Kind, r.members())
 	case manyGroups, sleeping:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -53,6 +54,7 @@ var requiredMetrics = map[kind][]metric{
 	leaderRead:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
 	followerRead: {rate, p50, p99, cpuMicros, allocations, peakMemory},
 	leaseRead:    {rate, p50, p99, cpuMicros, allocations, peakMemory},
+	calls:        {rate, p50, p99, cpuMicros, allocations, peakMemory},
 	election:     {elected, wrote},
 	restart:      {applied, cpuMicros, peakMemory},
 	lag:          {rate, p99, healthyRate, healthyP99, healthyPeak, idleMemory, peakMemory},
@@ -123,11 +125,39 @@ func TestOursAlone(t *testing.T) {
 	require.Len(t, rs.values("failover", ours, wrote), 2)
 }
 
+func TestCalls(t *testing.T) {
+	m, _ := smoke(t, ours, []row{
+		{Kind: calls, Bytes: 128, Callers: 16},
+		{Kind: calls, Bytes: 128, Callers: 16, At: onFollower, Session: true},
+		{Kind: calls, Bytes: 128, Callers: 16, Groups: 4, At: onAll, Session: true, TLS: true},
+	})
+	rs, err := readResults(resultsFile(m.out))
+	require.NoError(t, err)
+	var report strings.Builder
+	writeCallCosts(&report, rs)
+	require.Regexp(t, `\| on the leader \| [0-9,]+ \| 1.00 \|.*\n\| on a follower, in a session \| [0-9,]+ \| [0-9.]+ \|`, report.String())
+}
+
+func TestEachCallerIsOnOneHost(t *testing.T) {
+	for at, onLeaders := range map[site]float64{onFollower: 0, onAll: 1. / 3} {
+		r, led := row{Callers: 1024, Groups: 256, At: at}, 0.
+		for caller := range r.Callers {
+			hosts := slices.DeleteFunc([]int{0, 1, 2}, func(host int) bool { return !r.runsOn(host, caller) })
+			require.Len(t, hosts, 1)
+			if hosts[0] == r.homeOf(caller%r.Groups) {
+				led++
+			}
+		}
+		require.InDelta(t, onLeaders, led/float64(r.Callers), 0.01)
+	}
+}
+
 func TestOtherLibraries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("other libraries")
 	}
 	smoke(t, "hashicorp-wal,etcdraft,etcdraft-async,dragonboat-tan,dragonboat", []row{small[0], fewGroups})
+	smoke(t, "etcdraft,dragonboat-tan", []row{{Kind: calls, Bytes: 128, Callers: 16, At: onAll}})
 }
 
 // Each host writes its own profiles.
