@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -113,12 +114,20 @@ func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
 	}
-	data, err := (&proto.SessionCommand{SessionPlace: place, Command: command}).Marshal()
+	buffer := sessionBuffers.Get().(*[]byte)
+	defer sessionBuffers.Put(buffer)
+	data, err := (&proto.SessionCommand{SessionPlace: place, Command: command}).AppendBinary((*buffer)[:0])
 	if err != nil {
 		return Result{}, err
 	}
+	if len(data) < replica.LargeCommand {
+		*buffer = data
+	}
 	return n.proposeUntilKnown(ctx, EntrySessionCommand, data)
 }
+
+// sessionBuffers hold the entry of a command while it is proposed. Each attempt copies it.
+var sessionBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Close ends the session, as [Node.CloseSession] does.
 func (s *Session) Close(ctx context.Context) error { return s.node.CloseSession(ctx, s.id) }

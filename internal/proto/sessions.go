@@ -72,8 +72,10 @@ func (s *SessionClosing) Unmarshal(data []byte) error {
 	return c.finishDecoding()
 }
 
-func (s *SessionCommand) Marshal() ([]byte, error) {
-	c := newEncoder(nil, "sessionCommand")
+func (s *SessionCommand) Marshal() ([]byte, error) { return s.AppendBinary(nil) }
+
+func (s *SessionCommand) AppendBinary(dst []byte) ([]byte, error) {
+	c := newEncoder(dst, "sessionCommand")
 	s.fields(&c)
 	return c.finishEncoding()
 }

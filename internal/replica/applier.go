@@ -234,14 +234,14 @@ func (a *applier) applyChunk() error {
 func (a *applier) finishSessions() {
 	next := 0
 	for i := range a.steps {
-		step, reply := &a.steps[i], (*session.Reply)(nil)
+		step, reply := &a.steps[i], session.Reply{}
 		if step.Executes {
 			for a.commands[next].Index < step.Index {
 				next++
 			}
 			reply, step.value = replyOf(a.results[next], a.machine.Errors), a.results[next].Value
 		}
-		a.sessions.Finish(&step.Step, reply)
+		a.sessions.Finish(&step.Step, &reply)
 	}
 }
 

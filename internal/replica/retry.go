@@ -23,7 +23,10 @@ func (a *Retries) Timeouts() int { return 10 << min(max(a.unanswered-1, 0), 16) 
 
 // MayRetry records how an attempt ended, and reports whether another one makes sense.
 func (a *Retries) MayRetry(ctx context.Context, err error) bool {
-	var unknown *proto.OutcomeUnknownError
+	if err == nil {
+		return false
+	}
+	var unknown *proto.OutcomeUnknownError // on the heap
 	switch {
 	case errors.As(err, &unknown):
 		a.count, a.last = a.count+1, unknown
@@ -43,9 +46,8 @@ func (a *Retries) MayRetry(ctx context.Context, err error) bool {
 // attempt had an unknown outcome. It is left out if the session has expired, because the entry may
 // be there without having been executed.
 func (a *Retries) Outcome(ctx context.Context, err error) error {
-	var refused *proto.ApplyError
 	switch {
-	case err == nil, errors.As(err, &refused), errors.Is(err, proto.ErrReplyDropped):
+	case err == nil, errors.As(err, new(*proto.ApplyError)), errors.Is(err, proto.ErrReplyDropped):
 		return err
 	case a.count == 0 && errors.Is(err, proto.ErrSessionExpired):
 		return fmt.Errorf("%w: %w", proto.ErrNotAccepted, err)

@@ -68,18 +68,18 @@ func (s *sessionStep) outcome(known proto.ApplyErrors) (proto.Result, error) {
 		return result, nil
 	}
 	result.Response, result.Value = bytes.Clone(reply.Response), s.value // each proposer may change its copy
-	if reply.Refused {
-		return result, &proto.ApplyError{Index: result.Index, Err: known.Rebuild(reply.Refusal, reply.Wrapped)}
+	if refusal := reply.Refusal; refusal != nil {
+		return result, &proto.ApplyError{Index: result.Index, Err: known.Rebuild(refusal.Text, refusal.Wrapped)}
 	}
 	return result, nil
 }
 
-func replyOf(r ApplyResult, known proto.ApplyErrors) *session.Reply {
+func replyOf(r ApplyResult, known proto.ApplyErrors) session.Reply {
 	if r.Err != nil {
 		err := guard.Error(r.Err)
-		return &session.Reply{Response: r.Response, Refusal: err.Error(), Wrapped: known.WrappedIn(err), Refused: true}
+		return session.Reply{Response: r.Response, Refusal: &session.Refusal{Text: err.Error(), Wrapped: known.WrappedIn(err)}}
 	}
-	return &session.Reply{Response: r.Response}
+	return session.Reply{Response: r.Response}
 }
 
 // recoverSessions returns the table of sessions as of the last entry that a [raft.DurableStateMachine]

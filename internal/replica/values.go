@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,20 +20,37 @@ type valueLog struct {
 }
 
 // commandKey is what tells a caller's command from others before its index is known. That is its place in a session,
-// or else its bytes.
+// or else a hash of its bytes. A collision only keeps a value too many, because callers ask by index.
 type commandKey struct {
-	session  proto.Index
-	sequence uint64
-	command  string
+	session proto.Index // 0: none
+	number  uint64      // the sequence number, or the hash
 }
+
+var commandSeed = maphash.MakeSeed()
+
+func keyOf(command []byte) commandKey { return commandKey{number: maphash.Bytes(commandSeed, command)} }
+
+func keyInSession(at proto.SessionPlace) commandKey { return commandKey{at.Session, at.Sequence} }
 
 // keptValues are those of one key, since the oldest of its callers began.
 type keptValues struct {
 	key     commandKey
-	watches []*ValueWatch
+	watches []watchCount   // by after
 	values  []indexedValue // by index
 	last    proto.Index    // of the last value that was added
 }
+
+// watchCount counts the callers that need no value up to an index.
+type watchCount struct {
+	after proto.Index
+	count int
+}
+
+// A watch is begun for every command that may be forwarded or retried, so it reuses its memory.
+var (
+	spareKept    = sync.Pool{New: func() any { return new(keptValues) }}
+	spareWatched = sync.Pool{New: func() any { return map[commandKey]*keptValues{} }}
+)
 
 type indexedValue struct {
 	index proto.Index
@@ -42,71 +60,66 @@ type indexedValue struct {
 // maxValues bounds the values of one key. The oldest is dropped first.
 const maxValues = 1 << 16
 
-// ValueWatch is a caller for whom values are kept. A nil watch keeps none.
+// ValueWatch is a caller for whom values are kept. The zero watch keeps none.
 type ValueWatch struct {
-	log      *valueLog
-	kept     *keptValues
-	after    proto.Index // it needs no value up to here
-	hasEnded bool
+	log   *valueLog
+	kept  *keptValues
+	after proto.Index // it needs no value up to here
 }
 
 // WatchValues keeps the value of an entry with this kind and data, if that is applied from now on, until End. Any
 // goroutine may call it.
-func (r *Replica) WatchValues(kind proto.EntryKind, data []byte) *ValueWatch {
+func (r *Replica) WatchValues(kind proto.EntryKind, data []byte) ValueWatch {
 	var c proto.SessionCommand
 	switch {
 	case r.machine.ApplyBatch == nil: // Apply returns no value
-		return nil
+		return ValueWatch{}
 	case kind == proto.EntryCommand:
-		return r.values.watch(commandKey{command: string(data)})
+		return r.values.watch(keyOf(data))
 	case kind == proto.EntrySessionCommand && c.Unmarshal(data) == nil:
 		return r.values.watch(keyInSession(c.SessionPlace))
 	default:
-		return nil
+		return ValueWatch{}
 	}
 }
 
-func keyInSession(at proto.SessionPlace) commandKey {
-	return commandKey{session: at.Session, sequence: at.Sequence}
-}
-
-func (l *valueLog) watch(key commandKey) *ValueWatch {
+func (l *valueLog) watch(key commandKey) ValueWatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.watched == nil {
-		l.watched = map[commandKey]*keptValues{}
+		l.watched = spareWatched.Get().(map[commandKey]*keptValues)
 		l.isWatched.Store(true)
 	}
 	k := l.watched[key]
 	if k == nil {
-		k = &keptValues{key: key}
-		l.watched[key] = k
+		k = spareKept.Get().(*keptValues)
+		k.key, l.watched[key] = key, k
 	}
-	w := &ValueWatch{log: l, kept: k, after: k.last}
-	k.watches = append(k.watches, w)
-	return w
+	if n := len(k.watches); n == 0 || k.watches[n-1].after < k.last {
+		k.watches = append(k.watches, watchCount{after: k.last})
+	}
+	k.watches[len(k.watches)-1].count++
+	return ValueWatch{log: l, kept: k, after: k.last}
 }
 
-// End ends the watch. It returns the value of the command at index, or nil if that is not kept.
-func (w *ValueWatch) End(index proto.Index) (value any) {
-	if w == nil {
+// End ends the watch, and must be called once. It returns the value of the command at index, or nil if that is not kept.
+func (w ValueWatch) End(index proto.Index) (value any) {
+	l, k := w.log, w.kept
+	if l == nil {
 		return nil
 	}
-	l, k := w.log, w.kept
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i, isKept := k.position(index); isKept && index > w.after {
 		value = k.values[i].value
 	}
-	for w.hasEnded = true; len(k.watches) > 0 && k.watches[0].hasEnded; {
-		k.watches = k.watches[1:]
+	i, _ := slices.BinarySearchFunc(k.watches, w.after, func(c watchCount, after proto.Index) int { return cmp.Compare(c.after, after) })
+	if k.watches[i].count--; k.watches[i].count == 0 {
+		k.watches = slices.Delete(k.watches, i, i+1)
 	}
 	if len(k.watches) == 0 {
 		l.forget(k)
 		return value
-	}
-	if len(k.watches) > maxValues { // one caller waits for long, and those behind it must not pile up
-		k.watches = slices.DeleteFunc(k.watches, func(w *ValueWatch) bool { return w.hasEnded })
 	}
 	needed, _ := k.position(k.watches[0].after + 1)
 	k.dropFirst(needed)
@@ -114,10 +127,12 @@ func (w *ValueWatch) End(index proto.Index) (value any) {
 }
 
 func (l *valueLog) forget(k *keptValues) {
-	k.watches, k.values = nil, nil
 	delete(l.watched, k.key)
+	*k = keptValues{watches: k.watches, values: emptied(k.values)}
+	spareKept.Put(k)
 	if len(l.watched) == 0 {
-		l.watched = nil // a map never shrinks
+		spareWatched.Put(l.watched) // a map never shrinks
+		l.watched = nil
 		l.isWatched.Store(false)
 	}
 }
@@ -149,7 +164,7 @@ func (l *valueLog) add(commands []Command, results []ApplyResult, steps []sessio
 		case len(steps) > 0 && steps[0].Index == index:
 			k = l.watched[keyInSession(steps[0].place)]
 		default:
-			k = l.watched[commandKey{command: string(commands[i].Data)}]
+			k = l.watched[keyOf(commands[i].Data)]
 		}
 		if k != nil && index > k.last {
 			k.values, k.last = append(k.values, indexedValue{index, result.Value}), index

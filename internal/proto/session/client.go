@@ -5,16 +5,14 @@ import "sync"
 // Client numbers the commands of one session. Its methods may be called from any goroutine.
 type Client struct {
 	mu           sync.Mutex
-	next         uint64              // the sequence number of the next command
-	firstAwaited uint64              // every lower number has ended
-	ended        map[uint64]struct{} // higher numbers that have ended
-	moved        chan struct{}       // closed and replaced when firstAwaited grows
+	next         uint64        // the sequence number of the next command
+	firstAwaited uint64        // every lower number has ended
+	ended        [Window]bool  // a ring: which higher numbers have ended
+	moved        chan struct{} // closed when firstAwaited grows; nil: nobody waits for that
 }
 
 // NewClient returns the client of a new session.
-func NewClient() *Client {
-	return &Client{next: 1, firstAwaited: 1, ended: map[uint64]struct{}{}, moved: make(chan struct{})}
-}
+func NewClient() *Client { return &Client{next: 1, firstAwaited: 1} }
 
 // Begin assigns the next sequence number to a command. Members remember only [Window] numbers, so it
 // assigns none while the oldest pending command is that far back. It then returns a channel that is closed
@@ -23,6 +21,9 @@ func (c *Client) Begin() (sequence, firstAwaited uint64, full <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.next-c.firstAwaited >= Window {
+		if c.moved == nil {
+			c.moved = make(chan struct{})
+		}
 		return 0, 0, c.moved
 	}
 	c.next++
@@ -33,17 +34,15 @@ func (c *Client) Begin() (sequence, firstAwaited uint64, full <-chan struct{}) {
 func (c *Client) End(sequence uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ended[sequence] = struct{}{}
+	c.ended[sequence%Window] = true
 	if sequence != c.firstAwaited {
 		return
 	}
-	for range len(c.ended) {
-		if _, ok := c.ended[c.firstAwaited]; !ok {
-			break
-		}
-		delete(c.ended, c.firstAwaited)
-		c.firstAwaited++
+	for ; c.ended[c.firstAwaited%Window]; c.firstAwaited++ {
+		c.ended[c.firstAwaited%Window] = false
 	}
-	close(c.moved)
-	c.moved = make(chan struct{})
+	if c.moved != nil {
+		close(c.moved)
+		c.moved = nil
+	}
 }

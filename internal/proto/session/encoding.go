@@ -33,9 +33,9 @@ func (t *Table) Encode() []byte {
 		b = wire.AppendArrayLen(b, 3)
 		b = wire.AppendUint(b, s.id)
 		b = wire.AppendUint(b, s.acked)
-		b = wire.AppendArrayLen(b, len(s.executed))
-		for _, sequence := range sequences(s) {
-			b = s.executed[sequence].append(b, sequence)
+		b = wire.AppendArrayLen(b, s.count)
+		for e := range s.all() {
+			b = e.append(b)
 		}
 	}
 	return t.appendDetails(b)
@@ -57,53 +57,56 @@ func Split(encoded []byte) (table, details []byte) {
 
 // appendDetails appends the responses and the wrapped texts of refusals, if there are any.
 func (t *Table) appendDetails(b []byte) []byte {
-	detailed := slices.DeleteFunc(slices.Clone(t.replied), func(e *execution) bool {
-		return e.reply == nil || !e.reply.Refused || len(e.reply.Response)+len(e.reply.Wrapped) == 0
-	})
+	var detailed []*execution
+	for e := t.replied.oldest; e != nil; e = e.newer {
+		if r := e.reply; r.Refusal != nil && len(r.Response)+len(r.Refusal.Wrapped) > 0 {
+			detailed = append(detailed, e)
+		}
+	}
 	if len(detailed) == 0 {
 		return b
 	}
 	b = wire.AppendArrayLen(b, len(detailed))
 	for _, e := range detailed {
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendArrayLen(b, 3), e.Index), e.reply.Response)
-		b = wire.AppendArrayLen(b, len(e.reply.Wrapped))
-		for _, text := range e.reply.Wrapped {
+		b = wire.AppendArrayLen(b, len(e.reply.Refusal.Wrapped))
+		for _, text := range e.reply.Refusal.Wrapped {
 			b = wire.AppendString(b, text)
 		}
 	}
 	return b
 }
 
-// readDetails reads what appendDetails wrote.
-func (t *Table) readDetails(r *wire.Reader) {
-	for n, rest := r.ArrayLen(), t.replied; n > 0 && r.Err() == nil; n-- {
+// readDetails reads what appendDetails wrote into the executions with a reply, which are in the order of the log.
+func readDetails(r *wire.Reader, replied []*execution) {
+	for n, rest := r.ArrayLen(), replied; n > 0 && r.Err() == nil; n-- {
 		expectArray(r, 3)
 		at, found := slices.BinarySearchFunc(rest, r.Uint(), func(e *execution, index uint64) int { return cmp.Compare(e.Index, index) })
-		if !found || !rest[at].reply.Refused {
+		if !found || rest[at].reply.Refusal == nil {
 			r.Fail("details of a refusal that is not in the table")
 			return
 		}
-		reply := rest[at].reply
+		reply := &rest[at].reply
 		if response := r.Bytes(); len(response) > 0 {
 			reply.Response = bytes.Clone(response)
 		}
 		for texts := r.ArrayLen(); texts > 0 && r.Err() == nil; texts-- {
-			reply.Wrapped = append(reply.Wrapped, r.String(len(r.Rest())))
+			reply.Refusal.Wrapped = append(reply.Refusal.Wrapped, r.String(len(r.Rest())))
 		}
-		t.replyBytes, rest = t.replyBytes+uint64(len(reply.Response)), rest[at+1:]
+		rest = rest[at+1:]
 	}
 }
 
-func (e *execution) append(b []byte, sequence uint64) []byte {
+func (e *execution) append(b []byte) []byte {
 	b = wire.AppendArrayLen(b, 5)
-	b = wire.AppendUint(b, sequence)
+	b = wire.AppendUint(b, e.sequence)
 	b = wire.AppendUint(b, e.Index)
 	b = wire.AppendUint(b, e.Term)
 	switch r := e.reply; {
-	case r == nil:
+	case !e.hasReply:
 		return wire.AppendBytes(wire.AppendUint(b, 0), nil)
-	case r.Refused:
-		return wire.AppendBytes(wire.AppendUint(b, 2), []byte(r.Refusal))
+	case r.Refusal != nil:
+		return wire.AppendBytes(wire.AppendUint(b, 2), []byte(r.Refusal.Text))
 	default:
 		return wire.AppendBytes(wire.AppendUint(b, 1), r.Response)
 	}
@@ -118,12 +121,16 @@ func Decode(data []byte) (*Table, error) {
 	r := wire.NewReader(data)
 	expectArray(&r, 3)
 	t.opened, t.maxReplyBytes = r.Uint(), r.Uint()
+	var replied []*execution
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {
-		t.readSession(&r)
+		replied = t.readSession(&r, replied)
 	}
-	slices.SortFunc(t.replied, func(a, b *execution) int { return cmp.Compare(a.Index, b.Index) })
+	slices.SortFunc(replied, func(a, b *execution) int { return cmp.Compare(a.Index, b.Index) })
 	if r.Err() == nil && len(r.Rest()) > 0 {
-		t.readDetails(&r)
+		readDetails(&r, replied)
+	}
+	for _, e := range replied {
+		t.keepReply(e)
 	}
 	if r.Err() == nil && len(r.Rest()) > 0 {
 		r.Fail("bytes behind the table of sessions")
@@ -131,43 +138,44 @@ func Decode(data []byte) (*Table, error) {
 	return t, r.Err()
 }
 
-// readSession reads one session.
-func (t *Table) readSession(r *wire.Reader) {
+// readSession reads one session, and appends its executions with a reply to replied.
+func (t *Table) readSession(r *wire.Reader, replied []*execution) []*execution {
 	expectArray(r, 3)
-	s := &session{id: r.Uint(), acked: r.Uint(), executed: map[uint64]*execution{}}
+	s := &session{id: r.Uint(), window: window{acked: r.Uint()}}
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {
-		sequence, e := readExecution(r)
-		if _, twice := s.executed[sequence]; twice || sequence < s.acked || sequence-s.acked >= Window {
+		e := readExecution(r)
+		if s.find(e.sequence) != nil || e.sequence < s.acked || e.sequence-s.acked >= Window {
 			r.Fail("a command of a session out of its window")
-			return
+			return nil
 		}
-		s.executed[sequence] = e
-		if e.reply != nil {
-			t.replied, t.replyBytes = append(t.replied, e), t.replyBytes+e.reply.size()
+		s.add(e)
+		if e.hasReply {
+			replied = append(replied, e)
 		}
 	}
 	if _, twice := t.sessions[s.id]; twice || s.id == 0 || s.id > t.opened {
 		r.Fail("a session that is not one of the table")
-		return
+		return nil
 	}
 	t.sessions[s.id] = t.order.PushBack(s)
+	return replied
 }
 
-func readExecution(r *wire.Reader) (sequence uint64, e *execution) {
+func readExecution(r *wire.Reader) *execution {
 	expectArray(r, 5)
-	sequence = r.Uint()
-	e = &execution{Entry: Entry{r.Uint(), r.Uint()}}
+	e := &execution{sequence: r.Uint(), Entry: Entry{r.Uint(), r.Uint()}}
 	kind, content := r.Uint(), r.Bytes()
+	e.hasReply = kind > 0
 	switch kind {
 	case 0:
 	case 1:
-		e.reply = &Reply{Response: bytes.Clone(content)}
+		e.reply.Response = bytes.Clone(content)
 	case 2:
-		e.reply = &Reply{Refusal: string(content), Refused: true}
+		e.reply.Refusal = &Refusal{Text: string(content)}
 	default:
 		r.Fail("unknown kind of reply")
 	}
-	return sequence, e
+	return e
 }
 
 func expectArray(r *wire.Reader, n int) {

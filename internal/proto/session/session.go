@@ -7,11 +7,7 @@
 // If a session is opened while the table is full, the least recently used session expires.
 package session
 
-import (
-	"container/list"
-	"maps"
-	"slices"
-)
+import "container/list"
 
 // Bounds, part of the protocol: all members agree on them.
 const (
@@ -36,18 +32,28 @@ type Command struct {
 	FirstAwaited uint64 // the client has the replies to all numbers below
 }
 
-// Reply is the result of a command. Of an error it keeps only texts.
+// Reply is the result of a command.
 type Reply struct {
 	Response []byte
-	Refusal  string
-	Refused  bool
+	Refusal  *Refusal // nil: the state machine has returned no error
+}
 
-	// Wrapped are the texts of the listed errors that the refusal wraps. The list is a setting of each member,
+// Refusal is what a reply keeps of an error.
+type Refusal struct {
+	Text string
+
+	// Wrapped are the texts of the listed errors that it wraps. The list is a setting of each member,
 	// so they do not count for the size.
 	Wrapped []string
 }
 
-func (r *Reply) size() uint64 { return uint64(len(r.Response) + len(r.Refusal) + ReplyOverhead) }
+func (r Reply) size() uint64 {
+	size := len(r.Response) + ReplyOverhead
+	if r.Refusal != nil {
+		size += len(r.Refusal.Text)
+	}
+	return uint64(size)
+}
 
 // Table holds the sessions of one member. It is not safe for concurrent use.
 //
@@ -61,21 +67,14 @@ type Table struct {
 
 	maxReplyBytes uint64
 	replyBytes    uint64
-	replied       []*execution // with a reply, in order of the log, and some whose reply was dropped
-	dropped       int          // how many of replied have no reply
+	replied       replyList
+	spare         spareExecutions
 }
 
 // session is the state of one client.
 type session struct {
-	id       uint64
-	acked    uint64                // the client has the replies below
-	executed map[uint64]*execution // by sequence number, from acked on
-}
-
-// execution is a command that was executed.
-type execution struct {
-	Entry
-	reply *Reply // nil: not kept
+	id uint64
+	window
 }
 
 // New returns the table of a log that has no session yet.
@@ -103,18 +102,20 @@ type Step struct {
 	Status   Status
 	Executes bool // the state machine must execute its command
 
-	execution *execution   // of the command, in this entry or an earlier one
-	released  []*execution // whose replies the client has
-	bound     uint64       // the new maxReplyBytes; 0: unchanged
-	reply     *Reply       // set by Finish
+	hasReply  bool       // set by Finish, like first and reply
+	execution *execution // of the command, in this entry or an earlier one
+	released  *execution // the chain of those whose replies the client has
+	bound     uint64     // the new maxReplyBytes; 0: unchanged
+	first     Entry
+	reply     Reply
 }
 
-// Reply returns the entry in which the command of the step was executed first, and the reply to it.
+// Reply returns the entry in which the command of a finished step was executed first, and the reply to it or nil.
 func (s *Step) Reply() (Entry, *Reply) {
-	if s.execution == nil {
-		return s.Entry, nil
+	if !s.hasReply {
+		return s.first, nil
 	}
-	return s.execution.Entry, s.reply
+	return s.first, &s.reply
 }
 
 // Open opens a session under an id that is higher than all before.
@@ -124,7 +125,7 @@ func (t *Table) Open(at Entry, id, maxSessions, maxReplyBytes uint64) Step {
 		t.remove(&step, t.order.Front())
 	}
 	t.opened = id
-	t.sessions[id] = t.order.PushBack(&session{id: id, acked: 1, executed: map[uint64]*execution{}})
+	t.sessions[id] = t.order.PushBack(&session{id: id, window: window{acked: 1}})
 	return step
 }
 
@@ -142,12 +143,8 @@ func (t *Table) Close(at Entry, id uint64) Step {
 func (t *Table) remove(step *Step, element *list.Element) {
 	s := t.order.Remove(element).(*session)
 	delete(t.sessions, s.id)
-	for _, sequence := range sequences(s) {
-		step.released = append(step.released, s.executed[sequence])
-	}
+	step.released = s.release(uint64(len(s.slots)), step.released)
 }
-
-func sequences(s *session) []uint64 { return slices.Sorted(maps.Keys(s.executed)) }
 
 // Execute finds out whether a command was executed before.
 func (t *Table) Execute(at Entry, c Command) Step {
@@ -160,77 +157,63 @@ func (t *Table) Execute(at Entry, c Command) Step {
 	t.order.MoveToBack(element)
 	s := element.Value.(*session)
 	step.released = s.acknowledge(c.FirstAwaited)
-	switch e, again := s.executed[c.Sequence]; {
-	case again:
+	switch e := s.find(c.Sequence); {
+	case e != nil:
 		step.execution = e
 	case c.Sequence < s.acked:
 		step.Status = Forgotten
 	default:
-		step.execution, step.Executes = &execution{Entry: at}, true
-		s.executed[c.Sequence] = step.execution
+		step.execution, step.Executes = t.spare.take(), true
+		step.execution.Entry, step.execution.sequence = at, c.Sequence
+		s.add(step.execution)
 	}
 	return step
-}
-
-// acknowledge forgets what was executed below a sequence number.
-func (s *session) acknowledge(acked uint64) (released []*execution) {
-	for ; s.acked < acked; s.acked++ {
-		if len(s.executed) == 0 {
-			s.acked = acked
-			break
-		}
-		if e, ok := s.executed[s.acked]; ok {
-			released = append(released, e)
-			delete(s.executed, s.acked)
-		}
-	}
-	return released
 }
 
 // Finish ends a step. reply is the result of its command, or nil if that is unknown. It is ignored unless
 // step.Executes is set.
 func (t *Table) Finish(step *Step, reply *Reply) {
-	for _, e := range step.released {
-		if t.dropReply(e) {
-			t.dropped++
-		}
+	for step.released != nil {
+		e := step.released
+		step.released = e.chain
+		t.dropReply(e)
+		t.spare.put(e)
 	}
 	if step.bound > 0 {
 		t.maxReplyBytes = step.bound
 	}
 	if step.Executes && reply != nil {
-		step.execution.reply = reply
-		t.replied, t.replyBytes = append(t.replied, step.execution), t.replyBytes+reply.size()
+		step.execution.reply = *reply
+		t.keepReply(step.execution)
 	}
-	if step.execution != nil {
-		if step.reply = step.execution.reply; step.reply == nil {
+	step.first = step.Entry
+	if e := step.execution; e != nil {
+		if step.first, step.reply, step.hasReply = e.Entry, e.reply, e.hasReply; !e.hasReply {
 			step.Status = Dropped
 		}
 	}
 	t.evictReplies()
 }
 
-// evictReplies drops the oldest replies while they exceed the bound. It compacts replied once more than
-// half of its elements have no reply.
+// evictReplies drops the oldest replies while they exceed the bound.
 func (t *Table) evictReplies() {
 	for t.replyBytes > t.maxReplyBytes {
-		if !t.dropReply(t.replied[0]) {
-			t.dropped--
-		}
-		t.replied = t.replied[1:]
-	}
-	if 2*t.dropped > len(t.replied) {
-		t.replied = slices.DeleteFunc(t.replied, func(e *execution) bool { return e.reply == nil })
-		t.dropped = 0
+		t.dropReply(t.replied.oldest)
 	}
 }
 
-// dropReply drops a reply, and reports whether there was one.
-func (t *Table) dropReply(e *execution) bool {
-	if e.reply == nil {
-		return false
+// keepReply makes the reply of an execution the newest one.
+func (t *Table) keepReply(e *execution) {
+	e.hasReply = true
+	t.replyBytes += e.reply.size()
+	t.replied.push(e)
+}
+
+// dropReply drops the reply of an execution, if that is kept.
+func (t *Table) dropReply(e *execution) {
+	if e.hasReply {
+		t.replyBytes -= e.reply.size()
+		t.replied.remove(e)
+		e.reply, e.hasReply = Reply{}, false
 	}
-	t.replyBytes -= e.reply.size()
-	e.reply = nil
-	return true
 }

@@ -22,7 +22,11 @@ func randomTable(seed uint64) *Table {
 		default:
 			step = t.Execute(at, Command{Session: t.opened, Sequence: 1 + random.Uint64N(9), FirstAwaited: 1 + random.Uint64N(3)})
 		}
-		t.Finish(&step, &Reply{Response: []byte("reply"), Refusal: "refusal", Refused: i%2 == 0})
+		reply := Reply{Response: []byte("reply")}
+		if i%2 == 0 {
+			reply.Refusal = &Refusal{Text: "refusal"}
+		}
+		t.Finish(&step, &reply)
 	}
 	return t
 }
@@ -39,7 +43,11 @@ func TestDroppedRepliesAreForgotten(t *testing.T) {
 		table.Finish(&step, &Reply{Response: []byte("reply")})
 		require.Equal(t, Done, step.Status)
 		require.LessOrEqual(t, table.replyBytes, uint64(3*each))
-		require.LessOrEqual(t, len(table.replied), 6)
+		listed := 0
+		for e := table.replied.oldest; e != nil; e = e.newer {
+			listed++
+		}
+		require.EqualValues(t, listed*each, table.replyBytes)
 	}
 }
 
@@ -83,11 +91,11 @@ func FuzzTable(f *testing.F) {
 		require.LessOrEqual(t, table.replyBytes, table.maxReplyBytes)
 		for table.order.Len() > 0 {
 			s := table.order.Front().Value.(*session)
-			require.LessOrEqual(t, len(s.executed), Window)
+			require.LessOrEqual(t, len(s.slots), Window)
 			step := table.Close(Entry{}, s.id)
 			table.Finish(&step, nil)
 		}
 		require.Zero(t, table.replyBytes)
-		require.Empty(t, table.replied)
+		require.Zero(t, table.replied)
 	})
 }
