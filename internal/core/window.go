@@ -222,9 +222,9 @@ func SlowLinkTime(bytes int) time.Duration {
 const maxSlow = 6
 
 // noteFastAck assumes that a follower's link is faster again if it acknowledges in less than an eighth of its
-// timeout.
+// timeout. An empty message shows nothing: if the probe after each timeout counted, batches would never get smaller.
 func (c *Core) noteFastAck(now time.Duration, p *Progress, match proto.Index) {
-	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match {
+	if p.slow == 0 || len(p.inflight) == 0 || p.inflight[0].last > match || p.inflight[0].bytes == 0 {
 		return
 	}
 	first := p.inflight[0]
