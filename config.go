@@ -224,7 +224,7 @@ type Config struct {
 	// LogCacheBytes bounds the newest entries of the log that stay in memory. Older entries are read from storage
 	// when a lagging follower or a slow state machine needs them. Each batch counts as the size of its entries
 	// plus 64 bytes. Unapplied entries may use four times the bound, and entries that are not on disk yet always
-	// stay in memory. Default 8 MiB.
+	// stay in memory. A node keeps less while no follower lags. Default 8 MiB.
 	LogCacheBytes int
 
 	// SnapshotEntries and SnapshotBytes say when the node takes a snapshot and compacts its log. It does so once

@@ -3,7 +3,6 @@ package driver
 import (
 	"time"
 
-	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/space"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/reach"
@@ -141,33 +140,5 @@ func (d *Driver) noticeDelay() time.Duration {
 	return noticeDelay
 }
 
-// cacheBytes returns the bound on applied entries in memory.
-func (d *Driver) cacheBytes() int {
-	if !d.isHosted {
-		return d.settings.LogCacheBytes
-	}
-	return min(d.settings.LogCacheBytes, d.allowance.CacheBytes/raftlog.UnappliedCaches)
-}
-
 // smallBatchBytes is the size up to which the bytes of a batch cost less than its messages and steps.
 const smallBatchBytes = 32 << 10
-
-// busyCacheBytes is what a replica on a busy host keeps of needless entries, for followers that lag after an election.
-const busyCacheBytes = 128 << 10
-
-// evictNeedless drops entries that are applied, on a leader only if all followers have them. Many groups would
-// otherwise cycle through the whole budget, and each new entry would miss the processor's caches. It drops many at once,
-// because the others are copied then.
-func (d *Driver) evictNeedless() {
-	c, needless, limit := d.core, d.applied, min(busyCacheBytes, d.cacheBytes())
-	if d.isAsleep { // it would not notice that others need the memory
-		c.EvictUpTo(needless, 0)
-	}
-	if !d.allowance.IsBusy || d.allowance.MayKeepNeedless || c.Log().CachedBytes() <= limit {
-		return
-	}
-	for _, p := range d.followers {
-		needless = min(needless, p.Match())
-	}
-	c.EvictUpTo(needless, limit/2)
-}

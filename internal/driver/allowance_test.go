@@ -35,11 +35,11 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 	d.Allow(Allowance{IsBusy: true, CacheBytes: 1 << 30, MayKeepNeedless: true})
 	requireKept := func(why string) {
 		for range 4 {
-			r.propose("a", strings.Repeat("x", busyCacheBytes/2))
+			r.propose("a", strings.Repeat("x", needlessBytes/2))
 			r.drain()
 		}
 		require.Equal(t, d.core.Log().Last(), d.applied)
-		require.Greater(t, d.core.Log().CachedBytes(), 2*busyCacheBytes, why)
+		require.Greater(t, d.core.Log().CachedBytes(), 2*needlessBytes, why)
 	}
 	requireKept("the host keeps little")
 
@@ -48,7 +48,7 @@ func TestLeaderOnABusyHostCachesOnlyWhatAFollowerLacks(t *testing.T) {
 	requireKept("c lacks them")
 	r.release("a", "c")
 	r.drain()
-	require.LessOrEqual(t, d.core.Log().CachedBytes(), busyCacheBytes)
+	require.LessOrEqual(t, d.core.Log().CachedBytes(), needlessBytes)
 }
 
 // logAllowance leaves some bytes between the logs of a host and their ceiling.
@@ -152,4 +152,28 @@ func TestBusyLeaderOmitsOnlyTheHeartbeatsOfFollowersThatAcknowledge(t *testing.T
 	}
 	require.InDelta(t, 10, beats["b"], 1)
 	require.InDelta(t, 20, beats["c"], 1)
+}
+
+func TestNodeCachesItsLastBatchesAndWhatAFollowerLacks(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	const batchBytes = needlessBytes / 8
+	requireCached := func(id proto.NodeID, batches int) {
+		require.InDelta(t, batches, r.core(id).Log().CachedBytes()/batchBytes, 2, id)
+	}
+	for _, id := range r.ids {
+		r.driver(id).settings.LogCacheBytes = 1 << 30
+	}
+	write := func() {
+		for range needlessBatches + 8 {
+			r.propose("a", strings.Repeat("x", batchBytes))
+			r.drain()
+		}
+	}
+	write()
+	requireCached("a", needlessBatches)
+	requireCached("b", needlessBatches)
+	r.hold("a", "c")
+	write()
+	requireCached("a", needlessBatches+8)
 }

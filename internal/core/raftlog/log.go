@@ -284,6 +284,14 @@ const UnappliedCaches = 4
 // runWeight is what the run counts towards the bound on memory.
 func runWeight(r proto.EntryRun) int { return len(r.Body) + RunBytes }
 
+// BeforeLastRuns returns the last index before the last n runs in memory, or 0 if there are no more than n.
+func (l *View) BeforeLastRuns(n int) proto.Index {
+	if len(l.runs) <= n {
+		return 0
+	}
+	return l.runs[len(l.runs)-n-1].Last()
+}
+
 // Evict removes the oldest entries from memory until the others weigh at most maxBytes. Unapplied entries may
 // weigh a few times as much, because they are needed again soon. Entries that are not durable stay, because
 // they cannot be read back.
