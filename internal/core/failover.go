@@ -85,8 +85,17 @@ func (c *Core) yieldToEarlyCandidate(now time.Duration, r *proto.VoteRequest) bo
 		}
 		c.becomeFollower(now, c.currentTerm, "")
 	}
+	c.restartPostponedWait(now)
 	c.failover.turn = 0
 	return true
+}
+
+// restartPostponedWait begins the election wait anew while this node's turn is postponed. The waits of all survivors would
+// otherwise be over by the time they may campaign, and they would do so together, with no turns to keep them apart.
+func (c *Core) restartPostponedWait(now time.Duration) {
+	if c.timer.isPostponed && c.failover.turn > 0 {
+		c.restartTimer(now, usualWait)
+	}
 }
 
 // advanceFailover answers the requests that need not be held any more, and takes this node's turn,

@@ -263,6 +263,7 @@ func (c *Core) Finish(now time.Duration) ImmediateEffects {
 
 // tick does what is due by time alone. The thesis has only the switch.
 func (c *Core) tick(now time.Duration) {
+	c.restartPostponedWait(now)
 	c.timer.isPostponed = false // an election that is still due is claimed again below
 	c.advanceFailover(now)      // only after the leader's process has ended
 	c.resumeLeading(now)        // only after this node has led a restore

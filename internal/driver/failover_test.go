@@ -108,3 +108,23 @@ func TestHeldRequestsAreBoundedAndAnsweredAtTheEnd(t *testing.T) {
 	SendReplies(r.node("c").driver.Stop(nil).Replies)
 	require.Equal(t, 10, answers)
 }
+
+// On hosts, both may get their election slots at the same moment, long after their election waits would have ended.
+func TestPostponedSurvivorsNeedOneElection(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	term, survivors := r.core("a").Term(), r.ids[1:]
+	r.crash("a")
+	for _, id := range survivors {
+		r.driver(id).allowance.LacksElectionSlot = true
+		r.reportLeaderEnded(id)
+	}
+	r.pass(3 * electionTimeout)
+	for _, id := range survivors {
+		r.driver(id).allowance.LacksElectionSlot = false
+		r.do(id)
+	}
+	r.drain()
+	require.Equal(t, proto.NodeID("b"), r.leader())
+	require.Equal(t, term+1, r.core("b").Term())
+}
