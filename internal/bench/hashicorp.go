@@ -134,7 +134,23 @@ func (n *hashicorpNode) ProposeAsync(command []byte) (future, error) {
 	return hashicorpFuture{n.Apply(command, 0)}, nil
 }
 
-func (n *hashicorpNode) ReadIndex(ctx context.Context) error {
+// ReadIndex writes a barrier, because nothing cheaper is linearizable, see [verifyingNode].
+func (n *hashicorpNode) ReadIndex(context.Context) error { return n.Barrier(0).Error() }
+
+// verifyingNode reads as many users of hashicorp/raft do. That promises less than the reads of the other libraries.
+// VerifyLeader counts the answer to a heartbeat that had left before the call, and AppliedIndex runs ahead of the
+// state machine.
+type verifyingNode struct{ *hashicorpNode }
+
+func openVerifying(o options) (node, error) {
+	n, err := openHashicorp(o)
+	if err != nil {
+		return nil, err
+	}
+	return verifyingNode{n.(*hashicorpNode)}, nil
+}
+
+func (n verifyingNode) ReadIndex(ctx context.Context) error {
 	index := n.CommitIndex()
 	if err := n.VerifyLeader().Error(); err != nil {
 		return err

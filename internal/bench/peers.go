@@ -25,13 +25,14 @@ type peer struct {
 
 // Ratios compare ours with the best of the other libraries, and with each baseline.
 const (
-	ours  = "ours"
-	limit = "limit"
-	plain = "plain" // a Node of this library without a Host, in the row of one group
-	pipe  = "pipe"  // a view that is written straight into a restore, in the rows of moves
+	ours   = "ours"
+	limit  = "limit"
+	plain  = "plain"            // a Node of this library without a Host, in the row of one group
+	pipe   = "pipe"             // a view that is written straight into a restore, in the rows of moves
+	verify = "hashicorp-verify" // reads that are not linearizable, see [verifyingNode]
 )
 
-var baselines = []string{limit, plain, pipe}
+var baselines = []string{limit, verify, plain, pipe}
 
 var peers = []peer{
 	{name: ours, title: "this library", forwards: true, open: openOurs, openHost: openOurHost, openDatabaseHost: openOurDatabaseHost},
@@ -41,6 +42,7 @@ var peers = []peer{
 	{name: "dragonboat-tan", title: "dragonboat, tan", forwards: true, open: openDragonboat, lacks: []kind{leaseRead}},
 	{name: "dragonboat", title: "dragonboat, best setting", forwards: true, openHost: openDragonboatHost, openDatabaseHost: openDragonboatDatabaseHost},
 	{name: limit, title: "limit", open: openLimit, lacks: []kind{leaseRead, calls, election, restart, lag, beside, sick}},
+	{name: verify, title: "VerifyLeader", open: openVerifying},
 	{name: plain, title: "plain Node", openHost: openPlain},
 	{name: pipe, title: "pipe"},
 }
@@ -83,6 +85,9 @@ func choosePeers(names string) ([]peer, error) {
 func (p peer) can(r row) bool {
 	if (r.Session || r.TLS) && p.name != ours || r.At != "" && !p.forwards {
 		return false
+	}
+	if p.name == verify {
+		return r.Kind == leaderRead
 	}
 	if r.Kind == move {
 		return p.name == ours || r.Move.isCompared() && (p.openDatabaseHost != nil || p.name == pipe)
