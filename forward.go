@@ -1,13 +1,13 @@
 package raft
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/transport"
 )
 
@@ -24,19 +24,19 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	switch p := procedure.ForRequest(request, response); {
 	case p != nil:
 		return proto.NewForwardResponse(n.engine.RunProcedure(ctx, p)), nil
-	case response.Code != CodeOK, request.Kind == ForwardReadIndex, request.Kind == ForwardChecksum, request.Kind == ForwardFound, request.Kind == ForwardProbe:
+	case response.Code != CodeOK, request.Kind == ForwardReadIndex, request.Kind == ForwardChecksum, request.Kind == ForwardFound, request.Kind == ForwardProbe,
+		request.Kind == ForwardOutcomes:
 		return response, nil
 	case request.Kind == ForwardStatus && len(request.Payload) > 0:
 		return respond(Result{}, fmt.Errorf("%w: a call of kind %d has a payload", ErrInvalidMessage, request.Kind)), nil
 	case request.Kind == ForwardStatus:
 		return respond(n.statusForPeer()), nil
+	case request.Kind == ForwardCommands:
+		outcomes, err := n.proposeAllFor(ctx, request)
+		return respond(Result{Response: outcomes}, err), nil
 	default:
 		result, err := n.proposeFor(ctx, request)
-		response := respond(result, err)
-		if refused, ok := err.(*ApplyError); ok {
-			response.Wrapped = proto.ApplyErrors(n.config.ApplyErrors).WrappedIn(refused.Err)
-		}
-		return response, nil
+		return proto.ApplyErrors(n.config.ApplyErrors).NewCommandResponse(proto.Result(result), err), nil
 	}
 }
 
@@ -45,61 +45,83 @@ func respond(result Result, err error) *ForwardResponse {
 	return proto.NewForwardResponse(proto.Result(result), err)
 }
 
-// forwardKinds maps the kind of an entry to that of the request which forwards its proposal. The
-// payload is the data of the entry.
-var forwardKinds = map[EntryKind]ForwardKind{
-	EntryCommand:        ForwardPropose,
-	EntryOpenSession:    ForwardOpenSession,
-	EntrySessionCommand: ForwardSessionCommand,
-	EntryCloseSession:   ForwardCloseSession,
-}
-
 // proposeFor proposes for another member. The limits of this node apply, not that member's.
 func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result, error) {
 	kind, data, err := EntryCommand, request.Payload, error(nil)
 	switch request.Kind {
-	case ForwardPropose:
-		err = n.checkCommand(data)
 	case ForwardOpenSession:
 		kind = EntryOpenSession
 		data, err = n.sessionOpening()
 	case ForwardSessionCommand:
-		var c proto.SessionCommand
-		kind, err = EntrySessionCommand, c.Unmarshal(data)
-		err = cmp.Or(err, n.checkCommand(c.Command))
+		kind = EntrySessionCommand
 	case ForwardCloseSession:
-		kind, err = EntryCloseSession, new(proto.SessionClosing).Unmarshal(data)
+		kind = EntryCloseSession
 	}
-	if err != nil {
+	if err := cmp.Or(err, n.checkForwarded(kind, data)); err != nil {
 		return Result{}, err
 	}
-	return n.propose(ctx, kind, data)
+	return n.propose(ctx, kind, data, attempt{})
 }
 
-// forward proposes at the leader, once, and waits until the entry is also applied on this node.
-func (n *Node) forward(ctx context.Context, leader NodeID, kind EntryKind, data []byte, timeouts int) (Result, error) {
-	values := n.replica.WatchValues(kind, data)
-	// The payload is cloned because the request may be under way for longer than ctx lasts.
-	result, err := n.engine.RunProcedure(ctx, procedure.NewAttempt(leader, forwardKinds[kind], bytes.Clone(data), timeouts))
-	result.Value = values.End(result.Index)
-	return Result(result), err
+// checkForwarded returns why this node does not propose an entry for another member.
+func (n *Node) checkForwarded(kind EntryKind, data []byte) error {
+	switch kind {
+	case EntryCommand:
+		return n.checkCommand(data)
+	case EntrySessionCommand:
+		var c proto.SessionCommand
+		err := c.Unmarshal(data)
+		return cmp.Or(err, n.checkCommand(c.Command))
+	case EntryCloseSession:
+		return new(proto.SessionClosing).Unmarshal(data)
+	default:
+		return nil
+	}
 }
 
-// maxForwards bounds the asynchronous commands on their way to the leader. It is the most that a leader
+// proposeAllFor is proposeFor for a list of commands. It returns the outcomes for the response.
+func (n *Node) proposeAllFor(ctx context.Context, request *ForwardRequest) ([]byte, error) {
+	guests, err := n.replica.NewGuests(request.Payload, n.checkForwarded)
+	if err != nil {
+		return nil, err
+	}
+	guests.EnqueueWait(ctx)
+	select {
+	case <-guests.Done:
+	case <-ctx.Done():
+		return nil, &OutcomeUnknownError{Cause: replica.ContextError(ctx)}
+	}
+	lists, err := guests.Outcomes()
+	switch {
+	case err != nil:
+		return nil, err
+	case len(lists) == 1:
+		return lists[0], nil
+	}
+	last, err := n.engine.RunProcedure(ctx, procedure.NewSendOutcomes(request.From, lists))
+	if err != nil {
+		return nil, &OutcomeUnknownError{Cause: err}
+	}
+	return last.Response, nil
+}
+
+// maxForwards bounds the asynchronous commands on their way to the leader. It is the most calls that a leader
 // serves for one member at once.
 const maxForwards = 1024
 
 // forwardAsync proposes at the leader without waiting for the outcome.
-func (n *Node) forwardAsync(leader NodeID, command []byte, done func(Result, error)) error {
-	if n.forwards.Add(1) > maxForwards {
-		n.forwards.Add(-1)
-		return ErrOverloaded
+func (n *Node) forwardAsync(command []byte, done func(Result, error)) error {
+	err := ErrOverloaded
+	if n.forwards.Add(1) <= maxForwards {
+		caller := &replica.ForwardingCallback{Callback: func(result proto.Result, err error) {
+			n.forwards.Add(-1)
+			n.engine.CallBack(func() { done(Result(result), err) })
+		}}
+		caller.Context = context.Background()
+		err = n.replica.Inbox.Enqueue(EntryCommand, command, caller)
 	}
-	values := n.replica.WatchValues(EntryCommand, command)
-	n.replica.Begin(context.Background(), procedure.NewForward(leader, ForwardPropose, command), func(result proto.Result, err error) {
+	if err != nil {
 		n.forwards.Add(-1)
-		result.Value = values.End(result.Index)
-		n.engine.CallBack(func() { done(Result(result), err) })
-	})
-	return nil
+	}
+	return err
 }

@@ -1,12 +1,11 @@
 package raft
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
 )
 
@@ -26,6 +25,7 @@ import (
 // errors apply, with these differences:
 //
 //   - The error of the state machine arrives as text, see Config.ApplyErrors.
+//   - Commands that are forwarded at the same time share a call of the transport, whose context has none of the values of ctx.
 //   - [ErrUnreachable] and [ErrOverloaded] also mean that the command is not in the log. A leader returns
 //     ErrOverloaded while it serves too many forwarded commands.
 //   - If ctx has no deadline, the leader has 5 s by default (10 election timeouts) to answer. After the answer,
@@ -36,30 +36,19 @@ func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
 	}
-	return n.proposeOrForward(ctx, EntryCommand, command)
+	return n.propose(ctx, EntryCommand, command, attempt{mayForward: true})
 }
 
-// proposeOrForward is Propose for an entry of any kind whose outcome the applier knows.
-func (n *Node) proposeOrForward(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	return n.attempt(ctx, kind, data, 0)
+// attempt holds the options of one attempt to propose an entry.
+type attempt struct {
+	mayForward bool // with Config.ForwardProposals
+	timeouts   int  // limits the wait for another leader's answer, see [replica.Forwarding]
+	inSession  session.Pending
 }
 
-// attempt is proposeOrForward with a limit on the wait for another leader's answer, see [procedure.NewAttempt].
-func (n *Node) attempt(ctx context.Context, kind EntryKind, data []byte, timeouts int) (Result, error) {
-	result, err := n.propose(ctx, kind, data)
-	if err == nil || !n.config.ForwardProposals {
-		return result, err
-	}
-	var elsewhere *NotLeaderError // on the heap
-	if errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-		return n.forward(ctx, elsewhere.Leader, kind, data, timeouts)
-	}
-	return result, err
-}
-
-// propose is proposeOrForward without forwarding.
-func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result, error) {
-	w, err := n.enqueue(ctx, kind, data)
+// propose is Propose for an entry of any kind whose outcome the applier knows.
+func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte, a attempt) (Result, error) {
+	w, err := n.enqueue(ctx, kind, data, a)
 	if err != nil {
 		return Result{}, err
 	}
@@ -77,7 +66,7 @@ func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte) (Result
 }
 
 // enqueue leaves an entry for the loop, and returns the waiter that gets its outcome.
-func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte) (*replica.Waiter, error) {
+func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte, a attempt) (*replica.Waiter, error) {
 	if ctx.Err() != nil {
 		return nil, replica.CancelledInQueue(ctx)
 	}
@@ -88,7 +77,10 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte) (*repli
 		return nil, err
 	}
 	w := n.pool.Get().(*replica.Waiter)
-	w.Term, w.ContextDone = n.engine.BoundTerm(ctx), ctx.Done()
+	w.Term, w.ContextDone, w.InSession = n.engine.BoundTerm(ctx), ctx.Done(), a.inSession
+	if a.mayForward && n.config.ForwardProposals {
+		w.Context, w.Deadline, w.Timeouts = ctx, n.engine.DeadlineOf(ctx), a.timeouts
+	}
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
 		return nil, err
@@ -128,7 +120,7 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 	switch leader := n.replica.Header().To; {
 	case err != nil:
 	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
-		err = n.forwardAsync(leader, bytes.Clone(command), done)
+		err = n.forwardAsync(command, done)
 	default:
 		err = n.replica.Inbox.Enqueue(EntryCommand, command, callback(done))
 	}

@@ -40,11 +40,12 @@ func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	propose := n.proposeOrForward
+	var result Result
 	if n.config.ForwardProposals {
-		propose = n.proposeUntilKnown
+		result, err = n.proposeUntilKnown(ctx, EntryOpenSession, data, session.Pending{})
+	} else {
+		result, err = n.propose(ctx, EntryOpenSession, data, attempt{})
 	}
-	result, err := propose(ctx, EntryOpenSession, data)
 	if err != nil {
 		return nil, err
 	}
@@ -91,8 +92,12 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	defer s.client.End(place.Sequence)
-	return s.node.ProposeInSession(ctx, place, command)
+	pending := session.Pending{Client: s.client, Sequence: place.Sequence}
+	result, err := s.node.proposeAt(ctx, proto.SessionPlace(place), command, pending)
+	if err != nil { // a success has ended it
+		pending.End()
+	}
+	return result, err
 }
 
 // ProposeInSession is [Session.Propose] for a client in another process, which numbers its commands itself. A
@@ -114,16 +119,18 @@ func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
 	}
+	return n.proposeAt(ctx, place, command, session.Pending{})
+}
+
+// proposeAt proposes a checked command at a valid place in a session.
+func (n *Node) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, pending session.Pending) (Result, error) {
 	buffer := sessionBuffers.Get().(*[]byte)
 	defer sessionBuffers.Put(buffer)
-	data, err := (&proto.SessionCommand{SessionPlace: place, Command: command}).AppendBinary((*buffer)[:0])
-	if err != nil {
-		return Result{}, err
-	}
+	data := (&proto.SessionCommand{SessionPlace: place, Command: command}).Append((*buffer)[:0])
 	if len(data) < replica.LargeCommand {
 		*buffer = data
 	}
-	return n.proposeUntilKnown(ctx, EntrySessionCommand, data)
+	return n.proposeUntilKnown(ctx, EntrySessionCommand, data, pending)
 }
 
 // sessionBuffers hold the entry of a command while it is proposed. Each attempt copies it.
@@ -140,7 +147,7 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 	if err != nil {
 		return err
 	}
-	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data); errors.Is(err, ErrSessionExpired) {
+	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data, session.Pending{}); errors.Is(err, ErrSessionExpired) {
 		return nil
 	}
 	return err
@@ -148,7 +155,7 @@ func (n *Node) CloseSession(ctx context.Context, id Index) error {
 
 // proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
 // is in the log twice.
-func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte) (result Result, err error) {
+func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte, pending session.Pending) (result Result, err error) {
 	values := n.replica.WatchValues(kind, data)
 	defer func() {
 		if value := values.End(result.Index); result.Value == nil { // an earlier attempt may have executed the command
@@ -158,7 +165,7 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	var tries replica.Retries
 	for {
 		tried := n.replica.Header().To
-		result, err := n.attempt(ctx, kind, data, tries.Timeouts())
+		result, err := n.propose(ctx, kind, data, attempt{mayForward: true, timeouts: tries.Timeouts(), inSession: pending})
 		if !tries.MayRetry(ctx, err) || n.engine.BoundTerm(ctx) != 0 { // only the end of its term fails an attempt
 			return result, tries.Outcome(ctx, err)
 		}

@@ -176,7 +176,9 @@ const (
 	ForwardPulse          ForwardKind = proto.ForwardPulse    // a host heartbeat, from host to host; as urgent as a Heartbeat
 	ForwardProbe          ForwardKind = proto.ForwardProbe    // a test of the link to any member or host; as urgent as a Heartbeat
 	ForwardReplaceMember  ForwardKind = proto.ForwardReplaceMember
-	ForwardRoster         ForwardKind = proto.ForwardRoster // a list of groups, from host to host
+	ForwardRoster         ForwardKind = proto.ForwardRoster   // a list of groups, from host to host
+	ForwardCommands       ForwardKind = proto.ForwardCommands // several commands, with or without sessions
+	ForwardOutcomes       ForwardKind = proto.ForwardOutcomes // from the leader: outcomes of those that do not fit into its response
 )
 
 // adaptTransport returns a transport in the form in which a node or a host uses it.

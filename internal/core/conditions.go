@@ -45,6 +45,8 @@ type Limit struct {
 	BatchBytes  int           // of the entries in one message; 0: no limit
 	Bytes       int           // of the entries or chunks under way; 0: no limit
 
+	AwaitsCommit bool // it gets each commit index even without entries, whatever Conditions.AnnouncedCommit says
+
 	SkipsTo      proto.Index // until it has this entry it gets a snapshot, even if the log would do
 	TakesStreams bool        // see [proto.HeartbeatResponse]
 	MayStream    bool        // a view of the state could be captured for it soon

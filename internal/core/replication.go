@@ -40,13 +40,21 @@ func (c *Core) replicate(now time.Duration, p *Progress) {
 			c.out.Reads = append(c.out.Reads, LogRead{p.id, c.currentTerm, p.next, c.log.CachedFrom() - 1, next.bytes})
 			return
 		}
-		lacksCommit := min(c.conditions.AnnouncedCommit, p.match) > p.sentCommit && len(p.inflight) == 0
+		lacksCommit := min(c.commitDueTo(p), p.match) > p.sentCommit && len(p.inflight) == 0
 		needsProbe := p.probing && p.match < c.log.Last()
 		if entries.Len() == 0 && !lacksCommit && !needsProbe {
 			return
 		}
 		c.sendEntries(now, p, entries)
 	}
+}
+
+// commitDueTo returns the commit index that a follower gets even without entries.
+func (c *Core) commitDueTo(p *Progress) proto.Index {
+	if p.limit.AwaitsCommit {
+		return c.commitIndex
+	}
+	return c.conditions.AnnouncedCommit
 }
 
 // LacksCompacted reports whether a follower lacks, or may lack, entries that are compacted.

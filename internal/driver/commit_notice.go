@@ -13,21 +13,21 @@ const noticeDelay = 2 * time.Millisecond
 // its answer cost as much as those of a command, and the next command would carry the index for nothing.
 //
 // The notice normally leaves one batch of steps after the commit. While commands follow commits closely it is
-// withheld for up to noticeDelay, unless a follower may wait for it.
+// withheld for up to noticeDelay. A follower that may wait for it gets it at once.
 type commitNotice struct {
 	index       proto.Index   // may be sent without entries
 	dueAt       time.Duration // when a later index is sent at the latest; 0: none is withheld
 	commandAt   time.Duration // when the last command was appended
 	committedAt time.Duration // when the commit index last grew
 	isBusy      bool          // the last command came less than noticeDelay after a commit
-	promptUntil time.Duration // nothing is withheld before
+	promptUntil time.Duration // until then some follower may wait for it
 }
 
 // noteCommand records that a command was appended, whose messages carry commit.
 func (n *commitNotice) noteCommand(now time.Duration, commit proto.Index, delay time.Duration) {
 	n.index, n.dueAt, n.commandAt = commit, 0, now
 	if now > n.committedAt { // otherwise both are in one batch of steps, which shows nothing
-		n.isBusy = now < n.committedAt+delay && now >= n.promptUntil
+		n.isBusy = now < n.committedAt+delay
 	}
 }
 
@@ -37,15 +37,17 @@ func (n *commitNotice) noteCommit(now time.Duration) {
 	n.committedAt, n.isBusy = now, n.isBusy && now > n.commandAt
 }
 
-// expectWaiters makes notices prompt for an election timeout. A member that forwards reads or commands waits
+// expectWaiters makes the notices to a member prompt for an election timeout. One that forwards reads or commands waits
 // until it has applied them.
-func (d *Driver) expectWaiters(now time.Duration) {
-	c := d.core
-	d.notice.promptUntil = now + c.ElectionTimeout()
-	if d.notice.isBusy {
-		d.releaseNotice()
+func (d *Driver) expectWaiters(now time.Duration, member proto.NodeID) {
+	if p := d.follower(member); p != nil {
+		p.promptUntil = now + d.core.ElectionTimeout()
+		d.notice.promptUntil = p.promptUntil
 	}
 }
+
+// isUnawaited reports whether commands follow each other closely, and no follower has callers that wait for them.
+func (d *Driver) isUnawaited() bool { return d.notice.isBusy && d.advancedAt >= d.notice.promptUntil }
 
 func (d *Driver) releaseNotice() {
 	c := d.core

@@ -69,6 +69,7 @@ func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
 		require.Equal(t, waits, r.unannounced() == 0, kind)
 		r.commitAfter(noticeDelay / 10)
 		require.Equal(t, waits, r.unannounced() == 0, kind)
+		require.Equal(t, r.core("a").Commit()-1, r.core("c").Commit(), "c has no callers")
 		r.pass(electionTimeout)
 		r.commitAfter(0)
 		r.commitAfter(noticeDelay / 10)

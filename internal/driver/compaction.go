@@ -497,7 +497,7 @@ func (d *Driver) handleRestoreFailed(now time.Duration, err error) {
 // endReplacedWaits ends the waits for entries up to an index, because a snapshot has replaced them.
 func (d *Driver) endReplacedWaits(index proto.Index) {
 	for _, w := range ClaimWaiting(&d.waiting, index) {
-		d.work.Failed = append(d.work.Failed, FailedRun{w, ErrReplacedBySnapshot})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: w, Err: ErrReplacedBySnapshot})
 	}
 }
 

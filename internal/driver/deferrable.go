@@ -48,7 +48,7 @@ func (d *Driver) Deferrable() Deferrable {
 	if c.Role() != proto.Leader {
 		return Deferrable{Applied: isApplying && c.IsWriting()}
 	}
-	if !d.notice.isBusy || c.Handover() != nil || d.ProposalCapacity() <= 0 {
+	if !d.isUnawaited() || c.Handover() != nil || d.ProposalCapacity() <= 0 {
 		return Deferrable{}
 	}
 	may := Deferrable{

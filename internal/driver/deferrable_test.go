@@ -30,7 +30,7 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 			r.acknowledge("a", "c", d.core.Log().Last())
 		},
 		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
-		"no command may follow":  func(r *rig, d *Driver) { d.expectWaiters(r.now) },
+		"no command may follow":  func(r *rig, d *Driver) { d.expectWaiters(r.now, "b") },
 	} {
 		r, d := writingLeader(t)
 		require.True(t, d.Deferrable().Saved, name)

@@ -233,7 +233,8 @@ func (d *Driver) endWait(done Done, index proto.Index, err error) {
 // FailedRun holds callers whose waits end with an error.
 type FailedRun struct {
 	WaitingRun
-	Err error // returned as it is, or as the cause of an unknown outcome if First is set
+	Err  error  // returned as it is, or as the cause of an unknown outcome if First is set
+	Body []byte // their entries, if they were refused only because another node leads
 }
 
 // SendReplies passes replies to their peers.
@@ -494,17 +495,17 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	c := d.core
 	if b.Term != 0 && (b.Term != c.Term() || c.Role() != proto.Leader) { // the error names no leader to forward to
 		err := fmt.Errorf("%w: the command is bound to term %d, which node %s does not lead any more", proto.ErrNotLeader, b.Term, c.ID())
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
 		return
 	}
 	if c.Role() != proto.Leader {
 		d.noteCallerWithoutLeader(now)
 		err := &proto.NotLeaderError{Leader: c.Leader(), Address: d.leaderAddress()}
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, err})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err, Body: b.Body})
 		return
 	}
 	if c.Configuration().Restore.IsUnderWay() { // the batch was dequeued before this node led
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, &proto.NotLeaderError{}})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: &proto.NotLeaderError{}})
 		return
 	}
 	if !d.admit(now, b) {
@@ -540,7 +541,7 @@ func (d *Driver) failFrom(index proto.Index, cause error) {
 		if w.First < index {
 			keep = int(index - w.First)
 		}
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{w.First + proto.Index(keep), w.Term, w.Proposals[keep:]}, cause})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{w.First + proto.Index(keep), w.Term, w.Proposals[keep:]}, Err: cause})
 		d.waiting[i].Proposals = w.Proposals[:keep]
 	}
 	d.waiting = slices.DeleteFunc(d.waiting, func(w WaitingRun) bool { return len(w.Proposals) == 0 })
@@ -640,6 +641,6 @@ func (d *Driver) Stop(cause error) Work {
 // Abandon fails the callers of a task that the applier does not finish.
 func (d *Driver) Abandon(waiting []WaitingRun, cause error) {
 	for _, w := range waiting {
-		d.work.Failed = append(d.work.Failed, FailedRun{w, proto.OrStopped(cause)})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: w, Err: proto.OrStopped(cause)})
 	}
 }

@@ -51,6 +51,7 @@ type follower struct {
 	slack            time.Duration // how much older its contact may be, because it is heard only as often as pulses go
 	advancedAt       time.Duration // when its match index last grew
 	excusedUntil     time.Duration // its silence counts from then, see [Driver.deadAt]
+	promptUntil      time.Duration // see [Driver.expectWaiters]
 	isSpare          bool          // the last commit did not need it, see [spareBatch]
 
 	isAbsent, hasReturned bool // see [Driver.noteAbsences]

@@ -47,7 +47,7 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 // limitFollowers tells the core what it may send to each follower.
 func (d *Driver) limitFollowers(now time.Duration) {
 	for _, p := range d.followers {
-		limit := core.Limit{SendAt: d.nextEntries(p), Bytes: d.allowance.InflightBytes}
+		limit := core.Limit{SendAt: d.nextEntries(p), Bytes: d.allowance.InflightBytes, AwaitsCommit: now < p.promptUntil}
 		if p.isFull {
 			limit.BatchBytes = fullFollowerBatch
 		}

@@ -255,13 +255,13 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 	answer := func(response *proto.ForwardResponse) {
 		d.work.Replies = append(d.work.Replies, core.Reply{Respond: respond, Response: response})
 	}
-	if d.core.Role() == proto.Leader && r.Kind != proto.ForwardChecksum && r.Kind != proto.ForwardStatus {
-		d.expectWaiters(now)
+	if d.core.Role() == proto.Leader && r.Kind != proto.ForwardChecksum && r.Kind != proto.ForwardStatus && r.Kind != proto.ForwardOutcomes {
+		d.expectWaiters(now, r.From)
 	}
 	switch {
 	case r.Kind == proto.ForwardChecksum:
 		d.handleChecksum(now, r, respond)
-	case r.Kind == proto.ForwardStatus:
+	case r.Kind == proto.ForwardStatus, r.Kind == proto.ForwardOutcomes:
 		answer(new(proto.ForwardResponse))
 	case !proto.IsKnownCall(r.Kind):
 		err := fmt.Errorf("%w: node %s does not serve forwarded calls of kind %d", proto.ErrUnsupported, d.core.ID(), r.Kind)

@@ -136,7 +136,7 @@ func (d *Driver) diskFullError(now time.Duration) error {
 func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 	a, bytes := &d.admission, int64(b.LogBytes())
 	if bytes > a.granted {
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun{Proposals: b.Proposals}, d.diskFullError(now)})
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: d.diskFullError(now)})
 		return false
 	}
 	a.granted, a.isBlocked = a.granted-bytes, false

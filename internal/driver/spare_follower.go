@@ -89,7 +89,7 @@ func (d *Driver) advanceSpareBatch(now time.Duration) {
 func (d *Driver) needsAllFollowers() bool {
 	c := d.core
 	switch {
-	case !d.notice.isBusy: // a follower may have callers that wait
+	case !d.isUnawaited(): // a follower may have callers that wait
 	case c.Configuration().Index > c.Commit(): // the majority may be another one
 	case c.Handover() != nil || d.penalty > fitness.None: // a successor needs the whole log
 	default:

@@ -248,7 +248,14 @@ const forwardedCallBytes, freeCalls = 8 << 10, 32
 
 // callBytes returns what a call counts that is under way beside the tenant's others. mu is held.
 func (t *Tenant) callBytes(request *proto.ForwardRequest) int {
-	return len(request.Payload) + forwardedCallBytes*int(proto.BoolToUint(t.calls >= freeCalls))
+	bytes := len(request.Payload)
+	switch request.Kind {
+	case proto.ForwardOutcomes: // a part of the response to a call of this host
+		bytes = 0
+	case proto.ForwardCommands:
+		bytes += replica.GuestBytes * proto.CountListed(request.Payload)
+	}
+	return bytes + forwardedCallBytes*int(proto.BoolToUint(t.calls >= freeCalls))
 }
 
 // BeginForwarded returns the tenant that serves a forwarded call, or the refusal. The call has then borrowed

@@ -10,7 +10,7 @@
 //   - found.go, found_attempt.go: waiting nodes bootstrap a cluster because a caller lists them.
 //     found_name.go: a member recognizes that list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go,
-//     replace.go: these calls on the leader. forward.go: any call at the leader. forward_attempt.go: one that a session retries.
+//     replace.go: these calls on the leader. forward.go: how they get there. forward_commands.go: how commands do.
 //     stamp.go: how the leader recognizes a request that is late.
 //   - repair.go, after_repair.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
 //

@@ -9,24 +9,21 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// forwardCall makes a call at the leader, once, and waits until its entry is also applied on this node.
+// forwardCall makes a call about members at the leader, once, and waits until its entry is also applied on this node.
 type forwardCall struct {
-	leader  proto.NodeID
+	calledLeader
 	kind    proto.ForwardKind
 	payload []byte // immutable
 	state   forwardState
 
-	timeouts int // see [NewAttempt]
-
-	term     proto.Term    // of the leader
 	giveUpAt time.Duration // for a long call: an election timeout after contact was lost; 0 until then
 	result   proto.Result
-	err      error // of the leader, for a command that it has applied
 }
 
-// NewForward returns the procedure that makes a call at a leader. payload must not change.
-func NewForward(leader proto.NodeID, kind proto.ForwardKind, payload []byte) Procedure {
-	return &forwardCall{leader: leader, kind: kind, payload: payload}
+// calledLeader is the leader that a procedure calls.
+type calledLeader struct {
+	leader proto.NodeID
+	term   proto.Term // when the call began
 }
 
 type forwardState uint8
@@ -44,25 +41,17 @@ func (p *forwardCall) Step(m *StepContext) Action {
 	switch {
 	case p.state == forwardStart:
 		return p.call(m)
-	case m.Result.IsDue && p.timeouts > 0:
-		return p.abandonAttempt(m)
 	case m.Result.IsDue:
 		return p.watchLeader(m)
 	case p.state == forwardCalling:
 		return p.afterCall(m)
-	case m.Result.Err == nil || proto.IsMembershipCall(p.kind): // a change is committed, even if this node never applies it
-		return Finish{p.result, p.err}
-	case m.Ended != nil:
-		return fail(&proto.OutcomeUnknownError{Index: p.result.Index, Term: p.result.Term, Cause: m.Ended})
-	default:
-		return fail(&proto.OutcomeUnknownError{Index: p.result.Index, Term: p.result.Term, Cause: m.Result.Err})
+	default: // the change is committed, even if this node never applies it
+		return Finish{Result: p.result}
 	}
 }
 
 // isLong reports whether the call lasts as long as its leader, and not only 10 election timeouts.
-func (p *forwardCall) isLong() bool {
-	return proto.IsMembershipCall(p.kind) && p.kind != proto.ForwardTransfer
-}
+func (p *forwardCall) isLong() bool { return p.kind != proto.ForwardTransfer }
 
 func (p *forwardCall) call(m *StepContext) Action {
 	if m.Header.From == "" {
@@ -72,8 +61,6 @@ func (p *forwardCall) call(m *StepContext) Action {
 	timeout := 10 * m.ElectionTimeout
 	if p.isLong() {
 		timeout, m.Alarm = maxCallTime, m.Now+m.HeartbeatInterval
-	} else if p.timeouts > 0 {
-		timeout = p.limitAttempt(m)
 	}
 	return AskPeer{Request: &proto.ForwardRequest{Header: m.headerTo(p.leader), Kind: p.kind, Payload: p.payload}, Timeout: timeout}
 }
@@ -89,34 +76,36 @@ func (p *forwardCall) watchLeader(m *StepContext) Action {
 		m.Alarm = m.Now + m.HeartbeatInterval
 		return KeepWaiting{}
 	case p.state == forwardAwaitingApply:
-		return Finish{p.result, p.err}
+		return Finish{Result: p.result}
 	default:
 		return p.failWithoutLeader()
 	}
 }
 
 // followsLeader reports whether this node follows the leader that it called, in the term of the call.
-func (p *forwardCall) followsLeader(m *StepContext) bool {
+func (p calledLeader) followsLeader(m *StepContext) bool {
 	return m.Follows && m.Leader == p.leader && m.Term == p.term
 }
 
-func (p *forwardCall) failWithoutLeader() Action {
+func (p calledLeader) failWithoutLeader() Action {
 	return fail(&proto.OutcomeUnknownError{Cause: fmt.Errorf("the contact with leader %s was lost", p.leader)})
 }
 
 func (p *forwardCall) afterCall(m *StepContext) Action {
-	p.result, p.err = m.answer(p.leader)
-	if r := m.Result.Response; r == nil || r.Code != proto.CodeOK && r.Code != proto.CodeApply && r.Code != proto.CodeReplyDropped {
-		return fail(CommandError(p.err, m.Ended))
+	result, err := m.answer(p.leader)
+	if err != nil {
+		return fail(CommandError(err, m.Ended))
 	}
-	if r := m.Result.Response; r.Code == proto.CodeApply {
-		p.err = &proto.ApplyError{Index: r.Index, Err: m.ApplyErrors.Rebuild(r.Message, r.Wrapped)}
-	}
-	p.state = forwardAwaitingApply
+	p.state, p.result = forwardAwaitingApply, result
 	if p.isLong() {
 		m.Alarm = m.Now + m.HeartbeatInterval
 	}
-	return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: p.result.Index}, Forwarded: true})
+	return awaitForwarded(result.Index)
+}
+
+// awaitForwarded waits until this node has applied an entry that the leader has reported as committed.
+func awaitForwarded(index proto.Index) Action {
+	return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index}, Forwarded: true})
 }
 
 // CommandError assigns the error of a forwarded command to one of the two classes. If the leader

@@ -36,6 +36,8 @@ func StepOf(p Procedure) string {
 		return fmt.Sprint("swapping ", p.state)
 	case *forwardCall:
 		return fmt.Sprint("forwarding ", p.state)
+	case *forwardCommands:
+		return fmt.Sprint("forwarding ", p.state)
 	case *grantRepair:
 		return fmt.Sprint("excusing ", p.state)
 	case *RequestRepair:
@@ -64,12 +66,6 @@ func StepOf(p Procedure) string {
 // IsEnsureMember reports whether a procedure retries with each new leader until its caller cancels.
 func IsEnsureMember(p Procedure) bool {
 	_, ok := p.(*ensureOnAnyMember)
-	return ok
-}
-
-// IsForward reports whether a procedure forwards a command.
-func IsForward(p Procedure) bool {
-	_, ok := p.(*forwardCall)
 	return ok
 }
 

@@ -11,7 +11,7 @@ import (
 // IsKnownCall reports whether a kind is one of the calls that nodes forward to the leader.
 func IsKnownCall(kind ForwardKind) bool {
 	switch kind {
-	case ForwardPropose, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
+	case ForwardPropose, ForwardCommands, ForwardReadIndex, ForwardOpenSession, ForwardSessionCommand, ForwardCloseSession, ForwardJoin, ForwardRepair:
 		return true
 	default:
 		return IsMembershipCall(kind)
@@ -51,6 +51,15 @@ func NewForwardResponse(result Result, err error) *ForwardResponse {
 	}
 	r.DiskFull = r.Code == CodeNotAccepted && errors.Is(err, ErrDiskFull)
 	r.Message = wire.Clip(text, maxForwardedText)
+	return r
+}
+
+// NewCommandResponse is [NewForwardResponse] for a command, whose error may be that of the state machine.
+func (known ApplyErrors) NewCommandResponse(result Result, err error) *ForwardResponse {
+	r := NewForwardResponse(result, err)
+	if refused, ok := err.(*ApplyError); ok {
+		r.Wrapped = known.WrappedIn(refused.Err)
+	}
 	return r
 }
 

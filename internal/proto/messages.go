@@ -564,6 +564,8 @@ const (
 	ForwardProbe          ForwardKind = 17 // to any member, or from host to host
 	ForwardReplaceMember  ForwardKind = 18
 	ForwardRoster         ForwardKind = 19 // from host to host
+	ForwardCommands       ForwardKind = 20
+	ForwardOutcomes       ForwardKind = 21 // from the leader
 )
 
 // ForwardRequest is a call that a node forwards to its leader. A request is never sent twice. Calls that

@@ -2,8 +2,10 @@ package raft
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/raft/raft/internal/proto/session"
+	"github.com/raft/raft/internal/wire"
 )
 
 // SessionPlace mirrors the type of that name in package raft, which documents it.
@@ -72,27 +74,40 @@ func (s *SessionClosing) Unmarshal(data []byte) error {
 	return c.finishDecoding()
 }
 
-func (s *SessionCommand) Marshal() ([]byte, error) { return s.AppendBinary(nil) }
+func (s *SessionCommand) Marshal() ([]byte, error) { return s.Append(nil), nil }
 
-func (s *SessionCommand) AppendBinary(dst []byte) ([]byte, error) {
-	c := newEncoder(dst, "sessionCommand")
-	s.fields(&c)
-	return c.finishEncoding()
+// sessionCommandFields is the length of the array. Every member reads it for every command, so it does without a codec.
+const sessionCommandFields = 4
+
+// Append appends the encoded command to dst.
+func (s *SessionCommand) Append(dst []byte) []byte {
+	const maxHead = 1 + 3*9
+	dst = wire.AppendArrayLen(slices.Grow(dst, maxHead+wire.BytesSize(len(s.Command))), sessionCommandFields)
+	dst = wire.AppendUint(wire.AppendUint(wire.AppendUint(dst, uint64(s.Session)), s.Sequence), s.FirstAwaited)
+	return wire.AppendBytes(dst, s.Command)
 }
 
-// Unmarshal also checks the numbers. The command aliases data.
+// Unmarshal also checks the numbers, and skips fields that a later version has added. The command aliases data.
 func (s *SessionCommand) Unmarshal(data []byte) error {
-	c := newDecoder(data, "sessionCommand")
-	s.fields(&c)
-	if err := s.Validate(); err != nil {
-		c.fail(err)
+	r := wire.NewReader(data)
+	fields := r.ArrayLen()
+	if fields < sessionCommandFields {
+		r.Fail("a field is missing")
 	}
-	return c.finishDecoding()
-}
-
-func (s *SessionCommand) fields(c *codec) {
-	number(c, &s.Session)
-	number(c, &s.Sequence)
-	number(c, &s.FirstAwaited)
-	c.bytes(&s.Command)
+	s.Session, s.Sequence, s.FirstAwaited, s.Command = Index(r.Uint()), r.Uint(), r.Uint(), r.Bytes()
+	if len(s.Command) == 0 {
+		s.Command = nil
+	}
+	r.Skip(fields - sessionCommandFields)
+	if len(r.Rest()) > 0 {
+		r.Fail("bytes behind the message")
+	}
+	err := r.Err()
+	if err == nil {
+		err = s.Validate()
+	}
+	if err != nil {
+		return fmt.Errorf("%w: sessionCommand: %w", ErrInvalidMessage, err)
+	}
+	return nil
 }

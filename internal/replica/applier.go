@@ -200,8 +200,9 @@ func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 	}
 	switch entry.Kind {
 	case proto.EntryOpenSession, proto.EntrySessionCommand, proto.EntryCloseSession:
-		step, command := sessionStepOf(a.sessions, entry)
-		a.steps = append(a.steps, step)
+		a.steps = append(a.steps, sessionStep{})
+		step := &a.steps[len(a.steps)-1]
+		command = step.begin(a.sessions, entry)
 		return command, step.Executes
 	default:
 		return nil, false

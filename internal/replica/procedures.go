@@ -84,8 +84,18 @@ func (r *Replica) Interrupt(t *Task) bool {
 	if r.tasks.closedBecause() == nil && t.isClaimed.CompareAndSwap(false, true) {
 		return false
 	}
-	_ = r.postToTask(taskEvent{task: t, serial: -1}) // a replica that stops ends its tasks anyway
+	r.interruptBegun(t)
 	return true
+}
+
+func (r *Replica) interruptBegun(t *Task) {
+	_ = r.postToTask(taskEvent{task: t, serial: -1}) // a replica that stops ends its tasks anyway
+}
+
+// beginInTurn takes the first step of a task.
+func (r *Replica) beginInTurn(now time.Duration, t *Task) {
+	r.tasks.running = append(r.tasks.running, t)
+	r.stepTask(now, t, procedure.ActionResult{})
 }
 
 func (r *Replica) postToTask(e taskEvent) error {
@@ -146,8 +156,7 @@ func (r *Replica) deliver(now time.Duration, updates []taskEvent) {
 		switch t := e.task; {
 		case t.isOver:
 		case e.serial == 0 && t.isClaimed.CompareAndSwap(false, true):
-			r.tasks.running = append(r.tasks.running, t)
-			r.stepTask(now, t, procedure.ActionResult{})
+			r.beginInTurn(now, t)
 		case e.serial > 0 && e.serial == t.serial:
 			t.abandon()
 			t.abandon = nil

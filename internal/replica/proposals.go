@@ -223,7 +223,7 @@ func (q *Inbox) grantCapacity() {
 
 // add encodes a command into the last batch. Called with mu held.
 func (q *Inbox) add(kind proto.EntryKind, command []byte, c driver.Caller) {
-	b := q.batchFor(wire.EntrySize(len(command)), termOf(c))
+	b := q.batchFor(wire.EntrySize(len(command)), termOf(c), 1+int(q.returning.Load()))
 	b.add(kind, command, c)
 	q.gather(len(q.batches) == 1 && len(b.Proposals) == 1)
 }
@@ -253,11 +253,11 @@ const (
 )
 
 // batchFor returns the batch for an entry of a size. A full body is not grown, because that would
-// copy it again and again. The next batch is twice as large instead, or as large as the returning
-// callers need, with capacity for a whole number of such entries. After a large command a batch starts
+// copy it again and again. The next batch is twice as large instead, or as large as the expected
+// commands need, with capacity for a whole number of such entries. After a large command a batch starts
 // small, because another large command may close it soon. So may a command that is bound to another
 // term. Called with mu held.
-func (q *Inbox) batchFor(size int, term proto.Term) *batch {
+func (q *Inbox) batchFor(size int, term proto.Term, expected int) *batch {
 	room, places := q.lastBytes+q.lastBytes/4, q.lastCount+q.lastCount/4
 	if n := len(q.batches); n > 0 {
 		last := q.batches[n-1]
@@ -267,8 +267,8 @@ func (q *Inbox) batchFor(size int, term proto.Term) *batch {
 		case len(last.Body)+size <= cap(last.Body):
 			return last
 		default:
-			places = max(2*len(last.Proposals), 1+int(q.returning.Load()))
-			room = max(2*cap(last.Body), min(1+int(q.returning.Load()), maxGathered/size)*size)
+			places = max(2*len(last.Proposals), expected)
+			room = max(2*cap(last.Body), min(expected, maxGathered/size)*size)
 		}
 	}
 	b := &batch{arrived: q.scheduler.Now()}

@@ -36,9 +36,10 @@ type Replica struct {
 
 	Inbox Inbox
 
-	state replicaState
-	tasks tasks
-	crowd crowd
+	state     replicaState
+	tasks     tasks
+	forwarder forwarder
+	crowd     crowd
 
 	// What outlives a damaged disk.
 	sessions *session.Table // owned by the applier while there is one

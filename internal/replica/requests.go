@@ -18,6 +18,9 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 		respond(nil, fmt.Errorf("%w: group %d has more entries waiting for the disk of host %s than its share of MemoryBytes allows", proto.ErrOverloaded, m.Group, r.ID()))
 		return
 	}
+	if m, ok := request.(*proto.ForwardRequest); ok && m.Kind == proto.ForwardOutcomes {
+		respond = r.outcomesResponder(m, respond)
+	}
 	r.tasks.noteCall(request)
 	if !postCopy(&r.Inbox, &r.Inbox.requests, core.RequestReceived{Request: request, Respond: respond}) {
 		respond(nil, proto.StoppedError(r.ID(), nil))

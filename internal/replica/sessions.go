@@ -24,30 +24,30 @@ type sessionStep struct {
 	value   any                // of the command, if this entry executes it
 }
 
-// sessionStepOf passes an entry to a table, and returns the command in it.
-func sessionStepOf(t *session.Table, entry proto.LogEntry) (step sessionStep, command []byte) {
+// begin passes an entry to a table, and returns the command in it. The step must be zero.
+func (s *sessionStep) begin(t *session.Table, entry proto.LogEntry) (command []byte) {
 	id := proto.EntryID{Index: entry.Index, Term: entry.Term}
 	at := session.Entry{Index: uint64(entry.Index), Term: uint64(entry.Term)}
-	step.EntryID = id
+	s.EntryID = id
 	switch entry.Kind {
 	case proto.EntryOpenSession:
 		var o proto.SessionOpening
-		if step.invalid = o.Unmarshal(entry.Data); step.invalid == nil {
-			step.Step = t.Open(at, uint64(proto.SessionID(id)), o.MaxSessions, o.MaxReplyBytes)
+		if s.invalid = o.Unmarshal(entry.Data); s.invalid == nil {
+			s.Step = t.Open(at, uint64(proto.SessionID(id)), o.MaxSessions, o.MaxReplyBytes)
 		}
 	case proto.EntrySessionCommand:
 		var c proto.SessionCommand
-		if step.invalid = c.Unmarshal(entry.Data); step.invalid == nil {
-			step.Step = t.Execute(at, session.Command{Session: uint64(c.Session), Sequence: c.Sequence, FirstAwaited: c.FirstAwaited})
-			step.place, command = c.SessionPlace, c.Command
+		if s.invalid = c.Unmarshal(entry.Data); s.invalid == nil {
+			s.Step = t.Execute(at, session.Command{Session: uint64(c.Session), Sequence: c.Sequence, FirstAwaited: c.FirstAwaited})
+			s.place, command = c.SessionPlace, c.Command
 		}
 	case proto.EntryCloseSession:
 		var c proto.SessionClosing
-		if step.invalid = c.Unmarshal(entry.Data); step.invalid == nil {
-			step.Step = t.Close(at, uint64(c.Session))
+		if s.invalid = c.Unmarshal(entry.Data); s.invalid == nil {
+			s.Step = t.Close(at, uint64(c.Session))
 		}
 	}
-	return step, command
+	return command
 }
 
 // outcome returns the result for the proposer of the entry. For a command it is that of its one
@@ -130,7 +130,8 @@ func lackOfSessions(snapshots *store.Snapshots, found driver.RecoveredState) err
 
 // replaySession records an entry that the state machine has applied earlier. Its reply is not known.
 func replaySession(table *session.Table, entry proto.LogEntry) {
-	step, _ := sessionStepOf(table, entry)
+	var step sessionStep
+	step.begin(table, entry)
 	table.Finish(&step.Step, nil)
 }
 

@@ -488,7 +488,8 @@ func FuzzSessionEntries(f *testing.F) {
 		table, index := session.New(), proto.Index(0)
 		for _, kind := range []proto.EntryKind{proto.EntryOpenSession, proto.EntrySessionCommand, proto.EntrySessionCommand, proto.EntryCloseSession} {
 			index++
-			step, _ := sessionStepOf(table, proto.LogEntry{Term: 1, Index: index, Kind: kind, Data: data})
+			var step sessionStep
+			step.begin(table, proto.LogEntry{Term: 1, Index: index, Kind: kind, Data: data})
 			table.Finish(&step.Step, &session.Reply{Response: data})
 		}
 		_, err := session.Decode(table.Encode())

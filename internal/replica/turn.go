@@ -38,7 +38,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	if r.share != nil {
 		d.Allow(r.allowance())
 	}
-	in := r.Inbox.dequeueWithin(r.spare, d.ProposalCapacity(), d.DiskSpace(), d.WantsReads())
+	in := r.Inbox.dequeueWithin(r.spare, r.proposalCapacity(), d.DiskSpace(), d.WantsReads())
 	in.deferral.report(d)
 	if r.share != nil {
 		d.SeeHost(*r.share.Host.Load())
@@ -76,10 +76,14 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	}
 	r.stepTasks(now)
 	r.setAlarm(now)
+	alarm = min(r.alarm, r.tasks.alarm)
+	if until := r.forwarder.holdsUntil(); until > now && in.hasProposals {
+		alarm, in.hasProposals = min(alarm, until), false
+	}
 	if r.alarm <= now || in.hasMoreFor(d) || len(r.tasks.events) > 0 {
 		r.env.Wake()
 	}
-	return min(r.alarm, r.tasks.alarm), nil
+	return alarm, nil
 }
 
 // setAlarm moves the alarm to the driver's deadline, unless it is earlier and still to come. The
@@ -136,7 +140,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 		r.applier.accept(w.Apply)
 		r.env.Apply(*w.Apply)
 	}
-	driver.FailAll(w.Failed, r.refuseCaller)
+	r.endRefused(w.Failed)
 	if hasResigned {
 		r.endSending()
 	}
@@ -267,11 +271,12 @@ func (r *Replica) endWaits(w *driver.Work) {
 
 // refuseCaller ends the wait for a proposal with an error. A turn must not run a user's callback.
 func (r *Replica) refuseCaller(c driver.Caller, err error) {
-	if w, ok := c.(*Waiter); ok {
-		w.Complete(proto.Result{}, err)
-		return
+	switch c.(type) {
+	case *Waiter, *guest:
+		c.Complete(proto.Result{}, err)
+	default:
+		r.env.CallBack(c, err)
 	}
-	r.env.CallBack(c, err)
 }
 
 // publishLeadership reports a new leader or term to the env. It returns whether a leadership of this node has ended.

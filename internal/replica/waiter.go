@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/session"
 )
 
 // Waiter is a blocked caller of Propose. After its command is enqueued, the caller takes these steps:
@@ -18,6 +19,11 @@ type Waiter struct {
 	Term        proto.Term      // the only one in which its command may enter the log; 0: any
 	ContextDone <-chan struct{} // of the caller
 	Ready       chan struct{}
+	Forwarding
+
+	// InSession ends as soon as the command has succeeded. Callers run in any order, and all would otherwise find the
+	// window of a busy session full until the first has run.
+	InSession session.Pending
 
 	inbox  *Inbox
 	state  atomic.Uint32
@@ -72,7 +78,7 @@ func (b *batch) seat(w *Waiter) {
 // NewWaiter returns a waiter, which may be used for one proposal after another.
 func (q *Inbox) NewWaiter() *Waiter { return &Waiter{inbox: q, Ready: make(chan struct{}, 1)} }
 
-// Party returns nil, or a channel that is closed when the wait of the party's head has ended, or a command in it has failed.
+// Party returns nil, or a channel that is closed when the wait of the party's head has ended, or an outcome may have overtaken its own.
 func (w *Waiter) Party() <-chan struct{} {
 	if w.joined == nil {
 		return nil
@@ -85,16 +91,24 @@ func (w *Waiter) HasOutcome() bool {
 	return w.joined != nil && (w.state.Load() == waitCompleted || !w.state.CompareAndSwap(waitBegun, waitLeftParty))
 }
 
-func (w *Waiter) Complete(result proto.Result, err error) {
+// Complete takes an outcome. Successes come in the order of the commands, and a failure may overtake them.
+func (w *Waiter) Complete(result proto.Result, err error) { w.complete(result, err, err != nil) }
+
+func (w *Waiter) completeInAnyOrder(result proto.Result, err error) { w.complete(result, err, true) }
+
+func (w *Waiter) complete(result proto.Result, err error, mayOvertakeHead bool) {
 	joined := w.joined // the caller may reuse w once it is completed
 	w.result, w.err = result, err
+	if err == nil {
+		w.InSession.End()
+	}
 	w.inbox.returning.Add(1)
 	switch state := w.state.Swap(waitCompleted); {
 	case state == waitAbandoned:
 		w.inbox.noteReturn()
 	case state == waitLeftParty || joined == nil:
 		w.Ready <- struct{}{}
-	case err != nil: // a failure may overtake the outcome of the head
+	case mayOvertakeHead:
 		joined.wake()
 	}
 }
@@ -120,6 +134,9 @@ func (w *Waiter) Abandon(ctx context.Context) error {
 		return nil
 	}
 	unknown := &proto.OutcomeUnknownError{Cause: ContextError(ctx)}
+	if at := w.leave(); at.Index > 0 {
+		unknown.Index, unknown.Term = at.Index, at.Term
+	}
 	if first := w.batch.first.Load(); first > 0 {
 		unknown.Index = proto.Index(first) + proto.Index(w.position)
 		unknown.Term = proto.Term(w.batch.term.Load())

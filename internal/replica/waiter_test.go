@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/session"
 )
 
 // callers has an inbox, and takes the steps of its callers and of its loop.
@@ -159,4 +160,16 @@ func TestManyBytesEndAGathering(t *testing.T) {
 	require.NoError(t, c.Enqueue(proto.EntryCommand, make([]byte, maxGathered), ignoreOutcome))
 	require.True(t, c.env.woken.Load())
 	require.Equal(t, 2, c.turn())
+}
+
+func TestSuccessMovesTheWindowOfItsSessionBeforeTheCallerRuns(t *testing.T) {
+	for _, err := range []error{nil, proto.ErrStopped} {
+		client := session.NewClient()
+		sequence, _, _ := client.Begin()
+		w := new(Inbox).NewWaiter()
+		w.InSession = session.Pending{Client: client, Sequence: sequence}
+		w.Complete(proto.Result{}, err)
+		_, firstAwaited, _ := client.Begin()
+		require.Equal(t, err == nil, firstAwaited > sequence, "a failure may be retried")
+	}
 }

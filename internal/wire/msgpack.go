@@ -174,28 +174,26 @@ func (r *Reader) next(n int) []byte {
 }
 
 func (r *Reader) code() byte {
-	if b := r.next(1); b != nil {
-		return b[0]
+	if len(r.data) == 0 {
+		r.Fail("value ends early")
+		return 0xc1 // never used by MessagePack
 	}
-	return 0xc1 // never used by MessagePack
+	c := r.data[0]
+	r.data = r.data[1:]
+	return c
 }
 
 // readBigEndian reads an unsigned integer of 1, 2, 4 or 8 bytes.
-func (r *Reader) readBigEndian(bytes int) uint64 {
-	b := r.next(bytes)
-	if b == nil {
+func (r *Reader) readBigEndian(bytes int) (v uint64) {
+	if bytes > len(r.data) {
+		r.Fail("value ends early")
 		return 0
 	}
-	switch bytes {
-	case 1:
-		return uint64(b[0])
-	case 2:
-		return uint64(binary.BigEndian.Uint16(b))
-	case 4:
-		return uint64(binary.BigEndian.Uint32(b))
-	default:
-		return binary.BigEndian.Uint64(b)
+	for _, b := range r.data[:bytes] {
+		v = v<<8 | uint64(b)
 	}
+	r.data = r.data[bytes:]
+	return v
 }
 
 // Uint reads an unsigned integer.

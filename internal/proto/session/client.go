@@ -30,10 +30,13 @@ func (c *Client) Begin() (sequence, firstAwaited uint64, full <-chan struct{}) {
 	return c.next - 1, c.firstAwaited, nil
 }
 
-// End records that no caller waits for a command any more.
+// End records that no caller waits for a command any more. It may be called again for the same one.
 func (c *Client) End(sequence uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if sequence < c.firstAwaited {
+		return
+	}
 	c.ended[sequence%Window] = true
 	if sequence != c.firstAwaited {
 		return
@@ -44,5 +47,18 @@ func (c *Client) End(sequence uint64) {
 	if c.moved != nil {
 		close(c.moved)
 		c.moved = nil
+	}
+}
+
+// Pending is a command that has begun. The zero value is one that no Client has numbered.
+type Pending struct {
+	Client   *Client
+	Sequence uint64
+}
+
+// End is [Client.End].
+func (p Pending) End() {
+	if p.Client != nil {
+		p.Client.End(p.Sequence)
 	}
 }

@@ -149,13 +149,11 @@ func (t *Table) remove(step *Step, element *list.Element) {
 // Execute finds out whether a command was executed before.
 func (t *Table) Execute(at Entry, c Command) Step {
 	step := Step{Entry: at}
-	element, ok := t.sessions[c.Session]
-	if !ok {
+	s := t.use(c.Session)
+	if s == nil {
 		step.Status = Expired
 		return step
 	}
-	t.order.MoveToBack(element)
-	s := element.Value.(*session)
 	step.released = s.acknowledge(c.FirstAwaited)
 	switch e := s.find(c.Sequence); {
 	case e != nil:
@@ -168,6 +166,18 @@ func (t *Table) Execute(at Entry, c Command) Step {
 		s.add(step.execution)
 	}
 	return step
+}
+
+// use makes a session the most recently used one, and returns it. It returns nil if there is no such session.
+func (t *Table) use(id uint64) *session {
+	element := t.order.Back()
+	if element == nil || element.Value.(*session).id != id {
+		if element = t.sessions[id]; element == nil {
+			return nil
+		}
+		t.order.MoveToBack(element)
+	}
+	return element.Value.(*session)
 }
 
 // Finish ends a step. reply is the result of its command, or nil if that is unknown. It is ignored unless

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -98,4 +100,46 @@ func FuzzTable(f *testing.F) {
 		require.Zero(t, table.replyBytes)
 		require.Zero(t, table.replied)
 	})
+}
+
+// The ring grows, wraps around, and reuses its executions. A map stands for what it must remember.
+func TestWindowRemembersWhatAMapDoes(t *testing.T) {
+	random, table := rand.New(rand.NewPCG(1, 2)), New()
+	step := table.Open(Entry{1, 1}, 1, 10, MaxReplyBytes)
+	table.Finish(&step, nil)
+	executed, acked := map[uint64]uint64{}, uint64(1)
+	for index := uint64(2); index < 20_000; index++ {
+		reach := uint64(1) << random.IntN(9)
+		c := Command{Session: 1, FirstAwaited: max(acked+random.Uint64N(4), 3) - 2}
+		if random.IntN(500) == 0 {
+			c.FirstAwaited += random.Uint64N(2 * Window)
+		}
+		c.Sequence, acked = c.FirstAwaited+random.Uint64N(reach), max(acked, c.FirstAwaited)
+		step := table.Execute(Entry{index, 1}, c)
+		table.Finish(&step, &Reply{Response: fmt.Append(nil, index)})
+		if c.Sequence < acked {
+			require.Equal(t, Forgotten, step.Status)
+			continue
+		}
+		require.Equal(t, executed[c.Sequence] == 0, step.Executes)
+		executed[c.Sequence] = cmp.Or(executed[c.Sequence], index)
+		first, reply := step.Reply()
+		require.Equal(t, executed[c.Sequence], first.Index)
+		require.Equal(t, fmt.Sprint(first.Index), string(reply.Response))
+		if index%1000 == 0 {
+			var err error
+			table, err = Decode(table.Encode())
+			require.NoError(t, err)
+		}
+	}
+}
+
+func TestCommandMayEndTwice(t *testing.T) {
+	c := NewClient()
+	for want := uint64(1); want < 3*Window; want++ {
+		sequence, firstAwaited, _ := c.Begin()
+		require.Equal(t, [2]uint64{want, want}, [2]uint64{sequence, firstAwaited})
+		c.End(sequence)
+		c.End(sequence)
+	}
 }

@@ -607,6 +607,7 @@ func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 					refused.Add(1)
 				}
 			})
+			time.Sleep(2 * time.Millisecond) // each has a call of its own
 		}
 		time.Sleep(heartbeat)
 		require.Greater(t, refused.Load(), int64(900))

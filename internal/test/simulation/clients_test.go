@@ -114,7 +114,7 @@ func (c *client) pickNode() *node {
 	case 0:
 		c.node = c.nodes[c.random.IntN(len(c.nodes))]
 	case 1, 2:
-		if leader != nil {
+		if leader != nil && !c.seeksFollowers() {
 			c.node = leader
 		}
 	}
@@ -127,8 +127,11 @@ func (c *client) pickNode() *node {
 	return c.node
 }
 
+// seeksFollowers reports whether the client makes members forward many commands together.
+func (c *client) seeksFollowers() bool { return c.settings.forwards && c.number == 0 }
+
 func (c *client) burst() int {
-	if c.random.IntN(20) == 0 {
+	if c.random.IntN(20) == 0 || c.seeksFollowers() && c.random.IntN(5) == 0 {
 		return 2 + c.random.IntN(30)
 	}
 	return 1

@@ -24,19 +24,29 @@ type procedureCall struct {
 
 func (c *procedureCall) isLost() bool { return c.node.process != c.process || c.node.replica == nil }
 
+// beginCall records a call, which must end.
+func (n *node) beginCall(what string) *procedureCall {
+	call := &procedureCall{node: n, process: n.process, what: what}
+	n.calls = append(slices.DeleteFunc(n.calls, func(c *procedureCall) bool { return c.ended || c.isLost() }), call)
+	return call
+}
+
+func (c *procedureCall) end(err error) {
+	if c.ended {
+		c.node.judge.Failf("every call ends once", "%s on %s ends again, with %v", c.what, c.node.id, err)
+	}
+	c.ended = true
+}
+
 // runProcedure has the process run a procedure. The caller stops waiting after timeout, or never if that is 0.
 func (n *node) runProcedure(p procedure.Procedure, timeout time.Duration, done func(proto.Result, error)) *procedureCall {
-	r, call := n.replica, &procedureCall{node: n, process: n.process, what: fmt.Sprintf("%T", p), isForwarded: procedure.IsForward(p)}
+	r, call := n.replica, n.beginCall(fmt.Sprintf("%T", p))
 	ctx, cancel := context.WithCancel(context.Background())
 	end := func(result proto.Result, err error) {
 		cancel()
-		if call.ended {
-			n.judge.Failf("every call ends once", "%s on %s ends again, with %v", call.what, n.id, err)
-		}
-		call.ended = true
+		call.end(err)
 		done(result, err)
 	}
-	n.calls = append(slices.DeleteFunc(n.calls, func(c *procedureCall) bool { return c.ended || c.isLost() }), call)
 	t := r.Begin(ctx, p, end)
 	if timeout > 0 {
 		n.world.After(timeout, func() {

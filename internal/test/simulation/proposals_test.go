@@ -1,11 +1,11 @@
 package simulation
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"time"
 
-	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -21,51 +21,10 @@ func (n *node) enqueue(kind proto.EntryKind, data []byte, done func(proto.Result
 // propose proposes a client's command on the node, which may forward it to its leader. It calls ended with the
 // outcome recorded in op.
 func (n *node) propose(op *sim.Operation, ended func()) {
-	recordOutcome := func(result proto.Result, err error) {
+	n.enqueueOrForward(proto.EntryCommand, []byte(op.Command), 0, func(result proto.Result, err error) {
 		n.recordOutcome(op, result, err)
 		ended()
-	}
-	n.enqueue(proto.EntryCommand, []byte(op.Command), func(result proto.Result, err error) {
-		var elsewhere *proto.NotLeaderError
-		if n.settings.forwards && errors.As(err, &elsewhere) && elsewhere.Leader != "" {
-			n.world.Count("commands forwarded")
-			p := procedure.NewForward(elsewhere.Leader, proto.ForwardPropose, []byte(op.Command))
-			values := n.replica.WatchValues(proto.EntryCommand, []byte(op.Command))
-			n.runProcedure(p, clientTimeout, func(result proto.Result, err error) {
-				if value := values.End(result.Index); value != nil && value != result.Index {
-					n.judge.Failf("exact outcomes", "%q at %d has the value of entry %v", op.Command, result.Index, value)
-				} else if value != nil {
-					n.world.Count("values of forwarded commands")
-				}
-				n.count(err, "forwarded commands done", "forwarded commands that failed")
-				recordOutcome(result, err)
-			})
-			return
-		}
-		recordOutcome(result, err)
 	})
-}
-
-// forwardResponder returns the function that handles the driver's answer to a forwarded call. The transport ends
-// the call's context after timeout.
-func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Duration, respond proto.Responder) proto.Responder {
-	answer := func(result proto.Result, err error) { respond(proto.NewForwardResponse(result, err), nil) }
-	return func(response proto.PeerResponse, err error) {
-		if err != nil {
-			respond(nil, err)
-			return
-		}
-		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
-		case p != nil:
-			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
-		case response.(*proto.ForwardResponse).Code == proto.CodeOK && request.Kind == proto.ForwardSessionCommand:
-			n.enqueue(proto.EntrySessionCommand, request.Payload, answer)
-		case response.(*proto.ForwardResponse).Code == proto.CodeOK && request.Kind != proto.ForwardFound:
-			n.enqueue(proto.EntryCommand, request.Payload, answer)
-		default:
-			respond(response, nil)
-		}
-	}
 }
 
 // recordOutcome records the result that a client gets.
@@ -87,11 +46,18 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 	n.world.Count("operations " + string(op.Outcome))
 }
 
-// proposeAndWait does what raft.Node.Propose does on one node. A term other than 0 binds the entry.
+// proposeAndWait does what raft.Node.Propose does. A term other than 0 binds the entry.
 func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term, timeout time.Duration, done func(proto.Result, error)) {
 	q, w := &n.replica.Inbox, n.replica.Inbox.NewWaiter()
 	hasLeftParty := false
 	w.Term = term
+	ctx, cancel := context.WithCancel(context.Background())
+	if n.settings.forwards {
+		w.Context = ctx
+		if n.random.IntN(2) == 0 { // else the caller cancels
+			w.Deadline = env{n}.Now() + timeout
+		}
+	}
 	var room *replica.CapacityWaiter
 	err := q.Enqueue(kind, data, w)
 	if err == proto.ErrOverloaded {
@@ -124,6 +90,7 @@ func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term
 		case !expired:
 			return false
 		default:
+			cancel()
 			if err = w.Abandon(endedContext); errors.Is(err, proto.ErrNotAccepted) {
 				n.world.Count("commands given up in the queue")
 			}
@@ -133,8 +100,9 @@ func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term
 		} else {
 			done(w.TakeOutcome())
 		}
+		cancel()
 		return true
-	}, func() {})
+	}, cancel)
 }
 
 // What a client may append to a command. The state machine removes it.
@@ -151,7 +119,7 @@ func (s runSettings) largestProposal() int {
 	return replica.ProposalSize(s.largest)
 }
 
-// submit proposes a command as a caller of Propose does. It does not follow the leader.
+// submit proposes a command as a caller of Propose does.
 func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended func()) {
 	r, data := n.replica, op.Command
 	asError := c.random.IntN(10) == 0
@@ -174,7 +142,7 @@ func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended
 		if err == nil && len(data) >= replica.LargeCommand {
 			c.world.Count("large commands done")
 		}
-		if err == nil && n.replica == r && c.random.IntN(20) == 0 {
+		if err == nil && n.replica == r && !n.settings.forwards && c.random.IntN(20) == 0 {
 			n.askStatus(result.Index, func() {})
 		}
 		ended()

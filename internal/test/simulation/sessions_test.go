@@ -190,19 +190,11 @@ func (x *sessionCommand) send(n *node, data []byte, ended func(proto.Result, err
 		x.proposeAndWait(n, proto.EntrySessionCommand, data, clientTimeout, done)
 		return
 	}
-	n.enqueue(proto.EntrySessionCommand, data, func(result proto.Result, err error) {
-		var elsewhere *proto.NotLeaderError
-		if !n.settings.forwards || !errors.As(err, &elsewhere) || elsewhere.Leader == "" {
-			done(result, err)
-			return
+	n.enqueueOrForward(proto.EntrySessionCommand, data, x.open.Timeouts()/10, func(result proto.Result, err error) {
+		if errors.Is(err, procedure.ErrNoAnswer) {
+			x.world.Count("forwarded attempts without an answer")
 		}
-		attempt := procedure.NewAttempt(elsewhere.Leader, proto.ForwardSessionCommand, data, x.open.Timeouts()/10)
-		n.runProcedure(attempt, 0, func(result proto.Result, err error) {
-			if errors.Is(err, procedure.ErrNoAnswer) {
-				x.world.Count("forwarded attempts without an answer")
-			}
-			done(result, err)
-		})
+		done(result, err)
 	})
 }
 

@@ -101,6 +101,7 @@ func labelOf(message any) sim.Label {
 		questions := map[proto.ForwardKind]string{
 			proto.ForwardReadIndex: "what is the read index?", proto.ForwardChecksum: "what is your checksum?",
 			proto.ForwardRepair: "may I give my disk up?", proto.ForwardJoin: "may I join?",
+			proto.ForwardCommands: "propose these commands", proto.ForwardOutcomes: "outcomes of your commands",
 		}
 		return sim.Label{Kind: "heartbeat", Text: cmp.Or(questions[m.Kind], "change the members")}
 	case *proto.ForwardResponse:

@@ -1,0 +1,72 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func encodedCommands(commands ...string) []byte {
+	var entries []byte
+	for _, c := range commands {
+		entries = AppendEntry(entries, EntryCommand, []byte(c))
+	}
+	return append(BeginCommandList(7, len(commands), len(entries)), entries...)
+}
+
+// The bytes are part of the protocol.
+func TestListsOnTheWire(t *testing.T) {
+	require.Equal(t, "\x93\x07\x01\xc4\x05\x92"+string(rune(EntryCommand))+"\xc4\x01x", string(encodedCommands("x")))
+	outcomes, err := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2, Response: []byte("r")}, nil)
+	require.NoError(t, err)
+	require.Equal(t, "\x93\x07\x01\xc4\x06\x93\x03\x02\xc4\x01r", string((&OutcomeList{7, 1, outcomes}).Marshal()))
+}
+
+func TestCommandListKeepsItsBounds(t *testing.T) {
+	var list CommandList
+	require.NoError(t, list.Unmarshal(encodedCommands(make([]string, MaxListedCommands)...)))
+	require.ErrorIs(t, list.Unmarshal(encodedCommands(make([]string, MaxListedCommands+1)...)), ErrInvalidMessage)
+	require.ErrorIs(t, list.Unmarshal(encodedCommands(string(make([]byte, MaxListedBytes)))), ErrInvalidMessage)
+}
+
+func TestOutcomeInAListIsThatOfACallOfItsOwn(t *testing.T) {
+	errNo := errors.New("no")
+	known, result := ApplyErrors{errNo}, Result{Index: 3, Term: 2, Response: []byte("r")}
+	for _, failure := range []error{
+		nil, &ApplyError{Index: 3, Err: fmt.Errorf("just %w", errNo)}, ErrSessionExpired, ErrDiskFull,
+		&NotLeaderError{Leader: "b", Address: "b:1"}, &OutcomeUnknownError{Index: 4, Term: 2, Cause: ErrStopped},
+	} {
+		encoded, err := known.AppendOutcome(nil, result, failure)
+		require.NoError(t, err)
+		var response ForwardResponse
+		rest, err := ReadOutcome(append(encoded, 'x'), &response)
+		require.NoError(t, err)
+		require.Equal(t, "x", string(rest))
+		require.Equal(t, *known.NewCommandResponse(result, failure), response)
+	}
+}
+
+func FuzzForwardedLists(f *testing.F) {
+	outcomes, _ := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2}, nil)
+	outcomes, _ = ApplyErrors(nil).AppendOutcome(outcomes, Result{}, ErrTooLarge)
+	f.Add((&OutcomeList{Outcomes: outcomes}).Marshal())
+	f.Add(encodedCommands("a", "", "b"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var commands CommandList
+		if err := commands.Unmarshal(data); err != nil {
+			require.ErrorIs(t, err, ErrInvalidMessage)
+		} else {
+			require.EqualValues(t, commands.Count, CountListed(data))
+		}
+		var list OutcomeList
+		err := list.Unmarshal(data)
+		for rest := list.Outcomes; err == nil && len(rest) > 0; {
+			rest, err = ReadOutcome(rest, new(ForwardResponse))
+		}
+		if err != nil {
+			require.ErrorIs(t, err, ErrInvalidMessage)
+		}
+	})
+}

@@ -1,0 +1,144 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/raft/raft/internal/procedure"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
+)
+
+// enqueueOrForward is enqueue for a command that the node forwards, if the run does that. The caller never stops waiting.
+func (n *node) enqueueOrForward(kind proto.EntryKind, data []byte, timeouts int, done func(proto.Result, error)) {
+	if !n.settings.forwards {
+		n.enqueue(kind, data, done)
+		return
+	}
+	call, follows := n.beginCall("a forwarded command"), n.driver != nil && n.driver.Role() != proto.Leader
+	call.isForwarded = true
+	caller := &replica.ForwardingCallback{Callback: func(result proto.Result, err error) {
+		call.end(err)
+		switch {
+		case kind != proto.EntryCommand || result.Value == nil:
+		case result.Value != result.Index:
+			n.judge.Failf("exact outcomes", "%q at %d has the value of entry %v", data, result.Index, result.Value)
+		case follows:
+			n.world.Count("values of forwarded commands")
+		}
+		if follows {
+			n.count(err, "forwarded commands done", "forwarded commands that failed")
+		}
+		done(result, err)
+	}}
+	caller.Context, caller.Timeouts = context.Background(), timeouts
+	if err := n.replica.Inbox.Enqueue(kind, data, caller); err != nil {
+		caller.Complete(proto.Result{}, err)
+	}
+}
+
+// forwardResponder returns the function that handles the driver's answer to a forwarded call. The transport ends
+// the call's context after timeout.
+func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Duration, respond proto.Responder) proto.Responder {
+	answer := func(result proto.Result, err error) { respond(proto.NewForwardResponse(result, err), nil) }
+	return func(response proto.PeerResponse, err error) {
+		if err != nil {
+			respond(nil, err)
+			return
+		}
+		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
+		case p != nil:
+			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
+		case request.Kind == proto.ForwardCommands && n.refusesLists():
+			n.world.Count("lists of commands refused")
+			respond(nil, proto.ErrUnsupported)
+		case response.(*proto.ForwardResponse).Code != proto.CodeOK:
+			respond(response, nil)
+		case request.Kind == proto.ForwardCommands:
+			n.serveList(request, timeout, answer)
+		case request.Kind == proto.ForwardSessionCommand:
+			n.enqueue(proto.EntrySessionCommand, request.Payload, answer)
+		case request.Kind == proto.ForwardPropose:
+			n.world.Count("commands forwarded")
+			n.enqueue(proto.EntryCommand, request.Payload, answer)
+		default:
+			respond(response, nil)
+		}
+	}
+}
+
+// refusesLists reports whether the node answers as an earlier release. That changes far more often than by restarts, so that
+// members send lists to a leader that has taken them before.
+func (n *node) refusesLists() bool {
+	return n.seed%4 == 0 && (int(n.world.Now()/electionTimeout)+n.number)%4 == 0
+}
+
+// serveList does what raft.Node.HandleForward does with a list of commands. During the faults it refuses some of them.
+func (n *node) serveList(request *proto.ForwardRequest, timeout time.Duration, answer func(proto.Result, error)) {
+	r, count := n.replica, 0
+	guests, err := r.NewGuests(request.Payload, func(proto.EntryKind, []byte) error {
+		count++
+		if n.faultsOver || n.random.IntN(10) > 0 {
+			return nil
+		}
+		n.world.Count("commands refused within a list")
+		return fmt.Errorf("%w%*s", proto.ErrTooLarge, n.random.IntN(2)*min(n.settings.batchBytes, 60<<10), "") // so outcomes may be large
+	})
+	if err != nil {
+		n.judge.Failf("messages are valid", "%s cannot read the commands of %s: %v", n.id, request.From, err)
+		return
+	}
+	var room *replica.CapacityWaiter
+	step := func(expired bool) bool {
+		for guests.NextBytes() > 0 {
+			if room == nil {
+				room = r.Inbox.BeginWaitForCapacity(guests.NextBytes())
+			}
+			switch {
+			case isReady(room.Ready):
+				guests.EnqueueReserved()
+			case expired:
+				r.Inbox.EndWaitForCapacity(room)
+				guests.RefuseRest(replica.CancelledInQueue(endedContext))
+			default:
+				n.world.Count("lists that waited for room")
+				return false
+			}
+			room = nil
+		}
+		switch {
+		case isReady(guests.Done):
+			if count > 1 {
+				n.world.Count("lists of commands answered")
+			}
+			n.answerList(r, guests, request.From, timeout, answer)
+		case expired:
+			answer(proto.Result{}, &proto.OutcomeUnknownError{Cause: errTimeout})
+		default:
+			return false
+		}
+		return true
+	}
+	n.block(timeout, step, func() {})
+}
+
+func (n *node) answerList(r *replica.Replica, guests *replica.Guests, to proto.NodeID, timeout time.Duration, answer func(proto.Result, error)) {
+	lists, err := guests.Outcomes()
+	switch {
+	case err != nil:
+		n.judge.Failf("messages are valid", "%s cannot encode outcomes: %v", r.ID(), err)
+	case len(lists) == 1:
+		answer(proto.Result{Response: lists[0]}, nil)
+	case n.replica != r:
+		answer(proto.Result{}, &proto.OutcomeUnknownError{Cause: proto.ErrStopped})
+	default:
+		n.runProcedure(procedure.NewSendOutcomes(to, lists), timeout, func(last proto.Result, err error) {
+			n.count(err, "outcomes sent in several messages", "outcomes that were not all sent")
+			if err != nil {
+				err = &proto.OutcomeUnknownError{Cause: err}
+			}
+			answer(last, err)
+		}).isForwarded = true
+	}
+}
