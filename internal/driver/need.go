@@ -58,8 +58,10 @@ func (d *Driver) Deadline() time.Duration {
 		return min(n.deadline, n.now+d.core.HeartbeatInterval())
 	case d.isAsleep || d.isUnused():
 		return n.deadline
-	default:
+	case n.hasWork:
 		return min(n.deadline, d.core.Deadline())
+	default:
+		return min(n.deadline, max(d.core.Deadline(), d.idleUntil()))
 	}
 }
 

@@ -62,7 +62,7 @@ func (d *Driver) limitFollowers(now time.Duration) {
 // nextEntries returns from when a follower gets entries.
 func (d *Driver) nextEntries(p *follower) time.Duration {
 	switch {
-	case d.sleep.RestsUntil(p.ID()) > 0:
+	case d.sleep.RestsUntil(p.ID()) > 0, d.awaitsHost(p):
 		return core.Never
 	case d.awaitsSpareBatch(p):
 		return max(d.spare.dueAt, p.pausedUntil)
@@ -73,14 +73,46 @@ func (d *Driver) nextEntries(p *follower) time.Duration {
 
 // nextHeartbeat returns when a follower needs its next heartbeat. It is called when a round is due.
 func (d *Driver) nextHeartbeat(now time.Duration, p *follower) time.Duration {
-	restsUntil := d.sleep.RestsUntil(p.ID())
-	if d.allowance.IsBusy && d.core.Settings().Lease == 0 && !p.isHasty {
-		restsUntil = max(restsUntil, d.sleep.NextRareHeartbeat(d.asSleeper(p), d.links(), d.core.HeartbeatInterval()))
-	}
+	restsUntil := d.restsUntil(p)
 	if now < restsUntil {
 		p.slack = d.links().Period
 	}
 	return max(restsUntil, d.acksSufficeUntil(p))
+}
+
+// restsUntil returns until when a follower needs no heartbeat, because the pulses to its host show as much.
+func (d *Driver) restsUntil(p *follower) time.Duration {
+	c, until := d.core, d.sleep.RestsUntil(p.ID())
+	switch {
+	case d.awaitsHost(p):
+		return max(until, p.HeartbeatSentAt()+c.ElectionTimeout())
+	case d.allowance.IsBusy && c.Settings().Lease == 0 && !p.isHasty:
+		return max(until, d.sleep.NextRareHeartbeat(d.asSleeper(p), d.links(), c.HeartbeatInterval()))
+	default:
+		return until
+	}
+}
+
+// awaitsHost reports whether a busy host has not heard a follower's host since a heartbeat to it has failed. The pulses
+// will show when it is back. Thousands of groups that each kept trying would leave no time for those that must elect.
+func (d *Driver) awaitsHost(p *follower) bool {
+	if !d.allowance.IsBusy || p.LastError() == "" {
+		return false
+	}
+	link := d.links().To(p.ID())
+	return (link.ID != 0 || link.IsAbsent) && link.HeardAt < p.HeartbeatSentAt() && p.Contact() < p.HeartbeatSentAt() && d.addresses.IsOnlyOneKnown(p.ID())
+}
+
+// idleUntil returns until when an idle leader has nothing to send, or 0.
+func (d *Driver) idleUntil() time.Duration {
+	until := d.sleep.NextOffer(d.core.HeartbeatInterval())
+	if !d.allowance.IsBusy || until == 0 {
+		return 0
+	}
+	for _, p := range d.followers {
+		until = min(until, d.restsUntil(p))
+	}
+	return min(until, d.advancedAt+d.core.ElectionTimeout())
 }
 
 // acksSufficeUntil returns for how long a follower's acknowledgements show what a heartbeat would. Heartbeats say more than

@@ -56,3 +56,43 @@ func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
 	links.Out[0].ID = 0
 	require.Equal(t, 6, rounds(), "without a link")
 }
+
+func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	d := r.driver("a")
+	links := &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true, HeardAt: r.now}}, Period: 2 * heartbeatInterval}
+	d.SeeHost(HostState{Links: links})
+	d.allowance.IsBusy = true
+	d.addresses.RecordResult("b", nil, 1)
+	r.crash("b")
+	r.pass(2 * heartbeatInterval)
+	require.NotEmpty(t, d.follower("b").LastError())
+
+	sent := 0
+	r.watch = func(_ *rigNode, _ step, w Work) { sent += len(w.Requests) }
+	for range 3 * electionTimeout / heartbeatInterval {
+		r.propose("a", "x")
+		r.pass(heartbeatInterval)
+	}
+	require.InDelta(t, 3, sent, 1, "a heartbeat in each election timeout, and no entries")
+
+	r.restart("b")
+	links.Out[0] = proto.Link{Peer: "b", ID: 2, HeardAt: r.now + 1}
+	r.propose("a", "x")
+	r.pass(2 * heartbeatInterval)
+	r.requireEqual()
+}
+
+func TestIdleLeaderOfABusyHostHasNoStepsBetweenItsHeartbeats(t *testing.T) {
+	r := withJoiners(t, "a", "b")
+	r.change("a", 0, r.addsLearner("b"))
+	d := r.driver("a")
+	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1}}, Period: 3 * heartbeatInterval}})
+	d.allowance.IsBusy = true
+	r.pass(6 * heartbeatInterval)
+	round := d.core.Round()
+	r.passUntil(electionTimeout, "the next heartbeat", func() bool { return d.core.Round() > round })
+	require.Greater(t, d.Deadline(), r.now+heartbeatInterval)
+	require.LessOrEqual(t, d.Deadline(), r.now+3*heartbeatInterval)
+}

@@ -188,19 +188,30 @@ func (g *Group) advanceLeavingOut(now time.Duration, v *View, p *Peer, r *rest, 
 }
 
 // NextRareHeartbeat returns until when an idle leader on a busy host omits heartbeats, because a sleeping one would send no pulse
-// either, or 0. It does if the follower has the last news, or its host has just stopped answering. Otherwise thousands of groups
+// either, or 0. It does if the follower has the last news. Otherwise thousands of groups
 // on their way to sleep take half of the host from those that have work.
 func (g *Group) NextRareHeartbeat(p Peer, links *proto.Links, interval time.Duration) time.Duration {
 	if g.leading.news.Term == 0 || links.Period <= interval || p.IsRemoved {
 		return 0
 	}
-	link := links.To(p.ID)
 	isInformed := p.IsFit && p.Answered >= max(p.Asked, g.leading.round+1)
-	isDown := p.IsFailing && link.HeardAt < p.HeartbeatSentAt
-	if link.ID == 0 || !isInformed && !isDown {
+	if !isInformed || links.To(p.ID).ID == 0 {
 		return 0
 	}
 	return p.HeartbeatSentAt - p.HeartbeatSentAt%interval + links.Period
+}
+
+// NextOffer returns when an idle leader makes its first offers, or core.Never if that has passed. It returns 0 if this node is
+// no idle leader.
+func (g *Group) NextOffer(interval time.Duration) time.Duration {
+	switch l := &g.leading; {
+	case l.news.Term == 0:
+		return 0
+	case l.rests == nil:
+		return l.since + idleIntervals*interval
+	default:
+		return core.Never
+	}
 }
 
 // Pulses is what the link to a follower's host has shown in place of heartbeats.
