@@ -47,6 +47,7 @@ func (n *Node) readTogether(ctx context.Context, level proto.ReadLevel) (proto.I
 	if err != nil {
 		return 0, err
 	}
+	defer g.NoteReturn()
 	if soon {
 		<-g.Woken
 	} else {

@@ -91,9 +91,12 @@ func (r *pooledRunner) Run() (goesOn bool) {
 }
 
 func (r *pooledRunner) wake() {
-	if r.isCrowded.Load() {
+	switch {
+	case r.loop.replica.CanWait():
+		r.turns.Wake(workpool.Later)
+	case r.isCrowded.Load():
 		r.turns.Wake(workpool.Yielding)
-	} else {
+	default:
 		r.turns.Wake(workpool.InTurn)
 	}
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -23,7 +24,7 @@ type Inbox struct {
 	mu            sync.Mutex // guards what follows
 	maxBatchBytes int
 	eventQueue
-	hasUrgent      bool // an event has woken the loop since the last dequeue
+	hasUrgent      atomic.Bool // an event has woken the loop since the last dequeue
 	deferral       deferral
 	statusRequests []chan<- proto.Status // callers of Node.Status
 	closed         error                 // why the inbox accepts nothing; nil while it is open
@@ -94,10 +95,10 @@ func (q *Inbox) postAndUnlock(event core.Event) bool {
 // addEvent queues an event, and reports whether the loop must be woken for it. Called with mu held.
 func (q *Inbox) addEvent(event core.Event) (mustWake bool) {
 	q.events = append(q.events, event)
-	if q.hasUrgent || q.deferral.defers(event, q.scheduler) {
+	if q.hasUrgent.Load() || q.deferral.defers(event, q.scheduler) {
 		return false
 	}
-	q.hasUrgent = true
+	q.hasUrgent.Store(true)
 	return true
 }
 
@@ -171,12 +172,15 @@ func (q *Inbox) dequeueWithin(spare reusable, room, diskSpace int, reads bool) d
 	q.mu.Lock()
 	defer q.unlock()
 	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
-	q.eventQueue, q.statusRequests, q.deferral, q.hasUrgent = spare.eventQueue, nil, deferral{}, false
+	q.eventQueue, q.statusRequests, q.deferral = spare.eventQueue, nil, deferral{}
+	q.hasUrgent.Store(false)
 	q.arrived, q.unsaved = 0, q.unsaved+q.arrived
-	if reads {
-		out.events = q.dequeueReads(out.events)
+	if !q.gathersReads() {
+		if reads {
+			out.events = q.dequeueReads(out.events)
+		}
+		out.hasReads = len(q.reads) > 0
 	}
-	out.hasReads = len(q.reads) > 0
 	out.batches = spare.batches
 	if q.isGathering.Load() {
 		return out

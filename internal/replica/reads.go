@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
@@ -20,6 +21,9 @@ type ReadGroup struct {
 	// is owned by the loop once it has the group, before that guarded by the inbox's mu.
 	notified bool
 	members  int // readers that wait, until the loop has the group; guarded by the inbox's mu
+
+	inbox *Inbox
+	left  atomic.Int32 // readers that have not returned, plus one until the read has ended
 }
 
 // readGroups holds one group per level.
@@ -30,14 +34,17 @@ func SharesGroup(o proto.ReadOptions) bool {
 	return o.Level < proto.ReadLocal && o.MinIndex == 0 && o.MaxStaleness <= 0
 }
 
-func newReadGroup(level proto.ReadLevel) *ReadGroup {
-	g := &ReadGroup{Woken: make(chan struct{})}
+func (q *Inbox) newReadGroup(level proto.ReadLevel) *ReadGroup {
+	g := &ReadGroup{Woken: make(chan struct{}), inbox: q}
+	g.left.Store(1)
 	g.Options.Level, g.Done, g.Notify = level, g.end, g.wake
 	return g
 }
 
 func (g *ReadGroup) end(index proto.Index, err error) {
 	g.Index, g.Err = index, err
+	g.inbox.returningGroups.Add(1)
+	defer g.NoteReturn()
 	if g.Ended != nil {
 		close(g.Ended)
 		return
@@ -94,13 +101,14 @@ func (q *Inbox) enqueueRead(w *driver.ReadWait) error {
 
 // gatherRead adds a read to those that gather. Called with mu held.
 func (q *Inbox) gatherRead(w *driver.ReadWait) {
-	if q.reads = append(q.reads, w); len(q.reads) == 1 {
+	if q.reads = append(q.reads, w); len(q.reads) == 1 && !q.gathersReads() {
 		q.scheduler.Wake()
 	}
 }
 
 // JoinRead adds a read without MinIndex to the group of its level that gathers. If willNotify is set, the
-// readers are notified when the group is slow, and need not watch anything else before.
+// readers are notified when the group is slow, and need not watch anything else before. Each reader calls
+// [ReadGroup.NoteReturn] when its wait is over.
 func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -109,7 +117,7 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 	}
 	g = q.groups[level]
 	if g == nil {
-		g = newReadGroup(level)
+		g = q.newReadGroup(level)
 		g.notified = !q.willNotify
 		q.groups[level] = g
 		q.gatherRead(&g.ReadWait)
@@ -118,6 +126,7 @@ func (q *Inbox) JoinRead(level proto.ReadLevel) (g *ReadGroup, willNotify bool, 
 		return nil, false, driver.ErrTooManyReads
 	}
 	g.members++
+	g.left.Add(1)
 	return g, !g.notified, nil
 }
 

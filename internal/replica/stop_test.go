@@ -100,7 +100,7 @@ func TestReadBecomesSlowAsTheNodeFails(t *testing.T) {
 	r, e := newManualReplica(t)
 	r.Receive(heartbeatOf(r), ignoreAnswer)
 	mustTurn(t, r)
-	g := newReadGroup(proto.ReadLinearizable)
+	g := new(Inbox).newReadGroup(proto.ReadLinearizable)
 	r.Post(&g.ReadWait)
 	mustTurn(t, r)
 	w := r.driver.Advance(e.clock+driver.ReadDelay, []core.Event{driver.NodeFailed{Err: proto.ErrCorrupt}}, nil)

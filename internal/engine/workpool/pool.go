@@ -23,6 +23,8 @@ type Pool struct {
 
 	mu          sync.Mutex // guards what follows, and the state of the tasks
 	first, last *Task
+	later       []*Task     // woken as [Later], in order
+	passed      int         // tasks that have run since one of those was queued
 	isComing    bool        // a worker is on its way to the queue
 	idle        []chan bool // each gets whether its worker is to yield first
 	isClosed    bool
@@ -33,10 +35,11 @@ type Pool struct {
 type Task struct {
 	Pool *Pool
 
-	work   Work
-	next   *Task
-	isDue  bool
-	isFree bool // it has started and has not ended, and is neither queued nor running
+	work    Work
+	next    *Task
+	isDue   bool
+	isLater bool // it is among those of the pool, and has not run since
+	isFree  bool // it has started and has not ended, and is neither queued nor running
 }
 
 // Work is what a task does. It is an interface, because a closure would be one more cache miss in each run.
@@ -51,7 +54,11 @@ const (
 	InTurn   Urgency = iota // after the tasks that are queued
 	Next                    // before them, because its data are in the processor's cache
 	Yielding                // like InTurn, and a worker that is woken for it lets other goroutines run first
+	Later                   // once no other task is queued, or maxPassed others have run since the last such task
 )
+
+// maxPassed is far more than the runs that follow from one, so tasks that are woken as [Later] cannot overload a pool.
+const maxPassed = 64
 
 // Start lets the task run, until its work returns false or does not return. Only then may Start be called again.
 func (t *Task) Start(w Work) {
@@ -64,9 +71,26 @@ func (t *Task) Start(w Work) {
 // Wake has the task run soon. Any goroutine may call it.
 func (t *Task) Wake(u Urgency) {
 	t.Pool.mu.Lock()
-	t.isDue = true
-	t.Pool.queueIfDue(t, u)
+	switch p := t.Pool; {
+	case u != Later || p.first == nil && len(p.later) == 0:
+		t.isDue = true
+		p.queueIfDue(t, u)
+	case !t.isDue && !t.isLater:
+		t.isLater, p.later = true, append(p.later, t)
+	}
 	t.Pool.unlock(u == Yielding)
+}
+
+// admitLater queues a task that was woken as [Later], if it is time for one. Called with mu held.
+func (p *Pool) admitLater() {
+	for len(p.later) > 0 && (p.first == nil || p.passed >= maxPassed) {
+		t := p.later[0]
+		p.later[0], p.later = nil, p.later[1:]
+		if t.isLater {
+			t.isDue, p.passed = true, 0
+			p.queueIfDue(t, InTurn)
+		}
+	}
 }
 
 // queueIfDue is called with mu held.
@@ -87,6 +111,7 @@ func (p *Pool) queueIfDue(t *Task, u Urgency) {
 
 // unlock unlocks mu, and makes sure that a worker comes for the queued tasks.
 func (p *Pool) unlock(yields bool) {
+	p.admitLater()
 	if p.first == nil || p.isComing {
 		p.mu.Unlock()
 		return
@@ -121,7 +146,8 @@ func (p *Pool) drain(calls chan bool) {
 	p.isComing = false
 	for runs := 0; runs < maxShift && p.first != nil; runs++ {
 		t := p.first
-		p.first, t.next, t.isDue = t.next, nil, false
+		p.first, t.next, t.isDue, t.isLater = t.next, nil, false, false
+		p.passed++
 		p.unlock(true)
 		goesOn := t.work.Run()
 		p.mu.Lock()

@@ -2,6 +2,7 @@ package workpool
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -129,5 +130,40 @@ func TestNoWakeIsLost(t *testing.T) {
 		}
 		wakers.Wait()
 		require.EqualValues(t, tasks*wakes, runs.Load())
+	})
+}
+
+func TestLaterTasksWaitForTheOthersButNotForEver(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	withPool(t, func(t *testing.T, p *Pool) {
+		const busy, runs = 8, 2*maxPassed + maxPassed/2
+		var done atomic.Int64
+		var doneBefore [4]atomic.Int64 // added up over the runs of each later task
+		var tasks, later []*Task
+		for i := range doneBefore {
+			later = append(later, p.add(func() { doneBefore[i].Add(done.Load()) }))
+		}
+		for i := range busy {
+			tasks = append(tasks, p.add(func() {
+				if done.Add(1) == 1 {
+					for _, task := range slices.Concat(later, later) {
+						task.Wake(Later)
+					}
+					later[3].Wake(Next)
+				}
+				if done.Load() <= runs-busy {
+					tasks[i].Wake(InTurn)
+				}
+			}))
+		}
+		p.add(func() {
+			for _, task := range tasks {
+				task.Wake(InTurn)
+			}
+		}).Wake(Later)
+		synctest.Wait()
+		for i, want := range []int{maxPassed, 2 * maxPassed, runs, 1} {
+			require.InDelta(t, want, doneBefore[i].Load(), 2*busy, "task %d", i)
+		}
 	})
 }

@@ -54,12 +54,12 @@ func (n *node) block(timeout time.Duration, step func(expired bool) bool, lost f
 	})
 }
 
-// hasCallers reports whether the node holds anything for a read or for a command in its queue.
+// hasCallers reports whether the node holds anything for a read or for a command that is in its queue or forwarded.
 func (n *node) hasCallers() bool {
 	if n.driver == nil {
 		return false
 	}
-	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0
+	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0 || n.replica.Probe().HasFlights()
 }
 
 // read does what raft.Node.Read does. The error of its context is errTimeout.
@@ -121,6 +121,7 @@ func (n *node) readTogether(level proto.ReadLevel, timeout time.Duration, done f
 	n.block(timeout, func(expired bool) bool {
 		switch woken := isReady(g.Woken); {
 		case woken && (g.Ended == nil || isReady(g.Ended)):
+			g.NoteReturn()
 			done(g.Index, g.Err)
 			return true
 		case wakesSoon && !woken:
@@ -128,6 +129,7 @@ func (n *node) readTogether(level proto.ReadLevel, timeout time.Duration, done f
 			return false
 		case expired:
 			q.LeaveGroup(g)
+			g.NoteReturn()
 			done(0, errTimeout)
 		}
 		return expired
