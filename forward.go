@@ -81,7 +81,7 @@ func (n *Node) checkForwarded(kind EntryKind, data []byte) error {
 
 // proposeAllFor is proposeFor for a list of commands. It returns the outcomes for the response.
 func (n *Node) proposeAllFor(ctx context.Context, request *ForwardRequest) ([]byte, error) {
-	guests, err := n.replica.NewGuests(request.Payload, n.checkForwarded)
+	guests, err := n.replica.NewGuests(request, n.checkForwarded)
 	if err != nil {
 		return nil, err
 	}
@@ -89,20 +89,11 @@ func (n *Node) proposeAllFor(ctx context.Context, request *ForwardRequest) ([]by
 	select {
 	case <-guests.Done:
 	case <-ctx.Done():
-		return nil, &OutcomeUnknownError{Cause: replica.ContextError(ctx)}
+		return nil, guests.Abandon(ctx)
 	}
-	lists, err := guests.Outcomes()
-	switch {
-	case err != nil:
-		return nil, err
-	case len(lists) == 1:
-		return lists[0], nil
-	}
-	last, err := n.engine.RunProcedure(ctx, procedure.NewSendOutcomes(request.From, lists))
-	if err != nil {
-		return nil, &OutcomeUnknownError{Cause: err}
-	}
-	return last.Response, nil
+	payload := make(chan []byte, 1)
+	guests.Answer(ctx, func(outcomes []byte) { payload <- outcomes })
+	return <-payload, nil
 }
 
 // maxForwards bounds the asynchronous commands on their way to the leader. It is the most calls that a leader

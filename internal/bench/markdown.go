@@ -52,6 +52,13 @@ var tables = []table{
 	readRates,
 	groupRates,
 	callRates,
+	{"Calls with a deadline each: details", "callers", slices.Concat(
+		linesNamed(rate, 0, calls, "%s: commands per second"),
+		linesNamed(p50, 0, calls, "%s: median latency, µs"),
+		linesNamed(p99, 0, calls, "%s: 99th percentile of the latency, µs"),
+		linesNamed(cpuMicros, 1, calls, "%s: CPU per command, µs"),
+		linesNamed(peakMemory, 0, calls, "%s: peak memory, MiB"),
+	)},
 	{"Elections, a restart, a dead follower", "", slices.Concat(
 		linesNamed(wrote, 0, election, "ms until a leader that is %s is replaced by one that has committed a command"),
 		linesNamed(applied, 0, restart, "ms from the start of three nodes until 1,000,000 commands of 128 B are applied again"),

@@ -32,7 +32,7 @@ func TestPeerOrderVariesAndIsRepeatable(t *testing.T) {
 	follows := map[string]bool{}
 	cells := m.cells()
 	for i := range cells[1:] {
-		if cells[i].row == cells[i+1].row && cells[i].row.Groups == 0 {
+		if cells[i].row == cells[i+1].row && cells[i].row.Kind == propose {
 			follows[cells[i].peer.name+" "+cells[i+1].peer.name] = true
 		}
 	}
@@ -60,7 +60,7 @@ func TestRowNamesAreUnique(t *testing.T) {
 		require.False(t, seen[r.name()], r.name())
 		seen[r.name()] = true
 	}
-	require.Len(t, seen, 55)
+	require.Len(t, seen, 69)
 	chosen, err := chooseRows("^propose/1KiB/4096-async$")
 	require.NoError(t, err)
 	require.Equal(t, []row{{Kind: propose, Bytes: 1024, Window: 4096}}, chosen)

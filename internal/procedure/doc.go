@@ -11,6 +11,7 @@
 //     found_name.go: a member recognizes that list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go,
 //     replace.go: these calls on the leader. forward.go: how they get there. forward_commands.go: how commands do.
+//     send_outcomes.go: how large responses come back.
 //     stamp.go: how the leader recognizes a request that is late.
 //   - repair.go, after_repair.go: a node replaces its damaged disk. grant_repair.go: the leader's side.
 //

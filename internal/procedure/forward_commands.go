@@ -110,27 +110,3 @@ func CommandOutcome(r *proto.ForwardResponse, leader proto.NodeID, known proto.A
 		return proto.Result{}, CommandError(err, nil)
 	}
 }
-
-// sendOutcomes answers a list of commands whose outcomes do not fit into one message. It sends all lists but the last in
-// calls of its own, so the leader keeps nothing beyond the call that it serves. The last one is its result.
-type sendOutcomes struct {
-	to    proto.NodeID
-	lists [][]byte
-}
-
-// NewSendOutcomes returns the procedure that sends encoded values of [proto.OutcomeList] to the member that waits for them.
-func NewSendOutcomes(to proto.NodeID, lists [][]byte) Procedure { return &sendOutcomes{to, lists} }
-
-func (p *sendOutcomes) Step(m *StepContext) Action {
-	switch {
-	case m.Result.Err != nil:
-		return fail(m.Result.Err)
-	case m.Header.From == "":
-		return fail(proto.StoppedError(m.Self.ID, proto.ErrRepairing))
-	case len(p.lists) == 1:
-		return Finish{Result: proto.Result{Response: p.lists[0]}}
-	}
-	request := &proto.ForwardRequest{Header: m.headerTo(p.to), Kind: proto.ForwardOutcomes, Payload: p.lists[0]}
-	p.lists = p.lists[1:]
-	return AskPeer{Request: request, Timeout: 10 * m.ElectionTimeout}
-}

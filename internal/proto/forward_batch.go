@@ -69,7 +69,7 @@ func (l *CommandList) check() error {
 }
 
 // OutcomeList holds the outcomes of consecutive commands of a [CommandList]. It is the payload of the response, and of
-// the calls of kind ForwardOutcomes that come before if one message would be too large.
+// the calls of kind ForwardOutcomes that come before if one message would be too large. A command that gets no outcome has an unknown one.
 type OutcomeList struct {
 	Ticket uint64
 	First  uint64 // the position of its first command in the list, from 0
@@ -92,13 +92,16 @@ func (l *OutcomeList) Unmarshal(data []byte) error {
 }
 
 // AppendOutcome appends the outcome of a command to those of an [OutcomeList].
-func (known ApplyErrors) AppendOutcome(dst []byte, result Result, err error) ([]byte, error) {
+func (known ApplyErrors) AppendOutcome(dst []byte, result Result, err error) []byte {
 	if err == nil {
 		dst = wire.AppendUint(wire.AppendArrayLen(dst, 3), uint64(result.Index))
-		return wire.AppendBytes(wire.AppendUint(dst, uint64(result.Term)), result.Response), nil
+		return wire.AppendBytes(wire.AppendUint(dst, uint64(result.Term)), result.Response)
 	}
 	failure, err := known.NewCommandResponse(result, err).AppendBinary(nil)
-	return wire.AppendBytes(wire.AppendArrayLen(dst, 1), failure), err
+	if err != nil {
+		return known.AppendOutcome(dst, Result{}, &OutcomeUnknownError{Cause: err})
+	}
+	return wire.AppendBytes(wire.AppendArrayLen(dst, 1), failure)
 }
 
 // ReadOutcome reads one outcome off the front of data, as the response that the command would have got alone. The

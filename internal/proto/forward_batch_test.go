@@ -19,8 +19,7 @@ func encodedCommands(commands ...string) []byte {
 // The bytes are part of the protocol.
 func TestListsOnTheWire(t *testing.T) {
 	require.Equal(t, "\x93\x07\x01\xc4\x05\x92"+string(rune(EntryCommand))+"\xc4\x01x", string(encodedCommands("x")))
-	outcomes, err := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2, Response: []byte("r")}, nil)
-	require.NoError(t, err)
+	outcomes := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2, Response: []byte("r")}, nil)
 	require.Equal(t, "\x93\x07\x01\xc4\x06\x93\x03\x02\xc4\x01r", string((&OutcomeList{7, 1, outcomes}).Marshal()))
 }
 
@@ -38,8 +37,7 @@ func TestOutcomeInAListIsThatOfACallOfItsOwn(t *testing.T) {
 		nil, &ApplyError{Index: 3, Err: fmt.Errorf("just %w", errNo)}, ErrSessionExpired, ErrDiskFull,
 		&NotLeaderError{Leader: "b", Address: "b:1"}, &OutcomeUnknownError{Index: 4, Term: 2, Cause: ErrStopped},
 	} {
-		encoded, err := known.AppendOutcome(nil, result, failure)
-		require.NoError(t, err)
+		encoded := known.AppendOutcome(nil, result, failure)
 		var response ForwardResponse
 		rest, err := ReadOutcome(append(encoded, 'x'), &response)
 		require.NoError(t, err)
@@ -49,8 +47,8 @@ func TestOutcomeInAListIsThatOfACallOfItsOwn(t *testing.T) {
 }
 
 func FuzzForwardedLists(f *testing.F) {
-	outcomes, _ := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2}, nil)
-	outcomes, _ = ApplyErrors(nil).AppendOutcome(outcomes, Result{}, ErrTooLarge)
+	outcomes := ApplyErrors(nil).AppendOutcome(nil, Result{Index: 3, Term: 2}, nil)
+	outcomes = ApplyErrors(nil).AppendOutcome(outcomes, Result{}, ErrTooLarge)
 	f.Add((&OutcomeList{Outcomes: outcomes}).Marshal())
 	f.Add(encodedCommands("a", "", "b"))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -8,7 +8,7 @@
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
-//   - forwarding.go, flight.go: how commands get to another node that leads. guests.go: that node's side.
+//   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.

@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -153,7 +152,7 @@ func (f *flight) answered(response *proto.ForwardResponse) (last proto.Index, er
 	for i := range f.passengers {
 		switch p := &f.passengers[i]; {
 		case !p.hasOutcome:
-			f.fail(p, &proto.OutcomeUnknownError{Cause: fmt.Errorf("the answer of leader %s has no outcome for the command", f.leader)})
+			f.fail(p, &proto.OutcomeUnknownError{Cause: fmt.Errorf("leader %s could not send the outcome of the command", f.leader)})
 		case p.result.Index == 0:
 			f.fail(p, p.err)
 		default:
@@ -245,8 +244,8 @@ func (f *flight) end(_ proto.Result, err error) {
 	f.cancel()
 	r := f.replica
 	r.forwarder.noteAnswer(f)
-	if f.ticket != 0 && !f.isAnswered && errors.Is(err, proto.ErrUnsupported) { // the leader has started again, with an earlier release
-		r.startSingly(f.leader, f.limits, f.passengers, f)
+	if f.ticket != 0 && !f.isAnswered && isUnsupported(err) { // the leader has started again, with an earlier release
+		r.startSingly(f, f)
 		return
 	}
 	for i := range f.passengers {

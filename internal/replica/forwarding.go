@@ -59,14 +59,13 @@ func (c *ForwardingCallback) completeInAnyOrder(result proto.Result, err error) 
 type forwarder struct {
 	leader  Leadership  // that support is about
 	support listSupport // of that leader, and of the transport to it
-	held    []*flight   // lists that wait until support is known
 
 	lists  map[uint64]*flight // the unanswered ones, by ticket
 	latest [2]*flight         // the last calls, while they are unanswered
 }
 
 // listSupport says whether lists of commands reach a leader. Releases up to 0.3.0 refuse them, and a transport may fail
-// in a way that leaves the outcome unknown. So an empty list goes first.
+// in a way that leaves the outcome unknown. So commands travel singly until an empty list has succeeded.
 type listSupport uint8
 
 const (
@@ -168,25 +167,22 @@ func (r *Replica) dispatch(f *flight) {
 		f.start(nil)
 		return
 	}
-	if w.leader != r.leadership && w.support != listsBeingTried {
+	if w.leader != r.leadership {
 		w.leader, w.support = r.leadership, listsUntried
 	}
-	switch {
-	case w.leader != r.leadership, w.support == listsRefused:
-		r.startSingly(f.leader, f.limits, f.passengers, nil)
-	case w.support == listsTaken:
+	if w.support == listsTaken {
 		f.start(nil)
-	default:
-		w.held = append(w.held, f)
-		if w.support == listsUntried {
-			r.tryLists(f.leader)
-		}
+		return
 	}
+	if w.support == listsUntried {
+		r.tryLists(f.leader)
+	}
+	r.startSingly(f, nil)
 }
 
-// tryLists sends an empty list, and then starts the flights that were held meanwhile.
+// tryLists sends an empty list, and records what that shows.
 func (r *Replica) tryLists(leader proto.NodeID) {
-	w := &r.forwarder
+	w, tried := &r.forwarder, r.leadership
 	w.support = listsBeingTried
 	call := procedure.CommandCall{Leader: leader, Kind: proto.ForwardCommands, Payload: proto.BeginCommandList(0, 0, 0), Timeouts: 1}
 	call.Answered = func(response *proto.ForwardResponse) (proto.Index, error) {
@@ -194,33 +190,26 @@ func (r *Replica) tryLists(leader proto.NodeID) {
 		return 0, err
 	}
 	r.Begin(context.Background(), procedure.NewForwardCommands(call), func(_ proto.Result, err error) {
-		held := w.held
-		w.held, w.support = nil, supportAfter(err)
-		for _, f := range held {
-			if err == nil {
-				f.start(nil)
-			} else {
-				r.startSingly(f.leader, f.limits, f.passengers, nil)
-			}
+		switch {
+		case w.leader != tried:
+		case err == nil:
+			w.support = listsTaken
+		case isUnsupported(err):
+			w.support = listsRefused
+		default:
+			w.support = listsUntried
 		}
 	})
 }
 
-// supportAfter returns what the outcome of a list shows.
-func supportAfter(err error) listSupport {
-	switch {
-	case err == nil:
-		return listsTaken
-	case errors.Is(err, proto.ErrUnsupported):
-		return listsRefused
-	default:
-		return listsUntried
-	}
+// isUnsupported reports whether a leader has refused a list as a kind of call that it does not know.
+func isUnsupported(err error) bool {
+	return errors.Is(err, proto.ErrNotAccepted) && errors.Is(err, proto.ErrUnsupported)
 }
 
-// startSingly makes a call for each command. refused is the flight that had them before, or nil.
-func (r *Replica) startSingly(leader proto.NodeID, limits timeLimits, passengers []passenger, refused *flight) {
-	for _, p := range passengers {
-		r.newFlight(leader, limits, p).start(refused)
+// startSingly makes a call for each command of a list. previous is that list if it has started, and otherwise nil.
+func (r *Replica) startSingly(list, previous *flight) {
+	for _, p := range list.passengers {
+		r.newFlight(list.leader, list.limits, p).start(previous)
 	}
 }

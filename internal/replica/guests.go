@@ -14,13 +14,16 @@ import (
 // and are never forwarded again. Whoever serves the call takes these steps:
 //
 //	EnqueueWait   or EnqueueReserved, with capacity for NextBytes, until that is 0
-//	Done          waits for this channel
-//	Outcomes      one list is the response, and several go to procedure.NewSendOutcomes
+//	Done          waits for this channel, or for the context of the call
+//	Abandon       if the context has ended
+//	Answer        otherwise
 type Guests struct {
 	Done chan struct{} // closed when each has its outcome
 
 	replica  *Replica
+	from     proto.NodeID
 	ticket   uint64
+	batches  []*batch // of the inbox, which have got the commands
 	commands []guest
 	enqueued int          // how many have entered the inbox, or were refused before
 	left     atomic.Int32 // commands without an outcome
@@ -52,13 +55,13 @@ func (gs *Guests) countOutcome() {
 	}
 }
 
-// NewGuests reads the payload of a ForwardCommands. A command for which check returns an error has that as its outcome.
-func (r *Replica) NewGuests(payload []byte, check func(proto.EntryKind, []byte) error) (*Guests, error) {
+// NewGuests reads a ForwardCommands. A command for which check returns an error has that as its outcome.
+func (r *Replica) NewGuests(request *proto.ForwardRequest, check func(proto.EntryKind, []byte) error) (*Guests, error) {
 	var list proto.CommandList
-	if err := list.Unmarshal(payload); err != nil {
+	if err := list.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
-	gs := &Guests{Done: make(chan struct{}), replica: r, ticket: list.Ticket, commands: slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]}
+	gs := &Guests{Done: make(chan struct{}), replica: r, from: request.From, ticket: list.Ticket, commands: slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]}
 	gs.left.Store(int32(list.Count) + 1)
 	for i := range gs.commands {
 		g := &gs.commands[i]
@@ -101,7 +104,7 @@ func (gs *Guests) NextBytes() int {
 // EnqueueReserved leaves the next commands for the loop, all at once, so that they share a write.
 func (gs *Guests) EnqueueReserved() {
 	commands, _ := gs.next()
-	if err := gs.replica.Inbox.enqueueGuests(commands); err != nil {
+	if err := gs.enqueue(commands); err != nil {
 		gs.RefuseRest(err)
 		return
 	}
@@ -129,7 +132,8 @@ func (gs *Guests) EnqueueWait(ctx context.Context) {
 	}
 }
 
-func (q *Inbox) enqueueGuests(commands []guest) error {
+func (gs *Guests) enqueue(commands []guest) error {
+	q := &gs.replica.Inbox
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {
@@ -137,31 +141,36 @@ func (q *Inbox) enqueueGuests(commands []guest) error {
 	}
 	wasEmpty := len(q.batches) == 0
 	for i := range commands {
-		if g := &commands[i]; !g.isRefused {
-			q.batchFor(wire.EntrySize(len(g.data)), 0, len(commands)-i).add(g.kind, g.data, g)
+		g := &commands[i]
+		if g.isRefused {
+			continue
+		}
+		b := q.batchFor(wire.EntrySize(len(g.data)), 0, len(commands)-i)
+		b.add(g.kind, g.data, g)
+		if n := len(gs.batches); n == 0 || gs.batches[n-1] != b {
+			gs.batches = append(gs.batches, b)
 		}
 	}
 	q.gather(wasEmpty)
 	return nil
 }
 
-// Outcomes returns all outcomes as encoded values of [proto.OutcomeList], and ends the use of gs. There is at least one
-// list. None is larger than a batch of entries, unless one outcome is.
-func (gs *Guests) Outcomes() (lists [][]byte, err error) {
-	const typicalBytes = 16
-	settings := &gs.replica.settings
-	list := proto.OutcomeList{Ticket: gs.ticket, Outcomes: make([]byte, 0, typicalBytes*len(gs.commands))}
-	for i := range gs.commands {
-		g, before := &gs.commands[i], list
-		if list.Outcomes, err = settings.Procedures.ApplyErrors.AppendOutcome(list.Outcomes, g.result, g.err); err != nil {
-			return nil, &proto.OutcomeUnknownError{Cause: err}
+// Abandon takes the commands out of the inbox that are still there, because nobody waits for them. It returns the
+// outcome of the whole list.
+func (gs *Guests) Abandon(ctx context.Context) error {
+	q := &gs.replica.Inbox
+	q.mu.Lock()
+	defer q.unlock()
+	for _, b := range gs.batches {
+		if b.dequeued {
+			continue
 		}
-		if i > 0 && len(list.Outcomes) > settings.Core.MaxBatchBytes {
-			lists = append(lists, before.Marshal())
-			list.First, list.Outcomes = uint64(i), slices.Delete(list.Outcomes, 0, len(before.Outcomes))
+		for i, p := range b.Proposals {
+			if g, ok := p.Caller.(*guest); ok && g.of == gs {
+				b.cancel(i)
+			}
 		}
+		q.freeCancelled(b)
 	}
-	spareGuests.put(gs.commands)
-	gs.commands = nil
-	return append(lists, list.Marshal()), nil
+	return &proto.OutcomeUnknownError{Cause: ContextError(ctx)}
 }

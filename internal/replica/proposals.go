@@ -293,19 +293,28 @@ func (q *Inbox) cancel(w *Waiter) bool {
 	if b.head == w {
 		b.head = nil
 	}
+	b.cancel(w.position)
+	q.freeCancelled(b)
+	return true
+}
+
+func (b *batch) cancel(position int) {
 	start := 0
-	if w.position > 0 {
-		start = b.Proposals[w.position-1].End
+	if position > 0 {
+		start = b.Proposals[position-1].End
 	}
-	b.Proposals[w.position].Caller = nil
-	b.cancelled += b.Proposals[w.position].End - start
+	b.Proposals[position].Caller = nil
+	b.cancelled += b.Proposals[position].End - start
+}
+
+// freeCancelled gives back the capacity of the cancelled commands, once they are most of a batch. Called with mu held.
+func (q *Inbox) freeCancelled(b *batch) {
 	if 2*b.cancelled > len(b.Body) {
 		before := b.Size()
 		b.compact()
 		q.pending -= before - b.Size()
 		q.grantCapacity()
 	}
-	return true
 }
 
 // dequeueBatches appends batches to dst until they hold at least room bytes. Called with mu held.

@@ -41,7 +41,7 @@ func (p Probe) PendingBytes() int { return p.r.Inbox.pending }
 // HasFlights reports whether the replica keeps anything for commands that it has forwarded.
 func (p Probe) HasFlights() bool {
 	f := &p.r.forwarder
-	return len(f.held)+len(f.lists) > 0 || f.latest != [2]*flight{} || p.r.values.isWatched.Load()
+	return len(f.lists) > 0 || f.latest != [2]*flight{} || p.r.values.isWatched.Load()
 }
 
 // LastChunk returns when a replica on a host last accepted a chunk of a snapshot.

@@ -272,7 +272,7 @@ func (r *Replica) endWaits(w *driver.Work) {
 // refuseCaller ends the wait for a proposal with an error. A turn must not run a user's callback.
 func (r *Replica) refuseCaller(c driver.Caller, err error) {
 	switch c.(type) {
-	case *Waiter, *guest:
+	case *Waiter, *guest, *ForwardingCallback:
 		c.Complete(proto.Result{}, err)
 	default:
 		r.env.CallBack(c, err)

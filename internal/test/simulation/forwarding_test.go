@@ -57,6 +57,9 @@ func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Dura
 			respond(response, nil)
 		case request.Kind == proto.ForwardCommands:
 			n.serveList(request, timeout, answer)
+		case request.Kind == proto.ForwardOutcomes:
+			n.world.Count("outcomes sent in several messages")
+			respond(response, nil)
 		case request.Kind == proto.ForwardSessionCommand:
 			n.enqueue(proto.EntrySessionCommand, request.Payload, answer)
 		case request.Kind == proto.ForwardPropose:
@@ -77,7 +80,7 @@ func (n *node) refusesLists() bool {
 // serveList does what raft.Node.HandleForward does with a list of commands. During the faults it refuses some of them.
 func (n *node) serveList(request *proto.ForwardRequest, timeout time.Duration, answer func(proto.Result, error)) {
 	r, count := n.replica, 0
-	guests, err := r.NewGuests(request.Payload, func(proto.EntryKind, []byte) error {
+	guests, err := r.NewGuests(request, func(proto.EntryKind, []byte) error {
 		count++
 		if n.faultsOver || n.random.IntN(10) > 0 {
 			return nil
@@ -112,33 +115,13 @@ func (n *node) serveList(request *proto.ForwardRequest, timeout time.Duration, a
 			if count > 1 {
 				n.world.Count("lists of commands answered")
 			}
-			n.answerList(r, guests, request.From, timeout, answer)
+			guests.Answer(context.Background(), func(outcomes []byte) { answer(proto.Result{Response: outcomes}, nil) })
 		case expired:
-			answer(proto.Result{}, &proto.OutcomeUnknownError{Cause: errTimeout})
+			answer(proto.Result{}, guests.Abandon(endedContext))
 		default:
 			return false
 		}
 		return true
 	}
 	n.block(timeout, step, func() {})
-}
-
-func (n *node) answerList(r *replica.Replica, guests *replica.Guests, to proto.NodeID, timeout time.Duration, answer func(proto.Result, error)) {
-	lists, err := guests.Outcomes()
-	switch {
-	case err != nil:
-		n.judge.Failf("messages are valid", "%s cannot encode outcomes: %v", r.ID(), err)
-	case len(lists) == 1:
-		answer(proto.Result{Response: lists[0]}, nil)
-	case n.replica != r:
-		answer(proto.Result{}, &proto.OutcomeUnknownError{Cause: proto.ErrStopped})
-	default:
-		n.runProcedure(procedure.NewSendOutcomes(to, lists), timeout, func(last proto.Result, err error) {
-			n.count(err, "outcomes sent in several messages", "outcomes that were not all sent")
-			if err != nil {
-				err = &proto.OutcomeUnknownError{Cause: err}
-			}
-			answer(last, err)
-		}).isForwarded = true
-	}
 }

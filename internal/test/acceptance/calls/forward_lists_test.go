@@ -69,7 +69,26 @@ func isList(r *raft.ForwardRequest) bool {
 	return r.Kind == raft.ForwardCommands && proto.CountListed(r.Payload) > 0
 }
 
+// withListing runs a test once b has found out that a takes lists.
 func withListing(t *testing.T, options fixture.Options, test func(*testing.T, *listing)) {
+	withNewListing(t, options, func(t *testing.T, l *listing) {
+		l.tryLists()
+		test(t, l)
+	})
+}
+
+// tryLists has b forward two commands together, which change no state machine.
+func (l *listing) tryLists() {
+	ctx, cancel := context.WithCancel(l.T.Context())
+	defer cancel()
+	l.holdBack()
+	for range 2 {
+		go l.Node("b").ProposeInSession(ctx, raft.SessionPlace{Session: 1, Sequence: 1, FirstAwaited: 1}, nil)
+	}
+	time.Sleep(10 * callTime)
+}
+
+func withNewListing(t *testing.T, options fixture.Options, test func(*testing.T, *listing)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := new(listing)
 		options.Configure = fixture.ForwardingAll
@@ -97,7 +116,7 @@ func (l *listing) takeLists() (lists []int) {
 func (l *listing) holdBack() {
 	time.Sleep(10 * callTime)
 	for range 2 {
-		l.Node("b").ProposeAsync([]byte("ahead"), nil)
+		go l.Node("b").CloseSession(l.T.Context(), 1)
 		synctest.Wait()
 	}
 }
@@ -232,7 +251,7 @@ func TestEachCommandOfAListHasItsOwnDeadline(t *testing.T) {
 		require.NoError(t, err, "the leader has answered")
 		require.True(t, committed)
 		require.NoError(t, (<-long).Err)
-		require.ElementsMatch(t, []string{"ahead", "ahead", "short", "medium", "long"}, l.Applied("b"))
+		require.ElementsMatch(t, []string{"short", "medium", "long"}, l.Applied("b"))
 		require.ElementsMatch(t, []int{2, 3}, l.takeLists())
 	})
 }
@@ -284,7 +303,7 @@ func TestCommandsGoSinglyWhereListsDoNotArrive(t *testing.T) {
 		"a transport loses it": func(ctx context.Context) error { return fixture.Sleep(ctx, time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
+			withNewListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
 				var refusals atomic.Int64
 				l.setFault(func(ctx context.Context, r *raft.ForwardRequest) error {
 					if r.Kind != raft.ForwardCommands {
@@ -294,7 +313,9 @@ func TestCommandsGoSinglyWhereListsDoNotArrive(t *testing.T) {
 					return refuse(ctx)
 				})
 				for _, prefix := range []string{"first", "second"} {
-					l.requireDone(prefix, l.proposeTogether(t.Context(), prefix, 5))
+					ctx, cancel := context.WithTimeout(t.Context(), 15*callTime)
+					l.requireDone(prefix, l.proposeTogether(ctx, prefix, 5))
+					cancel()
 				}
 				require.Empty(t, l.takeLists())
 				if name == "an earlier release" {
@@ -303,6 +324,7 @@ func TestCommandsGoSinglyWhereListsDoNotArrive(t *testing.T) {
 
 				l.setFault(nil)
 				l.MakeLeader("c")
+				l.tryLists()
 				l.requireDone("updated", l.proposeTogether(t.Context(), "updated", 5))
 				require.Equal(t, []int{5}, l.takeLists())
 			})
@@ -324,6 +346,59 @@ func TestListToALeaderThatWentBackToAnEarlierRelease(t *testing.T) {
 	})
 }
 
+func TestListWithAnUnknownOutcomeIsNotSentAgain(t *testing.T) {
+	t.Parallel()
+	withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
+		l.setFault(func(ctx context.Context, r *raft.ForwardRequest) error {
+			if !isList(r) {
+				return nil
+			}
+			_, err := l.Node("a").HandleForward(ctx, r)
+			return errors.Join(err, raft.ErrUnsupported) // as if the response could not be read
+		})
+		for _, outcome := range l.proposeTogether(t.Context(), "x", 2) {
+			fixture.RequireUnknown(t, (<-outcome).Err)
+		}
+		require.ElementsMatch(t, []string{"x0", "x1"}, l.AwaitEqual())
+	})
+}
+
+func TestListLeavesTheQueueOfTheLeaderWithItsCallers(t *testing.T) {
+	t.Parallel()
+	withListing(t, fixture.Options{Machine: fixture.SlowOn("a", electionTimeout/2), Each: func(_ raft.NodeID, config *raft.Config) {
+		config.MaxCommandBytes, config.MaxUnappliedBytes = 1000, 1000
+	}}, func(t *testing.T, l *listing) {
+		large := "command" + strings.Repeat("x", 990)
+		l.Node("a").ProposeAsync([]byte(large), nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*callTime)
+		defer cancel()
+		for _, outcome := range l.proposeTogether(ctx, "late", 5) {
+			fixture.RequireUnknown(t, (<-outcome).Err)
+		}
+		require.Equal(t, []int{5}, l.takeLists())
+		l.Propose("a", "after")
+		l.AwaitApplied(large, "after")
+	})
+}
+
+func TestCallbacksOfForwardedCommandsEndWithTheNode(t *testing.T) {
+	t.Parallel()
+	withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
+		l.holdBack()
+		ended := 0
+		done := func(raft.Result, error) {
+			time.Sleep(time.Microsecond)
+			ended++
+		}
+		l.Node("b").ProposeAsync(make([]byte, 2<<20), done) // refused, so its callback runs during Stop
+		for range 99 {
+			l.Node("b").ProposeAsync([]byte("x"), done)
+		}
+		l.Stop("b")
+		require.Equal(t, 100, ended)
+	})
+}
+
 // repeater responds with many copies of each command, and has the command as its value.
 type repeater struct {
 	fixture.Counter
@@ -338,26 +413,37 @@ func (r *repeater) ApplyBatch(commands []raft.Command, results []raft.ApplyResul
 
 func TestLargeResponsesToAListComeInSeveralMessages(t *testing.T) {
 	t.Parallel()
-	const copies = 200 << 10
+	const copies, commands = 70 << 10, 40 // each response needs a message
 	withListing(t, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return &repeater{copies: copies} }}, func(t *testing.T, l *listing) {
-		for i, outcome := range l.proposeTogether(t.Context(), "r", 9) {
+		var isOverloaded atomic.Bool
+		isOverloaded.Store(true)
+		l.setFault(func(_ context.Context, r *raft.ForwardRequest) error {
+			switch {
+			case r.Kind != raft.ForwardOutcomes:
+				return nil
+			case bytes.Contains(r.Payload, []byte("r7r7")):
+				return raft.ErrTooLarge
+			case isOverloaded.Swap(false):
+				return &raft.RemoteError{Peer: "b", Code: raft.CodeOf(raft.ErrOverloaded)}
+			default:
+				return nil
+			}
+		})
+		outcomes := l.proposeTogether(t.Context(), "r", commands)
+		began := time.Now()
+		for i, outcome := range outcomes {
 			o, command := <-outcome, fmt.Sprint("r", i)
+			if i == 7 {
+				fixture.RequireUnknown(t, o.Err)
+				continue
+			}
 			require.NoError(t, o.Err)
 			require.True(t, strings.Repeat(command, copies) == string(o.Result.Response), command)
 			require.Equal(t, command, o.Result.Value)
 		}
-		require.Equal(t, []int{9}, l.takeLists())
-		require.Less(t, l.largest, 1<<20)
-
-		l.setFault(func(_ context.Context, r *raft.ForwardRequest) error {
-			if r.Kind == raft.ForwardOutcomes {
-				return raft.ErrUnreachable
-			}
-			return nil
-		})
-		for _, outcome := range l.proposeTogether(t.Context(), "s", 9) {
-			fixture.RequireUnknown(t, (<-outcome).Err)
-		}
+		require.Less(t, time.Since(began), commands/2*callTime, "the messages do not wait for each other")
+		require.Equal(t, []int{commands}, l.takeLists())
+		require.Less(t, l.largest, 256<<10)
 	})
 }
 
@@ -368,12 +454,12 @@ func TestListLargerThanTheQueueOfTheLeader(t *testing.T) {
 			config.MaxCommandBytes, config.MaxPendingBytes, config.MaxUnappliedBytes = 100, 1000, 1000
 		}
 	}}, func(t *testing.T, l *listing) {
-		outcomes := l.proposeTogether(t.Context(), "x", 100)
+		outcomes := l.proposeTogether(t.Context(), "command", 100)
 		for range 100 {
 			time.Sleep(time.Millisecond)
 			require.LessOrEqual(t, l.Node("a").Metrics().ProposalsPending, 3*1000/64)
 		}
-		l.requireDone("x", outcomes)
+		l.requireDone("command", outcomes)
 		require.Equal(t, []int{100}, l.takeLists())
 	})
 }
