@@ -363,11 +363,19 @@ func TestListWithAnUnknownOutcomeIsNotSentAgain(t *testing.T) {
 	})
 }
 
-func TestListLeavesTheQueueOfTheLeaderWithItsCallers(t *testing.T) {
+// A transport may end the context of its handler with that of the call, as one on gRPC does.
+func TestListLeavesTheQueueOfTheLeaderWithItsContext(t *testing.T) {
 	t.Parallel()
 	withListing(t, fixture.Options{Machine: fixture.SlowOn("a", electionTimeout/2), Each: func(_ raft.NodeID, config *raft.Config) {
 		config.MaxCommandBytes, config.MaxUnappliedBytes = 1000, 1000
 	}}, func(t *testing.T, l *listing) {
+		l.setFault(func(ctx context.Context, r *raft.ForwardRequest) error {
+			if !isList(r) {
+				return nil
+			}
+			_, err := l.Node("a").HandleForward(ctx, r)
+			return errors.Join(err, ctx.Err())
+		})
 		large := "command" + strings.Repeat("x", 990)
 		l.Node("a").ProposeAsync([]byte(large), nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 15*callTime)
