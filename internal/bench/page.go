@@ -43,9 +43,9 @@ func sectionOf(k kind, tables ...func(io.Writer, results)) section {
 var pageTables = []table{
 	{"Commands per second", "commands", slices.DeleteFunc(linesOf(rate, 0, propose), func(l line) bool { return !l.row.Drawn })},
 	{"Reads per second", "reads", linesFor(rate, "%s", "read/leader/1", "read/leader/256", "read/follower/256")},
-	{"Latency, µs", "commands", slices.Concat(
+	{"Latency, µs", "commands and reads", slices.Concat(
 		linesFor(p50, "%s: median", "propose/128B/1", "propose/128B/256"),
-		linesFor(p99, "%s: 99th percentile", "propose/128B/1", "propose/128B/256"),
+		linesFor(p99, "%s: 99th percentile", "propose/128B/1", "propose/128B/256", "read/leader/256"),
 	)},
 	{"Peak memory of all three nodes, MiB", "commands", linesFor(peakMemory, "%s", "propose/128B/1", "propose/128B/256", "propose/64KiB/16")},
 	{"Failover, ms until the next leader has committed a command", "the leader is", linesNamed(wrote, 0, election, "%s")},
