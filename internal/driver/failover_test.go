@@ -124,6 +124,11 @@ func TestPostponedSurvivorsNeedOneElection(t *testing.T) {
 		r.driver(id).allowance.LacksElectionSlot = false
 		r.do(id)
 	}
+	for _, p := range r.inFlight {
+		if request, ok := p.request.(*proto.VoteRequest); ok {
+			require.True(t, request.Early, "only early requests have a rule for ties")
+		}
+	}
 	r.drain()
 	require.Equal(t, proto.NodeID("b"), r.leader())
 	require.Equal(t, term+1, r.core("b").Term())

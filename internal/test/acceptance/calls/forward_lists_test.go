@@ -272,18 +272,26 @@ func TestLostListHoldsUpNoOtherAndEndsWithItsCallers(t *testing.T) {
 		session := l.Session("b")
 		shared, cancelShared := context.WithCancel(t.Context())
 		own, cancelOwn := context.WithCancel(t.Context())
-		lost := l.proposeTogether(shared, "lost", 1)
-		synctest.Wait()
-		beside := fixture.InSession(shared, session, "beside")
-		synctest.Wait()
+		l.holdBack()
+		var lost, beside []<-chan fixture.Outcome
+		for range 10 { // the first batches have room for few
+			lost = append(lost, l.ProposeLater(shared, "b", "lost"))
+			synctest.Wait()
+			beside = append(beside, fixture.InSession(shared, session, "beside"))
+			synctest.Wait()
+		}
 		lostToo := l.ProposeLater(own, "b", "lost too")
 		began := time.Now()
-		require.NoError(t, (<-beside).Err)
+		for _, outcome := range beside {
+			require.NoError(t, (<-outcome).Err)
+		}
 		l.requireDone("later", l.proposeTogether(t.Context(), "later", 3))
 		require.Less(t, time.Since(began), electionTimeout)
 
 		cancelShared()
-		fixture.RequireUnknown(t, (<-lost[0]).Err)
+		for _, outcome := range lost {
+			fixture.RequireUnknown(t, (<-outcome).Err)
+		}
 		synctest.Wait()
 		require.EqualValues(t, 1, underWay.Load(), "one caller still waits")
 		cancelOwn()
