@@ -82,9 +82,10 @@ func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
 }
 
 // snapshotLimit returns the entry that a snapshot of the present state is to cover. That precedes the pieces of a
-// restore, which the log must keep. They have not changed the state.
+// restore, which the log must keep. They have not changed the state. It never follows the last applied entry, although the
+// core may know only configurations that do.
 func (d *Driver) snapshotLimit() (index proto.Index, isAmidRestore bool) {
-	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() {
+	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() && r.From <= d.applied {
 		return r.From, true
 	}
 	return d.applied, false

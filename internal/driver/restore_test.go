@@ -172,6 +172,9 @@ func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
 	r.apply("b")
 	require.Less(t, b.driver.applied, call.began.Index)
 	require.Nil(t, b.task.Capture)
+	limit, _ := b.driver.snapshotLimit()
+	require.Equal(t, b.driver.applied, limit, "streams and rescues name their snapshots by it too")
+	require.Nil(t, b.driver.LastCapture(b.driver.applied))
 }
 
 func TestStagedRestorePrevailsOverAQuestion(t *testing.T) {

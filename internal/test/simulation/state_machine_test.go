@@ -90,9 +90,22 @@ func (m *stateMachine) Snapshot() ([]byte, error) {
 	if m.hasView {
 		m.node.judge.Failf("one view at a time", "%s captures a second one", m.node.id)
 	}
+	m.checkCaptured()
 	m.hasView = m.node.running != nil && m.node.running.Capture != nil // a replica that stops captures without a task
 	state, err := json.Marshal(m.state())
 	return append(state, bytes.Repeat([]byte(" "), m.node.ballast)...), err
+}
+
+// checkCaptured checks that the state has all commands up to the entry after which its snapshot is named.
+func (m *stateMachine) checkCaptured() {
+	n := m.node
+	index, _ := n.driver.CapturedSnapshot()
+	if n.running != nil && n.running.Capture != nil {
+		index = n.running.Capture.Metadata.Index
+	}
+	if missing, misses := n.oracle.Misses(m.n, uint64(index)); misses {
+		n.judge.Failf("a snapshot is whole", "%s captures its state as that of entry %d, without %v", n.id, index, missing)
+	}
 }
 
 func (m *stateMachine) Restore(snapshot []byte) error {
