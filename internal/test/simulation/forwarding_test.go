@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/procedure"
@@ -93,17 +94,27 @@ func (n *node) serveList(request *proto.ForwardRequest, timeout time.Duration, a
 		return
 	}
 	var room *replica.CapacityWaiter
+	var pausedUntil time.Duration
+	switch isFaulty := !n.faultsOver && n.random.IntN(4) == 0; {
+	case isFaulty && n.random.IntN(2) == 0: // the connection breaks
+		timeout = min(timeout, electionTimeout>>n.random.IntN(30))
+	case isFaulty: // the goroutine runs late
+		pausedUntil = n.world.Now() + electionTimeout>>n.random.IntN(10)
+	}
 	step := func(expired bool) bool {
+		if n.world.Now() < pausedUntil && !expired && !r.HasStopped() {
+			return false
+		}
 		for guests.NextBytes() > 0 {
 			if room == nil {
 				room = r.Inbox.BeginWaitForCapacity(guests.NextBytes())
 			}
-			switch {
-			case isReady(room.Ready):
-				guests.EnqueueReserved()
-			case expired:
+			switch granted := isReady(room.Ready); {
+			case expired && (!granted || n.random.IntN(2) == 0): // a select takes either
 				r.Inbox.EndWaitForCapacity(room)
 				guests.RefuseRest(replica.CancelledInQueue(endedContext))
+			case granted:
+				guests.EnqueueReserved()
 			default:
 				n.world.Count("lists that waited for room")
 				return false
@@ -117,11 +128,26 @@ func (n *node) serveList(request *proto.ForwardRequest, timeout time.Duration, a
 			}
 			guests.Answer(context.Background(), func(outcomes []byte) { answer(proto.Result{Response: outcomes}, nil) })
 		case expired:
+			n.world.Count("lists given up by their leader")
 			answer(proto.Result{}, guests.Abandon(endedContext))
 		default:
 			return false
 		}
 		return true
 	}
-	n.block(timeout, step, func() {})
+	h := &listHandler{step: step}
+	n.listHandlers = append(slices.DeleteFunc(n.listHandlers, func(h *listHandler) bool { return h.step == nil }), h)
+	n.block(timeout, h.resume, func() { h.step = nil })
+}
+
+// listHandler is the goroutine that serves a list. It holds memory of its host until it returns.
+type listHandler struct {
+	step func(expired bool) bool // nil once it has returned
+}
+
+func (h *listHandler) resume(expired bool) (hasReturned bool) {
+	if h.step != nil && h.step(expired) {
+		h.step = nil
+	}
+	return h.step == nil
 }

@@ -28,6 +28,8 @@ type node struct {
 	snapshots int // entries between two snapshots
 	trailing  int // entries that it keeps behind a snapshot
 
+	listHandlers []*listHandler
+
 	memberState
 	repairState
 	dependencyFaults

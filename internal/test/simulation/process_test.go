@@ -216,6 +216,9 @@ func (n *node) end() {
 
 // exit ends a process whose replica has stopped.
 func (n *node) exit() {
+	for _, h := range n.listHandlers {
+		h.resume(false)
+	}
 	n.releaseDisk()
 	n.keepState(false)
 	if n.host != nil {
