@@ -77,6 +77,18 @@ func (n *node) diverge() {
 	n.divergence.hasBegun, n.machine.wrong = true, true
 	n.world.Count("states that diverged")
 	n.watchDeadEnds()
+	n.changeMembersWhileWithheld()
+}
+
+// changeMembersWhileWithheld has an operator change the members now and then under a leader that gives no snapshots.
+func (s *simulation) changeMembersWhileWithheld() {
+	if s.faultsOver {
+		return
+	}
+	s.world.After(electionTimeout/2, s.changeMembersWhileWithheld)
+	if leader := s.leader(); leader != nil && leader.driver.WithholdsState() {
+		injector{s}.Operate(sim.Fault{Kind: pick(s.random, sim.AddVoter, sim.Remove, sim.Joint), Seed: s.random.Uint64()})
+	}
 }
 
 func (m *stateMachine) sum() uint64 {

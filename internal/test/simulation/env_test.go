@@ -169,7 +169,9 @@ func (n *node) callPeer(call *proto.ForwardRequest, timeout time.Duration, done 
 	to := n.find(call.To)
 	arrive := func(b []byte, respond proto.Responder) {
 		request := mustDecode[proto.ForwardRequest](b)
-		if respond, isAdmitted := to.admitForwarded(request, respond); isAdmitted {
+		if request.Kind == proto.ForwardOutcomes && !to.faultsOver && to.random.IntN(8) == 0 { // as a connection with too many calls
+			respond(nil, proto.ErrOverloaded)
+		} else if respond, isAdmitted := to.admitForwarded(request, respond); isAdmitted {
 			to.replica.Receive(request, to.forwardResponder(request, timeout, respond))
 		}
 	}

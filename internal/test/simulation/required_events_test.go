@@ -21,6 +21,7 @@ var requiredEvents = []string{
 	"reads on learners", "reads on followers", "reads on leaders", "reads by a lease", "reads refused", "reads given up",
 	"commands forwarded", "forwarded commands done",
 	"lists of commands answered", "lists of commands refused", "commands refused within a list", "outcomes sent in several messages",
+	"lists given up by their leader",
 	"commands of jobs done", "commands of jobs refused", "retries of jobs refused", "commands of jobs refused by a node that leads again",
 	"forwarded attempts without an answer",
 	"sessions opened", "sessions closed", "sessions expired",

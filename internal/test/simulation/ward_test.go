@@ -33,6 +33,7 @@ type ward struct {
 
 	sick     []int          // machines
 	filled   map[*node]bool // whose disk is full
+	filledAt time.Duration  // when space was last taken from one of those
 	rollout  *illness       // the last one that spreads
 	isIll    bool
 	isUnseen bool // readiness cannot show one of the illnesses
@@ -330,6 +331,9 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 		return nil
 	}
 	w.pass(illSince + recoveryTime - w.world.Now())
+	if w.hosts != nil { // a sleeper may just have lost the space that it had freed
+		w.within(recoveryTime, func() bool { return w.world.Now() > w.filledAt+(host.SpaceTimeouts+1)*electionTimeout })
+	}
 	if !w.rollOut() {
 		w.world.Count("illnesses that readiness showed")
 		return nil
