@@ -63,6 +63,6 @@ func TestVerifyLeaderCountsAnswersFromBeforeTheCall(t *testing.T) {
 		links[0].isCut.Store(true)
 		require.NoError(t, nodes[0].VerifyLeader().Error())
 		require.Error(t, nodes[0].Barrier(0).Error())
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // the calls under way end before the bubble does
 	})
 }

@@ -82,8 +82,8 @@ func (d *Driver) handleRebuilt(now time.Duration, e SnapshotWritten) {
 }
 
 // snapshotLimit returns the entry that a snapshot of the present state is to cover. That precedes the pieces of a
-// restore, which the log must keep. They have not changed the state. It never follows the last applied entry, although the
-// core may know only configurations that do.
+// restore, which the log must keep. They have not changed the state. The entry is always applied. For a state
+// that lags, the core may have forgotten the configuration, and return a later one.
 func (d *Driver) snapshotLimit() (index proto.Index, isAmidRestore bool) {
 	if r := d.core.ConfigurationAt(d.applied).Restore; r.IsUnderWay() && r.From <= d.applied {
 		return r.From, true

@@ -403,7 +403,7 @@ func TestCallbacksOfForwardedCommandsEndWithTheNode(t *testing.T) {
 		l.holdBack()
 		ended := 0
 		done := func(raft.Result, error) {
-			time.Sleep(time.Microsecond)
+			time.Sleep(time.Microsecond) // so Stop would return first, unless it waits
 			ended++
 		}
 		l.Node("b").ProposeAsync(make([]byte, 2<<20), done) // refused, so its callback runs during Stop
