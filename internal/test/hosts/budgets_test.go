@@ -587,33 +587,48 @@ func gatedFirstGroup(gate *vfs.Gate) func(raft.NodeID, raft.GroupID, *raft.Confi
 
 func TestForwardedCallsOfOneGroupLeaveRoomForTheOthers(t *testing.T) {
 	t.Parallel()
-	var gate vfs.Gate
-	o := options{
-		configure: func(c *raft.HostConfig) { c.ForwardAll, c.MemoryBytes = true, 4<<20 },
-		open:      gatedFirstGroup(&gate),
-		connect:   overPipes(testenv.NewPipeNetwork()),
-	}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.makeLeader(1, "a")
-		f.makeLeader(2, "a")
-		time.Sleep(heartbeat)
-		gate.Hold()
-		defer gate.Release()
-		var refused atomic.Int64
-		for range 1024 {
-			f.node("b", 1).ProposeAsync([]byte("stuck"), func(_ raft.Result, err error) {
-				if errors.Is(err, raft.ErrOverloaded) {
-					refused.Add(1)
+	for name, flood := range map[string]struct{ calls, commands, bytes int }{
+		"single commands": {1024, 1, 5},
+		"lists":           {64, 16, 8 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var gate vfs.Gate
+			o := options{
+				configure: func(c *raft.HostConfig) {
+					c.ForwardAll = true
+					if c.ID == "a" { // the others refuse nothing themselves
+						c.MemoryBytes = 4 << 20
+					}
+				},
+				open:    gatedFirstGroup(&gate),
+				connect: overPipes(testenv.NewPipeNetwork()),
+			}
+			inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+				f.found(2)
+				f.makeLeader(1, "a")
+				f.makeLeader(2, "a")
+				time.Sleep(heartbeat)
+				gate.Hold()
+				defer gate.Release()
+				var refused atomic.Int64
+				for range flood.calls {
+					for range flood.commands {
+						f.node("b", 1).ProposeAsync(make([]byte, flood.bytes), func(_ raft.Result, err error) {
+							if errors.Is(err, raft.ErrOverloaded) {
+								refused.Add(1)
+							}
+						})
+					}
+					time.Sleep(2 * time.Millisecond) // the next ones have a call of their own
 				}
+				time.Sleep(heartbeat)
+				require.Greater(t, refused.Load(), int64(900))
+				_, err := f.node("b", 2).Propose(t.Context(), []byte("forwarded"))
+				require.NoError(t, err)
 			})
-			time.Sleep(2 * time.Millisecond) // each has a call of its own
-		}
-		time.Sleep(heartbeat)
-		require.Greater(t, refused.Load(), int64(900))
-		_, err := f.node("b", 2).Propose(t.Context(), []byte("forwarded"))
-		require.NoError(t, err)
-	})
+		})
+	}
 }
 
 func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
