@@ -174,13 +174,21 @@ func (r *Replica) updateShare(now time.Duration) {
 // because a snapshot without a slot goes on, and slows down the others.
 const stuckWriteTimeouts = 10
 
-// isWriteStuck reports whether the state machine hangs in the snapshot that has a slot. Other groups must not wait for it.
+// isWriteStuck reports whether the snapshot that has a slot does not begin, or hangs. Other groups must not wait for it,
+// unless the disk of the host stalls: then theirs would hang too.
 func (r *Replica) isWriteStuck(now time.Duration) bool {
 	s := r.share
-	if written := r.snapshots.WrittenBytes(); s.writeMovedAt == 0 || written != s.writtenBytes {
+	if written := r.snapshots.WrittenBytes(); s.writeMovedAt == 0 || written != s.writtenBytes || s.Host.Load().Stall > 0 {
 		s.writeMovedAt, s.writtenBytes = now, written
 	}
 	return now >= s.writeMovedAt+stuckWriteTimeouts*r.settings.Core.ElectionTimeout
+}
+
+// noteTask keeps the time that a snapshot has waited to begin from counting against it.
+func (s *share) noteTask(task *driver.ApplyTask) {
+	if s != nil && task.Capture != nil && !task.Capture.ForChecksum {
+		s.writeMovedAt = 0
+	}
 }
 
 // excusePause keeps a time in which the whole process stood still from counting against a snapshot.

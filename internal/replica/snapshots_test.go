@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -81,12 +82,27 @@ func TestChunksThatWaitAreBounded(t *testing.T) {
 	}
 }
 
-func TestSnapshotIsNotStuckBecauseTheProcessStoodStill(t *testing.T) {
-	r, env := startManualReplica(t)
-	r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake, nil)
-	limit := stuckWriteTimeouts * r.settings.Core.ElectionTimeout
-	require.False(t, r.isWriteStuck(1))
-	r.share.excusePause(limit)
-	require.False(t, r.isWriteStuck(2*limit))
-	require.True(t, r.isWriteStuck(2*limit+1))
+func TestOnlyItsOwnDelayCostsASnapshotTheSlot(t *testing.T) {
+	for name, excuse := range map[string]func(t *testing.T, r *Replica, until time.Duration){
+		"the process stood still": func(_ *testing.T, r *Replica, until time.Duration) { r.share.excusePause(until - 1) },
+		"the disk stalled": func(t *testing.T, r *Replica, until time.Duration) {
+			r.share.Host.Store(&HostState{Stall: until})
+			require.False(t, r.isWriteStuck(until))
+			r.share.Host.Store(new(HostState))
+		},
+		"it had not begun": func(t *testing.T, r *Replica, until time.Duration) {
+			require.NoError(t, r.executeNow(driver.Work{Apply: &driver.ApplyTask{Capture: new(driver.CaptureTask)}}))
+			require.False(t, r.isWriteStuck(until))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, env := newManualReplica(t)
+			r.share = newShare(NewBudgets(1<<20, 1<<20), env.Wake, nil)
+			limit := stuckWriteTimeouts * r.settings.Core.ElectionTimeout
+			require.False(t, r.isWriteStuck(1))
+			excuse(t, r, 1+limit)
+			require.False(t, r.isWriteStuck(2*limit))
+			require.True(t, r.isWriteStuck(2*limit+1))
+		})
+	}
 }

@@ -137,6 +137,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	r.endWaits(w)
 	driver.SendReplies(w.Replies)
 	if w.Apply != nil {
+		r.share.noteTask(w.Apply)
 		r.applier.accept(w.Apply)
 		r.env.Apply(*w.Apply)
 	}
