@@ -57,6 +57,18 @@ type Config struct {
 	// Join, it waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start.
 	Join bool
 
+	// Witness makes the node a voter that keeps the log and no state, so that two data members survive the loss of
+	// one machine. It needs Join, and nil as its state machine. Add it to a running cluster like any member. A cluster
+	// has at most one witness. Reads, commands and Backup on it fail with [ErrWitness].
+	//
+	// The setting belongs to the incarnation: Run fails with [ErrConfig] on a storage that was begun with the other value.
+	Witness bool
+
+	// WitnessBytes bounds the entries that a witness keeps while a data voter lacks them. Each write counts as the size of
+	// its entries plus 96 bytes. Once the witness is full, commands fail with [ErrDiskFull], unless the data voter lacks
+	// less than MaxUnappliedBytes. A witness is also full once it has used half of its disk space. Default 1 GiB.
+	WitnessBytes int
+
 	// Admit is called on the leader when a node asks to join, or to rejoin with a new incarnation. If Admit
 	// returns nil, the leader adds the node as [Node.EnsureMember] does. Once that decision is in the log, later
 	// leaders do not call Admit for it again. If Admit returns an error, the node is refused with that reason and
@@ -302,6 +314,7 @@ func (c Config) withDefaults() Config {
 	if c.Storage == nil {
 		defaultTo(&c.DataDir, strings.ReplaceAll(string(c.ID), ":", "@")+".raft") // Windows allows no colon
 	}
+	defaultTo(&c.WitnessBytes, 1<<30)
 	defaultTo(&c.LogCacheBytes, 8<<20)
 	defaultTo(&c.SnapshotEntries, 100_000)
 	defaultTo(&c.SnapshotBytes, 32<<20)
@@ -356,6 +369,8 @@ func (c Config) problems() problems {
 	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
 	check(len(c.Peers) <= proto.MaxContacts, "Peers has %d members: want at most %d", len(c.Peers), proto.MaxContacts)
 	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the initial members, this node included, or Join")
+	check(!c.Witness || c.Join, "Witness is set, and Join is not: a witness joins a cluster of data members")
+	check(!c.Witness || len(c.Peers) != 1 || c.Peers[c.ID] == "", "Witness is set, and Peers has no other node: want the data members, or no Peers")
 	if address, ok := c.Peers[c.ID]; len(c.Peers) > 0 {
 		check(ok || c.Join, "Peers has no entry for this node, %q", c.ID)
 		check(!ok || address == c.Address, "Peers has this node at %q, Address is %q: want them equal", address, c.Address)
@@ -386,6 +401,7 @@ func (c Config) problems() problems {
 	checkBytes("MaxInflightMessages", c.MaxInflightMessages, 1, proto.MaxWindow)
 	checkBytes("MaxPendingBytes", c.MaxPendingBytes, replica.ProposalSize(c.MaxCommandBytes), math.MaxInt)
 	checkBytes("MaxUnappliedBytes", c.MaxUnappliedBytes, 1, math.MaxInt)
+	checkBytes("WitnessBytes", c.WitnessBytes, 1, math.MaxInt)
 	checkBytes("LogCacheBytes", c.LogCacheBytes, 1, math.MaxInt)
 	checkBytes("SnapshotEntries", c.SnapshotEntries, 1, math.MaxInt)
 	checkBytes("SnapshotBytes", c.SnapshotBytes, 1, math.MaxInt)
@@ -457,19 +473,19 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		Driver: replica.DriverSettings{
 			MaxApplyBytes: 4 * c.MaxBatchBytes, MaxUnappliedBytes: c.MaxUnappliedBytes, LogCacheBytes: c.LogCacheBytes,
 			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes, TrailingEntries: c.TrailingEntries,
-			Peers: c.Peers, AsksToVote: c.asksToJoin(),
+			WitnessBytes: c.WitnessBytes, Peers: c.Peers, AsksToVote: c.asksToJoin(),
 			CompareInterval: c.CompareInterval, Version: c.ApplicationVersion, StopOnDivergence: c.StopOnDivergence,
 			StatesAddress: transport.IsSpecific(c.Address), RemoveDeadAfter: c.RemoveDeadAfter,
 			DiskStallLimit: c.DiskStallLimit, SnapshotRate: c.SnapshotRate,
 		},
 		Procedures: procedure.Settings{
-			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata},
+			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata, Witness: c.Witness},
 			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
 			ApplyErrors:       c.ApplyErrors,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },
 		},
-		InitialMembers: c.Peers, RequireExisting: c.RequireExisting,
+		InitialMembers: c.Peers, RequireExisting: c.RequireExisting, Witness: c.Witness,
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
 	if admit := c.Admit; admit != nil {

@@ -143,6 +143,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 //	// Members lists the members that the sender knows, with their incarnations. A pre-vote carries it for a
 //	// receiver that has lost its log. It is nil if there are none, and a pointer so that requests stay comparable.
 //	Members *[]Contact
+//
+//	// KnowsWitnesses is set in a question for the receiver's incarnation. A witness refuses the question without it.
+//	KnowsWitnesses bool
 type VoteRequest = proto.VoteRequest
 
 // VoteResponse answers a VoteRequest.
@@ -161,6 +164,9 @@ type VoteRequest = proto.VoteRequest
 //	// Dismissal is the commit index of a leader whose members do not include the sender of a pre-vote. Otherwise it
 //	// is 0.
 //	Dismissal Index
+//
+//	// Witness answers a question for the responder's incarnation: it is that of a witness.
+//	Witness bool
 type VoteResponse = proto.VoteResponse
 
 // VoteRefusal says why a vote was refused. The numbers are part of the protocol.
@@ -302,6 +308,11 @@ type Heartbeat = proto.Heartbeat
 //
 //	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
 //	RestoreRoom uint64
+//
+//	// A witness takes WitnessRoom bytes of entries after WitnessLast, the end of its log, until it is full. From then on
+//	// it takes WitnessWindow bytes beyond what it may forget. Other members send 0.
+//	WitnessLast                Index
+//	WitnessRoom, WitnessWindow uint64
 type HeartbeatResponse = proto.HeartbeatResponse
 
 // TimeoutNow asks the receiver to campaign at once (thesis §3.10).

@@ -22,8 +22,12 @@ var (
 
 	// ErrDiskFull is returned for a command or a restore while no majority of the voters has disk space for it. It
 	// is also returned for a read on a follower that has no disk space for the entries which the read must see.
-	// Calls succeed again as soon as there is space.
+	// A full witness causes it too, see Config.WitnessBytes. Calls succeed again as soon as there is space.
 	ErrDiskFull = proto.ErrDiskFull
+
+	// ErrWitness is returned by a witness for the calls that need a state: reads, commands, Backup, Commands and RetainLog.
+	// It is also returned for a transfer of leadership to a witness. See Config.Witness.
+	ErrWitness = proto.ErrWitness
 
 	// ErrTooLarge is returned for a command of more than MaxCommandBytes.
 	ErrTooLarge = proto.ErrTooLarge
@@ -225,6 +229,7 @@ const (
 	CodeWrongNode      ErrorCode = proto.CodeWrongNode
 	CodeOtherDisk      ErrorCode = proto.CodeOtherDisk
 	CodeInvalidMessage ErrorCode = proto.CodeInvalidMessage
+	CodeWitness        ErrorCode = proto.CodeWitness
 	CodeSessionExpired ErrorCode = proto.CodeSessionExpired
 	CodeReplyDropped   ErrorCode = proto.CodeReplyDropped
 

@@ -48,10 +48,10 @@ func (h *Host) openMachine(group GroupID, isNew bool, given Config) (StateMachin
 	if err := checkOpened(given, config); err != nil {
 		return nil, config, err
 	}
-	if sm == nil {
+	if sm == nil && !config.Witness {
 		return nil, config, fmt.Errorf("%w of host %q: Open has returned no state machine for group %d", ErrConfig, given.ID, group)
 	}
-	if err := checkMachine(given.ID, sm); err != nil {
+	if err := checkMachine(&config, sm); err != nil {
 		return nil, config, err
 	}
 	return sm, config, nil

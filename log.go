@@ -12,7 +12,7 @@ type EntryKind = proto.EntryKind
 
 // The kinds of entries.
 const (
-	EntryNoop          EntryKind = proto.EntryNoop          // appended by each new leader (thesis §6.4), and where members compare their states
+	EntryNoop          EntryKind = proto.EntryNoop          // appended by each new leader (thesis §6.4), for a comparison of states, or for a witness
 	EntryCommand       EntryKind = proto.EntryCommand       // for the state machine
 	EntryConfiguration EntryKind = proto.EntryConfiguration // the members (ch. 4)
 
@@ -26,6 +26,9 @@ const (
 
 	// EntryRestorePiece holds a piece of the state that [Node.Restore] has been given.
 	EntryRestorePiece EntryKind = proto.EntryRestorePiece
+
+	// EntryWitnessConfiguration is an EntryConfiguration with a witness. Releases up to 0.3.0 refuse it.
+	EntryWitnessConfiguration EntryKind = proto.EntryWitnessConfiguration
 )
 
 // LogEntry is one entry of the log.

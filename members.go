@@ -24,6 +24,9 @@ import (
 //
 //	// Metadata belongs to the application. All members return it in Status. At most 4 KiB.
 //	Metadata []byte
+//
+//	// Witness reports that the member has no state, see Config.Witness. Calls that take a Member ignore it.
+//	Witness bool
 type Member = proto.Member
 
 // MemberRole says how a member counts. The numbers are part of the protocol and of the disk format.

@@ -30,7 +30,7 @@ type Node struct {
 }
 
 // NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
-// error matches [ErrConfig] and names every problem.
+// error matches [ErrConfig] and names every problem. sm is nil for a witness, see Config.Witness.
 //
 // The node owns the transport and closes it when it stops. If NewNode fails, the transport stays
 // with the caller.
@@ -40,14 +40,14 @@ func NewNode(config Config, sm StateMachine, transport Transport) (*Node, error)
 	if err := config.validate(); err != nil {
 		return nil, err
 	}
-	if sm == nil || transport == nil {
+	if sm == nil && !config.Witness || transport == nil {
 		return nil, fmt.Errorf("%w of node %q: want a state machine and a transport, neither of them nil", ErrConfig, config.ID)
 	}
 	adapted := adaptTransport(transport)
 	if err := config.resolve(adapted); err != nil {
 		return nil, err
 	}
-	if err := checkMachine(config.ID, sm); err != nil {
+	if err := checkMachine(&config, sm); err != nil {
 		return nil, err
 	}
 	return newNode(&given, config, sm, adapted, engine.NewNode), nil

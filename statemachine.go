@@ -84,12 +84,15 @@ func (Unimplemented) Restore([]byte) error { panic("raft: Restore is not impleme
 
 func (Unimplemented) unimplemented() {}
 
-// checkMachine returns an error for a state machine that lacks an extension which it needs.
-func checkMachine(id NodeID, sm StateMachine) error {
+// checkMachine returns an error for a state machine that lacks an extension which it needs, or that a witness is given.
+func checkMachine(config *Config, sm StateMachine) error {
+	id := config.ID
 	_, isDurable := sm.(DurableStateMachine)
 	_, isBare := sm.(interface{ unimplemented() })
 	_, streams := sm.(StreamingStateMachine)
 	switch {
+	case config.Witness && sm != nil:
+		return fmt.Errorf("%w of node %q: Witness is set: want nil as the state machine", ErrConfig, id)
 	case isDurable && batchOf(sm) == nil:
 		return fmt.Errorf("%w of node %q: the state machine implements DurableStateMachine without BatchStateMachine or TransactionalStateMachine: want one of them, because it gets the indexes of commands", ErrConfig, id)
 	case isBare && (batchOf(sm) == nil || !streams):
@@ -137,6 +140,9 @@ func (b *batchApplier) applyBatch(commands []replica.Command, results []replica.
 
 // funcsOf finds the extensions of a state machine.
 func funcsOf(sm StateMachine, known []error) replica.MachineFuncs {
+	if sm == nil { // of a witness
+		return replica.MachineFuncs{Errors: known}
+	}
 	m := replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore)
 	m.Errors = known
 	if apply := batchOf(sm); apply != nil {

@@ -95,6 +95,13 @@ type Status struct {
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
+	// WitnessBytes is how much of Config.WitnessBytes a witness uses. It is 0 on a data member.
+	WitnessBytes uint64 `json:"witness_bytes,omitempty"`
+
+	// OneCopySince is since when this node has seen [CauseOneCopy], or the zero time. Only the leader sees that a data
+	// member does not answer.
+	OneCopySince time.Time `json:"one_copy_since,omitzero"`
+
 	// Refused counts the requests of peers that this node has refused since its start: those from another cluster,
 	// for another node or for another incarnation, and malformed ones.
 	Refused uint64 `json:"refused"`
@@ -136,6 +143,7 @@ const (
 	CauseCutOff         Cause = proto.CauseCutOff         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = proto.CauseLogBehind      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = proto.CauseCannotCommit   // it votes, but its disk is full, and the others commit without it
+	CauseOneCopy        Cause = proto.CauseOneCopy        // the cluster has a witness, and only one data member votes or answers
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

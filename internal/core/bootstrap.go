@@ -68,7 +68,7 @@ func (c *Core) IsNew() bool {
 // handleBootstrapRequested makes a new node an initial member. Like the others it first waits for a live leader,
 // unless that has been done.
 func (c *Core) handleBootstrapRequested(now time.Duration, e BootstrapRequested) {
-	if !c.IsNew() || c.settings.NeverBootstraps {
+	if !c.IsNew() || c.settings.NeverBootstraps || c.IsWitness() {
 		return
 	}
 	c.learned.Invited, c.joined = e.Invited, false

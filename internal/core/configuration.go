@@ -75,6 +75,7 @@ func (c *Core) putInForce(next proto.Configuration) {
 	_, member := next.Member(c.settings.ID)
 	c.configuration = withLegacyIncarnations(next, c.legacyOrigins())
 	c.belonged = c.belonged || member
+	c.checkOwnKind(next)
 	if c.removed && c.Counts(next) { // it was added again
 		c.removed, c.ending = false, nil
 	}
@@ -94,6 +95,7 @@ func (c *Core) adoptFrom(entries proto.Entries) error {
 		if entry.Kind == proto.EntryNoop && string(entry.Data) == ComparisonMark {
 			c.marked = entry.Index
 		}
+		c.NoteFloor(entry)
 		if !proto.IsConfiguration(entry.Kind) {
 			continue
 		}

@@ -85,6 +85,8 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	switch {
 	case err != nil:
 		return call, false, err
+	case c.IsWitness():
+		return call, false, fmt.Errorf("%w: %s is a witness: found the cluster with the data members, and then add it", proto.ErrInvalidChange, id)
 	case c.settings.AsksToJoin:
 		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or bootstraps a cluster by itself", proto.ErrInvalidChange, id)
 	case c.settings.NeverBootstraps:

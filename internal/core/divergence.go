@@ -85,7 +85,7 @@ func (c *Core) maySendSnapshot() bool {
 // WithholdsNeededSnapshot reports whether a follower waits for a snapshot that this leader withholds.
 func (c *Core) WithholdsNeededSnapshot() bool {
 	return c.WithholdsState() && !c.HasRestoredSnapshot() && slices.ContainsFunc(c.peers, func(p *Progress) bool {
-		return c.LacksCompacted(p) && !p.removed && !p.otherIncarnation && p.incarnation != proto.AwaitedIncarnation
+		return c.LacksCompacted(p) && !p.isWitness && !p.removed && !p.otherIncarnation && p.incarnation != proto.AwaitedIncarnation
 	})
 }
 
@@ -96,7 +96,7 @@ func (c *Core) CheckSnapshotsAvailable(now time.Duration, next proto.Configurati
 	}
 	lacking := slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
 		p := c.Peer(id)
-		return id == c.settings.ID || p != nil && !p.removed && !c.LacksCompacted(p)
+		return id == c.settings.ID || !next.HasState(id) || p != nil && !p.removed && !c.LacksCompacted(p)
 	})
 	if len(lacking) == 0 || HasMajorityWithout(next, append(c.SilentVoters(now, c.settings.ElectionTimeout, next), lacking...), 0) {
 		return nil

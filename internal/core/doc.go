@@ -20,6 +20,7 @@
 //   - bootstrap.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //   - failover.go: an election before the timeout, once the leader's process has ended.
 //   - restore.go, divergence.go: the barriers around a restored state, and around one that differs.
+//   - witness.go: what a voter without a state may forget, and how it catches up.
 //   - window.go, rate_limit.go: how much a leader sends.
 //
 // These words are not in the thesis:

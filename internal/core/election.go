@@ -173,6 +173,7 @@ func (c *Core) decideVote(now time.Duration, r *proto.VoteRequest, respond proto
 	if c.log.MoreUpToDate(r.LastLogIndex, r.LastLogTerm) {
 		c.refuseVote(r, respond, proto.RefusalLongerLog)
 		c.campaignInstead(now, r.From)
+		c.campaignAsWitness(now)
 		return
 	}
 	if r.Early && !c.yieldToEarlyCandidate(now, r) {

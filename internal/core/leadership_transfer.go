@@ -53,6 +53,8 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 		return nil
 	case !known:
 		return fmt.Errorf("%w: %q", proto.ErrUnknownMember, to)
+	case m.Witness:
+		return fmt.Errorf("%w: %s takes no leadership", proto.ErrWitness, to)
 	case !proto.Votes(m.Role) || !c.configuration.MayLead(to):
 		return fmt.Errorf("%w: %s is a %s", proto.ErrTransferFailed, to, m.Role)
 	case to != c.settings.ID && c.Peer(to).otherIncarnation:

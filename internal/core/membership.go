@@ -40,6 +40,8 @@ func (c *Core) PlannedChange(expected proto.Index, changes []proto.MemberChange,
 // CheckMayChange returns an error unless the leader may append a configuration now.
 func (c *Core) CheckMayChange(expected proto.Index) error {
 	switch {
+	case c.IsWitness(): // rule 2 in witness.go
+		return &proto.NotLeaderError{}
 	case !c.CommittedInTerm():
 		return ErrTooEarly
 	case c.configuration.IsJoint() || !haveSameMembers(c.configuration, c.ConfigurationAt(c.commitIndex)):
@@ -199,8 +201,8 @@ func (c *Core) updatePeers(now time.Duration) {
 	}
 	slices.SortFunc(c.peers, func(p, q *Progress) int { return cmp.Compare(p.id, q.id) })
 	for _, p := range c.peers {
-		if _, member := c.configuration.Member(p.id); member {
-			p.incarnation = c.configuration.Incarnation(p.id)
+		if m, member := c.configuration.Member(p.id); member {
+			p.incarnation, p.isWitness = c.configuration.Incarnation(p.id), m.Witness
 			p.contacts = nil
 			if c.configuration.Origins[p.id].Incarnation > 0 {
 				p.contacts = []proto.Contact{{ID: p.id, Incarnation: p.incarnation}}

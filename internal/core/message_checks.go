@@ -103,9 +103,12 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 	if err == nil && c.IsLoneInitialMember() { // it may give its incarnation up at any time
 		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
+	if err == nil && c.IsWitness() && !r.KnowsWitnesses {
+		err = fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, h.From)
+	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
-		c.answerVote(respond, &proto.VoteResponse{PreVote: true})
+		c.answerVote(respond, &proto.VoteResponse{PreVote: true, Witness: c.IsWitness()})
 	}
 	return err
 }
@@ -138,6 +141,9 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 // before it sends anything, and the node's vote may be needed.
 func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.PeerRequest) {
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
+		return
+	}
+	if c.IsWitness() && h.Disk == 0 { // version 0.1.0 adds a node without asking what it is
 		return
 	}
 	k := c.learned.Consent

@@ -140,6 +140,7 @@ func vacanciesAfter(c proto.Configuration, changes []proto.MemberChange) []proto
 		}
 		vacancies = slices.DeleteFunc(vacancies, func(m proto.Member) bool { return m.ID == change.Member.ID })
 		if change.Kind == proto.ChangeVacate {
+			change.Member.Witness = false // the next incarnation says what it is
 			vacancies = append(vacancies, change.Member)
 		}
 	}
@@ -169,7 +170,7 @@ func applyChange(change proto.MemberChange, members map[proto.NodeID]proto.Membe
 	if err := CheckRole(m); err != nil {
 		return err
 	}
-	m.Metadata = bytes.Clone(m.Metadata)
+	m.Metadata, m.Witness = bytes.Clone(m.Metadata), present.Witness // that belongs to the incarnation
 	members[m.ID] = m
 	return nil
 }

@@ -29,6 +29,9 @@ type Progress struct {
 	transfer       *Transfer // of a snapshot that it needs
 	awaitsTransfer bool      // Conditions.MaxTransfers may delay it
 	awaitsView     bool      // that one may begin, once the driver has a view of the state
+
+	isWitness bool
+	stubAt    time.Duration // it gets no stub before
 }
 
 // heartbeatTimes is what a leader knows about a member's answers to heartbeats.

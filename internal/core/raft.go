@@ -45,6 +45,7 @@ type Core struct {
 	log          raftlog.Log
 	commitIndex  proto.Index
 	marked       proto.Index   // the last entry that was appended as a mark for a comparison; it may have been replaced
+	floor        proto.Index   // the highest one that a witness has found in its log
 	ending       error         // why this node stops once its removal is on disk; nil if it does not
 	endingAfter  uint64        // the change that records the removal
 	bootstrapped uint64        // the last change that records where this node belongs, see [Core.MayForgetCluster]
@@ -206,6 +207,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.sendHeartbeats(now)
 	case MarkProposed:
 		c.handleMarkProposed()
+	case FloorProposed:
+		c.handleProposal(CommandsProposed{1, proto.FloorMark(c.Floor())})
 	case HandoverCancelled:
 		c.endHandover(e.Because)
 	case AppendLost:

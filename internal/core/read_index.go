@@ -112,7 +112,7 @@ func (c *Core) ConfirmedRound() uint64 {
 func (c *Core) ReadIndex() (proto.Index, bool) { return c.commitIndex, c.knowsReadIndex() }
 
 func (c *Core) knowsReadIndex() bool {
-	return c.CommittedInTerm() && !c.configuration.Restore.IsDecided()
+	return c.CommittedInTerm() && !c.configuration.Restore.IsDecided() && !c.IsWitness()
 }
 
 // ConfirmsItself reports whether a member's question about its reads needs no round, because that

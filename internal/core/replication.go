@@ -20,7 +20,11 @@ func (c *Core) replicate(now time.Duration, p *Progress) {
 		return
 	}
 	if c.NeedsSnapshot(p) && !p.otherIncarnation {
-		if !p.removed {
+		switch {
+		case p.removed || c.IsWitness():
+		case p.isWitness:
+			c.sendStub(now, p)
+		default:
 			c.sendSnapshot(now, p)
 		}
 		return
@@ -62,7 +66,7 @@ func (c *Core) LacksCompacted(p *Progress) bool { return p.next < c.log.FirstKep
 
 // NeedsSnapshot reports whether a follower gets a snapshot in place of entries.
 func (c *Core) NeedsSnapshot(p *Progress) bool {
-	return c.LacksCompacted(p) || p.match < p.limit.SkipsTo
+	return c.LacksCompacted(p) || p.match < p.limit.SkipsTo || c.needsStub(p)
 }
 
 // sendEntries sends a follower the next entries that it needs, or a message without entries.

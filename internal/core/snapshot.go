@@ -22,6 +22,10 @@ func (c *Core) handleInstallSnapshot(now time.Duration, e proto.SnapshotChunk) {
 		c.replyError(e.Respond, err)
 		return
 	}
+	if c.IsWitness() || proto.IsStub(r) {
+		c.handleStub(now, e)
+		return
+	}
 	if c.log.Matches(r.LastIndex, r.LastTerm) && IsSameBootstrap(r.Founding, c.configuration.Founding) {
 		c.commitTo(r.LastIndex) // a snapshot covers only committed entries
 	}
@@ -193,6 +197,7 @@ func (c *Core) SnapshotRemoved() { c.snapshot = proto.EntryID{} }
 // CompactLog compacts the log up to the entry upTo. It stops earlier if followers in contact need the entries, but
 // not before keep.
 func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
+	upTo = min(upTo, c.mayCompactUpTo())
 	for _, p := range c.peers {
 		needs := p.match
 		if p.transfer != nil {
@@ -208,6 +213,7 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 	if term, ok := c.log.Term(upTo); ok && upTo > c.log.Compacted().Index {
 		c.log.Compact(proto.EntryID{Index: upTo, Term: term})
 	}
+	c.forgetWitness()
 }
 
 // NoteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.

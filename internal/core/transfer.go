@@ -266,6 +266,10 @@ func (c *Core) handleSnapshotResponse(now time.Duration, asked *proto.InstallSna
 	if response != nil && c.stepsDownFor(now, e.From, response.Term) {
 		return
 	}
+	if proto.IsStub(asked) {
+		c.handleStubResponse(now, response, e)
+		return
+	}
 	p, t := c.transferTo(e.From, e.Term, proto.EntryID{Index: asked.LastIndex, Term: asked.LastTerm})
 	if t == nil || c.role != proto.Leader || t.isStreamed && t.number != asked.Transfer {
 		return

@@ -88,7 +88,10 @@ func (d *Driver) Demand(now time.Duration) Demand {
 	demand.Elects = d.slot.isWanted || d.slot.isUsed
 	demand.IsUrgent = d.slot.isWanted && (now < d.slot.urgentUntil || len(d.rollCalls) > 0)
 	demand.Unwritten = c.Log().BytesAfter(c.Log().Durable())
-	demand.Space = demand.Unwritten + d.space.Claim(c.Log().Grown())
+	demand.Space = demand.Unwritten
+	if !c.IsWitness() {
+		demand.Space += d.space.Claim(c.Log().Grown())
+	}
 	if c.Role() != proto.Leader {
 		demand.ReceivedBytes = int(demand.Unwritten)
 	}

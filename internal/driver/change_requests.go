@@ -50,25 +50,25 @@ type changeWaiter struct {
 }
 
 func (d *Driver) notLeader() error {
-	return &proto.NotLeaderError{Leader: d.core.Leader(), Address: d.leaderAddress()}
+	return &proto.NotLeaderError{Leader: d.servingLeader(), Address: d.leaderAddress()}
 }
 
 func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) { d.change(now, e, nil) }
 
 // change appends the configuration that the requested changes lead to. incarnations has the incarnation of each member that they
 // add, or is nil if these are not known yet.
-func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]uint64) {
+func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]incarnation) {
 	c, r := d.core, &d.reconfiguration
 	if d.holdsCalls && len(r.queued) < MaxQueuedChanges {
 		r.queued = append(r.queued, e)
 		return
 	}
-	if c.Role() != proto.Leader {
+	if !d.serves() {
 		d.endWait(e.Done, 0, d.notLeader())
 		return
 	}
 	d.finishChange() // the previous change may have been committed just now
-	next, err := d.checkedChange(now, e)
+	next, err := d.checkedChange(now, e, incarnations)
 	switch {
 	case errors.Is(err, core.ErrTooEarly) && len(r.queued) < MaxQueuedChanges:
 		r.queued = append(r.queued, e)
@@ -79,16 +79,20 @@ func (d *Driver) change(now time.Duration, e ChangeRequested, incarnations map[p
 	case incarnations == nil && len(e.newcomers()) > 0 && c.Settings().Incarnation > 0:
 		d.startIncarnationQuery(now, e, forChange)
 	default:
-		d.proposeConfiguration(now, next, incarnations)
+		d.proposeConfiguration(now, next)
 		r.change = &changeWaiter{c.Configuration().Index, c.Term(), e.Done}
 		d.finishChange()
 	}
 }
 
-// checkedChange returns the configuration that a change leads to, if the leader may append it now.
-func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Configuration, error) {
+// checkedChange returns the configuration that a change leads to, if the leader may append it now. It names these incarnations.
+func (d *Driver) checkedChange(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]incarnation) (proto.Configuration, error) {
 	c := d.core
 	next, err := c.PlannedChange(e.Expected, e.Changes, e.Intents, d.deadMembers(now)...)
+	if err == nil {
+		next = withIncarnations(next, incarnations)
+		err = c.CheckWitnesses(next)
+	}
 	if err == nil && e.Expected == 0 && e.Intents == nil {
 		err = core.CheckAmbiguousUpdates(c.Configuration(), e.Changes)
 	}
@@ -101,16 +105,26 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested) (proto.Conf
 	if err == nil {
 		err = d.checkUnderstood(now, next)
 	}
+	if err == nil && (incarnations != nil || len(e.newcomers()) == 0) { // otherwise it is not known yet which of them is a witness
+		err = d.checkDataQuorum(now, next)
+	}
 	return next, err
 }
 
-// proposeConfiguration makes the leader append a configuration that names these incarnations.
-func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration, incarnations map[proto.NodeID]uint64) {
-	next.Origins = maps.Clone(next.Origins)
-	for id, incarnation := range incarnations {
-		next.Origins[id] = proto.Origin{Incarnation: incarnation}
+func withIncarnations(next proto.Configuration, incarnations map[proto.NodeID]incarnation) proto.Configuration {
+	next.Origins, next.Members = maps.Clone(next.Origins), slices.Clone(next.Members)
+	for i, m := range next.Members {
+		if named, ok := incarnations[m.ID]; ok {
+			next.Origins[m.ID], next.Members[i].Witness = proto.Origin{Incarnation: named.number}, named.isWitness
+		}
 	}
+	return next
+}
+
+// proposeConfiguration makes the leader append a configuration.
+func (d *Driver) proposeConfiguration(now time.Duration, next proto.Configuration) {
 	d.step(now, core.ConfigurationProposed{Next: next})
+	d.care.holdAt, d.care.isHolding = 0, false
 	if len(next.Vacancies) > 0 { // a member may have moved to the vacant address
 		d.addresses.SuspectMoves()
 	}
@@ -143,12 +157,13 @@ const MaxQueuedChanges = 64
 // wait.
 func (d *Driver) advanceMembership(now time.Duration) {
 	r := &d.reconfiguration
+	d.care.isHolding = false // the changes that wait ask again below
 	d.advanceIncarnationQueries(now)
 	d.finishChange()
 	d.finishHandover(now)
 	d.proposeMovedAddresses(now)
 	d.finishIntentWaits(now) // before a further change hides that an intent was reached
-	if len(r.queued) > 0 && !d.holdsCalls && (d.core.Role() != proto.Leader || d.core.CommittedInTerm()) {
+	if len(r.queued) > 0 && !d.holdsCalls && (!d.serves() || d.core.CommittedInTerm()) {
 		early := r.queued
 		r.queued = nil
 		for _, e := range early {

@@ -101,7 +101,7 @@ const reopenAfter = 100 * time.Millisecond
 // covers.
 func (d *Driver) needsRestore() bool {
 	c := d.core
-	return d.applied < c.Log().Compacted().Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.Snapshot().Index
+	return !c.IsWitness() && (d.applied < c.Log().Compacted().Index || (d.compaction.fresh || d.compaction.isPartial) && d.applied < c.Snapshot().Index)
 }
 
 // highestStoredIndex returns a bound on the index that a DurableStateMachine has on its disk. An interrupted restore may
@@ -145,7 +145,7 @@ func (d *Driver) awaitSnapshot() {
 func (d *Driver) needsCapture(now time.Duration) bool {
 	p := &d.compaction
 	switch limit, isAmidRestore := d.snapshotLimit(); {
-	case p.capturing || p.writing || d.applied == 0 || d.isAhead():
+	case p.capturing || p.writing || d.applied == 0 || d.isAhead() || d.core.IsWitness():
 		return false
 	case !d.core.KnowsConfigurationAt(d.applied): // wait until more is applied
 		return false
@@ -270,7 +270,7 @@ func (d *Driver) handleCaptured(now time.Duration, e StateCaptured) {
 // last command, because the state machine knows only the indexes of commands.
 func (d *Driver) couldCompact() bool {
 	c, p := d.core, &d.compaction
-	return c.Commit() > c.Log().Compacted().Index && (c.Commit() > d.durable.complete || p.covered > c.Log().Compacted().Index)
+	return !c.IsWitness() && c.Commit() > c.Log().Compacted().Index && (c.Commit() > d.durable.complete || p.covered > c.Log().Compacted().Index)
 }
 
 // handleSnapshotWritten records a new snapshot, and compacts the log.
@@ -360,8 +360,20 @@ func (d *Driver) endSnapshotWaits(err error) {
 	d.compaction.waiters = nil
 }
 
+func (d *Driver) handleBackupRequested(e BackupRequested) {
+	if err := d.refusalOfWitness(); err != nil {
+		d.endWait(e.Target.End, 0, err)
+		return
+	}
+	d.compaction.backups = append(d.compaction.backups, e.Target)
+}
+
 // handleSnapshotRequested takes no snapshot if the newest one covers everything that may be applied.
 func (d *Driver) handleSnapshotRequested(e SnapshotRequested) {
+	if d.core.IsWitness() { // it has compacted all that it may
+		d.endWait(e.Done, d.core.Log().Compacted().Index, nil)
+		return
+	}
 	wanted := max(d.applied, d.handedOut)
 	if newest := d.core.Snapshot().Index; wanted > 0 && wanted <= newest {
 		d.durable.requested = newest

@@ -59,7 +59,7 @@ func (d *Driver) isComparisonDue(now time.Duration) bool {
 	if d.isAsleep && !d.owesComparison() {
 		return false
 	}
-	return c.Role() == proto.Leader && now >= d.nextComparison() && len(c.Configuration().Members) > 1 &&
+	return c.Role() == proto.Leader && now >= d.nextComparison() && len(c.Configuration().Members) > 1+int(proto.BoolToUint(d.currentOrder().witness != "")) &&
 		c.Handover() == nil && !c.Configuration().Restore.IsUnderWay() && !p.viewing && (c.Marked() <= d.applied || c.Marked() > c.Log().Last())
 }
 
@@ -75,10 +75,11 @@ func (d *Driver) nextComparison() time.Duration {
 func (d *Driver) owesComparison() bool {
 	c := d.core
 	hasMissed := func(p *follower) bool {
-		return d.sleep.HasAgreed(p.ID()) && d.comparison.tally.Sum(p.ID()).Index < c.Marked()
+		return d.sleep.HasAgreed(p.ID()) && !p.IsWitness() && d.comparison.tally.Sum(p.ID()).Index < c.Marked()
 	}
 	isIncomplete := d.comparison.tally.Sum(c.ID()).Index < c.Marked() || slices.ContainsFunc(d.followers, hasMissed)
-	return d.comparison.source != NoChecksums && len(d.followers) > 0 && (c.Marked() != c.Log().Last() || d.recompare || d.hasNewState || isIncomplete)
+	hasState := func(p *follower) bool { return !p.IsWitness() }
+	return d.comparison.source != NoChecksums && slices.ContainsFunc(d.followers, hasState) && (c.Marked() != c.Log().Last() || d.recompare || d.hasNewState || isIncomplete)
 }
 
 // advanceComparison does what is due by time.

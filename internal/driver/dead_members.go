@@ -34,7 +34,7 @@ func (d *Driver) excusePause(now, pause time.Duration) {
 // must become a learner before the swap.
 func (d *Driver) deadMembers(now time.Duration) (dead []proto.NodeID) {
 	for _, p := range d.followers {
-		if d.settings.RemoveDeadAfter > 0 && d.isDead(now, p) {
+		if d.settings.RemoveDeadAfter > 0 && d.isDead(now, p) && !p.IsWitness() {
 			dead = append(dead, p.ID())
 		}
 	}
@@ -55,13 +55,13 @@ func (d *Driver) removeDeadLearner(now time.Duration) {
 // promoteOrSwap promotes a learner that has caught up, and removes a dead voter in the same change. It picks the
 // voter that has been silent longest, if that leaves a working majority. It waits while a voter is silent but not
 // yet dead, because a dead voter that remains after a promotion enlarges the majority and might never be swapped.
-// A member that gets its own vote back replaces no voter.
+// A member that gets its own vote back replaces no voter, and only data members replace each other.
 func (d *Driver) promoteOrSwap(now time.Duration, u *catchUp, s proto.Slot, promotion ChangeRequested) (err error) {
 	c := d.core
 	silent := slices.DeleteFunc(slices.Clone(d.followers), func(p *follower) bool {
-		return p.Answered() > u.heartbeat || p.IsRemoved() || !c.Configuration().Slot(p.ID()).HoldsVote()
+		return p.Answered() > u.heartbeat || p.IsRemoved() || p.IsWitness() || !c.Configuration().Slot(p.ID()).HoldsVote()
 	})
-	if len(silent) == 0 || s.HoldsVote() {
+	if len(silent) == 0 || s.HoldsVote() || s.Witness {
 		return d.tryChange(now, promotion, nil)
 	}
 	slices.SortStableFunc(silent, func(a, b *follower) int { return cmp.Compare(a.Contact(), b.Contact()) })

@@ -80,7 +80,7 @@ func (d *Driver) advanceDivergence(now time.Duration) {
 			_ = c.Fail(c.DivergedError())
 		}
 	case v.IsUncertain:
-		if p.source == NoChecksums || c.SoleVoter() && c.Configuration().Index <= c.Commit() {
+		if p.source == NoChecksums || c.IsConfigurationFinal() && c.IsVoterOf(c.Configuration()) && len(c.Configuration().DataVoters()) == 1 {
 			c.AcceptState()
 		}
 	case c.IsSuspect(c.Snapshot().Index) && d.applied >= v.AgreedAt, c.ContradictsState() && d.applied >= c.Learned().AcceptedAt:

@@ -15,6 +15,7 @@
 //   - compaction.go, durable_state.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
 //     place of damaged files.
 //   - restore_call.go, restore_support.go, rebuild.go: a backup replaces the state of the running cluster.
+//   - witness.go, witness_leader.go: a voter without a state, and what its leader does for it.
 //   - space.go, space_admission.go, space_budget.go, space_refusal.go: what a node does when its disk is nearly full.
 //   - addresses.go, refusals.go, other_clusters.go, peer_timeouts.go: peers that have moved, or do not fit.
 //     legacy_leader.go: leaders of earlier releases.
@@ -24,7 +25,7 @@
 //   - status.go, shortfall.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 //
-// Five policies own their state in packages below this one: space, fitness, sleep, compare and addresses. They take plain
+// Six policies own their state in packages below this one: space, fitness, sleep, compare, witness and addresses. They take plain
 // values, and know neither a Driver nor a Core.
 //
 // The tests of this package step whole clusters, so they are also those of the core.

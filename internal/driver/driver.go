@@ -13,6 +13,7 @@ import (
 	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/sleep"
 	"github.com/raft/raft/internal/driver/space"
+	"github.com/raft/raft/internal/driver/witness"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/reach"
 )
@@ -99,6 +100,8 @@ type Driver struct {
 	restore         *RestoreCall  // nil: no caller waits
 	isTrying        bool          // the applier tries the state of a backup
 	rebuild         rebuild
+	witnessed       witness.Ledger // the log of a witness
+	oneCopy         oneCopy
 }
 
 // Settings are the parts of Config that the driver needs.
@@ -109,6 +112,7 @@ type Settings struct {
 	SnapshotEntries   int // 0: only when a caller or a follower needs one
 	SnapshotBytes     int
 	TrailingEntries   int
+	WitnessBytes      int
 	Peers             map[proto.NodeID]string
 	TicketAddresses   map[proto.NodeID]string // the addresses in the ticket of a repair
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
@@ -285,6 +289,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	for _, event := range events {
 		d.handle(now, event)
 	}
+	d.advanceWitness(now)
 	d.advanceReadiness(now)
 	d.resumeTransfer(now)
 	d.tick(now)
@@ -294,11 +299,13 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 		d.propose(now, b)
 	}
 	d.advanceService(now)
+	d.advanceFloor(now)
 	d.advanceAdmission(now)
 	d.advanceRescue(now)
 	d.advancePin()
 	d.advanceSpace(now)
 	d.advanceMembership(now)
+	d.advanceOneCopy(now)
 	d.advanceRestore(now)
 	d.awaitSnapshot()
 	d.advanceReads(now)
@@ -477,11 +484,11 @@ func (d *Driver) ProposalCapacity() int {
 	switch c := d.core; {
 	case d.holdsCalls:
 		return 0
-	case c.Role() != proto.Leader:
+	case !d.serves():
 		return math.MaxInt
 	case c.Handover() != nil || c.Departure() > 0:
 		return 0 // they wait until another node leads, or this one continues
-	case c.Configuration().Restore.IsUnderWay():
+	case c.Configuration().Restore.IsUnderWay(), d.care.isHolding:
 		return 0
 	}
 	return d.settings.MaxUnappliedBytes - d.unfinishedBytes
@@ -493,6 +500,10 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	c := d.core
+	if err := d.refusalOfWitness(); err != nil {
+		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
+		return
+	}
 	if b.Term != 0 && (b.Term != c.Term() || c.Role() != proto.Leader) { // the error names no leader to forward to
 		err := fmt.Errorf("%w: the command is bound to term %d, which node %s does not lead any more", proto.ErrNotLeader, b.Term, c.ID())
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
@@ -500,7 +511,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	}
 	if c.Role() != proto.Leader {
 		d.noteCallerWithoutLeader(now)
-		err := &proto.NotLeaderError{Leader: c.Leader(), Address: d.leaderAddress()}
+		err := d.notLeader()
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err, Body: b.Body})
 		return
 	}
@@ -522,6 +533,9 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 // leaderAddress returns where the leader listens, as the leader has said or else as the
 // configuration says.
 func (d *Driver) leaderAddress() string {
+	if d.servingLeader() == "" {
+		return ""
+	}
 	if d.core.LeaderAddress() != "" {
 		return d.core.LeaderAddress()
 	}
@@ -553,7 +567,7 @@ func (d *Driver) schedule(now time.Duration) {
 		d.compaction.reopenAt = 0
 	}
 	switch {
-	case d.applying || d.compaction.reopenAt > 0:
+	case d.applying || d.compaction.reopenAt > 0 || d.core.IsWitness():
 	case d.triesBackup():
 		d.scheduleTrial(now)
 	case d.core.IsInstalling() && d.core.HasRestoredSnapshot(): // the index in that state does not fit the old log

@@ -60,6 +60,9 @@ func (d *Driver) hasWorked() bool {
 	if last == c.Marked() {
 		last--
 	}
+	if last == d.care.marks.At() {
+		last--
+	}
 	return c.Log().LastTerm() == c.Term() && last > c.Log().LastTermStart() || c.ReadRound() > 0
 }
 

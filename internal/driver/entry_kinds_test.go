@@ -17,7 +17,7 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
 	require.ErrorIs(t, answer.err, proto.ErrUnsupported)
-	require.ErrorContains(t, r.node("b").failure, "entry 3 is of kind 9")
+	require.ErrorContains(t, r.node("b").failure, "entry 3 is of kind 10")
 	require.Equal(t, proto.Index(1), loaded(r.node("b").storage).Last)
 }
 

@@ -133,7 +133,7 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case SnapshotRequested:
 		d.handleSnapshotRequested(e)
 	case BackupRequested:
-		d.compaction.backups = append(d.compaction.backups, e.Target)
+		d.handleBackupRequested(e)
 	case ChangeRequested:
 		d.handleChangeRequested(now, e)
 	case ChangeCancelled:

@@ -47,7 +47,7 @@ func (d *Driver) isGettingState(now time.Duration, p *follower) bool {
 func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
 	c := d.core
 	switch {
-	case p.HasOtherIncarnation():
+	case p.HasOtherIncarnation() || p.IsWitness():
 		return false
 	case p.state.isLacking || p.attempts.present != nil && p.Transfer() == nil: // followTransfer has yet to see the arrival
 		return true

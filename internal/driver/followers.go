@@ -20,6 +20,8 @@ type tenure struct {
 	notice commitNotice // when followers learn the commit index
 	spare  spareBatch   // when followers get entries that a commit does not need them for
 
+	care witnessCare
+
 	recompare   bool // a diverged member may have been healed by a restart, so states are compared early
 	hasNewState bool // a follower may have restarted since the last mark
 }

@@ -40,6 +40,7 @@ type handoverReason struct {
 var handoverReasons = []handoverReason{
 	{name: "stalled disk", fact: (*Driver).stalledDisk},
 	{name: "stuck entries", fact: (*Driver).stuckEntries, abstains: true},
+	{name: "witness", fact: (*Driver).witnessing, accepts: (*Driver).hasWholeLog, pause: 1, isRoutine: true},
 	{name: "lost vote", fact: (*Driver).lostVote, accepts: (*Driver).isAnyVoter, pause: 10, isRoutine: true},
 	{name: "divergence", fact: (*Driver).divergence, accepts: (*Driver).needsNoSnapshot, pause: 2},
 	{name: "exhausted disk", fact: (*Driver).exhaustedDisk, accepts: (*Driver).hasSpace, pause: 1, outlastsTerm: true},
@@ -143,7 +144,7 @@ func (d *Driver) isTrusted(now time.Duration, p *follower) bool {
 
 // considers reports whether a follower may succeed for a reason, now or later.
 func (d *Driver) considers(r *handoverReason, p *follower) bool {
-	return d.core.MaySucceed(p.ID()) && (r.among == nil || r.among(d, p.ID()))
+	return d.maySucceed(p) && (r.among == nil || r.among(d, p.ID()))
 }
 
 // nextAttempt returns from when this leader may act on a reason.
@@ -231,10 +232,10 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 }
 
 // mayHandOver reports whether this leader may begin a handover of its own accord. It commits an entry first,
-// unless a follower waits for a snapshot that it withholds: the commit may depend on that follower.
+// unless a follower may wait for a snapshot that it withholds or lacks: the commit may depend on that follower.
 func (d *Driver) mayHandOver() bool {
 	c := d.core
-	return c.Handover() == nil && (c.CommittedInTerm() || c.WithholdsNeededSnapshot())
+	return c.Handover() == nil && (c.CommittedInTerm() || c.WithholdsNeededSnapshot() || c.IsWitness())
 }
 
 // addHandoverNeed wakes a sleeping leader for each reason that applies and may find a successor. One that is awake tries

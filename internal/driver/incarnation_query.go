@@ -17,13 +17,19 @@ import (
 type incarnationQuery struct {
 	ChangeRequested
 	purpose      IncarnationQueryPurpose
-	number       proto.Index             // of the question
-	began        time.Duration           // when the first question was sent
-	since        time.Duration           // when the present one was first sent
-	incarnations map[proto.NodeID]uint64 // 0: no answer yet
-	askAt        time.Duration           // when the question is repeated
-	lastError    string                  // why the last question had no answer
-	isRefused    bool                    // that was a refusal, so the node runs
+	number       proto.Index                  // of the question
+	began        time.Duration                // when the first question was sent
+	since        time.Duration                // when the present one was first sent
+	incarnations map[proto.NodeID]incarnation // zero: no answer yet
+	askAt        time.Duration                // when the question is repeated
+	lastError    string                       // why the last question had no answer
+	isRefused    bool                         // that was a refusal, so the node runs
+}
+
+// incarnation is what a node answers.
+type incarnation struct {
+	number    uint64
+	isWitness bool
 }
 
 // IncarnationQueryPurpose says what happens with the answer to an incarnation query.
@@ -43,11 +49,11 @@ type IncarnationRequested struct {
 }
 
 // newcomers returns the ids of the members that a change adds, with no incarnations yet.
-func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
-	incarnations := map[proto.NodeID]uint64{}
+func (e ChangeRequested) newcomers() map[proto.NodeID]incarnation {
+	incarnations := map[proto.NodeID]incarnation{}
 	for _, change := range e.Changes {
 		if change.Kind == proto.ChangeAdd {
-			incarnations[change.Member.ID] = 0
+			incarnations[change.Member.ID] = incarnation{}
 		}
 	}
 	return incarnations
@@ -55,7 +61,7 @@ func (e ChangeRequested) newcomers() map[proto.NodeID]uint64 {
 
 // handleIncarnationRequested asks a node for its incarnation without adding it.
 func (d *Driver) handleIncarnationRequested(now time.Duration, e IncarnationRequested) {
-	if d.core.Role() != proto.Leader {
+	if !d.serves() {
 		d.endWait(e.Done, 0, d.notLeader())
 		return
 	}
@@ -84,7 +90,7 @@ func (d *Driver) restartIncarnationQuery(now time.Duration, q *incarnationQuery)
 
 // missing returns the newcomers that have not answered.
 func (q *incarnationQuery) missing() []proto.NodeID {
-	return slices.DeleteFunc(proto.SortedKeys(q.incarnations), func(id proto.NodeID) bool { return q.incarnations[id] > 0 })
+	return slices.DeleteFunc(proto.SortedKeys(q.incarnations), func(id proto.NodeID) bool { return q.incarnations[id].number > 0 })
 }
 
 // sendIncarnationQuery sends the present question to the newcomers that have not answered.
@@ -99,7 +105,7 @@ func (d *Driver) askForIncarnation(id proto.NodeID, number proto.Index) {
 	c, members := d.core, d.core.MemberIncarnations()
 	question := &proto.VoteRequest{
 		Header: c.Header(id, proto.WhichIncarnation), Term: c.Term() + 1, PreVote: true, LastLogIndex: number,
-		Address: c.Settings().Address, Cluster: c.Settings().Cluster, Members: &members,
+		Address: c.Settings().Address, Cluster: c.Settings().Cluster, Members: &members, KnowsWitnesses: true,
 	}
 	if s := c.Configuration().Slot(id); s.IsVacant && d.searchOf(id).number == number {
 		question.Added = s.Generation
@@ -108,19 +114,19 @@ func (d *Driver) askForIncarnation(id proto.NodeID, number proto.Index) {
 }
 
 // incarnationInAnswer returns the incarnation that a node has named, or why it cannot be added.
-func (d *Driver) incarnationInAnswer(e *core.ResponseReceived) (uint64, error) {
+func (d *Driver) incarnationInAnswer(e *core.ResponseReceived) (incarnation, error) {
 	switch response, _ := e.Response.(*proto.VoteResponse); {
 	case errors.Is(e.Err, proto.ErrWrongCluster):
-		return 0, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
+		return incarnation{}, fmt.Errorf("%w: %w: %w", proto.ErrInvalidChange, proto.ErrCannotFollow, e.Err)
 	case errors.Is(e.Err, proto.ErrCannotFollow): // its host opens no replica
-		return 0, fmt.Errorf("%w: %w", proto.ErrInvalidChange, e.Err)
+		return incarnation{}, fmt.Errorf("%w: %w", proto.ErrInvalidChange, e.Err)
 	case response == nil:
-		return 0, e.Err
+		return incarnation{}, e.Err
 	case response.Address == "" && d.core.Term() >= proto.TermsPerHistory:
-		return 0, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first",
+		return incarnation{}, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first",
 			proto.ErrInvalidChange, e.From, e.From)
 	default:
-		return response.Incarnation, nil
+		return incarnation{response.Incarnation, response.Witness}, nil
 	}
 }
 
@@ -134,7 +140,7 @@ func (d *Driver) handleIncarnationAnswer(now time.Duration, question proto.Index
 		return
 	}
 	q := d.reconfiguration.incarnationQueries[i]
-	switch incarnation, err := d.incarnationInAnswer(e); {
+	switch found, err := d.incarnationInAnswer(e); {
 	case errors.Is(err, proto.ErrWrongCluster) && d.hasMoved(q, e.From) && !d.hasTriedAddress(now, q):
 		q.lastError, q.isRefused = proto.ErrorText(e.Err), true // another cluster may have its old address
 	case errors.Is(err, proto.ErrInvalidChange):
@@ -142,12 +148,12 @@ func (d *Driver) handleIncarnationAnswer(now time.Duration, question proto.Index
 		d.endWait(q.Done, 0, err)
 	case q.purpose != forChange && err == nil, q.purpose == ForFirstAnswer && d.hasTriedAddress(now, q):
 		d.endIncarnationQuery(q)
-		d.endWait(q.Done, proto.Index(incarnation), nil)
+		d.endWait(q.Done, proto.Index(found.number), nil)
 	case err != nil:
 		_, q.isRefused = proto.AsRemoteError(err)
 		q.lastError = proto.ErrorText(err)
 	default:
-		q.incarnations[e.From] = incarnation
+		q.incarnations[e.From] = found
 		switch {
 		case len(q.missing()) > 0:
 		case now >= q.since+d.core.ElectionTimeout():
@@ -197,7 +203,7 @@ func (d *Driver) advanceIncarnationQueries(now time.Duration) {
 		switch {
 		case q.MayAwaitIncarnation && !q.isRefused && now >= q.began+timeout:
 			d.endIncarnationQuery(q)
-			d.change(now, q.ChangeRequested, map[proto.NodeID]uint64{q.missing()[0]: proto.AwaitedIncarnation})
+			d.change(now, q.ChangeRequested, map[proto.NodeID]incarnation{q.missing()[0]: {number: proto.AwaitedIncarnation}})
 		case now >= q.began+incarnationQueryTimeouts*timeout:
 			d.endIncarnationQuery(q)
 			d.endWait(q.Done, 0, silentNewcomer(q.missing()[0], incarnationQueryTimeouts*timeout, q.lastError))

@@ -16,7 +16,7 @@ type incarnationSearch struct {
 	number      proto.Index   // of the query, see [incarnationQuery]
 	since       time.Duration // when this leader began to ask
 	askAt       time.Duration
-	incarnation uint64 // the last answer; 0: there is none
+	incarnation incarnation // the last answer; zero: there is none
 	lastError   string
 }
 
@@ -58,17 +58,19 @@ func (d *Driver) handleSearchAnswer(question proto.Index, e *core.ResponseReceiv
 // admitted.
 func (d *Driver) advanceSearch(now time.Duration, q *incarnationSearch) {
 	c := d.core
-	s, found := c.Configuration().Slot(q.id), map[proto.NodeID]uint64{q.id: q.incarnation}
+	s, found := c.Configuration().Slot(q.id), map[proto.NodeID]incarnation{q.id: q.incarnation}
 	switch {
-	case q.incarnation == 0 || s.Generation != q.generation || c.ContradictsState():
+	case q.incarnation.number == 0 || s.Generation != q.generation || c.ContradictsState():
 	case !s.IsVacant:
-		_ = d.tryChange(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found)
-	case q.incarnation != s.Intent.Incarnation:
+		if err := d.tryChange(now, ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeIntent, Member: s.Member, Force: true}}}, found); err != nil {
+			q.lastError = proto.ErrorText(err)
+		}
+	case q.incarnation.number != s.Intent.Incarnation:
 		q.lastError = "its data directory is not the one that was admitted"
 	default:
 		if err := d.tryChange(now, Addition(c.Configuration(), s.Member, c.ID(), c.Settings().Address), found); err != nil {
 			d.endIntentWaits(q.id, err)
-			q.incarnation, q.lastError = 0, proto.ErrorText(err)
+			q.incarnation, q.lastError = incarnation{}, proto.ErrorText(err)
 		}
 	}
 	if now >= q.askAt && c.Configuration().Slot(q.id).Generation == q.generation {

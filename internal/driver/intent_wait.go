@@ -41,7 +41,7 @@ const maxIntentWaits = 2 * proto.MaxContacts
 func (d *Driver) handleIntentAwaited(now time.Duration, e *IntentAwaited) {
 	r := &d.reconciler
 	switch {
-	case d.core.Role() != proto.Leader:
+	case !d.serves():
 		d.endWait(e.Done, 0, d.notLeader())
 	case len(r.waits) == maxIntentWaits:
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for new members", proto.ErrChangeInProgress, maxIntentWaits))

@@ -41,7 +41,7 @@ type observation struct {
 
 func (d *Driver) handleObservationRequested(now time.Duration, e ObservationRequested) {
 	switch r := &d.reconfiguration; {
-	case d.core.Role() != proto.Leader:
+	case !d.serves():
 		d.endWait(e.Done, 0, d.notLeader())
 	case len(r.observations) == MaxQueuedChanges:
 		d.endWait(e.Done, 0, fmt.Errorf("%w: %d other calls are already waiting for members", proto.ErrChangeInProgress, MaxQueuedChanges))

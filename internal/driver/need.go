@@ -43,6 +43,7 @@ func (d *Driver) need() need {
 	d.addHandoverNeed(&n)
 	d.addComparisonNeed(&n)
 	d.addSlotNeed(&n)
+	d.addWitnessNeed(&n)
 	d.addLatenessNeed(&n)
 	d.survey.addNeed(&n)
 	n.wakeAt(d.probes.Alarm())

@@ -17,13 +17,13 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 	c := d.core
 	conditions := core.Conditions{
 		Reluctance:   int(d.electionPenalty()),
-		IsLastResort: c.IsDiverged(),
+		IsLastResort: c.IsDiverged() || c.IsWitness(),
 		IsPostponed:  d.allowance.LacksElectionSlot,
 		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
 
 		// The leader may have chosen before it knew of a divergence. One of an earlier release knows no penalties.
-		DeclinesHandover: c.IsDiverged() || d.oldLeader.isFollowed && d.penalty >= fitness.Unready,
+		DeclinesHandover: c.IsDiverged() && d.servingLeader() != "" || d.oldLeader.isFollowed && d.penalty >= fitness.Unready,
 
 		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
 		HoldsJointPhase:  d.holdsJointPhase(now),

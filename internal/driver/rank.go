@@ -25,12 +25,15 @@ func (d *Driver) asMember(id proto.NodeID) fitness.Member {
 
 // isPreferredToSelf reports whether another member should lead instead of this node, if it is as fit.
 func (d *Driver) isPreferredToSelf(id proto.NodeID) bool {
-	return d.ranking().ComparePreferences(d.asMember(id), d.asMember(d.core.ID())) < 0
+	return id != d.currentOrder().witness && d.ranking().ComparePreferences(d.asMember(id), d.asMember(d.core.ID())) < 0
 }
 
 // electionPenalty makes a replica on a draining host campaign after those that are as fit. So does one that cannot call
 // a majority.
 func (d *Driver) electionPenalty() fitness.Penalty {
+	if d.core.IsWitness() {
+		return witnessReluctance
+	}
 	return d.penalty + fitness.Penalty(proto.BoolToUint(d.host.IsDraining || d.probes.hasLostMajority))
 }
 
@@ -48,7 +51,8 @@ func (d *Driver) isOutranked() bool {
 type order struct {
 	ahead         []proto.NodeID // the members whose turn to campaign comes before this node's
 	hasPriorities bool
-	builtFor      uint64 // see [core.Core.Reconfigured]
+	witness       proto.NodeID // "": there is none
+	builtFor      uint64       // see [core.Core.Reconfigured]
 }
 
 func (d *Driver) currentOrder() *order {
@@ -57,8 +61,10 @@ func (d *Driver) currentOrder() *order {
 		d.order = order{
 			ahead:         d.ranking().Ahead(d.asMember(c.ID()), members),
 			hasPriorities: slices.ContainsFunc(members, func(m proto.Member) bool { return m.Priority > 0 }),
+			witness:       c.Configuration().Witness(),
 			builtFor:      c.Reconfigured(),
 		}
+		d.order.ahead = Without(d.order.ahead, d.order.witness)
 	}
 	return &d.order
 }

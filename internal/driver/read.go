@@ -105,13 +105,15 @@ func (d *Driver) handleRead(now time.Duration, w *ReadWait) {
 	d.endStaleReads()
 	fresh := r.fresh[min(o.Level, proto.ReadConfirmed)]
 	switch {
+	case c.IsWitness() && !w.remote:
+		d.endWait(w.Done, 0, d.refusalOfWitness())
 	case r.count >= MaxReads:
 		d.endWait(w.Done, 0, ErrTooManyReads)
 	case o.Level == proto.ReadLocal:
 		d.awaitApplied(w, 0)
 	case fresh.known && o.MaxStaleness > 0 && now-fresh.at <= o.MaxStaleness:
 		d.awaitApplied(w, fresh.index)
-	case c.Leader() == "" && !d.holdsCalls:
+	case d.servingLeader() == "" && !d.holdsCalls:
 		d.noteCallerWithoutLeader(now)
 		d.endWait(w.Done, 0, d.notLeader())
 	case o.Level == proto.ReadLinearizable && c.HoldsLease(now):
@@ -266,7 +268,7 @@ func (d *Driver) handleForward(now time.Duration, r *proto.ForwardRequest, respo
 	case !proto.IsKnownCall(r.Kind):
 		err := fmt.Errorf("%w: node %s does not serve forwarded calls of kind %d", proto.ErrUnsupported, d.core.ID(), r.Kind)
 		d.work.Replies = append(d.work.Replies, core.Reply{Respond: respond, Err: err})
-	case d.core.Role() != proto.Leader:
+	case !d.serves():
 		answer(proto.NewForwardResponse(proto.Result{}, d.notLeader()))
 	case r.Kind == proto.ForwardReadIndex && d.core.ConfirmsItself(r):
 		answer(&proto.ForwardResponse{Index: d.core.Commit()})

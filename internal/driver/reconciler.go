@@ -28,7 +28,7 @@ const repairConsentTimeouts = 10
 
 func (d *Driver) reconcile(now time.Duration) {
 	c, r := d.core, &d.reconciler
-	if c.Role() != proto.Leader || !c.IsConfigurationFinal() || !c.CommittedInTerm() {
+	if !d.serves() || !c.IsConfigurationFinal() || !c.CommittedInTerm() {
 		return
 	}
 	if r.builtFor != c.Configuration().Index {
@@ -152,11 +152,11 @@ func UpdateChange(m proto.Member, next proto.Intent) ChangeRequested {
 }
 
 // tryChange makes a change for which no caller waits. It returns nil also if the change has to wait.
-func (d *Driver) tryChange(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]uint64) error {
-	next, err := d.checkedChange(now, e)
+func (d *Driver) tryChange(now time.Duration, e ChangeRequested, incarnations map[proto.NodeID]incarnation) error {
+	next, err := d.checkedChange(now, e, incarnations)
 	switch {
 	case err == nil:
-		d.proposeConfiguration(now, next, incarnations)
+		d.proposeConfiguration(now, next)
 	case errors.Is(err, core.ErrTooEarly), errors.Is(err, proto.ErrChangeInProgress):
 		return nil
 	}

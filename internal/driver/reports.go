@@ -6,6 +6,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver/fitness"
+	"github.com/raft/raft/internal/driver/witness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -35,6 +36,9 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
 			d.toldOfLinks = d.linkReport(delay)
 			answer.CannotCall, answer.TakesStreams, answer.LacksState = d.toldOfLinks.hasLostLeader, true, d.lacksState() && c.Snapshot().Index > 0
+			if c.IsWitness() {
+				d.witnessRoom().Write(answer)
+			}
 		}
 	}
 }
@@ -61,6 +65,9 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 		p.space, p.cannotCall = answer.Room, answer.CannotCall
 		p.restoreSpace = answer.RestoreRoom
 		p.state.read(answer)
+		if p.IsWitness() && !p.IsRemoved() {
+			d.care.marks.Room = witness.RoomIn(answer)
+		}
 		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
 	}
 	p.lastKind, p.version, p.takesStreams = answer.LastKind, versionDigest(answer.Version), answer.TakesStreams

@@ -51,7 +51,7 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	c, r := d.core, &d.rescue
 	d.noteDamage()
 	d.advanceRescue(now)
-	canRescue := c.Role() == proto.Leader && !c.WithholdsState() && d.stateCovers(e.Read)
+	canRescue := d.serves() && !c.WithholdsState() && d.stateCovers(e.Read)
 	switch {
 	case c.Settings().Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
 		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
@@ -99,7 +99,7 @@ func (d *Driver) advanceRescue(now time.Duration) {
 		return
 	}
 	switch {
-	case c.WithholdsState():
+	case c.WithholdsState() || c.IsWitness():
 	case d.isInEveryMajority():
 		d.beginRescue("no majority is possible without this node")
 	case c.Role() == proto.Leader && !d.hasSoundVoter(now):
@@ -185,7 +185,7 @@ func (d *Driver) MayGiveUpDisk() bool {
 }
 
 // HasState reports whether the state machine holds a state of the cluster, and is not about to get another one.
-func (d *Driver) HasState() bool { return !d.hidesState() }
+func (d *Driver) HasState() bool { return !d.hidesState() && !d.core.IsWitness() }
 
 // LastCapture begins the rescue of a node that has stopped with its state machine at an entry. It returns the task that
 // captures that state, or nil if no snapshot can be taken there.

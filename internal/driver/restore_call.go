@@ -195,6 +195,8 @@ func (d *Driver) checkRestore(now time.Duration) error {
 	switch r := c.Configuration().Restore; {
 	case d.holdsCalls:
 		return core.ErrTooEarly
+	case c.IsWitness() || d.serves() && d.currentOrder().witness != "":
+		return fmt.Errorf("%w: the cluster has a witness: remove it and restore; then "+proto.DiscardData+", and add it again", proto.ErrUnsupported)
 	case c.Role() != proto.Leader:
 		return d.notLeader()
 	case r.IsUnderWay() && !r.IsDecided(): // it is about to be given up

@@ -111,21 +111,25 @@ func (d *Driver) commonKind() proto.EntryKind {
 	return common
 }
 
-// checkUnderstood returns an error if a change brings in ids that a member does not understand. A member that
+// checkUnderstood returns an error if a change brings in ids or a witness that a member does not understand. A member that
 // has not answered this leader yet may still say that it does.
 func (d *Driver) checkUnderstood(now time.Duration, next proto.Configuration) error {
 	c := d.core
 	if next.Kind() <= max(c.Configuration().Kind(), d.commonKind()) {
 		return nil
 	}
+	novelty := "ids with a colon"
+	if next.Kind() == proto.EntryWitnessConfiguration {
+		novelty = "witnesses"
+	}
 	for _, p := range d.followers {
 		switch {
-		case p.IsRemoved() || p.Incarnation() == proto.AwaitedIncarnation || p.lastKind >= next.Kind():
+		case p.IsRemoved() || p.Incarnation() == proto.AwaitedIncarnation || d.reportedSupport(p).kind >= next.Kind():
 		case p.Answered() == 0 && now < p.Contact()+c.ElectionTimeout():
 			return core.ErrTooEarly
 		default:
-			return fmt.Errorf("%w: %w: member %s has not said that it understands ids with a colon: update it, or remove it first",
-				proto.ErrInvalidChange, proto.ErrUnsupported, p.ID())
+			return fmt.Errorf("%w: %w: member %s has not said that it understands %s: update it, or remove it first",
+				proto.ErrInvalidChange, proto.ErrUnsupported, p.ID(), novelty)
 		}
 	}
 	return nil

@@ -100,9 +100,8 @@ func (p Probe) OutdatedConfigurations() (count int) {
 
 // MayHandOverTo reports whether this leader could make a member its successor.
 func (p Probe) MayHandOverTo(id proto.NodeID) bool {
-	c := p.d.core
 	peer := p.d.follower(id)
-	return peer != nil && c.MaySucceed(id) && !peer.HasOtherIncarnation() && !p.d.lacksCompacted(peer)
+	return peer != nil && p.d.maySucceed(peer) && !peer.HasOtherIncarnation() && !p.d.lacksCompacted(peer)
 }
 
 // AcceptsNameOf reports whether the name of a candidate's cluster allows this node to vote for it.

@@ -92,7 +92,7 @@ func (d *Driver) NoteWaiting(bytes int) { d.admission.next = int64(bytes) }
 // DiskSpace returns how many LogBytes of batches the loop may dequeue. Unlike ProposalCapacity, it must not be exceeded.
 func (d *Driver) DiskSpace() int {
 	switch a := &d.admission; {
-	case d.core.Role() != proto.Leader, a.refuses && a.granted == 0:
+	case !d.serves(), a.refuses && a.granted == 0:
 		return math.MaxInt
 	case a.refuses:
 		return int(a.next) // smaller ones may still fit
@@ -103,7 +103,7 @@ func (d *Driver) DiskSpace() int {
 
 // commandSpace returns how many bytes of commands this node may append as a leader.
 func (d *Driver) commandSpace(now time.Duration) int64 {
-	return min(d.measuredSpace(now), d.space.BelowCeiling())
+	return min(d.measuredSpace(now), d.space.BelowCeiling(), d.spaceOnWitness(now))
 }
 
 // measuredSpace is commandSpace without the ceiling of a host's logs.
@@ -125,6 +125,9 @@ func (d *Driver) refusalForSpace(now time.Duration, bytes int) error {
 func (d *Driver) diskFullError(now time.Duration) error {
 	if c := d.core; !d.majorityHasSpace(now, true) {
 		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space", proto.ErrDiskFull, c.ID())
+	}
+	if d.spaceOnWitness(now) < min(d.space.Commands(), d.space.BelowCeiling()) {
+		return fmt.Errorf("%w: leader %s reports that %s", proto.ErrDiskFull, d.core.ID(), d.describeFullWitness())
 	}
 	if disk := d.space.Disk(); d.exceedsLogShare() || disk.IsLimited || space.LacksInodes(disk) {
 		return fmt.Errorf("%w: leader %s is out of disk space: %s", proto.ErrDiskFull, d.core.ID(), d.describeSpace())

@@ -72,6 +72,9 @@ func (d *Driver) usage() space.Usage {
 		Log: d.logUsage(), Applied: d.sinceSnapshot(), Growth: d.growth(), Grown: c.Log().Grown(), Snapshot: c.Snapshot().Index,
 		Pieces: d.piecesBytes(), Checkpoint: int64(d.durable.sessionBytes), CompactsBySync: d.compactsBySync(),
 	}
+	if c.IsWitness() { // it needs no space for a snapshot
+		u.Growth = 0
+	}
 	if t := c.Incoming(); t != nil {
 		u.Incoming, u.IsReceiving = max(t.Size(), t.Next()), true
 	}

@@ -49,6 +49,9 @@ func (d *Driver) Resume(found RecoveredState) {
 		c.Info("pass over checkpoint", "", "it is damaged: %v", found.CheckpointDamage)
 		d.compaction.wanted = true // that replaces it too
 	}
+	if c.IsWitness() {
+		d.applied = c.Commit()
+	}
 	if d.core.Settings().DurableMachine {
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
 		d.compaction.beganOld = found.IsOld

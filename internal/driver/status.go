@@ -14,8 +14,8 @@ import (
 func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) proto.Status {
 	c, applied := d.core, max(applied, d.applied)
 	s := proto.Status{
-		ID: c.ID(), Role: c.Role(), Term: c.Term(),
-		Leader: c.Leader(), LeaderAddress: d.leaderAddress(),
+		ID: c.ID(), Role: d.shownRole(), Term: c.Term(),
+		Leader: d.servingLeader(), LeaderAddress: d.leaderAddress(),
 		CommitIndex: c.Commit(), AppliedIndex: applied, DurableIndex: c.Log().Durable(),
 		LastIndex:          c.Log().Last(),
 		Members:            append([]proto.Member(nil), c.Configuration().Members...),
@@ -115,6 +115,7 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	}
 	d.explainReadiness(now, s)
 	d.explainSpace(now, s)
+	d.explainWitness(now, s)
 	if c.IsInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is replacing the log")
 	}

@@ -88,10 +88,13 @@ func (d *Driver) bestSuccessorAmong(now time.Duration, accepts func(*follower) b
 	c := d.core
 	isFit := func(p *follower) bool {
 		isInContact := !p.HasOtherIncarnation() && now < p.Contact()+c.ElectionTimeout() && (p.Match() > 0 || p.HasVoted())
-		return c.MaySucceed(p.ID()) && isInContact && accepts(p)
+		return d.maySucceed(p) && isInContact && accepts(p)
 	}
 	return d.firstFollower(isFit, func(p, q *follower) int { return d.compareSuccessors(now, p, q) })
 }
+
+// maySucceed reports whether a follower may be handed leadership.
+func (d *Driver) maySucceed(p *follower) bool { return d.core.MaySucceed(p.ID()) && !p.IsWitness() }
 
 // longestLogAmong returns the successor of a leader that may be unable to send more: the one that the others would vote for.
 func (d *Driver) longestLogAmong(now time.Duration, accepts func(*follower) bool) proto.NodeID {

@@ -92,7 +92,7 @@ func (d *Driver) endPostponed(err error) {
 // successorFor returns the voter to hand over to: the named one, which may be this node, or else the best.
 func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.NodeID, error) {
 	c := d.core
-	if c.Role() != proto.Leader && !(d.holdsCalls && c.SoleVoter()) { // the only voter knows the answer before it leads
+	if !d.serves() && !(d.holdsCalls && c.SoleVoter()) { // the only voter knows the answer before it leads
 		return "", d.notLeader()
 	}
 	d.finishHandover(now) // the previous one may have failed just now

@@ -7,10 +7,11 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// View is what other layers may know of a driver and its core.
+// View is what other layers may know of a driver and its core. It shows no leader while a witness leads.
 type View struct {
 	core.View
 	LeaderAddress string
+	SendsIn       proto.Term      // in which this node leads, even as a witness; 0: none
 	WatchedTerm   proto.Term      // whose leader's process is worth watching; 0: none
 	CommonKind    proto.EntryKind // the last kind of entries that all members understand
 	LeaseEnd      time.Duration   // 0: there is no lease
@@ -24,11 +25,18 @@ type View struct {
 
 // View returns what other layers may know of the driver.
 func (d *Driver) View() View {
-	return View{
+	v := View{
 		View: d.core.View(), LeaderAddress: d.leaderAddress(),
 		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
 		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
 	}
+	if v.Role == proto.Leader {
+		v.SendsIn = v.Term
+	}
+	if v.Leader != d.servingLeader() {
+		v.Role, v.Leader, v.WatchedTerm = d.shownRole(), "", 0
+	}
+	return v
 }
 
 // leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -30,8 +31,8 @@ func (n *Node) Read(ctx context.Context, options proto.ReadOptions) (proto.Index
 func (n *Node) readUntilDone(ctx context.Context, options proto.ReadOptions) (proto.Index, error) {
 	for options.Retry = false; ; {
 		index, err := n.Read(ctx, options)
-		if err == nil {
-			return index, nil
+		if err == nil || errors.Is(err, proto.ErrWitness) {
+			return index, err
 		}
 		if !n.pause(ctx, n.settings.HeartbeatInterval/4) {
 			return 0, n.StoppedWaiting(ctx)

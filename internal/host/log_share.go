@@ -17,6 +17,8 @@ import (
 // A log may be pinned: it stands in for a state, as the pieces of a restore do. That part counts for no limit, and other groups do
 // not see it. It still makes its own log long, which is then compacted as soon as it can be.
 //
+// Witnesses cannot compact at will. Together they stop a sixteenth below the ceiling, which is what their windows add up to.
+//
 // The longest logs are also compacted while the volume is short. A replica cannot see that from its own entries.
 
 // MeasureLog returns the space of the shared log, and the group's part of it. With release the log first removes its
@@ -26,7 +28,8 @@ func (t *Tenant) MeasureLog(release bool) (wal.Room, proto.LogShare) {
 	room := h.freeWatch.note(h.gauge.Read(release))
 	share := t.logShare(h.isVolumeShort(room))
 	if room.IsKnown() { // all groups may grow at once, and each has measured the same free space
-		share.Step = min(share.Step, max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups()))))
+		part := max(1, (room.Free+room.Secured)/8/int64(max(1, h.Groups())))
+		share.Step, share.Window, share.Unused = min(share.Step, part), min(share.Window, part), min(share.Unused, room.Free-room.Files)
 	}
 	return room, share
 }
@@ -51,6 +54,7 @@ func (t *Tenant) logShare(isVolumeShort bool) proto.LogShare {
 	limit, groups := int64(h.settings.LogBytes), int64(max(1, h.Groups()))
 	free := max(0, limit-all)
 	share := proto.LogShare{Bytes: t.LogBytes(), Step: max(1, free/4/groups), IsFull: own > max(free, h.shortLogBytes())}
+	share.Unused, share.Window = limit/16*13-all, h.shortLogBytes()
 	share.IsOverdrawn = share.IsFull && own > 3*free
 	own, all = share.Bytes, all+share.Bytes-own
 	share.IsLong = share.IsFull || own+all > limit/4*3 && own > min(all/groups-1, free/8) && own > limit/32/groups

@@ -60,7 +60,7 @@ const bootstrapTimeouts = 3
 
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
-		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk},
+		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk, Declines: s.Self.Witness},
 		initialMembers: newInitialMembers(s),
 		pace:           joinPace{isOn: s.Group != 0 && s.Peers[s.Self.ID] != ""},
 	}
@@ -97,7 +97,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
-	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
+	case !isJoined && !m.Self.Witness && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
 		f.isInvited = false
 		if m.KnowsNone && p.isPrompt(m) {
 			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true

@@ -68,7 +68,11 @@ func (c Configuration) QuorumValue(value func(NodeID) uint64) uint64 {
 func (c Configuration) String() string {
 	var words []string
 	for _, m := range c.Members {
-		words = append(words, fmt.Sprintf("%s (%s)", m.ID, m.Role))
+		duty := m.Role.String()
+		if m.Witness {
+			duty += ", witness"
+		}
+		words = append(words, fmt.Sprintf("%s (%s)", m.ID, duty))
 	}
 	switch members := strings.Join(words, ", "); {
 	case c.IsJoint():
@@ -122,6 +126,9 @@ func (c Configuration) Contacts(self NodeID) []Contact {
 
 // Kind returns the kind of its entry.
 func (c Configuration) Kind() EntryKind {
+	if c.Witness() != "" {
+		return EntryWitnessConfiguration
+	}
 	for _, m := range c.Members {
 		if strings.ContainsAny(string(m.ID), ":[]") {
 			return EntryWideConfiguration
@@ -185,6 +192,9 @@ func (c Configuration) Encode() []byte {
 	return dst
 }
 
+// witnessRoles is added to the role of a witness. Earlier releases refuse such roles, and would skip a further field.
+const witnessRoles = 3
+
 func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 	fields := 3
 	switch {
@@ -202,7 +212,7 @@ func (m Member) encode(dst []byte, from Origin, intent Intent) []byte {
 	dst = wire.AppendArrayLen(dst, fields)
 	dst = wire.AppendString(dst, string(m.ID))
 	dst = wire.AppendString(dst, m.Address)
-	dst = wire.AppendUint(dst, uint64(m.Role))
+	dst = wire.AppendUint(dst, uint64(m.Role)+witnessRoles*BoolToUint(m.Witness))
 	if fields > 3 {
 		dst = wire.AppendUint(dst, uint64(m.Priority))
 	}
@@ -226,6 +236,9 @@ func (c *Configuration) decodeMember(r *wire.Reader) (Member, Origin) {
 	n := r.ArrayLen()
 	id := unique.Make(r.String(MaxIDBytes)).Value() // the groups of a host then compare the same few bytes
 	m := Member{ID: NodeID(id), Address: r.String(MaxAddressBytes), Role: MemberRole(r.Uint())}
+	if m.Role > witnessRoles && m.Role <= Leaving+witnessRoles {
+		m.Role, m.Witness = m.Role-witnessRoles, true
+	}
 	if n > 3 {
 		m.Priority = uint8(min(r.Uint(), math.MaxUint8))
 	}

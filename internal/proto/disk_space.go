@@ -29,4 +29,8 @@ type LogShare struct {
 	IsFull      bool  // it has more than its part
 	IsOverdrawn bool  // it also has what it may take while it writes a snapshot
 	Compacted   Index // what the log on the disk had dropped by then; set only if it is long
+
+	// A witness cannot compact at will. It is full once it keeps as much as all witnesses may still add together, which is
+	// Unused. What remains after that is divided evenly, into Windows.
+	Unused, Window int64
 }

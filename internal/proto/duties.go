@@ -26,9 +26,12 @@ func dutiesOf(role MemberRole) duties {
 	return dutiesByRole[role]
 }
 
+// dutiesOf returns the duties of a member. A witness has those of its role, without a state.
 func (c Configuration) dutiesOf(id NodeID) duties {
 	m, _ := c.Member(id)
-	return dutiesOf(m.Role)
+	d := dutiesOf(m.Role)
+	d.hasState = d.hasState && !m.Witness
+	return d
 }
 
 // Votes reports whether a member of a role counts for majorities, once no change is under way.
@@ -45,5 +48,5 @@ func (c Configuration) StoresEntries(id NodeID) bool { return c.dutiesOf(id).sto
 // HasState reports whether a node is a member with a state machine.
 func (c Configuration) HasState(id NodeID) bool { return c.dutiesOf(id).hasState }
 
-// MayLead reports whether a member may campaign, and be handed leadership.
+// MayLead reports whether a member may campaign. It is handed leadership only if it also has a state.
 func (c Configuration) MayLead(id NodeID) bool { return c.Votes(id) && c.dutiesOf(id).leadsIfItCounts }

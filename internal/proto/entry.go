@@ -9,7 +9,7 @@ type EntryKind uint8
 
 // The kinds of entries.
 const (
-	EntryNoop          EntryKind = 1 // appended by each new leader (thesis §6.4), and where members compare their states
+	EntryNoop          EntryKind = 1 // appended by each new leader (thesis §6.4); with data it is a mark
 	EntryCommand       EntryKind = 2 // for the state machine
 	EntryConfiguration EntryKind = 3 // the members (ch. 4)
 
@@ -24,7 +24,11 @@ const (
 	// EntryRestorePiece holds a piece of the state that is to replace the cluster's, see [Restore].
 	EntryRestorePiece EntryKind = 8
 
-	LastKind = EntryRestorePiece // a node stops at an entry of a later kind
+	// EntryWitnessConfiguration is an EntryConfiguration with a witness, which releases up to 0.3.0 refuse. It may have
+	// the IDs of an EntryWideConfiguration.
+	EntryWitnessConfiguration EntryKind = 9
+
+	LastKind = EntryWitnessConfiguration // a node stops at an entry of a later kind
 )
 
 // LogEntry is one entry of the log.
@@ -38,7 +42,7 @@ type LogEntry struct {
 
 // IsConfiguration reports whether entries of a kind hold a [Configuration].
 func IsConfiguration(k EntryKind) bool {
-	return k == EntryConfiguration || k == EntryWideConfiguration
+	return k == EntryConfiguration || k == EntryWideConfiguration || k == EntryWitnessConfiguration
 }
 
 // CheckKind returns an error for an entry that this version does not understand. Skipping the entry
@@ -62,7 +66,7 @@ type EntryID struct {
 // or the first 48 bytes of a command, quoted. Its words may change between releases.
 func (e LogEntry) Summary() string {
 	switch e.Kind {
-	case EntryConfiguration, EntryWideConfiguration:
+	case EntryConfiguration, EntryWideConfiguration, EntryWitnessConfiguration:
 		if c, err := DecodeConfiguration(e.Index, e.Data); err == nil {
 			return c.String()
 		}

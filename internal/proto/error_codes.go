@@ -27,6 +27,7 @@ const (
 	CodeWrongNode      ErrorCode = 12
 	CodeOtherDisk      ErrorCode = 13
 	CodeInvalidMessage ErrorCode = 14
+	CodeWitness        ErrorCode = 15
 	CodeSessionExpired ErrorCode = 20
 	CodeReplyDropped   ErrorCode = 21
 
@@ -50,6 +51,7 @@ var codes = []struct {
 	{CodeTooLarge, ErrTooLarge},
 	{CodeStopped, ErrStopped},
 	{CodeUnreachable, ErrUnreachable},
+	{CodeWitness, ErrWitness},
 	{CodeNotAccepted, ErrNotAccepted},
 	{CodeOutcomeUnknown, ErrOutcomeUnknown},
 	{CodeUnsupported, ErrUnsupported},

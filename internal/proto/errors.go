@@ -14,6 +14,7 @@ var (
 	ErrDiskFull    error = &notAccepted{"raft: disk full"}
 	ErrStopped     error = &notAccepted{"raft: node stopped"}
 	ErrUnreachable error = &notAccepted{"raft: peer unreachable"}
+	ErrWitness     error = &notAccepted{"raft: a witness has no state"}
 )
 
 // ErrOutcomeUnknown is documented in package raft.

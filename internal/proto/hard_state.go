@@ -12,6 +12,9 @@ const recoveredMark = "\xc0" // nil in MessagePack
 
 // AppendHardState appends the hard state to dst, encoded like a message.
 func AppendHardState(h *HardState, dst []byte) ([]byte, error) {
+	if IsOfWitness(h) {
+		dst = append(dst, witnessMark...)
+	}
 	if h.Term >= TermsPerHistory {
 		dst = append(dst, recoveredMark...)
 	}
@@ -22,6 +25,7 @@ func AppendHardState(h *HardState, dst []byte) ([]byte, error) {
 
 // UnmarshalHardState reads what AppendHardState wrote. It copies what it keeps.
 func UnmarshalHardState(h *HardState, data []byte) error {
+	data = bytes.TrimPrefix(data, []byte(witnessMark))
 	c := newDecoder(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
 	h.fields(&c)
 	return c.finishDecoding()

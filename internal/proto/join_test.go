@@ -22,7 +22,7 @@ func TestJoinCallCarriesAnInvitation(t *testing.T) {
 }
 
 func TestJoinCallsAreChecked(t *testing.T) {
-	call := JoinCall{Member: Member{"a", "a:1", Learner, 7, []byte("x")}, Incarnation: 9, Cluster: "prod", IsReturning: true, Generation: 7}
+	call := JoinCall{Member: Member{ID: "a", Address: "a:1", Role: Learner, Priority: 7, Metadata: []byte("x")}, Incarnation: 9, Cluster: "prod", IsReturning: true, Generation: 7}
 	got, err := DecodeJoinCall(call.Marshal())
 	require.NoError(t, err)
 	require.Equal(t, call, got)

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"bytes"
 	"math"
 	"slices"
 )
@@ -41,6 +42,8 @@ type Learned struct {
 	// empty once the replica knows that it is a member.
 	Inviter        NodeID
 	InviterAddress string
+
+	IsWitness bool // this incarnation is; see [witnessMark]
 }
 
 func (l *Learned) fields(c *codec) {
@@ -95,10 +98,14 @@ var nothingLearned = string(Learned{}.encode())
 
 // Marshal returns nil if nothing was learned.
 func (l Learned) Marshal() []byte {
-	if data := l.encode(); string(data) != nothingLearned {
+	switch data := l.encode(); {
+	case l.IsWitness:
+		return append([]byte(witnessMark), data...)
+	case string(data) != nothingLearned:
 		return data
+	default:
+		return nil
 	}
-	return nil
 }
 
 func (l Learned) encode() []byte {
@@ -116,6 +123,7 @@ func (l *Learned) Unmarshal(data []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
+	data, l.IsWitness = bytes.CutPrefix(data, []byte(witnessMark))
 	c := newDecoder(data, "learned")
 	l.fields(&c)
 	return c.finishDecoding()

@@ -53,6 +53,7 @@ type Member struct {
 	Role     MemberRole `json:"role,omitzero"`
 	Priority uint8      `json:"priority,omitempty"`
 	Metadata []byte     `json:"metadata,omitempty"`
+	Witness  bool       `json:"witness,omitempty"`
 }
 
 // MaxMetadataBytes bounds the metadata of a member.
@@ -72,7 +73,7 @@ func MergeMember(m Member, other Member) Member {
 	return m
 }
 
-// EqualMembers reports whether two members are equal in all fields.
+// EqualMembers reports whether two members are equal in all fields that a caller can choose.
 func EqualMembers(m Member, other Member) bool {
 	return m.ID == other.ID && m.Address == other.Address && m.Role == other.Role && m.Priority == other.Priority &&
 		bytes.Equal(m.Metadata, other.Metadata)

@@ -9,7 +9,7 @@ import (
 
 // The payload comes from another node, so decoding checks it.
 func TestMemberCallsAreChecked(t *testing.T) {
-	one := MemberChange{ChangeUpdate, Member{"a", "a:1", Learner, 7, []byte("x")}, true}
+	one := MemberChange{ChangeUpdate, Member{ID: "a", Address: "a:1", Role: Learner, Priority: 7, Metadata: []byte("x")}, true}
 	whole := MemberCall{Expected: 5, Changes: []MemberChange{one, {Kind: ChangeRemove, Member: Member{ID: "b"}}}}
 	var c MemberCall
 	require.NoError(t, c.unmarshal(whole.Marshal()))

@@ -54,6 +54,9 @@ type VoteRequest struct {
 	// Members lists the sender's members with their incarnations, in a pre-vote, for a receiver that has lost its log.
 	// It is nil if there are none, and a pointer so that requests stay comparable.
 	Members *[]Contact
+
+	// KnowsWitnesses is set in a question for the receiver's incarnation. Releases up to 0.3.0 do not set it.
+	KnowsWitnesses bool
 }
 
 // ListedMembers returns the list that m.Members points to, or nil.
@@ -85,6 +88,7 @@ func (m *VoteRequest) fields(c *codec) {
 	} else if c.reading {
 		m.Members = nil
 	}
+	c.lastFlag(&m.KnowsWitnesses)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -116,6 +120,9 @@ type VoteResponse struct {
 
 	// Dismissal is the commit index of a leader whose members do not include the sender of a pre-vote; otherwise 0.
 	Dismissal Index
+
+	// Witness answers a question for the responder's incarnation: it is that of a witness.
+	Witness bool
 }
 
 func (m *VoteResponse) fields(c *codec) {
@@ -128,7 +135,12 @@ func (m *VoteResponse) fields(c *codec) {
 	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.LeaderAddress)
-	c.trailingNumbers((*uint64)(&m.Dismissal))
+	if !c.reading && !m.Witness {
+		c.trailingNumbers((*uint64)(&m.Dismissal))
+		return
+	}
+	number(c, &m.Dismissal)
+	c.flag(&m.Witness)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -282,6 +294,11 @@ type HeartbeatResponse struct {
 
 	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
 	RestoreRoom uint64
+
+	// A witness takes WitnessRoom bytes of entries after WitnessLast, the end of its log, until it is full. From then on
+	// it takes WitnessWindow bytes after the floor, at least 1. Other members send 0.
+	WitnessLast                Index
+	WitnessRoom, WitnessWindow uint64
 }
 
 func (m *HeartbeatResponse) fields(c *codec) {
@@ -294,7 +311,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	hasPace := m.Reach|m.SaveWait|m.ApplyWait|m.RestoreRoom != 0 || m.CannotCall || m.TakesStreams || m.LacksState
+	hasPace := m.Reach|m.SaveWait|m.ApplyWait|m.RestoreRoom|m.WitnessWindow != 0 || m.CannotCall || m.TakesStreams || m.LacksState
 	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 && !hasPace {
 		c.trailingNumbers(&m.Interval, &m.Timeout)
 		return
@@ -309,7 +326,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	for _, n := range [...]*uint64{&m.Room, &m.Version, &m.Reach, &m.SaveWait, &m.ApplyWait} {
 		number(c, n)
 	}
-	if !c.reading && m.RestoreRoom == 0 {
+	if !c.reading && m.RestoreRoom|m.WitnessWindow == 0 {
 		c.trailingFlags(&m.CannotCall, &m.TakesStreams, &m.LacksState)
 		return
 	}
@@ -317,6 +334,7 @@ func (m *HeartbeatResponse) fields(c *codec) {
 		c.flag(f)
 	}
 	number(c, &m.RestoreRoom)
+	c.trailingNumbers((*uint64)(&m.WitnessLast), &m.WitnessRoom, &m.WitnessWindow)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -42,6 +42,8 @@ type Status struct {
 	Comparison         *Comparison       `json:"comparison,omitempty"`
 	DiskFreeBytes      uint64            `json:"disk_free_bytes,omitempty"`
 	DiskBytes          uint64            `json:"disk_bytes,omitempty"`
+	WitnessBytes       uint64            `json:"witness_bytes,omitempty"`
+	OneCopySince       time.Time         `json:"one_copy_since,omitzero"`
 	Refused            uint64            `json:"refused"`
 	Reason             string            `json:"reason,omitempty"`
 	Causes             []Cause           `json:"causes,omitempty"`
@@ -76,6 +78,7 @@ const (
 	CauseCutOff         Cause = "cut_off"         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = "log_behind"      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = "cannot_commit"   // it votes, but its disk is full, and the others commit without it
+	CauseOneCopy        Cause = "one_copy"        // the cluster has a witness, and only one data member votes or answers
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -146,11 +146,7 @@ func (a *applier) entries(task *driver.ApplyTask, first proto.Index) (proto.Entr
 	if task.Entries.First() > 0 {
 		return task.Entries, nil
 	}
-	entries, err := a.storage.Entries(first, task.Last, a.readBytes)
-	if err == nil {
-		err = task.Terms.Check(entries, first, task.Last)
-	}
-	return entries, err
+	return readLog(a.storage, task.Terms, first, task.Last, a.readBytes)
 }
 
 // applyInChunks applies entries in chunks, and answers their proposers after each. A BatchStateMachine gets

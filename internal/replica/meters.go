@@ -151,13 +151,13 @@ func (o *turnMeter) countError(v *driver.View, peer proto.NodeID) {
 // observeLeader counts changes of the driver's state: elections and new leaders.
 func (o *turnMeter) observeLeader(now time.Duration, v *driver.View) {
 	switch {
-	case o.campaign == v.Term && v.Role == proto.Leader:
+	case o.campaign > 0 && o.campaign == v.SendsIn:
 		o.Won.Add(1)
 	case o.campaign > 0 && (o.campaign < v.Term || v.Role != proto.Candidate):
 		o.Lost.Add(1)
 	}
 	o.campaign = 0
-	if v.Role == proto.Candidate {
+	if v.Role == proto.Candidate && v.SendsIn == 0 {
 		o.campaign = v.Term
 	}
 	hasLeader := v.Leader != ""

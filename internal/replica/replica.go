@@ -83,6 +83,7 @@ type Settings struct {
 
 	InitialMembers  map[proto.NodeID]string // with whom an empty storage bootstraps a cluster, unless Core.Join is set
 	RequireExisting bool
+	Witness         bool
 	MaxPendingBytes int
 	MaxBatchBytes   int       // of the commands that gather in the inbox
 	Epoch           time.Time // when the clock of the env was 0, for Status
@@ -146,6 +147,7 @@ type diskState struct {
 	header       proto.Header
 	leadership   Leadership
 	watched      proto.Term
+	sendsIn      proto.Term
 	reconfigured uint64   // plus 1, so that the first turn publishes the members
 	fingerprint  [16]byte // to the snapshot store
 }
@@ -198,6 +200,9 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	}
 	if at, ok := r.core.LeaderContact(now); ok {
 		s.LeaderContact = r.settings.Epoch.Add(at)
+	}
+	if at, ok := r.driver.OneCopySince(); ok {
+		s.OneCopySince = r.settings.Epoch.Add(at)
 	}
 	s.Restoring = r.applier.restoring.Load().status(now)
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)

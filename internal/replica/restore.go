@@ -104,10 +104,7 @@ type piecesView struct {
 // WriteTo stops the node if its log cannot be read, as the applier would.
 func (v piecesView) WriteTo(ctx context.Context, w io.Writer) error {
 	for next := v.First; next <= v.Last && ctx.Err() == nil; {
-		entries, err := v.storage.Entries(next, v.Last, v.readBytes)
-		if err == nil {
-			err = v.Terms.Check(entries, next, v.Last)
-		}
+		entries, err := readLog(v.storage, v.Terms, next, v.Last, v.readBytes)
 		if err != nil {
 			err = fmt.Errorf("entries %d to %d of the log cannot be read for the backup in them: %w", next, v.Last, err)
 			if !errors.Is(err, proto.ErrCompacted) { // otherwise a leader's snapshot was faster

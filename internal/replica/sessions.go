@@ -103,19 +103,13 @@ func recoverSessions(storage store.Storage, d *driver.Driver, found driver.Recov
 		d.RestoreFirst()
 		return session.New(), nil
 	}
-	const readBytes = 4 << 20
-	for at < v.Applied {
-		entries, err := storage.Entries(at+1, v.Applied, readBytes)
-		if err == nil {
-			err = v.Terms.Check(entries, at+1, v.Applied)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.Applied, err)
-		}
+	err = scanLog(storage, v.Terms, at+1, v.Applied, func(entries proto.Entries) {
 		for entry := range entries.All() {
 			replaySession(table, entry)
 		}
-		at = proto.LastIndex(entries)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.Applied, err)
 	}
 	return table, nil
 }

@@ -18,7 +18,7 @@ import (
 func TestTurnClosesNoSnapshot(t *testing.T) {
 	for name, endTransfer := range map[string]func(*Replica){
 		"the leadership ends": func(r *Replica) {
-			r.leadership = Leadership{IsSelf: true}
+			r.sendsIn = 1
 			require.NoError(t, r.executeNow(driver.Work{}))
 		},
 		"the transfer ends": func(r *Replica) {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err != nil {
 		return nil, err
 	}
-	if err := r.resumeState(storage, d, found); err != nil {
+	if err := cmp.Or(r.resumeState(storage, d, found), r.resumeWitness(storage, d)); err != nil {
 		return nil, err
 	}
 	r.limitSpace(d, store.MeasureSpace(storage, false))
@@ -112,6 +113,8 @@ func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (pro
 		return r.saveFirstState(storage, returning)
 	case id != r.ID():
 		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", r.ID(), id)
+	case proto.IsOfWitness(&state.HardState) != r.settings.Witness:
+		return state, r.otherKindError()
 	case !r.settings.Core.Join && returning == nil && proto.IsUnused(&state.HardState):
 		return r.saveFirstState(storage, nil)
 	default:
@@ -133,6 +136,7 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 	}
 	incarnation := r.env.Random()
 	batch := proto.SaveBatch{HardState: &proto.HardState{ID: r.ID(), Incarnation: incarnation, Joined: true}}
+	var known proto.Learned
 	switch {
 	case returning != nil:
 		if last := r.loadClusterRecord().LastUse; r.settings.Core.NameAndAddress().IsCopyOf(last) {
@@ -140,14 +144,15 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 				"and is treated as a copy: "+proto.DiscardData+" and its state, and start the node with Join", proto.ErrWrongCluster, r.ID(), last.Address, last.Cluster)
 		}
 		batch.HardState.Fingerprint = returning.Fingerprint // the state machine fits no other cluster
-		known := r.inheritedRecord()
+		known = r.inheritedRecord()
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
-		batch.HardState.Learned = known.Marshal()
 	case r.settings.Core.IsInvited && r.settings.Invitation != nil: // so that it knows whom to ask, even if it crashes before it answers
-		batch.HardState.Learned = r.settings.Invitation.Marshal()
+		known = *r.settings.Invitation
 	case !r.settings.Core.Join:
 		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.InitialMembers, incarnation)
 	}
+	known.IsWitness = r.settings.Witness
+	batch.HardState.Learned = known.Marshal()
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
 	}
@@ -193,6 +198,9 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	}
 	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
 		return found, fmt.Errorf("raft: node %s: %w", id, err)
+	}
+	if c.IsWitness() {
+		return found, nil
 	}
 	found.IsOld = machine.holdsOldState
 	if machine.isDurable() {

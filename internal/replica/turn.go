@@ -118,7 +118,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 		r.env.UpdatePeers(w.Peers)
 	}
 	r.publishMembers(v)
-	hasResigned := r.publishLeadership(v) // before any caller learns of it
+	r.publishLeadership(v) // before any caller learns of it
 	for _, id := range w.Resets {
 		r.env.CloseStream(id)
 	}
@@ -142,9 +142,10 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 		r.env.Apply(*w.Apply)
 	}
 	r.endRefused(w.Failed)
-	if hasResigned {
+	if r.sendsIn != v.SendsIn && r.sendsIn != 0 {
 		r.endSending()
 	}
+	r.sendsIn = v.SendsIn
 	r.reportCluster(v)
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
@@ -280,16 +281,13 @@ func (r *Replica) refuseCaller(c driver.Caller, err error) {
 	}
 }
 
-// publishLeadership reports a new leader or term to the env. It returns whether a leadership of this node has ended.
-func (r *Replica) publishLeadership(v *driver.View) (hasResigned bool) {
-	was, is := r.leadership, Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}
-	if is == was {
-		return false
+// publishLeadership reports a new leader or term to the env.
+func (r *Replica) publishLeadership(v *driver.View) {
+	if is := (Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}); is != r.leadership {
+		r.leadership = is
+		r.knowsLeader.Store(is.Leader != "")
+		r.env.PublishLeadership(is)
 	}
-	r.leadership = is
-	r.knowsLeader.Store(is.Leader != "")
-	r.env.PublishLeadership(is)
-	return was.IsSelf && (!is.IsSelf || is.Term != was.Term)
 }
 
 // endSending closes the streams and the snapshots that this node was sending as a leader.

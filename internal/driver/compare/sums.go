@@ -22,9 +22,11 @@ type sumsOutcome struct {
 // clear itself during an upgrade.
 func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksum, own proto.StateChecksum, named []proto.NodeID) sumsOutcome {
 	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true
-	voters, votes, sound, unnamed := c.Voters(), map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
+	all := c.Voters() - int(proto.BoolToUint(c.Votes(c.Witness()))) // a witness abstains
+	voters, votes, sound, unnamed := all, map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
 	for _, m := range c.Members {
 		switch s, weight := sums[m.ID], int(proto.BoolToUint(c.Votes(m.ID))); {
+		case m.Witness:
 		case s.Index != own.Index:
 			isComplete = false
 		case s.Version != own.Version:
@@ -39,7 +41,7 @@ func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksu
 			}
 		}
 	}
-	right, isDecided := majoritySum(votes, sound, max(quorum.Majority(voters), min(2, c.Voters())))
+	right, isDecided := majoritySum(votes, sound, max(quorum.Majority(voters), min(2, all)))
 	for _, m := range c.Members {
 		sum, isCompared := sums[m.ID].Sum, slices.Contains(r.Compared, m.ID)
 		isUpgraded := sums[m.ID].Index == own.Index && !isCompared
@@ -48,7 +50,7 @@ func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksu
 		case !isCompared || !isDecided:
 		case sum != right:
 			differs, r.outvoted = true, append(r.outvoted, m.ID)
-		case votes[right] >= quorum.Majority(c.Voters()):
+		case votes[right] >= quorum.Majority(all):
 			differs, r.confirmed = false, append(r.confirmed, m.ID)
 		}
 		if differs {

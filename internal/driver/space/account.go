@@ -90,6 +90,14 @@ func (a *Account) SeeHost(h Host) int64 {
 // Claim returns what the next snapshot will take of the volume for the entries so far.
 func (a *Account) Claim(grown uint64) int64 { return a.growth + int64(grown-a.grown) }
 
+// Unused returns how much of the volume no log has taken or been promised.
+func (a *Account) Unused() int64 {
+	if a.disk.Total == 0 {
+		return math.MaxInt64
+	}
+	return a.disk.Free + a.disk.Recycled - a.disk.Margin - 2*a.disk.Segment - a.others - a.spent
+}
+
 // Disk returns the last measurement.
 func (a *Account) Disk() proto.DiskSpace { return a.disk }
 
