@@ -123,3 +123,9 @@ type BackupInfo = recovery.BackupInfo
 // DescribeBackup is [InspectBackup], and also says where the backup is from. [Node.Restore] and [RestoreBackup] accept a
 // backup of any group and cluster, so check that with this function first.
 func DescribeBackup(r io.Reader) (BackupInfo, error) { return recovery.CheckBackup(r) }
+
+// ReadBackup is [DescribeBackup], and also writes the state in the backup to state, as the state machine has written it.
+// [Node.Commands] from the index of the backup plus 1 continues that state. After an error, what state has received is of no use.
+func ReadBackup(r io.Reader, state io.Writer) (BackupInfo, error) {
+	return recovery.CopyState(r, state)
+}

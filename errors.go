@@ -145,7 +145,8 @@ var (
 type ConfigurationMismatchError = proto.ConfigurationMismatchError
 
 // ErrCompacted is matched by the error of [Storage.Entries] for entries that were compacted. The error of
-// [Node.Resolve] matches it if the entries that would show the outcome were compacted.
+// [Node.Resolve] matches it if the entries that would show the outcome were compacted. That of [Node.Commands] and
+// [Node.RetainLog] matches it if a command would be missed.
 var ErrCompacted = proto.ErrCompacted
 
 // Errors between nodes. A Handler returns them, and transports carry them to the caller as codes,

@@ -42,7 +42,7 @@ type StateMachine interface {
 type Command struct {
 	Index Index
 	Term  Term
-	Data  []byte // valid only during the call; must not be changed
+	Data  []byte // must not be changed; a state machine may use it only during the call
 }
 
 // ApplyResult is the result of a command.

@@ -95,6 +95,11 @@ type Status struct {
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 
+	// RetainedFrom is the index of the last call of [Node.RetainLog]. RetentionLost says that the member has had to drop
+	// that entry. It then retains nothing until the next call.
+	RetainedFrom  Index `json:"retained_from,omitempty"`
+	RetentionLost bool  `json:"retention_lost,omitempty"`
+
 	// WitnessBytes is how much of Config.WitnessBytes a witness uses. It is 0 on a data member.
 	WitnessBytes uint64 `json:"witness_bytes,omitempty"`
 

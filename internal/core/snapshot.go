@@ -216,6 +216,12 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 	c.forgetWitness()
 }
 
+// RecordRetention changes the durable record of what the driver keeps of the log, and returns the number of that change.
+func (c *Core) RecordRetention(r proto.Retention) uint64 {
+	c.learned.Retention = r
+	return c.NoteChange()
+}
+
 // NoteCompactionWritten records that a write which has overtaken that of the core has compacted the storage.
 func (c *Core) NoteCompactionWritten(index proto.Index) { c.log.NoteCompactionWritten(index) }
 

@@ -55,6 +55,9 @@ func (c *Core) Reconfigured() uint64 { return c.reconfigured }
 // Learned returns what else the hard state holds.
 func (c *Core) Learned() proto.Learned { return c.learned }
 
+// RetainedFrom returns the index in the record of RecordRetention.
+func (c *Core) RetainedFrom() proto.Index { return c.learned.Retention.From }
+
 // LastChange returns the number of the last change of the hard state.
 func (c *Core) LastChange() uint64 { return c.lastChange }
 

@@ -398,7 +398,7 @@ func (d *Driver) trimLog(now time.Duration, at appliedMark) {
 	upTo = max(upTo, p.indexWithinBytes(at, min(uint64(d.settings.SnapshotBytes), spare/2)))
 	keep := p.indexWithinBytes(at, min(4*max(uint64(d.settings.SnapshotBytes), p.size), spare))
 	upTo, keep = d.boundsWhileFull(now, upTo, keep, covered)
-	upTo = min(upTo, d.heldAfter(now))
+	upTo = min(upTo, d.heldAfter(now), d.retainedAfter(keep))
 	if b := &d.spare; b.dueAt > 0 { // followers have had no chance to get these entries
 		keep = min(keep, b.first-1)
 	}
@@ -468,7 +468,7 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 	p.last, p.size, p.restoring, p.restoreError = appliedMark{e.ID.Index, p.bytes}, e.Size, 0, ""
 	p.marks, p.lastError, p.retryAt = nil, "", 0
 	d.space.SnapshotEnded(0)
-	d.durable.restored = e.ID.Index
+	d.durable.restored, d.retention.countedFrom = e.ID.Index, e.ID.Index
 	d.noteDurable(e.Synced)
 	if e.Synced.Err != nil {
 		p.lastError = proto.ErrorText(e.Synced.Err)

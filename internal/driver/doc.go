@@ -7,7 +7,7 @@
 //   - handover.go: the table of reasons to give up leadership. successor.go, rank.go: who follows. readiness.go,
 //     disk_stall.go: how fit this node is. transfer_requests.go: callers that want another leader.
 //   - lateness.go: whether another voter would serve faster. probes.go: which members this node can call.
-//   - read.go, resolve.go: callers that wait for the log.
+//   - read.go, resolve.go: callers that wait for the log. feed.go, retention.go: readers of the applied commands.
 //   - change_requests.go, incarnation_query.go, member_observation.go: callers that change the members.
 //   - reconciler.go, catch_up.go, incarnation_search.go, dead_members.go, intent_wait.go: intents, which outlast a leader.
 //     dismissal.go: members that have missed their removal.
@@ -25,7 +25,7 @@
 //   - status.go, shortfall.go, view.go, membership_view.go: what other layers may see. simulation_probe.go: what the
 //     simulation may see.
 //
-// Six policies own their state in packages below this one: space, fitness, sleep, compare, witness and addresses. They take plain
+// Seven policies own their state in packages below this one: space, fitness, sleep, compare, witness, feed and addresses. They take plain
 // values, and know neither a Driver nor a Core.
 //
 // The tests of this package step whole clusters, so they are also those of the core.

@@ -10,6 +10,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/addresses"
+	"github.com/raft/raft/internal/driver/feed"
 	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/sleep"
 	"github.com/raft/raft/internal/driver/space"
@@ -102,6 +103,8 @@ type Driver struct {
 	rebuild         rebuild
 	witnessed       witness.Ledger // the log of a witness
 	oneCopy         oneCopy
+	feed            feeding
+	retention       retention
 }
 
 // Settings are the parts of Config that the driver needs.
@@ -205,6 +208,8 @@ type Work struct {
 	Piece             *RestoreCall // whose next piece is to be read
 	Space             SpaceWork
 	DamagedReads      []core.Event // for followers; this leader is to hand over because of them, see [ReadDamaged]
+	FeedReads         []FeedRead
+	Examination       *ExaminationJob
 	Notices           []proto.RoutedNotice
 	Failed            []FailedRun
 	Outcomes          []waitOutcome
@@ -270,6 +275,7 @@ func New(c *core.Core, settings Settings) *Driver {
 		admission: admission{granted: math.MaxInt64},
 	}
 	d.probes.Prober = reach.New(reach.Settings{HeartbeatInterval: c.HeartbeatInterval(), ElectionTimeout: c.ElectionTimeout()})
+	d.feed.repeats = feed.Resume(c.Learned().Retention)
 	d.version = digestOf(settings.Version)
 	d.holdsCalls = d.isAboutToServe(0)
 	return d
@@ -301,6 +307,8 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceService(now)
 	d.advanceFloor(now)
 	d.advanceAdmission(now)
+	d.advanceFeed()
+	d.advanceRetention(now)
 	d.advanceRescue(now)
 	d.advancePin()
 	d.advanceSpace(now)
@@ -577,7 +585,7 @@ func (d *Driver) schedule(now time.Duration) {
 	case d.compaction.isPartial:
 	case d.scheduleChecksum(now):
 	case d.mayCapture() && d.needsCapture(now):
-		if d.applied <= d.core.Log().Durable() { // otherwise wait for the disk, which does not take long
+		if d.applied <= d.core.Log().Durable() && d.saveRepeats() { // otherwise wait for the disk, which does not take long
 			d.scheduleCapture(now)
 		}
 	case d.scheduleStream(now):
@@ -647,6 +655,7 @@ func (d *Driver) Stop(cause error) Work {
 	d.endMembershipWaits(err)
 	d.endReads(err)
 	d.endResolutions(err)
+	d.endFeed(err)
 	d.endSleep(err)
 	d.failRestore(d.restore, err)
 	return d.work

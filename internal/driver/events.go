@@ -20,6 +20,8 @@ type (
 		Index proto.Index
 		Bytes int  // of applied entries that no earlier event has counted
 		Done  bool // the whole task is applied
+
+		Repeats []proto.Index // commands of sessions that were not executed, and that no earlier event has listed
 	}
 	// SnapshotRestored reports that the state machine has restored a snapshot.
 	SnapshotRestored struct {
@@ -96,6 +98,7 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleSaveDone(now)
 	case *EntriesApplied:
 		d.applied = e.Index
+		d.feed.repeats.Add(e.Index, e.Repeats)
 		d.applying, d.compaction.fresh = !e.Done, false
 		d.advanceMark(e.Bytes)
 		d.finishBatches()
@@ -187,6 +190,14 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleResolveRequested(e)
 	case ResolveCancelled:
 		d.handleResolveCancelled(e)
+	case *FeedWait:
+		d.handleFeedWait(e)
+	case FeedCancelled:
+		d.handleFeedCancelled(e)
+	case Examined:
+		d.handleExamined(e)
+	case RetainRequested:
+		d.handleRetainRequested(e)
 	case *RestoreCall:
 		d.handleRestoreCall(e)
 	case RestoreCancelled:

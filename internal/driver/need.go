@@ -44,6 +44,7 @@ func (d *Driver) need() need {
 	d.addComparisonNeed(&n)
 	d.addSlotNeed(&n)
 	d.addWitnessNeed(&n)
+	d.addRetentionNeed(&n)
 	d.addLatenessNeed(&n)
 	d.survey.addNeed(&n)
 	n.wakeAt(d.probes.Alarm())

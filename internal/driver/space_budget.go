@@ -2,6 +2,7 @@ package driver
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/raft/raft/internal/driver/space"
@@ -195,14 +196,14 @@ func (d *Driver) isFreeingSpace(now time.Duration) bool {
 }
 
 // isCompactionUrgent reports whether the log must be compacted before its usual time. That is of no use while a
-// follower holds what is covered already.
+// follower or the retention holds what is covered already.
 func (d *Driver) isCompactionUrgent(now time.Duration) bool {
 	if !d.space.IsShort() && !d.logShare().IsLong {
 		return false
 	}
 	t := d.core.Incoming()
 	isReplaced := t != nil && t.LastError() == "" // a leader's snapshot is arriving, and needs the space
-	return !isReplaced && d.applied > d.compaction.last.index && d.coveredMark().index < d.heldAfter(now)
+	return !isReplaced && d.applied > d.compaction.last.index && d.coveredMark().index < min(d.heldAfter(now), d.retainedAfter(math.MaxUint64))
 }
 
 // syncsForSpace reports whether the log can be compacted without a snapshot that has found no space. A full node

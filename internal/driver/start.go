@@ -54,7 +54,7 @@ func (d *Driver) Resume(found RecoveredState) {
 	}
 	if d.core.Settings().DurableMachine {
 		d.applied, d.compaction.isPartial = found.Applied, found.IsPartial
-		d.compaction.beganOld = found.IsOld
+		d.compaction.beganOld, d.retention.countedFrom = found.IsOld, found.Applied
 		d.pin.received = found.SnapshotBytes // the first step drops that unless a restore is due
 		d.noteDurable(StateSynced{Index: found.Checkpoint.Index, SessionBytes: uint64(len(found.Checkpoint.Sessions))})
 		d.compaction.fresh, d.compaction.last = false, appliedMark{index: min(found.Applied, max(c.Log().Compacted().Index, c.Snapshot().Index))}

@@ -24,6 +24,7 @@ func (d *Driver) Status(now time.Duration, applied proto.Index, shortage error) 
 		Receiving:    c.Incoming().Status(now),
 		Asleep:       d.isAsleep,
 		Refused:      d.refused,
+		RetainedFrom: c.RetainedFrom(), RetentionLost: d.isRetentionLost(),
 		Comparison:   comparisonStatus(d.comparisonResult()),
 		OtherCluster: d.survey.all(),
 	}

@@ -62,6 +62,9 @@ func (d *Driver) scheduleStream(now time.Duration) bool {
 	if !slices.ContainsFunc(d.followers, (*follower).AwaitsView) || d.hasView() {
 		return false
 	}
+	if !d.saveRepeats() {
+		return true
+	}
 	var next *follower
 	for _, p := range d.followers {
 		if p.AwaitsView() && (next == nil || d.goesBefore(now, p, next)) {

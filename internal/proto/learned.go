@@ -43,6 +43,8 @@ type Learned struct {
 	Inviter        NodeID
 	InviterAddress string
 
+	Retention Retention
+
 	IsWitness bool // this incarnation is; see [witnessMark]
 }
 
@@ -57,7 +59,8 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasRemoval := c.reading || l.DismissedAt > 0 || l.Inviter != ""
+	hasRetention := c.reading || l.Retention.From > 0
+	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
 	hasConsent := hasName || l.Consent != Consent{}
 	if hasConsent || l.askedBefore != nil {
@@ -74,6 +77,9 @@ func (l *Learned) fields(c *codec) {
 		number(c, &l.DismissedAt)
 		c.node(&l.Inviter)
 		c.address(&l.InviterAddress)
+	}
+	if hasRetention {
+		l.Retention.fields(c)
 	}
 }
 

@@ -42,6 +42,8 @@ type Status struct {
 	Comparison         *Comparison       `json:"comparison,omitempty"`
 	DiskFreeBytes      uint64            `json:"disk_free_bytes,omitempty"`
 	DiskBytes          uint64            `json:"disk_bytes,omitempty"`
+	RetainedFrom       Index             `json:"retained_from,omitempty"`
+	RetentionLost      bool              `json:"retention_lost,omitempty"`
 	WitnessBytes       uint64            `json:"witness_bytes,omitempty"`
 	OneCopySince       time.Time         `json:"one_copy_since,omitzero"`
 	Refused            uint64            `json:"refused"`

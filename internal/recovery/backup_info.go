@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -31,8 +32,17 @@ func infoOf(m proto.BackupMetadata) BackupInfo {
 }
 
 // CheckBackup reads and checks a whole backup.
-func CheckBackup(r io.Reader) (BackupInfo, error) {
-	info, err := readBackup(r, discardState)
+func CheckBackup(r io.Reader) (BackupInfo, error) { return CopyState(r, io.Discard) }
+
+// CopyState reads and checks a whole backup, and writes its state to w.
+func CopyState(r io.Reader, w io.Writer) (BackupInfo, error) {
+	if w == nil {
+		return BackupInfo{}, errors.New("raft: cannot read a backup: the writer is nil")
+	}
+	info, err := readBackup(r, func(state io.Reader, _ proto.BackupMetadata) error {
+		_, err := io.Copy(w, state)
+		return err
+	})
 	return info, backupError("read a backup", err)
 }
 

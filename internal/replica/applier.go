@@ -52,6 +52,7 @@ type applier struct {
 	commands []Command
 	results  []ApplyResult
 	steps    []sessionStep // of the session entries in the chunk
+	repeats  []proto.Index // for the next event, see [driver.EntriesApplied]
 }
 
 // reporter receives the events of an applier.
@@ -136,9 +137,14 @@ func (a *applier) applyAll(task *driver.ApplyTask) error {
 		a.reached, a.midChange = proto.LastIndex(entries), false
 		next = proto.LastIndex(entries) + 1
 		a.syncFirstCommands(entries)
-		a.replica.postApplied(driver.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
+		a.report(driver.EntriesApplied{Index: next - 1, Bytes: entries.Size(), Done: next > task.Last})
 	}
 	return nil
+}
+
+func (a *applier) report(e driver.EntriesApplied) {
+	e.Repeats, a.repeats = a.repeats, nil
+	a.replica.postApplied(e)
 }
 
 // entries returns entries of a task, from first on.
@@ -175,7 +181,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 		}
 		now := a.now()
 		if now-reported >= SlowChunk { // otherwise the end of the task comes soon enough
-			a.replica.postApplied(driver.EntriesApplied{Index: entry.Index})
+			a.report(driver.EntriesApplied{Index: entry.Index})
 			reported = now
 		}
 		if took := now - start; took < SlowChunk {
@@ -191,7 +197,7 @@ func (a *applier) applyInChunks(entries proto.Entries) error {
 // commandIn returns the command of a session's entry, if it has one to execute.
 func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 	if entry.Index <= a.alreadyApplied {
-		replaySession(a.sessions, entry)
+		a.repeats = replaySession(a.sessions, entry, a.repeats)
 		return nil, false
 	}
 	switch entry.Kind {
@@ -199,6 +205,7 @@ func (a *applier) commandIn(entry proto.LogEntry) (command []byte, ok bool) {
 		a.steps = append(a.steps, sessionStep{})
 		step := &a.steps[len(a.steps)-1]
 		command = step.begin(a.sessions, entry)
+		a.repeats = step.noteRepeat(entry, a.repeats)
 		return command, step.Executes
 	default:
 		return nil, false

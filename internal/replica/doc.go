@@ -14,6 +14,7 @@
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
 //     checkpoint.go: how it makes a durable state suffice for a start.
 //   - restore.go, trial.go: a backup replaces the state of the running cluster.
+//   - feed.go: the requests and the jobs of readers of the log.
 //   - witness.go: the start of a voter without a state. scan.go: how the log is read back.
 //   - space.go: the jobs that measure and free disk space.
 //   - share.go: what it borrows from the budgets of a host. sleep.go: what that tells a sleeper.

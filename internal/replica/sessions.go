@@ -50,6 +50,14 @@ func (s *sessionStep) begin(t *session.Table, entry proto.LogEntry) (command []b
 	return command
 }
 
+// noteRepeat appends the index of the step's entry to repeats, if that has a command which is not executed.
+func (s *sessionStep) noteRepeat(entry proto.LogEntry, repeats []proto.Index) []proto.Index {
+	if entry.Kind == proto.EntrySessionCommand && !s.Executes {
+		return append(repeats, entry.Index)
+	}
+	return repeats
+}
+
 // outcome returns the result for the proposer of the entry. For a command it is that of its one
 // execution.
 func (s *sessionStep) outcome(known proto.ApplyErrors) (proto.Result, error) {
@@ -103,14 +111,16 @@ func recoverSessions(storage store.Storage, d *driver.Driver, found driver.Recov
 		d.RestoreFirst()
 		return session.New(), nil
 	}
+	var repeats []proto.Index
 	err = scanLog(storage, v.Terms, at+1, v.Applied, func(entries proto.Entries) {
 		for entry := range entries.All() {
-			replaySession(table, entry)
+			repeats = replaySession(table, entry, repeats)
 		}
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: node %s: entries %d to %d of the log cannot be read for the sessions in them: %w", id, at+1, v.Applied, err)
 	}
+	d.ResumeRepeats(at, repeats)
 	return table, nil
 }
 
@@ -122,11 +132,12 @@ func lackOfSessions(snapshots *store.Snapshots, found driver.RecoveredState) err
 	return &proto.CorruptError{File: snapshots.Dir, Reason: "no checkpoint and no intact snapshot has the client sessions at that entry"}
 }
 
-// replaySession records an entry that the state machine has applied earlier. Its reply is not known.
-func replaySession(table *session.Table, entry proto.LogEntry) {
+// replaySession records an entry that the state machine has applied earlier. Its reply is not known. It returns what noteRepeat does.
+func replaySession(table *session.Table, entry proto.LogEntry, repeats []proto.Index) []proto.Index {
 	var step sessionStep
 	step.begin(table, entry)
 	table.Finish(&step.Step, nil)
+	return step.noteRepeat(entry, repeats)
 }
 
 // sessionsAt returns the table as of applied, or as of an earlier entry after which the log

@@ -134,6 +134,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	r.executeSnapshotWork(w)
 	r.executeRestoreWork(w)
 	r.executeSpaceWork(w.Space)
+	r.executeFeedWork(w)
 	r.endWaits(w)
 	driver.SendReplies(w.Replies)
 	if w.Apply != nil {

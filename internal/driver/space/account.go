@@ -98,6 +98,14 @@ func (a *Account) Unused() int64 {
 	return a.disk.Free + a.disk.Recycled - a.disk.Margin - 2*a.disk.Segment - a.others - a.spent
 }
 
+// LogBytes returns how much of the disk the entries of the log take, or a little more.
+func (a *Account) LogBytes() int64 {
+	if a.disk.Share.Step > 0 {
+		return a.disk.Share.Bytes
+	}
+	return a.disk.Log - a.disk.Recycled - a.disk.Secured
+}
+
 // Disk returns the last measurement.
 func (a *Account) Disk() proto.DiskSpace { return a.disk }
 
