@@ -103,7 +103,7 @@ func (d *Driver) DiskSpace() int {
 
 // commandSpace returns how many bytes of commands this node may append as a leader.
 func (d *Driver) commandSpace(now time.Duration) int64 {
-	return min(d.measuredSpace(now), d.space.BelowCeiling(), d.spaceOnWitness(now))
+	return min(d.measuredSpace(now), d.space.BelowCeiling(), d.spaceOnWitness(now, d.admission.next))
 }
 
 // measuredSpace is commandSpace without the ceiling of a host's logs.
@@ -126,7 +126,7 @@ func (d *Driver) diskFullError(now time.Duration) error {
 	if c := d.core; !d.majorityHasSpace(now, true) {
 		return fmt.Errorf("%w: leader %s reports that no majority of the voters has disk space", proto.ErrDiskFull, c.ID())
 	}
-	if d.spaceOnWitness(now) < min(d.space.Commands(), d.space.BelowCeiling()) {
+	if d.spaceOnWitness(now, 0) < min(d.space.Commands(), d.space.BelowCeiling()) {
 		return fmt.Errorf("%w: leader %s reports that %s", proto.ErrDiskFull, d.core.ID(), d.describeFullWitness())
 	}
 	if disk := d.space.Disk(); d.exceedsLogShare() || disk.IsLimited || space.LacksInodes(disk) {
@@ -139,10 +139,11 @@ func (d *Driver) diskFullError(now time.Duration) error {
 func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 	a, bytes := &d.admission, int64(b.LogBytes())
 	if bytes > a.granted {
+		d.care.refused = bytes
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: d.diskFullError(now)})
 		return false
 	}
-	a.granted, a.isBlocked = a.granted-bytes, false
+	a.granted, a.isBlocked, d.care.refused = a.granted-bytes, false, 0
 	d.space.FoundSpace(now)
 	return true
 }

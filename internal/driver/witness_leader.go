@@ -17,7 +17,8 @@ import (
 
 // witnessCare is what a leader keeps for that. The zero value is that of a cluster without a witness.
 type witnessCare struct {
-	marks witness.Marks
+	marks   witness.Marks
+	refused int64 // the size of the last batch, if it was refused for space
 
 	holdAt    time.Duration // when commands were last held for a change; 0: not since the last change
 	isHolding bool          // a change has asked for that in this batch of steps
@@ -30,16 +31,16 @@ func (d *Driver) advanceFloor(now time.Duration) {
 		return
 	}
 	m.Follow(c.Log())
-	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.awaitsWitness(now)) {
+	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.fillsWitness(now, max(d.admission.next, d.care.refused))) {
 		d.append(now, len(proto.FloorMark(floor)), core.FloorProposed{})
 		m.Appended(floor, c.Log().Last())
 		m.Follow(c.Log())
 	}
 }
 
-// spaceOnWitness returns how many bytes of commands the witness takes. One that is silent or has no vote sets no limit, because
-// commits do not need it, and a stub catches it up.
-func (d *Driver) spaceOnWitness(now time.Duration) int64 {
+// spaceOnWitness returns how many bytes of commands the witness takes, if the next batch has a size. One that is silent or has no
+// vote sets no limit, because commits do not need it, and a stub catches it up.
+func (d *Driver) spaceOnWitness(now time.Duration, next int64) int64 {
 	c, id := d.core, d.currentOrder().witness
 	if id == "" {
 		return math.MaxInt64
@@ -47,12 +48,12 @@ func (d *Driver) spaceOnWitness(now time.Duration) int64 {
 	if p := d.follower(id); p == nil || !c.Configuration().Votes(id) || now >= p.Contact()+c.ElectionTimeout() {
 		return math.MaxInt64
 	}
-	return d.care.marks.Allowed(int64(min(d.settings.MaxUnappliedBytes, witness.Unknown)), d.admission.next)
+	return d.care.marks.Allowed(int64(min(d.settings.MaxUnappliedBytes, witness.Unknown)), next)
 }
 
-// awaitsWitness reports whether the witness has no room for the next commands.
-func (d *Driver) awaitsWitness(now time.Duration) bool {
-	return d.spaceOnWitness(now) < max(1, d.admission.next)
+// fillsWitness reports whether the witness has no room for a batch of a size, or for any.
+func (d *Driver) fillsWitness(now time.Duration, bytes int64) bool {
+	return d.spaceOnWitness(now, bytes) < max(1, bytes)
 }
 
 func (d *Driver) describeFullWitness() string {
@@ -139,7 +140,7 @@ func (d *Driver) explainWitness(now time.Duration, s *proto.Status) {
 	if d.oneCopy.isPresent {
 		s.Addf(proto.CauseOneCopy, "only one data member votes or answers, so the state has one copy")
 	}
-	if d.admission.refuses && d.awaitsWitness(now) {
+	if (d.admission.refuses || d.care.refused > 0) && d.fillsWitness(now, d.care.refused) {
 		s.AddReason(proto.CauseDiskFull, d.describeFullWitness())
 	}
 }

@@ -71,6 +71,9 @@ func (n *Node) awaitStart(ctx context.Context) error {
 		n.pause(ctx, n.settings.HeartbeatInterval)
 		_, err = n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
 	}
+	if errors.Is(err, proto.ErrWitness) { // it serves, and has no state that could lag
+		return nil
+	}
 	if !errors.Is(err, proto.ErrStopped) {
 		return err
 	}

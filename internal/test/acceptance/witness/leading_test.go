@@ -1,0 +1,130 @@
+package witness_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// leaveNewestOnWitness loses a, after commands that only it and the witness have got.
+func (c *cluster) leaveNewestOnWitness(kiB int) {
+	c.Network.Isolate("b")
+	c.write("a", kiB)
+	c.Kill("a")
+	c.Network.Heal()
+}
+
+func TestWitnessHandsOverTheEntriesThatOnlyItHas(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		c.write("a", 2<<10)
+		c.leaveNewestOnWitness(2 << 10)
+		began := time.Now()
+		require.Equal(t, raft.NodeID("b"), c.Leader())
+		require.Less(t, time.Since(began), 2*electionTimeout+2*heartbeat, "the witness campaigns as soon as it has refused b")
+		c.write("b", 64)
+		c.requireWritten("b")
+	})
+}
+
+func TestCallersSeeNoLeaderWhileTheWitnessLeads(t *testing.T) {
+	inCluster(t, 2, configured(fixture.ForwardingAll), func(t *testing.T, c *cluster) {
+		var hasRun atomic.Bool
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		c.Lead(ctx, "w", func(context.Context) { hasRun.Store(true) })
+		c.DropEntriesTo("b")
+		c.write("a", 64)
+		c.Kill("a")
+		c.Eventually(convergeTime, "the witness leads", func() bool { return len(c.Status("w").Peers) > 0 })
+		settle()
+
+		for _, id := range c.Running() {
+			s := c.Status(id)
+			require.Empty(t, s.Leader+raft.NodeID(s.LeaderAddress))
+			require.NotEqual(t, raft.Leader, s.Role)
+			require.Contains(t, s.Causes, raft.CauseNoLeader)
+			require.Contains(t, s.Reason, "the witness w leads only until")
+			require.Error(t, s.Readiness(raft.ReadyOptions{}).Err())
+		}
+		_, read := c.Node("b").ReadIndex(ctx)
+		for _, err := range []error{read, fixture.Propose(ctx, c.Node("b"))} {
+			var none *raft.NotLeaderError
+			require.ErrorAs(t, err, &none)
+			require.Empty(t, none.Leader)
+		}
+		soon, end := context.WithTimeout(ctx, electionTimeout)
+		defer end()
+		require.ErrorIs(t, c.Node("w").RemoveMember(soon, "a"), raft.ErrNotAccepted)
+		require.Equal(t, "a:voter b:voter w:voter ", c.Roles("w"))
+
+		c.Network.Intercept(nil)
+		require.Equal(t, raft.NodeID("b"), c.Leader())
+		c.requireWritten("b")
+		require.False(t, hasRun.Load())
+	})
+}
+
+func TestDataMemberThatIsUpToDateLeadsWithoutTheWitnessTrying(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "w", Priority: 9}))
+		c.RequireStableLeader("a", 30*electionTimeout, "a witness has the highest priority")
+		for range 10 {
+			leader := c.Leader()
+			c.write(leader, 32)
+			settle()
+			c.Network.Isolate(leader)
+			c.LeaderOf(c.Others(leader)...)
+			c.Network.Heal()
+		}
+		c.Stop(c.Leader())
+		c.Leader()
+		require.Zero(t, c.Node("w").Metrics().ElectionsWon)
+	})
+}
+
+// Of the majority that is left, d is below the floor and c lacks the newest entries.
+func TestWitnessThatLeadsSendsNoSnapshot(t *testing.T) {
+	inCluster(t, 4, fixture.Options{}, func(t *testing.T, c *cluster) {
+		c.Kill("d")
+		c.write("a", 2<<10)
+		c.awaitKept(1100)
+		c.Kill("c")
+		c.write("a", 256)
+		c.Kill("a", "b")
+		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+			_, isSnapshot := message.(*raft.InstallSnapshot)
+			assert.False(t, isSnapshot && from == "w")
+			return raft.Verdict{}
+		})
+		c.Start("c", "d")
+		require.Equal(t, raft.NodeID("c"), c.Leader())
+		c.write("c", 64)
+		c.requireWritten("c", "d")
+	})
+}
+
+func TestWitnessEndsAJointPhase(t *testing.T) {
+	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
+		c.Join("c")
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("c")))
+		settle()
+		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			_, isEntries := message.(*raft.AppendEntries)
+			_, isAck := message.(*raft.AppendResponse)
+			return raft.Verdict{Drop: from == "a" && isEntries && to != "w" || to == "a" && isAck}
+		})
+		go c.change("a", fixture.UpdateTo("c", raft.Voter), raft.MemberChange{Kind: raft.ChangeRemove, Member: fixture.Member("a")})
+		c.Eventually(convergeTime, "the joint phase on the witness", func() bool { return c.Status("w").Joint })
+		c.Kill("a")
+		c.AwaitRoles("b:voter c:voter w:voter")
+		c.write(c.Leader(), 64)
+		c.requireWritten("b", "c")
+	})
+}

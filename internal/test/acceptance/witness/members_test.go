@@ -1,0 +1,246 @@
+package witness_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+func removal(id raft.NodeID) raft.MemberChange {
+	return raft.MemberChange{Kind: raft.ChangeRemove, Member: fixture.Member(id), Force: true}
+}
+
+func addition(id raft.NodeID, role raft.MemberRole) raft.MemberChange {
+	return raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: id, Address: fixture.AddressOf(id), Role: role}, Force: true}
+}
+
+func TestClusterHasAtMostOneWitness(t *testing.T) {
+	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
+		ctx, a := fixture.TimeoutContext(t), c.Node("a")
+		c.Join("w2")
+		for i, err := range []error{
+			a.AddVoter(ctx, fixture.Member("w2")),
+			a.AddLearner(ctx, fixture.Member("w2")),
+			a.EnsureMember(ctx, fixture.Member("w2")),
+			a.ReplaceMember(ctx, "w", fixture.Member("w2")),
+			c.change("a", removal("w"), addition("w2", raft.Voter)),
+			c.change("a", removal("w"), addition("w2", raft.Learner)),
+		} {
+			require.ErrorIs(t, err, raft.ErrInvalidChange, i)
+			require.ErrorContains(t, err, "at most one", i)
+		}
+		require.NoError(t, a.RemoveMember(ctx, "w"))
+		require.NoError(t, a.AddVoter(ctx, fixture.Member("w2")))
+		require.True(t, c.Status("a").Members[2].Witness)
+	})
+}
+
+func TestLearnerThatWasAddedBeforeItRanCannotBeASecondWitness(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("w2")))
+		c.Join("w2")
+		settle()
+		s := c.Status("a")
+		require.False(t, s.Members[3].Witness)
+		require.Contains(t, s.Peers[2].Trouble, "at most one")
+		require.Zero(t, c.Status("w2").LastIndex)
+	})
+}
+
+func TestLastDataVoterStays(t *testing.T) {
+	inCluster(t, 1, fixture.Options{}, func(t *testing.T, c *cluster) {
+		for _, err := range []error{c.change("a", removal("a")), c.setRole("a", "a", raft.Learner)} {
+			require.ErrorIs(t, err, raft.ErrInvalidChange)
+			require.ErrorContains(t, err, "no voter but the witness")
+		}
+	})
+}
+
+func TestCallersCannotChooseWhoIsAWitness(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		b, w, added := fixture.UpdateTo("b", raft.Voter), fixture.UpdateTo("w", raft.Voter), addition("c", raft.Learner)
+		b.Member.Witness, added.Member.Witness, w.Member.Priority = true, true, 1
+		c.Join("c")
+		require.NoError(t, c.change("a", b, w, added))
+		for _, m := range c.Status("a").Members {
+			require.Equal(t, m.ID == "w", m.Witness, m.ID)
+		}
+	})
+}
+
+func TestChangeThatWouldLeaveOneCopyOfAnEntryIsRefused(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		c.write("a", 2<<10)
+		c.Join("c")
+		err := c.change("a", removal("b"), addition("c", raft.Voter))
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "add new members as learners")
+		require.Equal(t, "a:voter b:voter w:voter ", c.Roles("a"))
+	})
+}
+
+func TestChangeWaitsUntilTheNewDataVoterHasEverything(t *testing.T) {
+	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
+		c.Join("c")
+		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("c")))
+		c.DropEntriesTo("c")
+		c.write("a", 2<<10)
+		ended := make(chan error, 1)
+		go func() {
+			ended <- fixture.Changing(removal("b"), fixture.UpdateTo("c", raft.Voter))(t.Context(), c.Node("a"))
+		}()
+		var held, longest time.Duration
+		for began := time.Now(); time.Since(began) < 10*electionTimeout; time.Sleep(heartbeat / 10) {
+			before := time.Now()
+			c.written = append(c.written, fmt.Sprint(before))
+			c.Propose("a", fmt.Sprint(before))
+			held, longest = held+time.Since(before), max(longest, time.Since(before))
+		}
+		require.LessOrEqual(t, longest, electionTimeout)
+		require.LessOrEqual(t, held, 3*electionTimeout)
+		require.Equal(t, "a:voter b:voter c:learner w:voter ", c.Roles("a"))
+
+		c.Network.Intercept(nil)
+		c.Eventually(convergeTime, "the change", func() bool { return len(ended) > 0 })
+		require.NoError(t, <-ended)
+		c.Kill("a")
+		c.requireWritten("c")
+	})
+}
+
+// The learner is further away than the others, so under load it never has the last committed entry.
+func TestLearnerIsPromotedUnderLoad(t *testing.T) {
+	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
+		c.Join("c")
+		c.DelayAll(5 * time.Millisecond)
+		c.Network.Delay("a", "c", 50*time.Millisecond, 50*time.Millisecond)
+		load, stop := context.WithCancel(t.Context())
+		var callers sync.WaitGroup
+		for range 2 {
+			callers.Go(func() {
+				for load.Err() == nil {
+					assert.NoError(t, fixture.Propose(t.Context(), c.Node("a")))
+				}
+			})
+		}
+		err := c.Node("a").ReplaceMember(fixture.TimeoutContext(t), "b", fixture.Member("c"))
+		stop()
+		callers.Wait()
+		require.NoError(t, err)
+		require.Equal(t, "a:voter c:voter w:voter ", c.Roles("a"))
+	})
+}
+
+func TestOnlyDataMembersAreSwappedForTheDead(t *testing.T) {
+	options := configured(func(c *raft.Config) { c.RemoveDeadAfter = 4 * electionTimeout })
+	options.Ended = fixture.MayBeRemoved
+	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
+		c.Kill("b")
+		c.AddVoters("c")
+		c.AwaitRoles("a:voter c:voter w:voter")
+		c.Kill("w")
+		time.Sleep(convergeTime)
+		c.Join("d")
+		require.ErrorContains(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")), "remove dead members first")
+		c.RequireStableRoles("a:voter c:voter w:voter")
+	})
+}
+
+func TestWitnessTakesNoDeadDataMembersPlace(t *testing.T) {
+	options := configured(func(c *raft.Config) { c.RemoveDeadAfter = 4 * electionTimeout })
+	options.Ended = fixture.MayBeRemoved
+	inCluster(t, 4, options, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "w"))
+		c.Kill("d")
+		time.Sleep(convergeTime)
+		c.AddVoters("w2")
+		c.RequireStableRoles("a:voter b:voter c:voter d:voter w2:voter")
+	})
+}
+
+// sameConfig gives a, b and w the same Peers, so that each comes back by itself.
+func sameConfig() fixture.Options {
+	peers := map[raft.NodeID]string{"a": fixture.AddressOf("a"), "b": fixture.AddressOf("b"), "w": fixture.AddressOf("w")}
+	return withWitnesses(fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: func(c *raft.Config) {
+		fixture.FrequentSnapshots(c)
+		c.Join, c.Peers, c.Admit = true, peers, fixture.AdmitMembers
+	}})
+}
+
+func TestAnyMachineIsWipedAndComesBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{Cluster: fixture.NewCluster(t, 2, sameConfig())}
+		c.Add("w")
+		c.Start(c.IDs...)
+		isWhole := func() bool {
+			return c.Status("w").Readiness(raft.ReadyOptions{}).Err() == nil && c.Status("a").Readiness(raft.ReadyOptions{}).Err() == nil &&
+				c.Status("b").Readiness(raft.ReadyOptions{}).Err() == nil
+		}
+		for _, id := range []raft.NodeID{"a", "w", "b", "a", "b", "w"} {
+			c.Eventually(4*convergeTime, "three ready voters", isWhole)
+			c.write(c.Leader(), 768)
+			c.Wipe(id)
+		}
+		c.Eventually(4*convergeTime, "three ready voters", isWhole)
+		c.requireWritten("a", "b")
+		require.True(t, c.Status(c.Leader()).Members[2].Witness)
+	})
+}
+
+func TestWitnessFoundsNoCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.WaitingNodes(t, 2, withWitnesses(fixture.Options{}), "a", "b")
+		c.Join("w")
+		err := c.Node("a").Found(fixture.TimeoutContext(t), fixture.Member("a"), fixture.Member("b"), fixture.Member("w"))
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
+		require.ErrorContains(t, err, "w is a witness")
+	})
+}
+
+// damage writes some commands, and corrupts one of them in the logs of members.
+func (c *cluster) damage(ids ...raft.NodeID) {
+	from := len(c.written)
+	c.ProposeMany(c.Leader(), from, 5)
+	settle()
+	c.written = c.Applied("a")
+	for _, id := range ids {
+		c.Corrupt(id, fixture.LogFiles, c.written[from+1])
+	}
+}
+
+func TestDamagedMembersAreRepaired(t *testing.T) {
+	inCluster(t, 2, fixture.Repairing(t), func(t *testing.T, c *cluster) {
+		for _, id := range []raft.NodeID{"w", "b"} {
+			c.damage(id)
+			c.Eventually(time.Minute, "the repair of "+string(id), func() bool { return c.Status(id).Repairs > 0 })
+			c.AwaitReady(id)
+		}
+		c.AwaitRoles("a:voter b:voter w:voter")
+		require.True(t, c.Status("a").Members[2].Witness)
+		c.Kill("a")
+		c.write(c.Leader(), 64)
+		c.requireWritten("b")
+	})
+}
+
+func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
+	inCluster(t, 1, fixture.Repairing(t), func(t *testing.T, c *cluster) {
+		c.damage("a", "w")
+		time.Sleep(time.Minute)
+		require.Zero(t, c.Status("a").Repairs+c.Status("w").Repairs)
+		c.Restart("a", "w")
+		c.write(c.Leader(), 64)
+		c.requireWritten("a")
+	})
+}

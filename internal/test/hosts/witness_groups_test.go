@@ -1,0 +1,154 @@
+package hosts_test
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// dataGroup is the only group that has a state on the host c.
+const dataGroup = 1 << 20
+
+// witnessesOnC returns options with which the host c is the witness of all other groups.
+func witnessesOnC(configure func(*raft.HostConfig)) options {
+	return options{configure: configure, open: func(id raft.NodeID, group raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if config.Witness = id == "c" && group != dataGroup; config.Witness {
+			return nil, nil
+		}
+		return r, nil
+	}}
+}
+
+// foundWitnessed creates the groups 1 to n on a, b and c, and waits until they sleep with three voters.
+func (f *fleet) foundWitnessed(n int) (groups []raft.GroupID) {
+	for group := range raft.GroupID(n) {
+		groups = append(groups, group+1)
+		for _, id := range abc {
+			f.create(id, group+1, abc...)
+		}
+	}
+	for _, group := range groups {
+		f.eventually("the witness votes", func() bool {
+			members := f.node("c", group).Status().Members
+			return len(members) == 3 && members[2].Witness && members[2].Role == raft.Voter
+		})
+	}
+	f.awaitAsleep(groups, abc...)
+	return groups
+}
+
+func TestGroupsWithWitnessesSleepAndFailOver(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.BalanceLeaders = true }), func(t *testing.T, f *fleet) {
+		groups := f.foundWitnessed(12)
+		time.Sleep(time.Minute) // for the leaders to find their places
+		f.requireQuiet(10 * time.Minute)
+		f.crash("a")
+		for _, group := range groups {
+			require.Equal(t, raft.NodeID("b"), f.leader(group))
+			f.propose(group, "without a")
+		}
+		f.awaitAsleep(groups, "b", "c")
+		for _, group := range groups {
+			require.Contains(t, f.node("b", group).Status().Causes, raft.CauseOneCopy)
+		}
+		f.start("a")
+		for _, group := range groups {
+			f.awaitEqual(group, "a", "b")
+		}
+	})
+}
+
+func TestWitnessesThatFillAHostLeaveRoomForReadsAndDemotions(t *testing.T) {
+	t.Parallel()
+	count := testenv.Size(40, 1000)
+	logBytes := count * (32 << 10)
+	small := func(c *raft.HostConfig) {
+		if c.ID == "c" {
+			c.LogBytes = logBytes
+		}
+	}
+	inBubble(t, 3, witnessesOnC(small), func(t *testing.T, f *fleet) {
+		groups := f.foundWitnessed(count)
+		f.create("c", dataGroup, "c")
+		f.stop("b")
+		command := []byte(strings.Repeat("x", 1<<10))
+		inEach := func(do func(raft.GroupID, *raft.Node)) {
+			var callers sync.WaitGroup
+			for _, group := range groups {
+				callers.Go(func() { do(group, f.node("a", group)) })
+			}
+			callers.Wait()
+		}
+		for _, group := range groups {
+			require.Equal(t, raft.NodeID("a"), f.leader(group))
+		}
+		inEach(func(_ raft.GroupID, n *raft.Node) {
+			var err error
+			for ; err == nil; time.Sleep(heartbeat) {
+				_, err = n.Propose(t.Context(), command)
+			}
+			assert.ErrorIs(t, err, raft.ErrDiskFull)
+		})
+		kept := f.host("c").Status().LogBytes
+		require.Greater(t, kept, int64(logBytes/2))
+		require.Less(t, kept, int64(logBytes))
+		for range 50 {
+			f.propose(dataGroup, string(command))
+		}
+
+		inEach(func(_ raft.GroupID, n *raft.Node) {
+			_, read := n.ReadIndex(f.context())
+			demoted := n.EnsureMember(f.context(), raft.Member{ID: "b", Role: raft.Learner})
+			_, written := n.Propose(f.context(), command)
+			assert.NoError(t, errors.Join(read, demoted, written))
+		})
+	})
+}
+
+func TestFullHostCompactsNoWitnessBeyondItsFloor(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }), func(t *testing.T, f *fleet) {
+		f.foundWitnessed(1)
+		f.create("c", dataGroup, "c")
+		f.stop("b")
+		command := strings.Repeat("x", 16<<10)
+		for range 20 {
+			f.propose(1, command)
+		}
+		for range 200 {
+			f.propose(dataGroup, command)
+		}
+		written := f.recorder("a", 1).Seen()
+		f.crash("a", "c")
+		f.start("b", "c")
+		f.eventually("b has all commands", func() bool { return len(f.recorder("b", 1).Seen()) == len(written) })
+		require.Len(t, written, 20)
+	})
+}
+
+func TestHostMayBeTheWitnessOfAllItsGroups(t *testing.T) {
+	t.Parallel()
+	o := witnessesOnC(func(c *raft.HostConfig) { c.Witness = c.ID == "c" })
+	o.open = func(_ raft.NodeID, _ raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if config.Witness {
+			return nil, nil
+		}
+		return r, nil
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.foundWitnessed(2)
+		f.stop("c")
+		f.start("c")
+		f.stop("a")
+		f.propose(2, "with the witness")
+	})
+}
