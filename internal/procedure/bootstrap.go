@@ -30,7 +30,7 @@ type initialMembers struct {
 
 func newInitialMembers(s *Settings) initialMembers {
 	f := initialMembers{others: driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
-	if len(f.others) < len(s.Peers) {
+	if len(f.others) < len(s.Peers) && !s.Self.Witness { // a witness lets the others begin, and joins them afterwards
 		f.first = core.Bootstrap(s.Self.ID, s.Cluster, s.Group, s.Peers, 0)
 	}
 	return f

@@ -97,7 +97,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
-	case !isJoined && !m.Self.Witness && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
+	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
 		f.isInvited = false
 		if m.KnowsNone && p.isPrompt(m) {
 			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true
