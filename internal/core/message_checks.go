@@ -104,7 +104,7 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
 	if err == nil && c.IsWitness() && !r.KnowsWitnesses {
-		err = fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, h.From)
+		err = c.witnessUnknownTo(h.From)
 	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
@@ -176,6 +176,8 @@ func (c *Core) checkHeader(h proto.Header) error {
 	switch {
 	case proto.GroupID(h.Group) != c.settings.Group:
 		return fmt.Errorf("%w: a request of %s for group %d arrived at %s, which runs without a host", proto.ErrWrongCluster, h.From, h.Group, c.settings.ID)
+	case h.Fingerprint != c.settings.Fingerprint && waits && c.IsWitness() && h.Disk == 0:
+		return c.witnessUnknownTo(h.From)
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherIncarnation:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits:

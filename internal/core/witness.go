@@ -28,6 +28,11 @@ func (c *Core) checkOwnKind(next proto.Configuration) {
 	}
 }
 
+// witnessUnknownTo returns the error with which a witness refuses to be added by a leader that would take it for a data member.
+func (c *Core) witnessUnknownTo(leader proto.NodeID) error {
+	return fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, leader)
+}
+
 // CheckWitnesses returns an error if a change to next breaks rule 1. The witness of the configuration in force still counts,
 // because the change may be lost.
 func (c *Core) CheckWitnesses(next proto.Configuration) error {
