@@ -23,7 +23,7 @@ func TestDefaultsAreDocumented(t *testing.T) {
 		documented[row[1]] = row[2]
 	}
 	config := Config{}.withDefaults()
-	units := map[string]float64{"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": float64(time.Second)}
+	units := map[string]float64{"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "s": float64(time.Second)}
 	for i, fields := 0, reflect.ValueOf(config); i < fields.NumField(); i++ {
 		field, value := fields.Type().Field(i), fields.Field(i)
 		if !value.CanInt() && !value.CanFloat() {

@@ -70,6 +70,8 @@
 //   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
 //   - results, and work that only the leader does: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
 //   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
+//   - a cheap third voter: Config.Witness
+//   - commands for other systems: [Node.Commands], [Node.RetainLog]
 //   - many groups in one process: [Host], [HostConfig]
 //   - operation: [Node.Status], [Node.Metrics], [Node.Events], [Node.WatchLeader], [Node.Tune], and package admin
 //   - data: [Node.TakeSnapshot], [Node.Backup], [RestoreBackup], [BackupChecker], Config.Repair, [ChecksumStateMachine]

@@ -18,7 +18,7 @@ var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 // and run.
 func TestShownCodeRuns(t *testing.T) {
 	examples := read(t, "example_test.go") + read(t, "example_members_test.go") + read(t, "examples/counter/main.go") + read(t, "examples/counter/cluster_test.go") + read(t, "fromhashicorp/example_test.go") + read(t, "examples/kv_store/http.go")
-	examples += read(t, "example_start_test.go") + read(t, "admin/example_test.go") + read(t, "examples/many_groups/main.go")
+	examples += read(t, "example_start_test.go") + read(t, "example_feed_test.go") + read(t, "admin/example_test.go") + read(t, "examples/many_groups/main.go")
 	for _, name := range []string{"clock.go", "service.go", "service_test.go", "table_test.go"} {
 		examples += read(t, "examples/lock_service/"+name)
 	}
