@@ -242,7 +242,8 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 
 // ifSet are the fields that are written only if they, or later ones, are set.
 var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
-	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "TakesStreams", "LacksState", "RestoreRoom", "HasFailed", "OthersHaveSpace"}
+	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "TakesStreams", "LacksState", "RestoreRoom", "HasFailed", "OthersHaveSpace",
+	"KnowsWitnesses", "Witness", "WitnessLast", "WitnessRoom", "WitnessWindow"}
 
 // withAllFields sets the fields in ifSet, as a later release does that writes further ones.
 func withAllFields(m anyMessage) anyMessage {

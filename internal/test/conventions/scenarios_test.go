@@ -55,6 +55,8 @@ func scenarios() []string {
 		F1 F2 F4 F5 F6 F7
 		N1 N2 N3 N4 N6 N8 N10
 		H1 H2 H3 H4 H5 H6
+		X1 X2 X3 X4 X5 X6
+		Y1 Y2 Y3
 		V1`)
 }
 

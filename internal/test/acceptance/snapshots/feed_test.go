@@ -60,6 +60,7 @@ func proposeTwice(c *fixture.Cluster, commands int) {
 	}
 }
 
+// Scenario Y1.
 func TestFeedYieldsWhatTheStateMachineGets(t *testing.T) {
 	options := fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo), Configure: func(c *raft.Config) { c.LogCacheBytes, c.MaxBatchBytes = 256, 64 }}
 	inFeedCluster(t, 3, options, func(t *testing.T, c *fixture.Cluster) {
@@ -93,6 +94,7 @@ func TestFeedYieldsWhatTheStateMachineGets(t *testing.T) {
 	})
 }
 
+// Scenario Y1.
 func TestFeedYieldsNothingThatIsNotCommitted(t *testing.T) {
 	inFeedCluster(t, 3, fixture.Options{}, func(t *testing.T, c *fixture.Cluster) {
 		r := fixture.StartReader(t, c.Node("a"), 1)
@@ -145,6 +147,7 @@ func TestFeedEndsWithItsContextOrItsNode(t *testing.T) {
 	})
 }
 
+// Scenario Y2.
 func TestSlowReaderDelaysNothingAndIsToldOfTheGap(t *testing.T) {
 	fixture.PlainOnly(t, "it measures the heap of the process")
 	synctest.Test(t, func(t *testing.T) {
@@ -252,6 +255,7 @@ func TestBackupGivesAStateToGoOnFrom(t *testing.T) {
 	})
 }
 
+// Scenario Y1.
 func TestFeedAfterARestartFindsTheRepeatsBeforeTheSnapshot(t *testing.T) {
 	for name, options := range map[string]fixture.Options{"in memory": {}, "durable": fixture.DurableMachines(nil)} {
 		t.Run(name, func(t *testing.T) {
@@ -268,6 +272,8 @@ func TestFeedAfterARestartFindsTheRepeatsBeforeTheSnapshot(t *testing.T) {
 }
 
 // Nothing tells which of the trailing entries were repeats, unless they are plain commands.
+//
+// Scenario Y1.
 func TestFeedGuessesNoRepeatAfterARestart(t *testing.T) {
 	trailing := func(c *raft.Config) { c.TrailingEntries = 10 }
 	inFeedCluster(t, 1, fixture.Options{Configure: trailing}, func(t *testing.T, c *fixture.Cluster) {

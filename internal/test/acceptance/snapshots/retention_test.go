@@ -14,6 +14,7 @@ import (
 	"github.com/raft/raft/internal/test/fixture"
 )
 
+// Scenario Y3.
 func TestRetainedEntriesOutlastSnapshotsAndRestarts(t *testing.T) {
 	for name, options := range map[string]fixture.Options{
 		"in memory": {Configure: fixture.FrequentSnapshots},
@@ -53,6 +54,7 @@ func TestRetainedEntriesOutlastSnapshotsAndRestarts(t *testing.T) {
 	}
 }
 
+// Scenario Y3.
 func TestRetainLogReturnsOnceItIsDurable(t *testing.T) {
 	inFeedCluster(t, 3, fixture.Options{}, func(t *testing.T, c *fixture.Cluster) {
 		c.AwaitStored()
@@ -66,6 +68,8 @@ func TestRetainLogReturnsOnceItIsDurable(t *testing.T) {
 }
 
 // A snapshot that became durable first would leave the repeats before it unknown after a crash.
+//
+// Scenario Y3.
 func TestRepeatsAreDurableBeforeTheSnapshotThatCoversThem(t *testing.T) {
 	fixture.PlainOnly(t, "the snapshots of a host stall together with its log")
 	inFeedCluster(t, 1, fixture.Options{Configure: func(c *raft.Config) { c.TrailingEntries = 1 }, Ended: fixture.AnyExit}, func(t *testing.T, c *fixture.Cluster) {
@@ -88,6 +92,7 @@ func TestRepeatsAreDurableBeforeTheSnapshotThatCoversThem(t *testing.T) {
 	})
 }
 
+// Scenario Y3.
 func TestRetentionGivesWayBeforeCommandsAreRefused(t *testing.T) {
 	for name, restarts := range map[string]bool{"in one run": false, "across restarts": true} {
 		t.Run(name, func(t *testing.T) {

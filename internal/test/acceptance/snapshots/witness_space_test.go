@@ -18,6 +18,7 @@ func startWitnessOnVolume(t *testing.T) *volumeCluster {
 	return c
 }
 
+// Scenario X5.
 func TestWitnessOnASmallDiskKeepsRoomForADemotion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -93,6 +93,7 @@ func TestConfigOfAWitnessIsChecked(t *testing.T) {
 	require.ErrorContains(t, err, "want nil as the state machine")
 }
 
+// Scenario X2.
 func TestStorageKeepsItsKind(t *testing.T) {
 	var isSwapped bool
 	options := fixture.Directories(t)

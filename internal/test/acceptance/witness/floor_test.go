@@ -28,6 +28,7 @@ func TestWitnessForgetsWhatBothDataMembersHave(t *testing.T) {
 	})
 }
 
+// Scenario X3.
 func TestNothingButTheFloorCompactsAWitness(t *testing.T) {
 	inCluster(t, 2, configured(fixture.FrequentSnapshots), func(t *testing.T, c *cluster) {
 		c.write("a", 2<<10)
@@ -54,6 +55,8 @@ func TestNothingButTheFloorCompactsAWitness(t *testing.T) {
 }
 
 // With two copies, the loss of two of five machines could take both.
+//
+// Scenario X3.
 func TestFloorOfFiveVotersNeedsThreeCopies(t *testing.T) {
 	inCluster(t, 4, fixture.Options{}, func(t *testing.T, c *cluster) {
 		c.Kill("c", "d")
@@ -75,6 +78,8 @@ func TestNewLeaderMarksWhatItsPredecessorCouldNot(t *testing.T) {
 }
 
 // After the change a and b are a data quorum. But the change may be lost, and the five present voters need three copies.
+//
+// Scenario X3.
 func TestFloorStandsStillAmidAChange(t *testing.T) {
 	inCluster(t, 4, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
 		c.write("a", 64)
@@ -101,6 +106,8 @@ func TestFloorStandsStillAmidAChange(t *testing.T) {
 }
 
 // The witness gets entries and their mark in one write, and crashes before the write that compacts.
+//
+// Scenario X3.
 func TestRestartFindsTheFloorInTheLog(t *testing.T) {
 	fixture.PlainOnly(t, "the writes of a host do not go through the storage that this test fails")
 	inCluster(t, 2, fixture.Options{Ended: fixture.AnyExit}, func(t *testing.T, c *cluster) {
@@ -138,6 +145,7 @@ func (c *cluster) countStubs() *atomic.Int64 {
 	return &stubs
 }
 
+// Scenario X4.
 func TestStubCatchesUpAWitnessWhileADataMemberIsDown(t *testing.T) {
 	inCluster(t, 2, configured(fixture.FrequentSnapshots), func(t *testing.T, c *cluster) {
 		c.Kill("w")
@@ -171,7 +179,9 @@ func TestNewWitnessGetsAStubInPlaceOfALongLog(t *testing.T) {
 	})
 }
 
-// The leader does not learn what the witness has, because the answers to its entries are lost.
+// A stub comes late. The witness has its entry, and may not know that this is committed.
+//
+// Scenario X4.
 func TestStubLeavesALogThatHasItsEntry(t *testing.T) {
 	inCluster(t, 2, configured(fixture.FrequentSnapshots), func(t *testing.T, c *cluster) {
 		var stub atomic.Pointer[raft.InstallSnapshot]
@@ -188,7 +198,15 @@ func TestStubLeavesALogThatHasItsEntry(t *testing.T) {
 		settle()
 		c.Kill("b")
 		c.write("a", 512)
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			m, ok := message.(*raft.AppendEntries)
+			_, isHeartbeat := message.(*raft.Heartbeat)
+			return raft.Verdict{Drop: isHeartbeat || ok && m.Entries.Len() == 0}
+		})
+		c.write("a", 1)
+		c.Network.Intercept(nil)
 		before := c.Status("w")
+		require.Less(t, before.CommitIndex, before.LastIndex)
 
 		late := *stub.Load()
 		for _, late.LastIndex = range []raft.Index{late.LastIndex, before.LastIndex} {
@@ -203,6 +221,7 @@ func TestStubLeavesALogThatHasItsEntry(t *testing.T) {
 	})
 }
 
+// Scenario X2.
 func TestDataMemberRefusesAStubAndWitnessAState(t *testing.T) {
 	inCluster(t, 4, configured(fixture.FrequentSnapshots), func(t *testing.T, c *cluster) {
 		var toData, toWitness atomic.Pointer[raft.InstallSnapshot]

@@ -13,6 +13,7 @@ import (
 
 func small(c *raft.Config) { c.WitnessBytes, c.MaxUnappliedBytes = 512<<10, 128<<10 }
 
+// Scenario X5.
 func TestFullWitnessStopsOnlyCommands(t *testing.T) {
 	inCluster(t, 2, configured(small), func(t *testing.T, c *cluster) {
 		c.Kill("b")

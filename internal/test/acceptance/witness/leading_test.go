@@ -21,6 +21,7 @@ func (c *cluster) leaveNewestOnWitness(kiB int) {
 	c.Network.Heal()
 }
 
+// Scenario X1.
 func TestWitnessHandsOverTheEntriesThatOnlyItHas(t *testing.T) {
 	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
 		c.write("a", 2<<10)
@@ -33,6 +34,7 @@ func TestWitnessHandsOverTheEntriesThatOnlyItHas(t *testing.T) {
 	})
 }
 
+// Scenario X1.
 func TestCallersSeeNoLeaderWhileTheWitnessLeads(t *testing.T) {
 	inCluster(t, 2, configured(fixture.ForwardingAll), func(t *testing.T, c *cluster) {
 		var hasRun atomic.Bool
@@ -90,6 +92,8 @@ func TestDataMemberThatIsUpToDateLeadsWithoutTheWitnessTrying(t *testing.T) {
 }
 
 // Of the majority that is left, d is below the floor and c lacks the newest entries.
+//
+// Scenario X2.
 func TestWitnessThatLeadsSendsNoSnapshot(t *testing.T) {
 	inCluster(t, 4, fixture.Options{}, func(t *testing.T, c *cluster) {
 		c.Kill("d")

@@ -109,7 +109,10 @@ func (c *cluster) requireWritten(ids ...raft.NodeID) {
 // awaitKept waits until the witness keeps less than so many KiB.
 func (c *cluster) awaitKept(kiB int) {
 	c.T.Helper()
-	c.Eventually(2*convergeTime, "a short log on the witness", func() bool { return c.Status("w").WitnessBytes < uint64(kiB<<10) })
+	c.Eventually(2*convergeTime, "a short log on the witness", func() bool {
+		s := c.Status("w")
+		return s.SnapshotIndex > 0 && s.WitnessBytes < uint64(kiB<<10)
+	})
 }
 
 func (c *cluster) has(id raft.NodeID, cause raft.Cause) bool {

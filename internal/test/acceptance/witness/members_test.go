@@ -23,6 +23,7 @@ func addition(id raft.NodeID, role raft.MemberRole) raft.MemberChange {
 	return raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: id, Address: fixture.AddressOf(id), Role: role}, Force: true}
 }
 
+// Scenario X4.
 func TestClusterHasAtMostOneWitness(t *testing.T) {
 	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
 		ctx, a := fixture.TimeoutContext(t), c.Node("a")
@@ -88,6 +89,7 @@ func TestChangeThatWouldLeaveOneCopyOfAnEntryIsRefused(t *testing.T) {
 	})
 }
 
+// Scenario X6.
 func TestChangeWaitsUntilTheNewDataVoterHasEverything(t *testing.T) {
 	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
 		c.Join("c")
@@ -118,6 +120,8 @@ func TestChangeWaitsUntilTheNewDataVoterHasEverything(t *testing.T) {
 }
 
 // The learner is further away than the others, so under load it never has the last committed entry.
+//
+// Scenario X6.
 func TestLearnerIsPromotedUnderLoad(t *testing.T) {
 	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
 		c.Join("c")
