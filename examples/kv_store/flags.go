@@ -31,6 +31,9 @@ const usage = `Usage:
                             or join it, with or without data
   kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
                             a node that waits until POST /members adds it
+  kv_store -id c -witness -join a=127.0.0.1:5001,b=127.0.0.1:5002,c=127.0.0.1:5003
+                            a witness: it votes and keeps the log, but no keys and values;
+                            start a and b with the same -join, and without -witness
 
 Each node keeps its data in its own directory, a.raft for node a, and resumes
 from there after a restart, however it stopped. The first start creates the
@@ -66,6 +69,7 @@ type options struct {
 	single    bool                   // -id was given
 	join      bool                   // -join: the node does not found the cluster of -peers
 	joinPeers map[raft.NodeID]string // the members of -join, which are asked to admit the node
+	witness   bool                   // -witness
 	data      string                 // -data
 	segment   int                    // -segment-bytes; 0: raft's default
 	entries   int                    // -snapshot-entries; 0: raft's default
@@ -83,7 +87,7 @@ func (o options) config(id raft.NodeID) raft.Config {
 	config := raft.NewConfig(id, peers[id], peers)
 	if o.join {
 		m := o.local[0]
-		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.joinPeers, Metadata: []byte(m.http)}
+		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.joinPeers, Metadata: []byte(m.http), Witness: o.witness}
 	}
 	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // admits any node that reaches the port
 	config.DataDir = o.dataDir(id)
@@ -136,6 +140,8 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	var join joinFlag
 	flags.Var(&join, "join", "with -id: join the cluster of these `members`, such as a=127.0.0.1:5001;\n"+
 		"without members: wait to be added, which needs -raft and -http")
+	witness := flags.Bool("witness", false, "with -id and -join: vote and keep the log, but no keys and values, so that two other\n"+
+		"nodes survive the loss of one machine; clients are redirected to the leader")
 	data := flags.String("data", "", "data `directory`: with -id, the node's own, by default <id>.raft;\n"+
 		"without -id, the parent of each node's <id>.raft, by default the working directory")
 	segment := flags.Int("segment-bytes", 32<<20, "maximum `size` of a log segment file")
@@ -161,11 +167,14 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		problems = append(problems, err)
 	}
 	o := options{
-		members: members, single: *id != "", join: join.isSet, joinPeers: join.members, data: *data,
+		members: members, single: *id != "", join: join.isSet, joinPeers: join.members, witness: *witness, data: *data,
 		segment: *segment, entries: *entries, repair: *repair, leases: *leases, restore: *restore, listen: [2]string{*listen, *listen},
 	}
 	if _, _, err := net.SplitHostPort(*listen); err == nil {
 		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)
+	}
+	if o.witness && !o.join {
+		problem("-witness goes with -id and -join: a witness joins a cluster of other nodes")
 	}
 	if *hosts != "" {
 		o.hosts = splitList(*hosts)
@@ -189,7 +198,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		if config.Address == anyPort {
 			config.Address = "127.0.0.1:1" // a placeholder until the node listens
 		}
-		if _, err := raft.NewNode(config, newStore(), raft.NewTCPTransport(nil, 0)); err != nil {
+		if _, err := raft.NewNode(config, machineFor(config, newStore()), raft.NewTCPTransport(nil, 0)); err != nil {
 			problems = append(problems, err)
 		}
 	}

@@ -64,7 +64,7 @@ const (
 //
 // Any node accepts any request, and serves reads itself. A node that does not lead answers a write or a
 // change with 307 and the leader's URL. curl -L and most HTTP clients follow it, and keep the method,
-// headers and body.
+// headers and body. A witness redirects reads too.
 //
 // By default a read on any node sees all writes that ended before it began, and relies on no clock.
 // Parameters relax that:

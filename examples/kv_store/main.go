@@ -8,6 +8,7 @@
 //	session.go   writes that are executed once, however often they are sent
 //	members.go   changes of the members
 //	redirect.go  followers send clients to the leader
+//	witness.go   a node without keys and values
 //	admin.go     /raft/: the live page, metrics, and what raftctl calls
 //	browsers.go  other sites cannot make changes through a browser
 //	main.go      the wiring of all that to raft, start and stop
@@ -48,6 +49,13 @@
 //
 //	go run ./examples/kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
 //	curl -L -X POST 'http://127.0.0.1:8001/members?id=d&raft=127.0.0.1:5004&http=127.0.0.1:8004&replace=c'
+//
+// With -witness a node votes and keeps the log, but no keys and values. Two other nodes then survive the loss of one machine:
+//
+//	members=a=127.0.0.1:5001,b=127.0.0.1:5002,c=127.0.0.1:5003
+//	go run ./examples/kv_store -id a -join $members
+//	go run ./examples/kv_store -id b -join $members
+//	go run ./examples/kv_store -id c -join $members -witness
 package main
 
 import (
@@ -221,7 +229,7 @@ type replica struct {
 // the log entries that follow it.
 func newReplica(config raft.Config, founders []member, transport raft.Transport) (*replica, error) {
 	s := newStore()
-	node, err := raft.NewNode(config, s, transport)
+	node, err := raft.NewNode(config, machineFor(config, s), transport)
 	if err != nil {
 		return nil, err
 	}

@@ -48,11 +48,12 @@ func (a *api) serveMembers(w http.ResponseWriter, _ *http.Request) {
 		HTTP     string          `json:"http"`
 		Role     raft.MemberRole `json:"role"`
 		Priority uint8           `json:"priority"`
+		Witness  bool            `json:"witness,omitempty"`
 	}
 	s := a.node.Status()
 	members := []shown{}
 	for _, m := range s.Members {
-		members = append(members, shown{m.ID, m.Address, a.httpAddress(m), m.Role, m.Priority})
+		members = append(members, shown{m.ID, m.Address, a.httpAddress(m), m.Role, m.Priority, m.Witness})
 	}
 	writeJSON(w, struct {
 		ConfigurationIndex raft.Index  `json:"configuration_index"`
@@ -229,7 +230,7 @@ func (a *api) answerChange(w http.ResponseWriter, r *http.Request, err error) {
 		refuse(w, http.StatusBadGateway, err)
 	case errors.Is(err, raft.ErrUnknownMember):
 		refuse(w, http.StatusNotFound, err)
-	case errors.Is(err, raft.ErrInvalidChange):
+	case errors.Is(err, raft.ErrInvalidChange), errors.Is(err, raft.ErrWitness):
 		refuse(w, http.StatusBadRequest, err)
 	case errors.Is(err, raft.ErrChangeInProgress), errors.Is(err, raft.ErrMemberExists),
 		errors.Is(err, raft.ErrTransferFailed), errors.As(err, &mismatch):

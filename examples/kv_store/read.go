@@ -32,6 +32,10 @@ func (a *api) serveRead(w http.ResponseWriter, r *http.Request, key string) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
 	index, err := a.node.Read(ctx, options)
+	if errors.Is(err, raft.ErrWitness) {
+		a.redirectRead(w, r)
+		return
+	}
 	if err != nil {
 		retryLater(w, fmt.Errorf("reading again does no harm: %w", err)) // any failed read is safe to retry
 		return

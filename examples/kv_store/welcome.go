@@ -26,6 +26,9 @@ func printWelcome(ctx context.Context, o options, node *raft.Node, stdout io.Wri
 			o.local[0].id, len(o.members)/2+1, len(o.members))
 		fmt.Fprintln(&b, "started again comes back with its data, and catches up.")
 	}
+	if o.witness {
+		fmt.Fprintln(&b, "It is a witness: it keeps no keys and values, and redirects reads too. Add -L to each curl.")
+	}
 	fmt.Fprintf(&b, "The live page is at http://%s/raft/\n\n", o.local[0].http)
 	io.WriteString(stdout, b.String())
 
