@@ -3,9 +3,9 @@
 # The steps of verify, which each change must pass.
 QUICK = format tidy vet staticcheck doc workflows test adapter pebble race lincheck kill manual upgrade
 
-# The parts of long, which has all other checks. Each but pebble-kills takes less than ten minutes on two cores.
+# The parts of long, which has all other checks. Each but pebble-kills and witness-kills takes less than ten minutes on two cores.
 LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
-	nested simcover seeds-nodes seeds-hosts explore fuzz processes host-jobs pebble-kills vet-platforms
+	nested simcover seeds-nodes seeds-hosts explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
 
 # The tag of each release, or its commit if it has none. The newest comes first.
 RELEASES = 0380a0a7 9588e15 192f7d2
@@ -53,7 +53,7 @@ SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... 
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.
-LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|ProcessesHealUnderLoad|.*Are(Replaced|Upgraded)UnderLoad)$$
+LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|ProcessesHealUnderLoad|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
 
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
@@ -136,6 +136,7 @@ lincheck:
 
 kill:
 	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds 1
+	$(MAKE) witness-kills KILLMINUTES=0
 
 manual:
 	@bash .ci/need curl curl
@@ -222,6 +223,12 @@ host-jobs:
 
 pebble-kills:
 	cd examples/pebble_store && bash "$(CURDIR)/.ci/one-test" TestKillsDuringMovesLoseNothing . -kill-for $(KILLMINUTES)m -timeout $$(($(KILLMINUTES) + 10))m
+
+# The test has each of its faults once, however short the time.
+witness-kills:
+	mkdir -p bin
+	$(ONE_TEST) TestTwoAndAWitnessLoseNothing ./examples/kv_store -witness-kills $(KILLMINUTES)m -history "$(CURDIR)/bin/witness.jsonl" -timeout $$(($(KILLMINUTES) + 10))m
+	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/witness.jsonl"
 
 releases:
 	for release in $(RELEASES); do bash .ci/release $$release || exit; done

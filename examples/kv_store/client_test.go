@@ -100,6 +100,9 @@ type nodeStatus struct {
 	Last     raft.Index             `json:"last_index"`
 	Snapshot raft.Index             `json:"snapshot_index"`
 	HTTP     map[raft.NodeID]string `json:"http"`
+	Reason   string                 `json:"reason"`
+	Causes   []raft.Cause           `json:"causes"`
+	Retained raft.Index             `json:"retained_from"`
 }
 
 func status(address string) (s nodeStatus, err error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var history = flag.String("history", "", "write what the clients of TestProcessesHealUnderLoad saw to this `file`, for internal/test/lincheck")
+var history = flag.String("history", "", "write what the clients of TestProcessesHealUnderLoad or TestTwoAndAWitnessLoseNothing saw to this `file`, for internal/test/lincheck")
 
 // operation is a line of a history. internal/test/lincheck says what the fields mean.
 type operation struct {

@@ -30,6 +30,7 @@ const (
 
 // load is a set of clients that write unique values, and record the outcome of each write.
 type load struct {
+	loadOptions
 	clients []*loadClient
 	members atomic.Pointer[[]member] // the targets of requests
 	clock   atomic.Int64             // a logical clock that orders the starts and ends of requests
@@ -41,6 +42,12 @@ type load struct {
 	mu      sync.Mutex // guards what follows
 	lastAck time.Time
 	longest time.Duration // between two acknowledged writes
+}
+
+// loadOptions say how the clients of a load behave.
+type loadOptions struct {
+	pace       time.Duration // the longest pause between two requests, which keeps a long history small enough to check
+	inSessions bool          // a write of unknown outcome is sent again
 }
 
 // write is one request to write a value.
@@ -72,6 +79,9 @@ type loadClient struct {
 	http  *http.Client
 	count int // of values
 
+	session  string // empty until a write needs it
+	repeated int    // requests that were sent again in it
+
 	part string // of the chain, as it was last seen
 	full int    // parts that are full
 
@@ -84,7 +94,11 @@ type loadClient struct {
 }
 
 func startLoad(t *testing.T, members []member) *load {
-	l := &load{stop: make(chan struct{}), failed: make(chan error, killClients), lastAck: time.Now()}
+	return startLoadWith(t, members, loadOptions{})
+}
+
+func startLoadWith(t *testing.T, members []member, options loadOptions) *load {
+	l := &load{loadOptions: options, stop: make(chan struct{}), failed: make(chan error, killClients), lastAck: time.Now()}
 	l.setTargets(members)
 	for i := range killClients {
 		c := &loadClient{load: l, id: i}
@@ -160,7 +174,7 @@ func (c *loadClient) run() error {
 			return err
 		}
 		c.recordOutage(f, began)
-		pause := time.Duration(0)
+		pause := rand.N(c.load.pace + 1)
 		if f == unknown || f == refused {
 			pause = 5 * time.Millisecond // shorter than Retry-After asks
 		}
@@ -290,14 +304,61 @@ func (c *loadClient) begin() write {
 	return write{value: fmt.Sprintf("%d.%d", c.id, c.count), start: c.load.clock.Add(1)}
 }
 
-// send sends a request to a random node, and records its outcome in w. It returns the key's value if the
-// response has it.
+// send makes a request, and records its outcome in w. It returns the key's value if the response has it.
 func (c *loadClient) send(w *write, method, path, content string) (present string, err error) {
-	members := *c.load.members.Load()
-	r, err := try(c.http, members[rand.IntN(len(members))].http, method, path, content)
+	if c.load.inSessions && method != "GET" {
+		return c.sendInSession(w, method, path, content)
+	}
+	return c.sendOnce(w, method, path, content)
+}
+
+// sendInSession repeats a write until its outcome is known. It also repeats some that were answered, as if the
+// response had been lost, and then the next one must be the same.
+func (c *loadClient) sendInSession(w *write, method, path, content string) (present string, err error) {
+	if c.session == "" {
+		r, err := try(c.http, c.load.anyAddress(), "POST", "/sessions", "")
+		if err != nil || r.code != http.StatusOK {
+			w.outcome, w.end = refused, c.load.clock.Add(1)
+			return "", nil
+		}
+		c.session = r.body
+	}
+	number := fmt.Sprint(c.count)
+	place := http.Header{keyHeader: {c.session + "-" + number}, awaitedHeader: {number}}
+	var first *write
+	for end, isFirst := time.Now().Add(waitTimeout), true; time.Now().Before(end); isFirst = false {
+		present, err = c.sendOnce(w, method, path, content, place)
+		switch {
+		case err != nil, isFirst && w.outcome == refused:
+			return "", err
+		case w.outcome == unknown, w.outcome == refused:
+			time.Sleep(5 * time.Millisecond)
+		case first != nil && (first.outcome != w.outcome || first.index != w.index):
+			return "", fmt.Errorf("%s %s was answered as %+v, and as %+v before", method, path, *w, *first)
+		case rand.IntN(8) > 0:
+			return present, nil
+		default:
+			answered := *w
+			first = &answered
+		}
+		c.repeated++
+	}
+	return "", fmt.Errorf("%s %s has no known outcome after %v", method, path, waitTimeout)
+}
+
+func (l *load) anyAddress() string {
+	members := *l.members.Load()
+	return members[rand.IntN(len(members))].http
+}
+
+// sendOnce is send with one request to a random node.
+func (c *loadClient) sendOnce(w *write, method, path, content string, headers ...http.Header) (present string, err error) {
+	r, err := try(c.http, c.load.anyAddress(), method, path, content, headers...)
 	w.end = c.load.clock.Add(1)
 	var network *net.OpError
 	switch {
+	case err != nil && len(headers) > 0: // package http resends a request with an Idempotency-Key, so a dial may be its second
+		w.outcome = unknown
 	case errors.As(err, &network) && network.Op == "dial": // also of the leader that a redirect names
 		w.outcome = refused
 	case err != nil:

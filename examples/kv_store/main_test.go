@@ -233,6 +233,7 @@ func size(small, full int) int {
 
 func TestMain(m *testing.M) {
 	if os.Getenv(isProcess) != "" {
+		runIfFeedProcess()
 		main()
 	}
 	flag.Parse()

@@ -23,8 +23,9 @@ import (
 type processes struct {
 	peers   string
 	dir     string
-	more    []string               // flags
-	program map[raft.NodeID]string // the executable of each node; empty: this version of kv_store
+	more    []string                 // flags
+	own     map[raft.NodeID][]string // further flags of single nodes
+	program map[raft.NodeID]string   // the executable of each node; empty: this version of kv_store
 	members []member
 	running map[raft.NodeID]*process // the last one of each node
 }
@@ -38,14 +39,21 @@ func startProcesses(t *testing.T, more ...string) *processes {
 // startPrograms starts three processes of a program.
 func startPrograms(t *testing.T, program string, more ...string) *processes {
 	t.Helper()
+	c := newProcesses(t, program, more...)
+	c.start(t, c.members...)
+	return c
+}
+
+// newProcesses returns a cluster that does not run yet.
+func newProcesses(t *testing.T, program string, more ...string) *processes {
+	t.Helper()
 	c := &processes{
 		peers: freePeers(t), dir: t.TempDir(), more: more, running: map[raft.NodeID]*process{},
-		program: map[raft.NodeID]string{"a": program, "b": program, "c": program},
+		program: map[raft.NodeID]string{"a": program, "b": program, "c": program}, own: map[raft.NodeID][]string{},
 	}
 	o, err := parseFlags([]string{"-peers", c.peers}, io.Discard)
 	require.NoError(t, err)
 	c.members = o.members
-	c.start(t, c.members...)
 	return c
 }
 
@@ -69,7 +77,7 @@ func (c *processes) launch(t *testing.T, m member, more ...string) {
 	c.running[m.id] = startProcess(t, c.program[m.id], slices.Concat([]string{
 		"-id", string(m.id), "-raft", m.raft, "-http", m.http, "-peers", c.peers,
 		"-data", c.dataOf(m),
-	}, c.more, more)...)
+	}, c.more, c.own[m.id], more)...)
 }
 
 func (c *processes) dataOf(m member) string { return filepath.Join(c.dir, string(m.id)+".raft") }
