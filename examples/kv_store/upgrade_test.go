@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var oldProgram = flag.String("old", "", "the kv_store of another release, which TestProcessesAreUpgradedUnderLoad upgrades; by default this one")
+var oldProgram = flag.String("old", "", "the kv_store of another release, for the tests of upgrades; by default this one")
 
 // longestPause is how long the clients wait for the next acknowledged write while a process is
 // upgraded.
