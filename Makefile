@@ -65,7 +65,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep bench-calls bench-sick bench-move bench-jobs mutants mutants-quick
+	bench bench-headline bench-peers bench-groups bench-sleep bench-calls bench-sick bench-features bench-witness bench-move bench-jobs mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -297,6 +297,18 @@ bench-calls:
 bench-sick:
 	cd internal/bench && $(GO) run . -rows '^sick' -rounds $(ROUNDS) -seconds 12 -out ../../bin/sick -page ../../docs/reference/performance.md
 	grep . bin/sick/results.jsonl >internal/bench/results/sick.jsonl
+
+# The rate with a reader of the feed, and with a witness, beside the rate without, likewise.
+bench-features: ROUNDS = 9
+bench-features:
+	cd internal/bench && $(GO) run . -rows '^features' -rounds $(ROUNDS) -seconds 2 -out ../../bin/features -page ../../docs/reference/performance.md
+	grep . bin/features/results.jsonl >internal/bench/results/features.jsonl
+
+# The memory and disk of a witness beside 1 GiB of state, likewise.
+bench-witness: ROUNDS = 3
+bench-witness:
+	cd internal/bench && $(GO) run . -rows '^witness' -rounds $(ROUNDS) -seconds 20 -out ../../bin/witness -page ../../docs/reference/performance.md
+	grep . bin/witness/results.jsonl >internal/bench/results/witness.jsonl
 
 # Backup, retirement and restore of 1,000 groups.
 bench-jobs:

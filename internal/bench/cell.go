@@ -53,6 +53,10 @@ func (t task) perform(ctx context.Context, out io.Writer) error {
 		err = t.sleep(ctx, s)
 	case move:
 		err = t.largeState(ctx, s)
+	case features:
+		err = t.featureRate(ctx, p, s)
+	case witnessSize:
+		err = t.witnessPeaks(ctx, s)
 	case beside:
 		err = t.beside(ctx, p, s)
 	default:
@@ -85,6 +89,7 @@ func (t task) options() options {
 		WholeLog:      t.Row.Kind == restart,
 		NoRateLimit:   t.Row.Kind == move && t.Row.Move != limitedMove && t.Row.Move != noMove,
 		CountWrites:   t.Row.Move == noMove,
+		Witness:       t.Row.Feature == withWitness || t.Row.Kind == witnessSize,
 		Ours:          t.Ours,
 	}
 }
@@ -115,6 +120,17 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 			return err
 		}
 	}
+	if err := t.measureLoad(l, s); err != nil {
+		return err
+	}
+	if _, err := t.awaitEqual(ctx, c); err != nil {
+		return err
+	}
+	return c.close()
+}
+
+// measureLoad runs a load for the time of the task.
+func (t task) measureLoad(l *load, s samples) error {
 	l.duration = t.duration()
 	stop, err := t.profile()
 	if err != nil {
@@ -124,10 +140,7 @@ func (t task) steady(ctx context.Context, p peer, s samples) error {
 		return err
 	}
 	s.memory(peakMemory, "VmHWM")
-	if _, err := t.awaitEqual(ctx, c); err != nil {
-		return err
-	}
-	return c.close()
+	return nil
 }
 
 // awaitEqual waits until the replicas agree. Every cell calls it, because a fast but wrong result does not count.

@@ -46,7 +46,7 @@ type answer struct {
 	Measured  *measurement     // stepUnload
 	State     state            // stepState
 	WroteAt   time.Time        // stepFound, stepSurvive
-	Samples   samples          // stepIdle, stepWake, stepSessions
+	Samples   samples          // stepIdle, stepWake, stepSessions, stepPeaks
 	Period    period           // stepPeriod
 	Progress  databaseProgress // stepProgress
 }
@@ -88,8 +88,11 @@ func (t task) runHost(ctx context.Context, p peer, in io.Reader, out io.Writer) 
 	}
 	h := &hostProcess{task: t, peer: p}
 	take := h.take
-	if t.Row.Kind == move {
+	switch t.Row.Kind {
+	case move:
 		take = (&moveProcess{hostProcess: h}).take
+	case witnessSize:
+		take = (&witnessProcess{moveProcess: &moveProcess{hostProcess: h}}).take
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		a, err := take(ctx, step(lines.Text()))

@@ -62,7 +62,7 @@ func runMatrix(ctx context.Context) error {
 		"write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
 	flag.StringVar(&m.ours, "ours", "", "fields of this library's Config as `JSON`, to try other settings: name another -out")
 	flag.StringVar(&m.gogc, "gogc", "", "`GOGC` of all cells, likewise")
-	flag.IntVar(&m.stateMiB, "state", largestStateMiB, "`MiB` of the largest state in the rows of moves; the others keep their proportion")
+	flag.IntVar(&m.stateMiB, "state", largestStateMiB, "`MiB` of the largest state in the rows of moves; the others, and that beside a witness, keep their proportion")
 	flag.DurationVar(&m.moveLimit, "move-limit", defaultMoveLimit, "`time` after which a move counts as never ending")
 	page := flag.String("page", "", "the Markdown `file` that gets the tables between its markers, and the picture beside it")
 	list := flag.Bool("list", false, "print the names of rows and peers")

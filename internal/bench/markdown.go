@@ -193,6 +193,10 @@ func (r row) label() string {
 		return r.illness().label
 	case move:
 		return string(r.Move)
+	case features:
+		return r.clients("caller") + ", " + featureLabels[r.Feature]
+	case witnessSize:
+		return map[bool]string{false: "a member before the state is loaded", true: "added to a cluster that has the state"}[r.AddedLate]
 	case calls:
 		return r.callLabel()
 	case election:

@@ -37,6 +37,7 @@ var ourTables = []ourTable{
 		{"99th percentile, ms", wrote, func(values []float64) float64 { return percentile(values, 99) }, 1},
 		{"kills", wrote, countOf, 0},
 	}},
+	witnessCosts,
 }
 
 func medianOf(values []float64) float64 {

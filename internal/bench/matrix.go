@@ -164,7 +164,7 @@ func (m *matrix) measure(ctx context.Context, c cell) result {
 
 func (m *matrix) samples(ctx context.Context, c cell) (samples, error) {
 	t := task{Peer: c.peer.name, Row: c.row.scaled(m.stateMiB), Seconds: m.seconds, Ours: m.ours, GOGC: m.gogc}
-	if c.row.Kind == move {
+	if c.row.StateBytes > 0 {
 		prepared, err := m.prepared.of(ctx, m.dir, t.Row.StateBytes)
 		if err != nil {
 			return nil, err
@@ -255,7 +255,7 @@ func (r result) String() string {
 		unit   string
 	}{
 		{rate, "/s"}, {p50, " µs p50"}, {p99, " µs p99"}, {cpuMicros, " µs CPU"}, {wrote, " ms to write"}, {outage, " ms without service"},
-		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"},
+		{longestGap, " ms between writes"}, {applied, " ms to apply"}, {peakMemory, " MiB"}, {peakDisk, " MiB of disk"},
 		{failures, " errors"}, {newTerms, " elections"},
 		{created, " ms to create"}, {gaveUp, " s were not enough"}, {residentKiB, " KiB a replica"}, {allWrote, " ms after a kill"},
 		{moveSeconds, " s to move"}, {neverCaughtUp, " s without catching up"}, {viewsWritten, " snapshots"}, {compactions, " compactions"},

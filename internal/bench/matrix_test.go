@@ -60,7 +60,7 @@ func TestRowNamesAreUnique(t *testing.T) {
 		require.False(t, seen[r.name()], r.name())
 		seen[r.name()] = true
 	}
-	require.Len(t, seen, 69)
+	require.Len(t, seen, 79)
 	chosen, err := chooseRows("^propose/1KiB/4096-async$")
 	require.NoError(t, err)
 	require.Equal(t, []row{{Kind: propose, Bytes: 1024, Window: 4096}}, chosen)

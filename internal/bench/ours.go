@@ -92,6 +92,9 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	if o.WholeLog {
 		config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
 	}
+	if o.Witness {
+		config.Join, config.Witness = true, o.Node == o.Members-1
+	}
 	if o.NoRateLimit {
 		config.SnapshotRate = math.MaxInt
 	}
@@ -118,13 +121,27 @@ func openOurs(o options) (node, error) {
 		return nil, err
 	}
 	m := new(machine)
-	n, err := raft.NewNode(config, ourMachine{m}, transport)
+	var applier raft.StateMachine
+	if !config.Witness {
+		applier = ourMachine{m}
+	}
+	n, err := runOurNode(config, applier, transport, m)
+	if err != nil {
+		return nil, err
+	}
+	n.session = newOurSession(o)
+	return n, nil
+}
+
+// runOurNode starts a node whose state machine keeps its sum in m.
+func runOurNode(config raft.Config, applier raft.StateMachine, transport raft.Transport, m *machine) (*ourNode, error) {
+	n, err := raft.NewNode(config, applier, transport)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { _ = n.Run(ctx) }()
-	return &ourNode{n, m, cancel, newOurSession(o)}, nil
+	return &ourNode{Node: n, machine: m, cancel: cancel}, nil
 }
 
 // configure overrides fields of config from JSON.

@@ -24,6 +24,9 @@ var (
 	sleepSection = sectionOf(sleeping, sleepCosts.write)
 	sickSection  = sectionOf(sick, outages.write)
 	callSection  = sectionOf(calls, writeCallCosts, callRates.write)
+
+	featureSection = sectionOf(features, writeFeatureCosts)
+	witnessSection = sectionOf(witnessSize, witnessCosts.write)
 )
 
 func (s section) beginMark() string { return "<!-- " + s.name + ": begin -->" }
@@ -71,7 +74,7 @@ func (r row) isOnPage() bool {
 
 // updatePage puts tables into the first section of a Markdown file that the results fill, and its picture beside the file.
 func updatePage(name string, rs results, picture []byte) error {
-	sections := []section{nodeSection, groupSection, sleepSection, sickSection, callSection}
+	sections := []section{nodeSection, groupSection, sleepSection, sickSection, callSection, featureSection, witnessSection}
 	filled := slices.IndexFunc(sections, rs.fill)
 	if filled < 0 {
 		return fmt.Errorf("%s keeps its tables: these are others, or not all", name)

@@ -86,6 +86,9 @@ func (p peer) can(r row) bool {
 	if (r.Session || r.TLS) && p.name != ours || r.At != "" && !p.forwards {
 		return false
 	}
+	if r.Kind == features || r.Kind == witnessSize {
+		return p.name == ours
+	}
 	if p.name == verify {
 		return r.Kind == leaderRead
 	}
@@ -118,6 +121,7 @@ type options struct {
 	Session       bool          // commands are proposed in a session; this library only
 	TLS           bool          // mutual; this library only
 	NoRateLimit   bool          // snapshots are sent as fast as possible, as the other libraries always do
+	Witness       bool          // the last node is a witness; this library only
 	CountWrites   bool          // in ourWrittenBytes; this library only
 }
 

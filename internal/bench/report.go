@@ -32,6 +32,7 @@ func writeReport(out, page string, progress io.Writer) error {
 	report, picture := bytes.NewBufferString("# What was measured\n"), new(bytes.Buffer)
 	writeTables(report, rs, tables)
 	writeCallCosts(report, rs)
+	writeFeatureCosts(report, rs)
 	drawPicture(picture, rs)
 	err = errors.Join(
 		os.WriteFile(filepath.Join(out, reportFile), report.Bytes(), 0o644),
@@ -44,6 +45,8 @@ func writeReport(out, page string, progress io.Writer) error {
 	groupRates.write(progress, rs)
 	sleepCosts.write(progress, rs)
 	moveCosts.write(progress, rs)
+	writeFeatureCosts(progress, rs)
+	witnessCosts.write(progress, rs)
 	fmt.Fprintf(progress, "\n%s has all figures.\n", filepath.Join(out, reportFile))
 	if page == "" {
 		return nil

@@ -77,6 +77,13 @@ const (
 	compactions       metric = "compactions"    // of the leader's log
 )
 
+// The further metrics of a witness. Its peakMemory and peakDisk include writes at full speed.
+const (
+	steadyMemory metric = "steadyPeakMiB"
+	steadyDisk   metric = "steadyDiskMiB"
+	peakDisk     metric = "peakDiskMiB"
+)
+
 // samples are the measurements of a cell. Most metrics have one value, and some have several.
 type samples map[metric][]float64
 

@@ -29,6 +29,8 @@ const (
 	sleeping     kind = "sleep"         // idle groups on three hosts
 	sick         kind = "sick"          // the time without service after a leader has fallen ill
 	move         kind = "move"          // a large state in a database, which a fourth host gets
+	features     kind = "features"      // commands, with a reader of the feed or with a witness
+	witnessSize  kind = "witness"       // the memory and disk of a witness, beside a large state
 )
 
 // oursOnly reports whether rows of the kind are measured for this library only.
@@ -60,6 +62,9 @@ type row struct {
 	Move       moveCase `json:"move,omitempty"`
 	StateBytes int      `json:"stateBytes,omitempty"` // of the values in a database
 	WriteRate  int      `json:"writeRate,omitempty"`  // bytes of commands per second, during a move
+
+	Feature   feature `json:"feature,omitempty"`
+	AddedLate bool    `json:"addedLate,omitempty"` // the witness joins a cluster that has its state
 }
 
 func (r row) members() int { return cmp.Or(r.Members, 3) }
@@ -115,7 +120,7 @@ func allRows() []row {
 	all = append(all,
 		row{Kind: sleeping, Bytes: 128, Groups: 1000},
 		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
-	return slices.Concat(all, callRows(), moveRows())
+	return slices.Concat(all, callRows(), moveRows(), featureRows(), witnessRows())
 }
 
 // name returns the row's name in results and for -rows.
@@ -127,6 +132,10 @@ func (r row) name() string {
 		return fmt.Sprintf("%s/%s", r.Kind, r.illness().name)
 	case move:
 		return fmt.Sprintf("%s/%s", r.Kind, r.Move)
+	case features:
+		return fmt.Sprintf("%s/%s/%s", r.Kind, r.load(), r.Feature)
+	case witnessSize:
+		return fmt.Sprintf("%s/%s", r.Kind, r.witnessCase())
 	case calls:
 		return r.callName()
 	case clusterSize:
@@ -176,11 +185,11 @@ func size(bytes int, between string) string {
 const headline = `^(propose/(128B/1|128B/4096-async|1KiB/256)|read/leader/1)$`
 
 // chooseRows returns the headline rows, those of the page, or those whose names match an expression. Without an
-// expression it leaves out the moves, which need gigabytes of disk.
+// expression it leaves out those with a large state, which need gigabytes of disk.
 func chooseRows(expression string) ([]row, error) {
 	switch expression {
 	case "":
-		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.Kind == move }), nil
+		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.StateBytes > 0 }), nil
 	case "page":
 		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.isOnPage() }), nil
 	case "headline":

@@ -65,6 +65,7 @@ var requiredMetrics = map[kind][]metric{
 	sick:         {outage},
 	move:         {stateMiB},
 	failover:     {wrote},
+	witnessSize:  {stateMiB, idleMemory, steadyMemory, steadyDisk, peakMemory, peakDisk},
 	sleeping:     {created, idleCPU, residentKiB, liveKiB, peakKiB, asleepWrite, awakeWrite, wakeFactor, allWrote},
 	manyGroups:   {rate, p50, p99, cpuMicros, allocations, peakMemory},
 }
