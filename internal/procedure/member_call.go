@@ -127,6 +127,8 @@ func (p *confirmRead) Step(m *StepContext) Action {
 		return Finish{}
 	case m.Ended != nil:
 		return fail(m.Refusal())
+	case p.isReading && errors.Is(m.Result.Err, proto.ErrWitness): // no later read would succeed
+		return fail(m.Result.Err)
 	case p.isReading:
 		p.isReading = false
 		return m.pause(m.HeartbeatInterval)
