@@ -59,7 +59,7 @@ type RecoveryPlan = recovery.RecoveryPlan
 //
 //	Group       GroupID
 //	HasMajority bool     // the survivors can elect a leader, so its members stay as they are
-//	Survivor    NodeID   // the host with the newest log, which becomes its only member
+//	Survivor    NodeID   // the host with the newest log, witnesses aside, which becomes its only member
 //	Discards    []NodeID // the hosts that delete their replicas, because those are older than the survivor's
 //	Warning     string   // the words may change between releases
 //

@@ -41,6 +41,10 @@ import (
 //	// OlderCopy says that the replica's host has found its directory to be an older copy. The log may lack entries
 //	// that the replica has acknowledged.
 //	OlderCopy bool
+//
+//	// Witness says that the node is a witness, which has no state and cannot be recovered. If its log is the most
+//	// up-to-date one, the other survivors may lack acknowledged entries.
+//	Witness bool
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes
@@ -89,6 +93,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //
 //   - On a host, RecoverCluster recovers only the group that dataDir names, see [InspectSurvivor]. The other
 //     hosts must discard their replicas of that group, with [Host.Delete]. [RecoverHost] does both, for all groups.
+//   - A witness is removed like any other member, and entries that only it has are lost. A data member and the
+//     witness of a cluster of three are a majority, so start both instead. That loses nothing.
 //   - A sole voter can be recovered too, for example to give it a new address. It loses no entry, but its learners
 //     are removed.
 //   - The survivor's state becomes the cluster's, even if a comparison has found that it differs from the
@@ -103,6 +109,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //
 //   - [ErrDataDirInUse]: a node is running on the directory.
 //   - [ErrNoData]: no node has ever run on the directory.
+//   - [ErrWitness]: the directory is that of a witness.
 //   - [*CorruptError]: the directory is damaged. If every survivor is damaged, see [SalvageBackup].
 //   - [ErrInvalidChange]: member is not the node of this directory, has a role other than [Voter] or zero, or has
 //     an invalid field. Or the node was never added, knows that its removal is committed, or has not got its log
@@ -117,7 +124,7 @@ func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 // too, so prefer [RecoverCluster] on an undamaged survivor.
 //
 // It changes no data. The error matches [ErrNoData] if there is no snapshot, [ErrCorrupt] if all are
-// damaged, and [ErrDataDirInUse] if a node is running on the directory.
+// damaged, [ErrWitness] for the directory of a witness, and [ErrDataDirInUse] if a node is running on the directory.
 func SalvageBackup(dataDir string, w io.Writer) (last EntryID, err error) {
 	return recovery.Salvage(dataDir, w)
 }
@@ -125,7 +132,8 @@ func SalvageBackup(dataDir string, w io.Writer) (last EntryID, err error) {
 // AdoptDataDir moves the data of a node into the directory of a [Host], where it becomes the host's replica of a
 // group. Neither the node nor the host may be running. hostDir is created if needed, and must belong to a host
 // with the node's ID. The replica keeps the node's incarnation, votes, log and snapshots. It starts with the host,
-// and HostConfig.Open gets isNew false. Data that the state machine stores itself is not moved.
+// and HostConfig.Open gets isNew false. Data that the state machine stores itself is not moved. A witness stays
+// one, so Open must set Config.Witness for its group.
 //
 // Group 0 may have members that are plain nodes, so a cluster that becomes group 0 can convert one member at a
 // time while it serves. For any other group, stop all members and adopt each under the same number. If their

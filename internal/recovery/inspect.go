@@ -28,13 +28,16 @@ type Survivor struct {
 	Members            []proto.Member `json:"members"`
 	Departing          *proto.Member  `json:"departing,omitempty"`
 	OlderCopy          bool           `json:"older_copy,omitempty"`
+	Witness            bool           `json:"witness,omitempty"`
 	diverged           bool
 }
 
 // String returns what an operator needs to know before a recovery.
 func (s Survivor) String() string {
 	snapshot := fmt.Sprintf("its newest snapshot covers entry %d", s.SnapshotIndex)
-	if s.SnapshotIndex+1 < s.FirstIndex {
+	if s.Witness {
+		snapshot = "it is a witness, and has no state"
+	} else if s.SnapshotIndex+1 < s.FirstIndex {
 		snapshot = fmt.Sprintf("there is no snapshot of the entries before %d: only a state machine that keeps its own state has them", s.FirstIndex)
 	}
 	if s.Departing != nil {
@@ -181,7 +184,7 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
-		CheckpointIndex: checkpoint.Index, diverged: c.IsDiverged(),
+		CheckpointIndex: checkpoint.Index, Witness: c.IsWitness(), diverged: c.IsDiverged(),
 	}, nil
 }
 

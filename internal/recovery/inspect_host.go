@@ -112,7 +112,8 @@ func (r *ReplicaSurvivor) read(storage store.Storage, more []Inspection) (err er
 		return err
 	}
 	r.Cluster, r.Incarnation, r.Configuration = fmt.Sprintf("%x", r.Fingerprint), c.Settings().Incarnation, c.Configuration().Data
-	r.IsJustRecovered = proto.HistoryOf(r.LastTerm) > 0 && c.Log().LastTermStart() == r.ConfigurationIndex && r.LastIndex == r.ConfigurationIndex
+	r.IsJustRecovered = !r.Witness && proto.HistoryOf(r.LastTerm) > 0 &&
+		c.Log().LastTermStart() == r.ConfigurationIndex && r.LastIndex == r.ConfigurationIndex
 	for _, inspect := range more {
 		err = errors.Join(err, inspect(storage))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
@@ -41,8 +42,10 @@ func (c candidate) compareLog(other candidate) int {
 }
 
 // LacksSnapshot reports whether some entries are in no log, snapshot or checkpoint. That is normal for a
-// DurableStateMachine without sessions, and a directory does not tell whether it belongs to one.
-func LacksSnapshot(s Survivor) bool { return max(s.SnapshotIndex, s.CheckpointIndex)+1 < s.FirstIndex }
+// DurableStateMachine without sessions, and a directory does not tell whether it belongs to one. A witness needs none.
+func LacksSnapshot(s Survivor) bool {
+	return !s.Witness && max(s.SnapshotIndex, s.CheckpointIndex)+1 < s.FirstIndex
+}
 
 // Plan decides about each group that has a replica among the survivors.
 func Plan(survivors []HostSurvivor) (plan RecoveryPlan, err error) {
@@ -98,9 +101,7 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 	if len(usable) == 0 {
 		return g, nil
 	}
-	newest := slices.MaxFunc(usable, func(a, b candidate) int {
-		return cmp.Or(a.compareLog(b), compareBool(!a.OlderCopy, !b.OlderCopy), compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), spread(a, b))
-	})
+	newest := slices.MaxFunc(usable, compareCandidates)
 	var own, others []candidate
 	for _, c := range usable {
 		if c.Cluster == newest.Cluster && core.IsSameBootstrap(c.members.Founding, newest.members.Founding) {
@@ -109,27 +110,55 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 			others = append(others, c)
 		}
 	}
-	if hasMajority(others) || slices.ContainsFunc(others, func(c candidate) bool { return !newest.IsJustRecovered || !newest.isRecoveredFrom(c) }) {
+	if hasMajority(others) || slices.ContainsFunc(others, func(c candidate) bool { return !newest.supersedes(c) }) {
 		g.Warning = fmt.Sprintf("%s and %s belong to different clusters, whose logs cannot be compared: delete the replicas of one", newest.ID, others[0].ID)
 		return g, newest.Members
 	}
+	survivor := newest
 	if g.HasMajority = hasMajority(own); !g.HasMajority {
-		g.recoverFrom(newest, replicas)
-		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == newest.ID })
+		if own = slices.DeleteFunc(own, func(c candidate) bool { return c.Witness }); len(own) == 0 {
+			g.addWarning(fmt.Sprintf("the replica on %s is a witness, and no intact one has a state: restore the group from a backup", newest.ID))
+			return g, newest.Members
+		}
+		survivor = slices.MaxFunc(own, compareCandidates)
+		g.recoverFrom(survivor, replicas)
+		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == survivor.ID })
 	}
-	for _, c := range others {
-		if LacksSnapshot(newest.Survivor) && !LacksSnapshot(c.Survivor) {
-			g.Warning = fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, newest.ID)
-		} else {
+	g.discard(others, survivor)
+	return g, newest.Members
+}
+
+// compareCandidates returns a positive number if a is the better survivor.
+func compareCandidates(a, b candidate) int {
+	return cmp.Or(a.compareLog(b), compareBool(!a.Witness, !b.Witness), compareBool(!a.OlderCopy, !b.OlderCopy),
+		compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), spread(a, b))
+}
+
+// discard gives up the replicas that have nothing which the survivor lacks. Once a survivor is recovered, its log cannot show
+// that of a witness.
+func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
+	for _, c := range replicas {
+		switch {
+		case c.Witness && (c.Cluster != survivor.Cluster || c.compareLog(survivor) > 0):
+			g.addWarning(fmt.Sprintf("the witness on %s is left as it is, because it may have acknowledged entries that %s lacks: "+
+				"read its log, and then delete it", c.ID, survivor.ID))
+		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
+		default:
 			g.Discards = append(g.Discards, c.ID)
 		}
 	}
-	return g, newest.Members
+}
+
+func (g *GroupRecovery) addWarning(text string) {
+	g.Warning = strings.TrimPrefix(g.Warning+"; "+text, "; ")
 }
 
 func (g *GroupRecovery) recoverFrom(survivor candidate, replicas []candidate) {
 	g.Survivor, g.LacksSnapshot = survivor.ID, LacksSnapshot(survivor.Survivor)
-	isLater := func(c candidate) bool { return c.Cluster == survivor.Cluster && c.compareLog(survivor) > 0 }
+	isLater := func(c candidate) bool {
+		return !c.Witness && c.Cluster == survivor.Cluster && c.compareLog(survivor) > 0
+	}
 	switch i := slices.IndexFunc(replicas, isLater); {
 	case g.Warning != "":
 	case i >= 0:
@@ -147,7 +176,16 @@ func spread(a, b candidate) int { return cmp.Compare(a.Incarnation, b.Incarnatio
 // isRecoveredFrom reports whether c has a later history of the same bootstrap, and members that are later than
 // the last entry of old. Only while c has not run does that prove that it has all of these entries.
 func (c candidate) isRecoveredFrom(old candidate) bool {
-	return c.members.Founding == old.members.Founding && proto.HistoryOf(c.LastTerm) > proto.HistoryOf(old.Term) && old.LastIndex < c.ConfigurationIndex
+	return c.hasLaterHistory(old) && old.LastIndex < c.ConfigurationIndex
+}
+
+func (c candidate) hasLaterHistory(old candidate) bool {
+	return c.members.Founding == old.members.Founding && proto.HistoryOf(c.LastTerm) > proto.HistoryOf(old.Term)
+}
+
+// supersedes reports whether c is the survivor of a recovery that has left old behind. Only a witness may have had a longer log.
+func (c candidate) supersedes(old candidate) bool {
+	return c.IsJustRecovered && (c.isRecoveredFrom(old) || old.Witness && c.hasLaterHistory(old))
 }
 
 // hasMajority reports whether one of the replicas can win an election with the votes of the others (thesis §3.6.1).

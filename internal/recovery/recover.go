@@ -108,6 +108,8 @@ func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configurat
 	switch {
 	case member.ID != s.ID:
 		return proto.Configuration{}, fmt.Errorf("%w: this is the directory of node %q, not of %q", proto.ErrInvalidChange, s.ID, member.ID)
+	case s.Witness:
+		return proto.Configuration{}, fmt.Errorf("%w: %s is one: recover a data member, or restore a backup", proto.ErrWitness, s.ID)
 	case member.Role != proto.Voter && member.Role != 0:
 		return proto.Configuration{}, fmt.Errorf("%w: the role of %s is %s: want a voter, because it must lead", proto.ErrInvalidChange, s.ID, member.Role)
 	case !belongs:

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	iofs "io/fs"
 	"math"
@@ -106,6 +107,16 @@ func (p place) allDamage(known error) error {
 	return errors.Join(all...)
 }
 
+// isWitness reports whether what can be read of a locked place shows that it belongs to a witness.
+func (p place) isWitness() (isWitness bool) {
+	_ = p.readUpToDamage(func(storage store.Storage) error { // an unreadable log shows nothing
+		state, err := storage.Load()
+		isWitness = err == nil && proto.IsOfWitness(&state.HardState)
+		return nil
+	})
+	return isWitness
+}
+
 // Salvage writes a backup with the newest undamaged snapshot of a directory. It does not need the log.
 func Salvage(dataDir string, w io.Writer) (last proto.EntryID, err error) {
 	err = readLocked(dataDir, func(p place) error {
@@ -116,6 +127,8 @@ func Salvage(dataDir string, w io.Writer) (last proto.EntryID, err error) {
 		name, err := newestGoodSnapshot(p.fs, dir)
 		if errors.Is(err, proto.ErrNoData) && p.isHostDir() {
 			return hostDirError(p.dir)
+		} else if errors.Is(err, proto.ErrNoData) && p.isWitness() {
+			return fmt.Errorf("%w: this is the directory of one: salvage that of a data member", proto.ErrWitness)
 		} else if err != nil {
 			return err
 		}
