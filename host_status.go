@@ -173,10 +173,22 @@ func (h *Host) Overview(options ReadyOptions) HostOverview {
 			ReadsPerSecond: g.ReadsPerSecond, SnapshotBytes: g.SnapshotBytes, LogBytes: g.LogBytes,
 			Fingerprint: g.Fingerprint, Founding: g.Founding, OtherCluster: clone(g.OtherCluster),
 			Voters: clone(g.Voters), Learners: clone(g.Learners), Changing: g.Changing, Promoting: g.Promoting,
+			Witness: h.witnessOf(g), WitnessBytes: g.WitnessBytes, OneCopySince: g.OneCopySince,
+			RetainedFrom: g.RetainedFrom, RetentionLost: g.RetentionLost,
 			Damaged: g.Damaged, LastRepair: g.LastRepair, Transfers: slices.Clone(g.Transfers),
 		}
 	}
 	return o
+}
+
+// witnessOf returns GroupStatus.Witness. The members do not tell what a replica is that they lack.
+func (h *Host) witnessOf(g overview.GroupStatus) NodeID {
+	if id := h.config.ID; !slices.Contains(g.Voters, id) && !slices.Contains(g.Learners, id) {
+		if n, ok := h.Node(g.Group); ok && n.config.Witness {
+			return id
+		}
+	}
+	return g.Witness
 }
 
 // GroupStatus is one replica in a [HostOverview]. [Node.Status] explains the fields that both have.
@@ -206,6 +218,14 @@ type GroupStatus struct {
 
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	LogBytes      int64  `json:"log_bytes"` // its part of HostStatus.LogBytes
+
+	// Witness is the voter or learner that is a witness. A replica that is a witness names its own host, even if it is no member.
+	Witness      NodeID    `json:"witness,omitempty"`
+	WitnessBytes uint64    `json:"witness_bytes,omitempty"`
+	OneCopySince time.Time `json:"one_copy_since,omitzero"`
+
+	RetainedFrom  Index `json:"retained_from,omitempty"`
+	RetentionLost bool  `json:"retention_lost,omitempty"`
 
 	Damaged    bool      `json:"damaged,omitempty"` // the last scrub of its files has found a problem
 	LastRepair time.Time `json:"last_repair,omitzero"`

@@ -118,6 +118,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The state of {{ or $labels.exported_node $labels.node }} differs from that of other members."
+      - alert: RaftOneCopy
+        expr: raft_one_copy_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.exported_node $labels.node }} sees only one data member beside the witness. Bring the other back, or add one."
+      - alert: RaftRetentionLost
+        expr: raft_retention_lost == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.exported_node $labels.node }} has dropped entries that a reader of its commands needs."
       - alert: RaftGroupsWithoutLeader
         expr: raft_host_replicas{state="leaderless"} > 0
         for: 1m

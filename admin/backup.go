@@ -55,6 +55,9 @@ func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool,
 	if err != nil {
 		return s, false, err
 	}
+	if s = h.node.Status(); health.IsWitness(s) {
+		return s, false, fmt.Errorf("%w: ask another member than %s for a backup", raft.ErrWitness, s.ID)
+	}
 	isCurrent = h.catchUp(r.Context())
 	s = h.node.Status()
 	mayBeStale, badStale := boolParameter(query, "stale", s.Leader == "")
@@ -85,7 +88,7 @@ func (h *handler) catchUp(ctx context.Context) bool {
 	for began := time.Now(); ; {
 		_, err := h.node.Read(ctx, raft.ReadOptions{Level: raft.ReadConfirmed})
 		isLeaderless := time.Since(began) >= leaderTimeout && h.node.Leader().Leader == ""
-		if err == nil || isLeaderless || health.HasStopped(h.node.Status()) || pause(ctx, 50*time.Millisecond) != nil {
+		if err == nil || errors.Is(err, raft.ErrWitness) || isLeaderless || health.HasStopped(h.node.Status()) || pause(ctx, 50*time.Millisecond) != nil {
 			return err == nil
 		}
 	}

@@ -45,6 +45,7 @@ var statuses = []struct {
 	{http.StatusBadRequest, []error{errBadRequest, raft.ErrInvalidChange}},
 	{http.StatusNotFound, []error{errUnknownAction, raft.ErrUnknownMember}},
 	{http.StatusConflict, []error{errDiverged, raft.ErrDataDirInUse, raft.ErrChangeInProgress, raft.ErrMemberExists, raft.ErrCannotFollow, raft.ErrTransferFailed}},
+	{http.StatusConflict, []error{raft.ErrWitness}}, // it matches ErrNotAccepted, but a retry cannot help
 	{http.StatusServiceUnavailable, []error{errNoState, errStale, raft.ErrNotAccepted}},
 	{http.StatusGatewayTimeout, []error{context.DeadlineExceeded, context.Canceled}},
 }

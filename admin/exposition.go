@@ -57,6 +57,13 @@ func (e *exposition) add(value any, labels ...string) {
 	}
 }
 
+// addIf is add for a series that may be absent.
+func (e *exposition) addIf(isPresent bool, value any, labels ...string) {
+	if isPresent {
+		e.add(value, labels...)
+	}
+}
+
 func (e *exposition) line(suffix string, number any, labels []string) {
 	all := append([]string{label("node", e.node)}, labels...)
 	fmt.Fprintf(&e.text, "%s%s{%s} %v\n", e.name, suffix, strings.Join(all, ","), number)

@@ -17,6 +17,7 @@ func renderHostMetrics(o raft.HostOverview, m raft.Metrics) []byte {
 	e.ready(o.Readiness)
 	e.replicas(o)
 	e.findings(o.Groups)
+	e.hostCopies(health.CountCopies(o))
 	e.gauge("raft_host_draining", "Whether the host hands over its leadership.").add(s.Draining)
 	e.gauge("raft_host_peer_absent", "Whether another host does not answer.")
 	for _, p := range s.Peers {

@@ -21,6 +21,7 @@ type hostSummary struct {
 	Rows     []groupRow               `json:"rows"`    // the most troubled, and then the busiest
 	Cells    map[string][]groupNumber `json:"cells"`   // all groups by their state; the healthy ones are "awake" or "asleep"
 	Disabled map[string][]raft.NodeID `json:"disabled"`
+	Copies   health.Copies            `json:"copies,omitzero"`
 
 	Transfers     []transferRow `json:"transfers,omitempty"`      // those that run come first
 	TransferCount int           `json:"transfer_count,omitempty"` // including those beyond maxRows
@@ -53,7 +54,7 @@ func (h *hostHandler) serveSummary(w http.ResponseWriter, r *http.Request) {
 	for _, p := range o.Status.Peers {
 		hosts = append(hosts, p.ID)
 	}
-	s.Disabled = h.options.disabledActions(hosts)
+	s.Disabled, s.Copies = h.options.disabledActions(hosts), health.CountCopies(o)
 	healthy := o.Groups[len(o.Groups)-health.CountStates(o.Groups)[raft.GroupHealthy]:]
 	slices.SortStableFunc(healthy, func(a, b raft.GroupStatus) int { return cmp.Compare(health.Load(b), health.Load(a)) })
 	for _, g := range o.Groups {

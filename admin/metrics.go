@@ -32,6 +32,8 @@ func renderMetrics(s raft.Status, m raft.Metrics, ready raft.ReadyOptions) []byt
 	e.snapshots(s, m)
 	e.transfers(s)
 	e.integrity(s)
+	e.witness(s)
+	e.retention(s)
 	e.certificate(m)
 	return e.text.Bytes()
 }

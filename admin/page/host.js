@@ -19,10 +19,11 @@ const outage = id => ({
   advice: "The groups may be fine. Open the page of another host, and check this one's process. This page keeps trying.",
 });
 
-function factsOf({ own, summary }) {
-  const peers = own.peers ?? [];
+function factsOf({ at, own, summary }) {
+  const peers = own.peers ?? [], copies = summary.copies ?? {};
   return listed(
     `as ${own.id} sees it`, `${number(summary.cells.asleep?.length ?? 0)} asleep`, `${1 + peers.filter(p => !p.absent).length} of ${1 + peers.length} hosts answering`,
+    copies.one_copy && `${number(copies.one_copy)} with one copy, for up to ${duration(at - Date.parse(copies.one_copy_since))}`,
     !options.allow_changes && "read-only");
 }
 

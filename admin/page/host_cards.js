@@ -25,13 +25,17 @@ function showHosts({ own, summary }) {
     setText(card.role, absent ? "✕ no answer" : listed(id === own.id ? "this host" : "answers", draining && "draining"));
     setText(card.leads, `leads ${number(led)} of these groups`);
     card.share.value = led / Math.max(1, own.groups);
-    setText(card.about, id === own.id ? usageText(own) : "");
+    setText(card.about, id === own.id ? listed(usageText(own), copiesText(summary.copies ?? {})) : "");
     setText(card.readiness, unready.has(id) ? "Not ready · " + unready.get(id) : "");
   }
 }
 
 const usageText = own => listed(
   `${bytes(own.memory_bytes)} of entries in memory`, `${bytes(own.log_bytes)} in the log`, own.disk_bytes && `${bytes(own.disk_free_bytes ?? 0)} free`);
+
+const copiesText = ({ witnesses, witness_bytes, retaining, retention_lost }) => listed(
+  witnesses && `witness of ${number(witnesses)}, keeps ${bytes(witness_bytes ?? 0)}`,
+  retaining && `retains entries of ${number(retaining)}`, retention_lost && `has lost those of ${number(retention_lost)}`);
 
 const memberButtons = actionButtons;
 

@@ -45,11 +45,11 @@ const outage = id => ({
 });
 
 function factsOf({ at, leader, members }) {
-  const present = members.filter(m => !m.removed), since = Date.parse(leader?.leader_since);
+  const present = members.filter(m => !m.removed), since = Date.parse(leader?.leader_since), alone = Date.parse(leader?.one_copy_since);
   return listed(
     leader && `${leader.id} leads term ${leader.term}`, since && `since ${clock(since)}, for ${duration(at - since)}`,
     present.length && `${present.filter(m => m.status).length} of ${present.length} answering`,
-    leader?.joint && "the voters are changing", !options.allow_changes && "read-only");
+    alone && `one copy for ${duration(at - alone)}`, leader?.joint && "the voters are changing", !options.allow_changes && "read-only");
 }
 
 byId("span").onchange = window.onresize = drawHistory;

@@ -6,6 +6,7 @@ function removalObstacle(id, leader, members) {
   const others = leader.members.filter(m => m.id !== id && m.role === "voter");
   const works = voter => members.some(m => m.member.id === voter.id && (m.status || m.peer && !m.peer.trouble));
   if (!others.length) return "It is the only voter.";
+  if (others.every(m => m.witness)) return "It is the only voter with a state.";
   return 2 * others.filter(works).length <= others.length && "No working majority would be left.";
 }
 
@@ -21,7 +22,8 @@ function memberButtons(id) {
     button("make leader", id, {
       change: () => post("transfer?to=" + encodeURIComponent(id)),
       obstacle: withLeader((m, leader) =>
-        id === leader.id && "It leads already." || m.member.role !== "voter" && "It is not a voter." || m.unready && "It is not ready."),
+        id === leader.id && "It leads already." || m.member.witness && "It is a witness." ||
+        m.member.role !== "voter" && "It is not a voter." || m.unready && "It is not ready."),
     }),
     button("remove", id, {
       change: () => request("members/" + encodeURIComponent(id), { method: "DELETE" }),
@@ -33,7 +35,8 @@ function memberButtons(id) {
 
 // stateButton returns a button that works on the state of the serving node, and shows its name.
 function stateButton(name, change) {
-  const obstacle = ({ own }) => (!own || hasStopped(own)) && "The node has stopped." || !own.applied_index && "The node has applied nothing yet.";
+  const obstacle = ({ own }) => (!own || hasStopped(own)) && "The node has stopped." || !own.applied_index && "The node has applied nothing yet." ||
+    own.members?.some(m => m.id === own.id && m.witness) && "The node is a witness, and has no state.";
   const element = button(name, "", { change, obstacle });
   element.append(" ", make("small", "", "soft"));
   return element;

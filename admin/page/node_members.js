@@ -33,7 +33,9 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   card.element.classList.toggle("removed", removed);
   card.element.style.setProperty("--tone", status ? roleColor(state) : "transparent");
   setText(card.role, status ? `${state.role} · term ${state.term}` : removed ? "removed" : "✕ no answer");
-  setText(card.about, listed(member.address, removed ? "not a member" : member.role, member.priority && `priority ${member.priority}`));
+  setText(card.about, listed(member.address, removed ? "not a member" : member.role, member.priority && `priority ${member.priority}`,
+    member.witness && (status ? `witness, keeps ${bytes(status.witness_bytes ?? 0)}` : "witness"),
+    status?.retained_from && !status.retention_lost && `retains from ${number(status.retained_from)}`));
   setText(card.metadata, metadataText(member.metadata ?? ""));
   setText(card.contact, contactText(card, status, peer, leader));
   // Pending entries are not a problem while the indexes advance.
@@ -41,7 +43,8 @@ function showCard(card, { member, status, state, peer, error, unready, removed }
   const busy = progress !== card.progress && status?.causes?.every(cause => cause === "uncommitted" || cause === "unapplied");
   card.progress = progress;
   setText(card.readiness, status && unready ? "Not ready · " + unready : "");
-  const troubles = status ? [!busy && status.reason, peer?.trouble, status.scrub?.found].filter(words => !unready?.includes(words)) : [error];
+  const lost = status?.retention_lost && `it has lost the entries that it retained from ${number(status.retained_from)}`;
+  const troubles = status ? [!busy && status.reason, peer?.trouble, status.scrub?.found, lost].filter(words => !unready?.includes(words)) : [error];
   setText(card.trouble, listed(...troubles));
   fill(card.transfers, ...transferLines(status, peer));
 }

@@ -33,6 +33,13 @@ type GroupStatus struct {
 	SnapshotBytes         uint64
 	LogBytes              int64
 
+	Witness      proto.NodeID
+	WitnessBytes uint64
+	OneCopySince time.Time
+
+	RetainedFrom  proto.Index
+	RetentionLost bool
+
 	Damaged    bool
 	LastRepair time.Time
 
@@ -102,7 +109,8 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 	v := groupView{node: n, GroupStatus: GroupStatus{
 		Group: t.Group, Causes: s.Causes, Leader: s.Leader, Term: s.Term, AppliedIndex: s.AppliedIndex, Asleep: s.Asleep, LastRepair: s.LastRepair,
 		Transfers: s.Transfers(), Fingerprint: s.Fingerprint, Founding: s.Founding, OtherCluster: s.OtherCluster, SnapshotBytes: s.SnapshotBytes,
-		Changing: s.Joint || s.ConfigurationIndex > s.CommitIndex,
+		Changing:     s.Joint || s.ConfigurationIndex > s.CommitIndex,
+		WitnessBytes: s.WitnessBytes, OneCopySince: s.OneCopySince, RetainedFrom: s.RetainedFrom, RetentionLost: s.RetentionLost,
 	}}
 	readiness := s.Readiness(options)
 	unready := readiness.Err()
@@ -120,6 +128,8 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 		v.set(urgencyUnready, unready.Error())
 	case slices.ContainsFunc(lastingCauses, s.Has):
 		v.set(urgencyOwnTrouble, s.Reason)
+	case s.Has(proto.CauseOneCopy):
+		v.set(urgencyPeerTrouble, s.Reason)
 	default:
 		v.set(urgencyNone, "")
 	}
@@ -136,6 +146,7 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 }
 
 func (v *groupView) setMembers(members []proto.Member) {
+	v.Witness = proto.Configuration{Members: members}.Witness()
 	for _, m := range members {
 		if v.members = append(v.members, m.ID); m.Role == proto.Learner {
 			v.Learners = append(v.Learners, m.ID)

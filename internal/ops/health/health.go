@@ -64,6 +64,7 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 // withQuorum returns the report for a cluster whose leader can commit.
 func (t tally) withQuorum() Report {
 	r := Report{State: Degraded, Unready: t.reasons, Headline: t.ofVoters(t.ready, "is ready", "are ready")}
+	hasOneCopy := slices.Contains(t.leader.Causes, raft.CauseOneCopy)
 	switch full, failing := t.byCause[raft.CauseDiskFull], t.byCause[raft.CauseSnapshotFailed]; {
 	case len(t.foreign) > 0:
 		r.Headline += ", and there is a second cluster"
@@ -92,8 +93,13 @@ func (t tally) withQuorum() Report {
 		// Only the leader's counts, because a follower keeps this cause until that member contacts it.
 		r.Headline += ", and the leader refuses a node"
 		r.AllServe, r.Advice = true, fmt.Sprintf("A second process may use the ID of a member. Read the reason of %s, and stop that process.", t.leader.ID)
+	case hasOneCopy:
+		r.AllServe, r.Advice = true, "The witness has no state. Add a second data member, or make one a voter."
 	default:
 		r.AllServe, r.State = true, Healthy
+	}
+	if hasOneCopy {
+		r.Headline += ", and the state has one copy"
 	}
 	if t.ready == 0 || slices.Contains(t.leader.Causes, raft.CauseApplyStalled) || slices.Contains(t.leader.Causes, raft.CauseDiskFull) {
 		r.State = Down
@@ -203,6 +209,12 @@ func HasStopped(s raft.Status) bool { return slices.Contains(s.Causes, raft.Caus
 func HasDiverged(s raft.Status) bool {
 	return s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID)
 }
+
+// Witness returns the member that a node knows to be a witness, or "".
+func Witness(s raft.Status) raft.NodeID { return proto.Configuration{Members: s.Members}.Witness() }
+
+// IsWitness reports whether the status is that of a witness. A node that waits to be added does not show that.
+func IsWitness(s raft.Status) bool { return s.ID != "" && Witness(s) == s.ID }
 
 // IsEmpty reports whether a member runs without data. It matches the error's text, because JSON loses the type.
 func IsEmpty(m raft.MemberStatus) bool {

@@ -73,6 +73,9 @@ func OfHost(o raft.HostOverview) Report {
 	default:
 		return Report{State: Healthy, Headline: share(raft.GroupHealthy, "is", "are") + " ready", AllServe: true}
 	}
+	if n := CountCopies(o).OneCopy; n > 0 {
+		r.Headline += fmt.Sprintf(", and the state of %d has one copy", n)
+	}
 	if len(absent) > 0 {
 		r.Advice = "Start or reconnect " + list(absent) + "."
 	}

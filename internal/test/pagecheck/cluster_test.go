@@ -86,7 +86,11 @@ func (c *cluster) start(id string, peers map[raft.NodeID]string) {
 		c.adjust(&config)
 	}
 	c.journals[id] = new(journal)
-	node, err := raft.NewNode(config, c.journals[id], c.network.Transport(config.ID))
+	var machine raft.StateMachine
+	if !config.Witness {
+		machine = c.journals[id]
+	}
+	node, err := raft.NewNode(config, machine, c.network.Transport(config.ID))
 	require.NoError(c.t, err)
 	require.NoError(c.t, node.Start(c.t.Context()))
 	c.t.Cleanup(func() { node.Stop(context.Background()) })

@@ -3,6 +3,7 @@ package testhosts
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,9 +26,23 @@ func Start(t *testing.T, config raft.Config) *Hosts {
 	return start(t, config, func() raft.StateMachine { return stateless{} })
 }
 
-func start(t *testing.T, config raft.Config, newMachine func() raft.StateMachine) *Hosts {
+// FirstDataGroup is the first group for which no host opens a witness.
+const FirstDataGroup raft.GroupID = 100
+
+// StartWithWitness is Start with c as the witness of the groups before [FirstDataGroup].
+func StartWithWitness(t *testing.T, config raft.Config) *Hosts {
+	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
+	return start(t, config, func() raft.StateMachine { return stateless{} }, "c")
+}
+
+func start(t *testing.T, config raft.Config, newMachine func() raft.StateMachine, witnesses ...raft.NodeID) *Hosts {
 	h := &Hosts{ByID: map[raft.NodeID]*raft.Host{}, Network: raft.NewMemoryNetwork(), t: t}
-	open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return newMachine(), nil }
+	open := func(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
+		if config.Witness = group < FirstDataGroup && slices.Contains(witnesses, config.ID); config.Witness {
+			return nil, nil
+		}
+		return newMachine(), nil
+	}
 	for id, address := range peers {
 		config.ID, config.Address, config.Storage, config.SegmentBytes = id, address, disk{fs: vfs.NewMemory()}, 256<<10
 		host, err := raft.NewHost(raft.HostConfig{Config: config, Open: open}, h.Network.Transport(id))

@@ -286,3 +286,21 @@ tests:
       - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{alertname="RaftCertificateExpires",node="a"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'raft_one_copy_seconds{job="raft",node="a"}', values: 0+60x30 0x70}
+      - {series: 'raft_one_copy_seconds{job="raft",node="b"}', values: 0x20 60+60x4 0x75}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftOneCopy",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'raft_retention_lost{job="raft",node="a"}', values: 1x30 0x70}
+      - {series: 'raft_retention_lost{job="raft",node="b"}', values: 0x100}
+    promql_expr_test:
+      - expr: count by(alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="RaftRetentionLost",node="a"}', value: 1}]
+      - {expr: ALERTS, eval_time: 90m, exp_samples: []}
