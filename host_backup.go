@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/engine"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -24,19 +25,28 @@ type GroupBackup = recovery.GroupBackup
 
 // Backup writes a set of backups to dir, with one for each group that has this host as a member. Each has all writes that were
 // acknowledged before the call. They are not of one moment. If groups are spread over more hosts, back up each host, or use
-// "raftctl backup", which takes each group once.
+// "raftctl backup", which takes each group once. The set lacks the groups in which this host is the witness.
 //
 // dir is created if needed. A set that it has is replaced only once the new one is complete and checked, so after an error or
 // a crash the call may be repeated. The backups of groups that the new set lacks stay in dir, unlisted.
 //
 // Backup waits for a group without a leader. It fails if a replica has stopped, or has diverged.
-// The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir.
+// The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir. If the host
+// has only witnesses, it matches both ErrNoData and [ErrWitness].
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	var groups []GroupID
+	hasWitness := false
 	for _, g := range h.Overview(ReadyOptions{}).Groups {
-		if g.State != GroupJoining && g.State != GroupRemoved {
+		switch {
+		case g.State == GroupJoining || g.State == GroupRemoved:
+		case g.Witness == h.config.ID:
+			hasWitness = true
+		default:
 			groups = append(groups, g.Group)
 		}
+	}
+	if hasWitness && len(groups) == 0 {
+		return nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", ErrWitness, h.config.ID), ErrNoData)
 	}
 	slices.Sort(groups)
 	return recovery.WriteSet(ctx, dir, groups, nil, func(ctx context.Context, group GroupID, file *os.File) error {
@@ -59,7 +69,7 @@ func (n *Node) awaitCurrent(ctx context.Context) error {
 		switch c := n.Status().Comparison; {
 		case c != nil && (c.Split || slices.Contains(c.Differing, n.config.ID)):
 			return ErrDiverged
-		case err == nil || ctx.Err() != nil || errors.Is(err, ErrStopped):
+		case err == nil || ctx.Err() != nil || errors.Is(err, ErrStopped) || errors.Is(err, ErrWitness):
 			return err
 		}
 		select {
