@@ -55,9 +55,11 @@ func (g *group) votersAfter(from, to *host) []*host {
 }
 
 // mayGoTo reports whether a host can take a replica of the group. Only an operator starts one that has stopped.
-func (g *group) mayGoTo(h *host) bool {
+// from is nil for a further voter.
+func (g *group) mayGoTo(from, h *host) bool {
 	r := g.replicas[h]
-	return h.accepts && !g.has(h) && (r == nil || r.State != raft.GroupStopped) && !slices.ContainsFunc(g.moves, func(m Move) bool { return m.From == h.id })
+	return h.accepts && !g.has(h) && g.suits(from, h) && (r == nil || r.State != raft.GroupStopped) &&
+		!slices.ContainsFunc(g.moves, func(m Move) bool { return m.From == h.id })
 }
 
 // refusal says why the leader would refuse a move, if it would. A majority must run afterwards. It takes no new voter beside a
@@ -75,11 +77,11 @@ func (g *group) refusal(from, to *host) string {
 
 // target returns the best host to take a replica, or nil. from is nil for a further voter.
 func (p *planner) target(g *group, from *host) (best *host) {
-	if h := g.promoting; h != nil && h.accepts && !slices.Contains(g.learners, from) {
+	if h := g.promoting; h != nil && h.accepts && !slices.Contains(g.learners, from) && (from == nil || h != g.witness) {
 		return h
 	}
 	for _, h := range p.hosts {
-		if g.mayGoTo(h) && (best == nil || g.compareTargets(from, h, best) < 0) {
+		if g.mayGoTo(from, h) && (best == nil || g.compareTargets(from, h, best) < 0) {
 			best = h
 		}
 	}
@@ -91,7 +93,7 @@ func (g *group) compareTargets(from, a, b *host) int {
 	if from == nil { // further voters may follow, which cannot undo a second one in a zone
 		_, sizeA := largestZone(withA)
 		_, sizeB := largestZone(withB)
-		return cmp.Or(cmp.Compare(max(1, sizeA), max(1, sizeB)), cmp.Compare(a.load, b.load))
+		return cmp.Or(compareBool(g.opensWitness(a), g.opensWitness(b)), cmp.Compare(max(1, sizeA), max(1, sizeB)), cmp.Compare(a.load, b.load))
 	}
 	return cmp.Or(cmp.Compare(excess(withA), excess(withB)), cmp.Compare(a.load, b.load))
 }
@@ -115,6 +117,11 @@ func (g *group) move(from, to *host, reason string) bool {
 	if from != nil {
 		m.From = from.id
 		from.load--
+	}
+	if from != nil && from == g.witness {
+		g.witness = nil
+	} else if to != nil && g.opensWitness(to) {
+		g.witness = to
 	}
 	if to != nil {
 		m.To, m.Bytes = raft.Member{ID: to.id, Address: to.address}, g.bytes()
@@ -150,14 +157,21 @@ func (g *group) requireMembers() {
 	}
 }
 
-// retire moves the members away that have to go, first those that do not run.
+// retire moves the members away that have to go, first those that do not run. A witness comes last, so that its obstacle holds up
+// no other move.
 func (p *planner) retire(g *group) {
 	leaving := slices.DeleteFunc(slices.Concat(g.voters, g.learners), func(h *host) bool { return !h.retires })
-	slices.SortStableFunc(leaving, func(a, b *host) int { return cmp.Compare(g.working([]*host{a}), g.working([]*host{b})) })
+	slices.SortStableFunc(leaving, func(a, b *host) int {
+		return cmp.Or(cmp.Compare(g.working([]*host{a}), g.working([]*host{b})), compareBool(a == g.witness, b == g.witness))
+	})
 	for _, from := range leaving {
 		to, least := p.target(g, from), cmp.Or(p.goal.Voters, keptVoters)
 		switch {
 		case !g.mayChange():
+		case from == g.witness:
+			g.retireWitness(least)
+		case to == nil && g.needsStateOf(from, least):
+			g.fail("no other host can take its replica, and its witness has no state: add a host for data replicas")
 		case to != nil || len(g.voters) > least || slices.Contains(g.learners, from):
 			g.move(from, to, fmt.Sprint(from.id, " retires"))
 		default:
@@ -177,9 +191,9 @@ func (p *planner) grow(g *group) {
 	}
 }
 
-// mayGive reports whether a replica may move for the sake of balance. Hosts that are down or draining keep theirs.
+// mayGive reports whether a replica may move for the sake of balance. Hosts that are down or draining keep theirs, and a witness stays.
 func (g *group) mayGive(h *host) bool {
-	return h.accepts && g.has(h) && !slices.ContainsFunc(g.moves, func(m Move) bool { return m.To.ID == h.id })
+	return h.accepts && g.has(h) && h != g.witness && !slices.ContainsFunc(g.moves, func(m Move) bool { return m.To.ID == h.id })
 }
 
 // spread moves voters out of a zone that has the majority, as far as that helps.
@@ -229,7 +243,7 @@ func (p *planner) balance() {
 
 // level makes a move for the sake of balance, if nothing is against it. Another group may make it, so that is no obstacle.
 func (g *group) level(from, to *host) bool {
-	isFree := g.blocked.Reason == "" && g.obstacle.Reason == "" && g.mayGive(from) && g.mayGoTo(to) && g.refusal(from, to) == ""
+	isFree := g.blocked.Reason == "" && g.obstacle.Reason == "" && g.mayGive(from) && g.mayGoTo(from, to) && g.refusal(from, to) == ""
 	return isFree && excess(g.votersAfter(from, to)) <= excess(g.voters) && g.move(from, to, fmt.Sprintf("%s has more replicas than %s", from.id, to.id))
 }
 
@@ -241,7 +255,7 @@ func (p *planner) explainImbalance() {
 				g.obstacle = cmp.Or(g.obstacle, g.missingReplica(from))
 			}
 			i := slices.IndexFunc(p.hosts, func(to *host) bool {
-				return to.load+1 < from.load && g.mayGive(from) && g.mayGoTo(to) && excess(g.votersAfter(from, to)) <= excess(g.voters)
+				return to.load+1 < from.load && g.mayGive(from) && g.mayGoTo(from, to) && excess(g.votersAfter(from, to)) <= excess(g.voters)
 			})
 			if i >= 0 && g.mayChange() && g.refusal(from, p.hosts[i]) != "" {
 				g.fail(g.refusal(from, p.hosts[i]))

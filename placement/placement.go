@@ -69,6 +69,9 @@ type Result struct {
 // A plan has few moves. A replica moves only if its host retires, its zone has the majority of the group, or its host has two
 // replicas more than another one. Small groups move first. A host without a zone is a zone of its own. A draining host
 // gets no replica. A group changes only while it has a leader, and not if one more failure would then stop it.
+//
+// A witness never moves. If its host retires, it is removed, provided that enough voters are left. A host that has only witnesses
+// takes no other member's place. It becomes a further voter only of a group that has no witness, if no other host can.
 func Plan(hosts []raft.HostOverview, goal Goal) Result {
 	p := newPlanner(hosts, goal)
 	for _, g := range p.groups {

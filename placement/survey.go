@@ -18,6 +18,8 @@ type host struct {
 	retires bool
 	accepts bool
 	load    int // its members, with the moves so far
+
+	witnesses, dataReplicas int // as it reports them
 }
 
 // group is what the hosts report of one, with the moves so far.
@@ -25,6 +27,7 @@ type group struct {
 	id               raft.GroupID
 	voters, learners []*host
 	promoting        *host // a learner that waits for its vote; nil: none
+	witness          *host // the member that is one, or that is expected to be; nil: none
 	replicas         map[*host]*raft.GroupStatus
 	view             *raft.GroupStatus // of the replica that knows most
 	isLeaders        bool              // that is the leader
@@ -69,6 +72,11 @@ func newPlanner(overviews []raft.HostOverview, goal Goal) *planner {
 				groups[replica.Group] = &group{id: replica.Group, replicas: map[*host]*raft.GroupStatus{}}
 			}
 			groups[replica.Group].replicas[h] = &o.Groups[i]
+			if replica.Witness == h.id {
+				h.witnesses++
+			} else {
+				h.dataReplicas++
+			}
 		}
 	}
 	p.groups = slices.SortedFunc(maps.Values(groups), func(a, b *group) int { return cmp.Compare(a.id, b.id) })
@@ -107,6 +115,9 @@ func (p *planner) survey(g *group) {
 	g.voters, g.learners = members(g.view.Voters), members(g.view.Learners)
 	if i := slices.Index(g.view.Learners, g.view.Promoting); i >= 0 {
 		g.promoting = g.learners[i]
+	}
+	if h := p.byID[g.view.Witness]; h != nil && g.has(h) {
+		g.witness = h
 	}
 	g.blocked = g.whyBlocked(holders)
 }
