@@ -82,13 +82,17 @@ func mayBeCurrent(tried []node) func(node) bool {
 // backupSources returns the nodes whose states are acceptable, however old, with the best first. It waits
 // for slow addresses unless an untried node may be current and has not diverged.
 func (t *tool) backupSources(ctx context.Context, tried []node) ([]node, error) {
-	isGood := func(n node) bool { return mayBeCurrent(tried)(n) && n.divergence() == "" }
+	isGood := func(n node) bool { return mayBeCurrent(tried)(n) && n.divergence() == "" && !n.isWitness() }
 	nodes, err := t.oneCluster()
 	for err == nil && !slices.ContainsFunc(nodes, isGood) && t.awaitSlow(ctx) {
 		nodes, err = t.oneCluster()
 	}
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
+	}
+	witness := nodes[0].status.ID
+	if nodes = slices.DeleteFunc(nodes, node.isWitness); len(nodes) == 0 {
+		return nil, failf(exitUnhealthy, "only the witness %s answers, and it has no state: start a data member, and give -addr its address", witness)
 	}
 	slices.SortStableFunc(nodes, func(a, b node) int {
 		return cmp.Or(falseFirst(a.divergence() != "", b.divergence() != ""), falseFirst(a.status.Backup != nil, b.status.Backup != nil))

@@ -46,6 +46,7 @@ func (t *tool) changeTargets(ctx context.Context) ([]node, error) {
 		nodes = slices.DeleteFunc(nodes, func(n node) bool {
 			return n.isDenied() && (n.url().Path == "" || !hasCredentials && n.url().User == nil)
 		})
+		slices.SortStableFunc(nodes, func(a, b node) int { return falseFirst(a.isWitness(), b.isWitness()) }) // it refuses some changes
 		if len(nodes) > 0 {
 			return nodes, nil
 		} else if !t.awaitSlow(ctx) {
@@ -184,7 +185,11 @@ func (t *tool) snapshot(ctx context.Context) error {
 		ID    raft.NodeID `json:"id"`
 		Index raft.Index  `json:"index"`
 	}
-	if err := t.call(ctx, t.nodes, post("/snapshot", nil), &answer); err != nil {
+	nodes := slices.DeleteFunc(slices.Clone(t.nodes), node.isWitness)
+	if len(nodes) == 0 {
+		return failf(exitUnhealthy, "only the witness %s answers, which takes no snapshots and compacts its log by itself", t.nodes[0].status.ID)
+	}
+	if err := t.call(ctx, nodes, post("/snapshot", nil), &answer); err != nil {
 		return err
 	}
 	return t.printf(answer, "The newest snapshot of %s covers entry %d.", answer.ID, answer.Index)

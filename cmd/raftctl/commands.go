@@ -66,7 +66,7 @@ which stops the cluster until they are. If a majority is lost for good, see "raf
 	{
 		names: []string{"transfer", "transfer-leader"}, args: "[ID]", online: true, run: inCluster((*tool).transfer),
 		summary: "hand leadership to another voter",
-		details: `Without ID the leader chooses by priority among the voters that can serve.`,
+		details: `Without ID the leader chooses by priority among the voters that can serve. A witness cannot.`,
 		example: "transfer node2",
 	},
 	{
@@ -123,7 +123,7 @@ waits until none of that holds. The other commands work on one group with -group
 is deleted once its group has removed it. If no other host can take it, it is only removed, provided
 that 3 voters are left, or -voters. With -voters, groups with fewer get more. Exits with 1 if a
 group cannot move, and says why. If the command is interrupted, repeat it.
-See docs/operations/placement.md.`,
+A witness is never replaced, only removed. See docs/operations/placement.md.`,
 		example: "retire host2",
 	},
 	{

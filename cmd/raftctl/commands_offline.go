@@ -7,7 +7,7 @@ var offlineCommands = []*command{
 		summary: "show which node owns a directory, and where its log ends",
 		details: `Given several directories, it says which to recover. Changes nothing. It skips a
 damaged snapshot, which "verify" reports. It lists all groups in the directory of a host,
-or in a set of backups.`,
+or in a set of backups. It never chooses a witness, but warns if that has the latest log.`,
 		example: "inspect node1.raft node2.raft",
 	},
 	{
@@ -36,6 +36,7 @@ See docs/operations/damage.md.`,
 		names: []string{"recover"}, args: "DIR [ID|DIR|FILE]...", flags: "yes force new-address dry-run", run: (*tool).recover,
 		summary: "make a survivor the only member, after a majority is lost",
 		details: `THIS CAN LOSE ACKNOWLEDGED COMMANDS. If the lost data can be brought back, do that instead.
+A witness cannot be recovered. If it and the remaining data members are a majority, start them.
 For nodes, with the arguments DIR ID:
   1. Stop all remaining nodes, and copy their directories.
   2. "inspect" all directories in one command. It says which to recover.

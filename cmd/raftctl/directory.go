@@ -89,6 +89,9 @@ func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {
 		{"Node", s.ID}, {"Cluster", value.Cluster}, {"Term", s.Term}, {"Last term", s.LastTerm}, {"Last index", s.LastIndex},
 		{"Commit index", s.CommitIndex}, {"First index", s.FirstIndex}, {"Snapshot index", s.SnapshotIndex},
 	}, memberRows(s.Members)...)
+	if s.Witness {
+		rows = append(rows, row{"Witness", "it has no state, and cannot be recovered"})
+	}
 	if s.OlderCopy {
 		t.warnf("its host has found its directory to be an older copy. The log may lack acknowledged entries.")
 	}

@@ -39,7 +39,7 @@ func (t *tool) printGroups(look groupsLook) error {
 		} else if reason != "" {
 			firstWith[reason] = r.Group
 		}
-		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, joinIDs(r.Voters), r.Term, r.AppliedIndex, describeBytes(r.bytes()),
+		rows = append(rows, row{r.Group, r.State, r.Host, r.Leader, r.describeVoters(), r.Term, r.AppliedIndex, describeBytes(r.bytes()),
 			r.EntriesPerSecond, r.ReadsPerSecond, r.Asleep, reason})
 	}
 	for _, line := range groupTransferLines(look.transfers, limit) {
@@ -74,7 +74,7 @@ func remarksOn(reports []groupReport) (text string) {
 	if few > 0 {
 		text += fmt.Sprintf(" %d have fewer than %d voters: -sort voters lists them first.", few, usualVoters)
 	}
-	return text
+	return text + remarksOnCopies(reports)
 }
 
 func joinIDs(ids []raft.NodeID) string {

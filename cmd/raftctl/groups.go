@@ -170,7 +170,9 @@ func (r *groupReport) sumUp(replicas []replica) {
 		r.EntriesPerSecond, r.Serves = max(r.EntriesPerSecond, other.EntriesPerSecond), r.Serves || other.Leader != ""
 		if other.Leader == other.host {
 			r.Voters, r.Learners, r.SnapshotBytes, r.LogBytes = other.Voters, other.Learners, other.SnapshotBytes, other.LogBytes
+			r.Witness = other.Witness
 		}
+		r.addCopies(other.GroupStatus)
 	}
 	if clusters := clustersOf(replicas); len(clusters) > 1 {
 		r.Reason = fmt.Sprintf(`%d different clusters have this number, on %s: keep one, and see "raftctl help replica delete"`, len(clusters), describeSides(clusters))

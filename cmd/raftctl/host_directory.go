@@ -51,6 +51,8 @@ func noteOn(r raft.ReplicaSurvivor, members []raft.NodeID) string {
 		return "it is an older copy"
 	case !slices.Contains(members, r.ID):
 		return "it is not a member"
+	case r.Witness:
+		return "it is a witness"
 	case recovery.LacksSnapshot(r.Survivor):
 		return fmt.Sprintf("no snapshot has the entries before %d", r.FirstIndex)
 	default:

@@ -82,6 +82,8 @@ func (t *tool) hostStatus(ctx context.Context) error {
 		{"Host", s.ID}, {"Ready", unready == nil}, {"Draining", s.Draining}, {"Groups", describeStates(health.CountStates(o.Groups))},
 		{"Leading", s.Leading}, {"Asleep", s.Asleep}, {"Memory bytes", s.MemoryBytes}, {"Log bytes", s.LogBytes},
 	}
+	copies := health.CountCopies(o)
+	rows = append(rows, hostCopyRows(copies)...)
 	for _, p := range s.Peers {
 		rows = append(rows, row{"Peer", describePeer(p)})
 	}
@@ -101,7 +103,8 @@ func (t *tool) hostStatus(ctx context.Context) error {
 		raft.HostStatus
 		Readiness raft.Readiness    `json:"readiness"`
 		Transfers []health.Transfer `json:"transfers,omitempty"`
-	}{s, o.Readiness, transfers}
+		Copies    health.Copies     `json:"copies,omitzero"`
+	}{s, o.Readiness, transfers, copies}
 	if err := t.print(withReadiness, rows...); err != nil || unready == nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 var kindNames = map[raft.EntryKind]string{
 	raft.EntryNoop: "noop", raft.EntryCommand: "command",
-	raft.EntryConfiguration: "configuration", raft.EntryWideConfiguration: "configuration",
+	raft.EntryConfiguration: "configuration", raft.EntryWideConfiguration: "configuration", raft.EntryWitnessConfiguration: "configuration",
 	raft.EntryOpenSession: "open_session", raft.EntrySessionCommand: "session_command", raft.EntryCloseSession: "close_session",
 	raft.EntryRestorePiece: "restore_piece",
 }

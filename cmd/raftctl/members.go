@@ -95,12 +95,12 @@ func memberTable(members []raft.MemberStatus, report health.Report) []row {
 	var details []row
 	for _, m := range members {
 		s, unready := m.Status, report.Unready[m.Member.ID]
-		r, trails, note := row{m.Member.ID, m.Member.Address, m.Member.Role}, "", ""
+		r, trails, notes := row{m.Member.ID, m.Member.Address, describeRole(m.Member)}, "", copyNotes(s)
 		if leader.ID != "" {
 			trails = fmt.Sprint(leader.CommitIndex - min(s.CommitIndex, leader.CommitIndex))
 		}
 		if unready != "" {
-			note = "not ready"
+			notes = slices.Insert(notes, 0, "not ready")
 		}
 		switch {
 		case health.IsEmpty(m):
@@ -112,7 +112,7 @@ func memberTable(members []raft.MemberStatus, report health.Report) []row {
 		default:
 			r = append(r, s.Role, s.Term, s.CommitIndex, s.AppliedIndex, trails)
 		}
-		rows = append(rows, append(r, note))
+		rows = append(rows, append(r, strings.Join(notes, ", ")))
 		details = append(details, detailRows(m.Member.ID, cmp.Or(unready, s.Reason))...)
 		for _, line := range transfersTo(m.Member.ID, members) {
 			details = append(details, detailRows(m.Member.ID, line)...)

@@ -59,6 +59,9 @@ func (m *mover) report() error {
 	for _, line := range slices.Concat(kept.lines(), labelled("", m.plan.Risks)) {
 		m.warnf("%s.", line)
 	}
+	for _, id := range slices.Sorted(maps.Keys(m.openedWitnesses)) {
+		m.warnf("%s has opened witnesses where data replicas were to go, so those moves were refused.", id)
+	}
 	problems := labelled("Cannot move ", m.plan.Obstacles)
 	if len(m.plan.Moves) > 0 {
 		for _, line := range m.failures.lines() {

@@ -43,6 +43,8 @@ type mover struct {
 	moved    int
 	deleted  int
 	failures findings // of the last round
+
+	openedWitnesses map[raft.NodeID]bool // hosts that were refused for that, which later plans avoid
 }
 
 func (t *tool) retire(ctx context.Context) error {
@@ -190,11 +192,22 @@ func (m *mover) record(move placement.Move, err error, moved func()) (hasMoved b
 	defer m.mu.Unlock()
 	if err != nil {
 		m.failures.add(move.Group, err.Error())
+		m.noteWitness(move.To.ID, err)
 		return false
 	}
 	m.moved++
 	moved()
 	return true
+}
+
+// noteWitness matches the error's text, because HTTP loses the type.
+func (m *mover) noteWitness(host raft.NodeID, err error) {
+	if text := err.Error(); strings.Contains(text, string(host)+" is a witness") || strings.Contains(text, " are witnesses") {
+		if m.openedWitnesses == nil {
+			m.openedWitnesses = map[raft.NodeID]bool{}
+		}
+		m.openedWitnesses[host] = true
+	}
 }
 
 // makeMove repeats its request while that only takes longer than -timeout, so that a replica may have any size.
@@ -203,7 +216,10 @@ func (m *mover) makeMove(ctx context.Context, move placement.Move) error {
 	if move.To.ID == "" {
 		r = request{method: http.MethodDelete, path: "/members/" + url.PathEscape(string(move.From))}
 	}
-	members := m.fleet.membersOf(move.Group)
+	members := m.fleet.dataMembersOf(move.Group)
+	if len(members) == 0 {
+		return errors.New("no data member answers")
+	}
 	isOld := func(n node) bool { return strings.HasPrefix(n.base, m.fleet.nodes[move.From].base+"/groups/") }
 	if move.To.ID != "" { // the old member may stop before it answers
 		slices.SortStableFunc(members, func(a, b node) int { return falseFirst(isOld(a), isOld(b)) })

@@ -37,6 +37,7 @@ func (n node) isRunning() bool { return n.err == nil && !health.HasStopped(n.sta
 func (n node) isDenied() bool  { return errors.As(n.err, new(deniedError)) }
 func (n node) isSlow() bool    { return n.err == errSlow }
 func (n node) hasLeader() bool { return n.status.Leader != "" }
+func (n node) isWitness() bool { return health.IsWitness(n.status) }
 
 // sameAs reports whether both are the same address, under the same leader.
 func (n node) sameAs(other node) bool {

@@ -57,7 +57,12 @@ func (r *rack) up(ids string) {
 		}
 		host, err := raft.NewHost(raft.HostConfig{
 			Config: config, Zone: r.zones[id],
-			Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return constantMachine{}, nil },
+			Open: func(_ raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
+				if config.Witness = strings.Contains(r.witnesses, id); config.Witness {
+					return nil, nil
+				}
+				return constantMachine{}, nil
+			},
 		}, r.network.Transport(raft.NodeID(id)))
 		require.NoError(r, err)
 		handler := admin.HostHandler(host, r.options)

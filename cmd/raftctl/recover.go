@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/health"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -29,10 +30,15 @@ func (t *tool) recover(ctx context.Context) error {
 		return withSalvageHint(err)
 	case s.ID != id:
 		return fmt.Errorf("%s is the directory of %q, not of %q", dir, s.ID, id)
+	case s.Witness:
+		return fmt.Errorf("%s is the directory of a witness, which has no state, and nothing is changed: recover a data member, or restore a backup", dir)
 	case recovery.LacksSnapshot(s) && !t.force:
 		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. "+
 			"Bring the snapshots back first, because they do not fit after a recovery. "+
 			"If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
+	}
+	if witness := health.Witness(raft.Status{Members: s.Members}); witness != "" {
+		t.warnf("the witness %s may have entries that this log lacks. If it and the remaining data members are a majority, they need no recovery.", witness)
 	}
 	if !t.yes {
 		if err := t.confirmRecovery(s); err != nil {

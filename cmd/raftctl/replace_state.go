@@ -12,11 +12,14 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/health"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/backup"
 )
 
 const restorePath = "/restore"
+
+const restoreWithoutWitness = "remove the witness, restore, and add it again without its old data"
 
 var errCannotRestore = errors.New("the node is too old to restore a backup while it runs: upgrade all members")
 
@@ -43,6 +46,9 @@ func (t *tool) replaceState(ctx context.Context) error {
 	return inCluster(func(t *tool, ctx context.Context) error {
 		if t.hasHosts() {
 			return t.needsGroup(t.nodes[0])
+		}
+		if n := bestInformed(t.nodes); n.hasLeader() && health.Witness(n.status) != "" {
+			return notRestored(fmt.Errorf("the cluster has the witness %s: %s", health.Witness(n.status), restoreWithoutWitness))
 		}
 		if own := bestInformed(t.nodes).status.Fingerprint; differ(own, info.Fingerprint) {
 			t.warnf("the backup is from the cluster %.8s, and this is %.8s. That is normal after a restore or a recovery.", info.Fingerprint, own)

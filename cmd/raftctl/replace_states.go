@@ -35,6 +35,9 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	if foreign := f.foreignGroups(backups); len(foreign) > 0 && !t.force {
 		return notRestored(fmt.Errorf("the backups of %s are from other clusters, or from before a restore or a recovery: accept that with -force", describeGroups(foreign)))
 	}
+	if witnessed := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { return !f.hasWitness(group) }); len(witnessed) > 0 {
+		return notRestored(fmt.Errorf("there is a witness in %s: leave that out with -except, or %s", describeGroups(witnessed), restoreWithoutWitness))
+	}
 	plan := []row{{"The backups are intact: " + describeSet(backups) + "."},
 		{"The states of these groups are replaced on all members, and their sessions end. Acknowledged commands that are not in the backups are lost."}}
 	if err := t.confirm(plan, "replace the states"); err != nil {
@@ -61,6 +64,11 @@ func (t *tool) replaceStates(ctx context.Context) error {
 // mayPass reports whether a restore has changed nothing, only because the leader or the members were changing.
 func mayPass(err error) bool {
 	return isUnavailable(err) || exitCode(err) == exitFailed && strings.Contains(err.Error(), strings.TrimPrefix(raft.ErrChangeInProgress.Error(), "raft: "))
+}
+
+// hasWitness reports whether the leader of a group has a witness among its members. A removed replica may not know better.
+func (f fleet) hasWitness(group raft.GroupID) bool {
+	return slices.ContainsFunc(f.replicas[group], func(r replica) bool { return r.Leader == r.host && r.Witness != "" })
 }
 
 // foreignGroups returns those whose backups have another fingerprint than their members.

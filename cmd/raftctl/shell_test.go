@@ -50,6 +50,7 @@ type shell struct {
 	servers   int
 	onDisk    bool                   // each node has a data directory, named after its id
 	checksums map[raft.NodeID]uint64 // of the nodes whose state machines have one
+	witnesses string                 // the nodes, or the hosts for all their groups
 	interrupt context.CancelFunc     // of the running command
 
 	input          io.Reader     // if not nil, it replaces stdin
@@ -135,6 +136,9 @@ func (s *shell) start(id raft.NodeID, join bool) *raft.Node {
 	var machine raft.StateMachine = constantMachine{}
 	if sum, ok := s.checksums[id]; ok {
 		machine = checksumMachine{sum: sum}
+	}
+	if config.Witness = strings.Contains(s.witnesses, string(id)); config.Witness {
+		machine = nil
 	}
 	node, err := raft.NewNode(config, machine, s.network.Transport(id))
 	require.NoError(s, err)

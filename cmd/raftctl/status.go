@@ -29,7 +29,7 @@ func (t *tool) status(ctx context.Context) error {
 	if s.ApplicationVersion != "" {
 		rows = append(rows, row{"Application", s.ApplicationVersion})
 	}
-	rows = slices.Concat(rows, memberRows(s.Members), nodeTransferRows(s))
+	rows = slices.Concat(rows, memberRows(s.Members), copyRows(s), nodeTransferRows(s))
 	for _, p := range s.Peers {
 		if p.Trouble != "" {
 			rows = append(rows, row{"Trouble", string(p.ID) + ": " + p.Trouble})
@@ -95,7 +95,7 @@ func (t *tool) statusOf(ctx context.Context, nodes []node, id raft.NodeID) (s ra
 
 func memberRows(members []raft.Member) (rows []row) {
 	for _, m := range members {
-		text := fmt.Sprintf("%s at %s, %s", m.ID, m.Address, m.Role)
+		text := fmt.Sprintf("%s at %s, %s", m.ID, m.Address, describeRole(m))
 		if m.Priority > 0 {
 			text += fmt.Sprint(", priority ", m.Priority)
 		}

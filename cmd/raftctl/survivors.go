@@ -30,7 +30,7 @@ func (t *tool) compareSurvivors() error {
 		s, err := raft.InspectSurvivor(dir)
 		if err == nil {
 			c := candidate{Dir: dir, survivorView: viewSurvivor(s)}
-			all, rows = append(all, c), append(rows, row{dir, s.ID, c.Cluster[:8], s.LastTerm, s.LastIndex, s.CommitIndex})
+			all, rows = append(all, c), append(rows, row{dir, markWitness(s.ID, s.Witness), c.Cluster[:8], s.LastTerm, s.LastIndex, s.CommitIndex})
 			continue
 		}
 		all, rows = append(all, candidate{Dir: dir, Error: err.Error()}), append(rows, row{dir, "", "", "", "", ""})
@@ -47,7 +47,13 @@ func (t *tool) compareSurvivors() error {
 		value["recover"] = best.Dir
 		rows = append(rows, row{}, row{fmt.Sprintf("If the majority is lost for good, recover %s: raftctl recover %[1]s %s", best.Dir, best.ID)})
 		for _, c := range all {
-			if c.survivorView != nil && c.Cluster == best.Cluster && c.compareLog(best) > 0 {
+			switch {
+			case c.survivorView == nil || c.Cluster != best.Cluster || c.compareLog(best) <= 0:
+			case c.Witness:
+				t.warnf(`the witness in %s has a later log than %s, and those entries may be acknowledged. If it and the remaining data members `+
+					`are a majority, start them and recover nothing: it passes the entries on. Otherwise "raftctl log %[1]s -from %[3]d" shows what a recovery may lose.`,
+					c.Dir, best.Dir, best.CommitIndex+1)
+			default:
 				t.warnf(`%s has a later log than %s, but is not a member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
 			}
 		}
@@ -62,7 +68,7 @@ func (t *tool) compareSurvivors() error {
 	return cmp.Or(t.print(value, rows...), unread, damaged, err)
 }
 
-// bestSurvivor returns the member with the most recent log.
+// bestSurvivor returns the data member with the most recent log.
 func bestSurvivor(all []candidate) (candidate, error) {
 	members := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool {
 		return c.survivorView == nil || c.Departing == nil && !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID })
@@ -70,12 +76,16 @@ func bestSurvivor(all []candidate) (candidate, error) {
 	if len(members) == 0 {
 		return candidate{}, errors.New("none of these nodes is a member of a cluster, so none can be recovered")
 	}
-	best := members[0]
-	for _, c := range members[1:] {
+	first := slices.IndexFunc(members, func(c candidate) bool { return !c.Witness })
+	if first < 0 {
+		return candidate{}, errors.New("only a witness is left, which has no state and cannot be recovered: restore a backup")
+	}
+	best := members[first]
+	for _, c := range members {
 		if c.Cluster != best.Cluster {
 			return candidate{}, fmt.Errorf("%s and %s belong to different clusters, so their logs cannot be compared", best.Dir, c.Dir)
 		}
-		if order := c.compareLog(best); order > 0 || order == 0 && best.LacksSnapshot {
+		if order := c.compareLog(best); !c.Witness && (order > 0 || order == 0 && best.LacksSnapshot) {
 			best = c
 		}
 	}
