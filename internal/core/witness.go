@@ -33,12 +33,16 @@ func (c *Core) witnessUnknownTo(leader proto.NodeID) error {
 	return fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, leader)
 }
 
-// CheckWitnesses returns an error if a change to next breaks rule 1. The witness of the configuration in force still counts,
-// because the change may be lost.
+// CheckWitnesses returns an error if a change to next breaks rule 1, or has a witness replace a member. The witness of the
+// configuration in force still counts, because the change may be lost.
 func (c *Core) CheckWitnesses(next proto.Configuration) error {
 	first := cmp.Or(c.configuration.Witness(), next.Witness())
 	if i := slices.IndexFunc(next.Members, func(m proto.Member) bool { return m.Witness && m.ID != first }); i >= 0 {
 		return fmt.Errorf("%w: %s and %s are witnesses, and a cluster has at most one: remove the old one first", proto.ErrInvalidChange, first, next.Members[i].ID)
+	}
+	if old := next.Intents[next.Witness()].Replaces; old != "" { // a caller that moves a replica cannot know what the other host opens
+		return fmt.Errorf("%w: %s is a witness, and cannot replace %s, which would lose a copy of the state: add the one, and then remove the other",
+			proto.ErrInvalidChange, first, old)
 	}
 	if len(next.DataVoters()) == 0 {
 		return fmt.Errorf("%w: it would leave no voter but the witness %s", proto.ErrInvalidChange, first)

@@ -18,7 +18,6 @@ type replaceMember struct {
 	state  replaceMemberState
 
 	overruledAfter proto.Index // see ensureMember
-	refusal        error       // the answer, once the learner that the call has added is removed again
 }
 
 type replaceMemberState uint8
@@ -31,14 +30,9 @@ const (
 
 func (p *replaceMember) Step(m *StepContext) Action {
 	switch err := m.Result.Err; {
-	case p.refusal != nil:
-		return fail(cmp.Or(afterChange(err), p.refusal))
 	case p.state == swapStart, p.state == swapProposing && isMismatch(err):
 		return p.plan(m)
 	case p.state == swapProposing && err == nil:
-		if p.refusal = p.checkKeepsState(m.Configuration); p.refusal != nil { // only the new configuration shows what the node is
-			return m.change(driver.ChangeRequested{Changes: []proto.MemberChange{{Kind: proto.ChangeRemove, Member: p.member, Force: true}}})
-		}
 		return p.await()
 	case p.state == swapAwaiting && (errors.Is(err, proto.ErrNotAccepted) || errors.Is(err, proto.ErrChangeInProgress)):
 		return fail(afterChange(cmp.Or(m.Ended, err))) // the intent is in the log
@@ -67,7 +61,7 @@ func (p *replaceMember) plan(m *StepContext) Action {
 	case s.HoldsVote():
 		err = fmt.Errorf("%w: %s is a voter, and can take no other role: remove %s instead", proto.ErrMemberExists, id, p.old)
 	default:
-		err = cmp.Or(core.CheckMember(p.member), p.checkNoOther(m.Configuration), p.checkKeepsState(m.Configuration))
+		err = cmp.Or(core.CheckMember(p.member), p.checkNoOther(m.Configuration))
 	}
 	if err != nil {
 		return fail(err)
@@ -82,16 +76,6 @@ func (p *replaceMember) plan(m *StepContext) Action {
 	return m.change(driver.ChangeRequested{
 		Expected: m.Configuration.Index, Changes: []proto.MemberChange{change}, Intents: map[proto.NodeID]proto.Intent{id: next},
 	})
-}
-
-// checkKeepsState returns an error if a witness would replace a data member. A caller that moves a replica cannot know what the
-// other host opens, and must not lose a copy of the state that way.
-func (p *replaceMember) checkKeepsState(c proto.Configuration) error {
-	if c.Witness() == p.member.ID && c.HasState(p.old) {
-		return fmt.Errorf("%w: %s is a witness, and cannot replace the data member %s: add the one, and then remove the other",
-			proto.ErrInvalidChange, p.member.ID, p.old)
-	}
-	return nil
 }
 
 // checkNoOther returns an error while one of the two members is part of another replacement.

@@ -117,6 +117,7 @@ func TestFeedEndsWithItsContextOrItsNode(t *testing.T) {
 			break
 		}
 		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
 		var errs []error
 		for _, err := range c.Node("a").Commands(ctx, 1) {
 			errs = append(errs, err)
