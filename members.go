@@ -153,7 +153,7 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // remove member. If member cannot keep up or does not answer, the error matches [ErrCannotFollow]: old stays, and a new member
 // is removed again. The call waits while one of the two is part of another replacement.
 //
-// A witness replaces no data member: the error matches [ErrInvalidChange], and a new member is removed again.
+// A witness replaces no member: the error matches [ErrInvalidChange].
 //
 // The error matches [ErrUnknownMember] if old is no member, [ErrMemberExists] if member is a voter already or has another
 // address, and [ErrUnsupported] if the leader runs version 0.3.0 or earlier. [Node.ChangeMembers] lists further errors.
