@@ -50,8 +50,8 @@ func (c *Core) CheckWitnesses(next proto.Configuration) error {
 	return nil
 }
 
-// dataQuorumValue returns the largest value that a data quorum of the voters of a configuration has reached. That is as many data
-// voters as make a majority of all voters, or all data voters if there are fewer.
+// dataQuorumValue returns the largest value that a data quorum of the voters of a configuration has reached. That is so many data
+// voters that each majority has one of them: half of all voters, rounded up. So the failures that a cluster can bear leave a data quorum.
 func dataQuorumValue(c proto.Configuration, of func(proto.NodeID) proto.Index) proto.Index {
 	values := make([]proto.Index, 0, 8)
 	for _, id := range c.Incoming {
@@ -63,7 +63,8 @@ func dataQuorumValue(c proto.Configuration, of func(proto.NodeID) proto.Index) p
 		return 0
 	}
 	slices.Sort(values)
-	return values[max(0, len(values)-quorum.Majority(len(c.Incoming)))]
+	spared := len(c.Incoming) - quorum.Majority(len(c.Incoming))
+	return values[max(0, len(values)-1-spared)]
 }
 
 // HasDataQuorum reports whether a data quorum of the voters of a configuration meets a condition.
