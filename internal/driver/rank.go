@@ -52,6 +52,7 @@ type order struct {
 	ahead         []proto.NodeID // the members whose turn to campaign comes before this node's
 	hasPriorities bool
 	witness       proto.NodeID // "": there is none
+	lastWitness   proto.NodeID // that one, or one that was removed, which may still lead
 	builtFor      uint64       // see [core.Core.Reconfigured]
 }
 
@@ -62,6 +63,7 @@ func (d *Driver) currentOrder() *order {
 			ahead:         d.ranking().Ahead(d.asMember(c.ID()), members),
 			hasPriorities: slices.ContainsFunc(members, func(m proto.Member) bool { return m.Priority > 0 }),
 			witness:       c.Configuration().Witness(),
+			lastWitness:   d.findLastWitness(),
 			builtFor:      c.Reconfigured(),
 		}
 		d.order.ahead = Without(d.order.ahead, d.order.witness)

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -63,10 +64,21 @@ func (d *Driver) serves() bool { return d.core.Role() == proto.Leader && !d.core
 
 // servingLeader returns the leader that callers see. That is none while a witness leads, because it only hands over.
 func (d *Driver) servingLeader() proto.NodeID {
-	if leader := d.core.Leader(); leader != d.currentOrder().witness && (leader != d.core.ID() || !d.core.IsWitness()) {
+	if leader := d.core.Leader(); leader != d.currentOrder().lastWitness && (leader != d.core.ID() || !d.core.IsWitness()) {
 		return leader
 	}
 	return ""
+}
+
+// findLastWitness returns the last witness that this node has known, unless that id has returned as a data member.
+func (d *Driver) findLastWitness() proto.NodeID {
+	last := d.order.lastWitness
+	for one := range d.core.KnownConfigurations {
+		if last = cmp.Or(one.Witness(), last); one.HasState(last) {
+			last = ""
+		}
+	}
+	return last
 }
 
 // shownRole returns the role that callers see.
