@@ -149,8 +149,8 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 }
 
 // advanceAdmission decides what happens to the next commands. They wait for a moment if there is no space, and
-// longer while a snapshot or another leader may bring some. The wait begins again whenever entries are committed or
-// compacted, because space follows both. That ends, since no command is appended meanwhile.
+// longer while a snapshot, another leader or the report of a witness may bring some. The wait begins again whenever entries are
+// committed or compacted, because space follows both. That ends, since no command is appended meanwhile.
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
@@ -169,7 +169,7 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 	d.space.Want(a.next)
 	wait := timeout / 2
 	mayHandOver := d.othersHaveSpace(now) && (d.space.IsExhausted() || !d.pausesHandover(now, forLargeCommand))
-	if mayHandOver || d.isFreeingSpace(now) {
+	if mayHandOver || d.isFreeingSpace(now) || d.fillsWitness(now, a.next) && !d.care.marks.KnowsRoom() {
 		wait = 4 * timeout
 	}
 	a.refuses = now >= a.blockedAt+wait

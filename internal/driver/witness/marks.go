@@ -44,6 +44,12 @@ func (m *Marks) Appended(floor, at proto.Index) {
 	m.ledger.Forget(floor)
 }
 
+// KnowsRoom reports whether the last report says what the witness has left. It does not while a new leader waits for the first one,
+// or while the witness lacks entries whose size that leader does not know.
+func (m *Marks) KnowsRoom() bool {
+	return m.Room.Window > 0 && (m.Room.Left == 0 || m.ledger.After(max(m.Room.Last, m.floor)) < Unknown)
+}
+
 // Allowed returns how many bytes of commands the witness takes: what it has left, or else a window after the floor. A witness that keeps
 // nothing takes the next batch, whatever its size.
 func (m *Marks) Allowed(maxWindow, next int64) int64 {
