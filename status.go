@@ -148,7 +148,7 @@ const (
 	CauseCutOff         Cause = proto.CauseCutOff         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = proto.CauseLogBehind      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = proto.CauseCannotCommit   // it votes, but its disk is full, and the others commit without it
-	CauseOneCopy        Cause = proto.CauseOneCopy        // the cluster has a witness, and only one data member votes or answers
+	CauseOneCopy        Cause = proto.CauseOneCopy        // the cluster has a witness, and only one data member votes and keeps up
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -42,7 +42,7 @@ func (e *exposition) hostCopies(c health.Copies) {
 	hasWitness, retains := c.WithWitness > 0, c.Retaining > 0
 	e.gauge("raft_host_witnesses", "Replicas that are witnesses, absent if no group has one.").addIf(hasWitness, c.Witnesses)
 	e.witnessBytes(c.Witnesses > 0, c.WitnessBytes)
-	e.gauge("raft_host_one_copy_groups", "Groups in which only one data member votes or answers, absent if no group has a witness.").addIf(hasWitness, c.OneCopy)
+	e.gauge("raft_host_one_copy_groups", "Groups in which only one data member votes and keeps up, absent if no group has a witness.").addIf(hasWitness, c.OneCopy)
 	e.oneCopy(hasWitness, c.OneCopySince)
 	e.gauge("raft_host_retentions", "Replicas that RetainLog has asked to keep entries, absent if there is none.")
 	e.addIf(retains, c.Retaining-c.RetentionLost, label("state", "kept"))

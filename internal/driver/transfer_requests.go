@@ -104,7 +104,7 @@ func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.Node
 	case c.ID():
 		return to, nil
 	case "":
-		return "", fmt.Errorf("%w: %s has heard from no other voter", proto.ErrTransferFailed, c.ID())
+		return "", fmt.Errorf("%w: %s has heard from no other voter that can lead", proto.ErrTransferFailed, c.ID())
 	default:
 		return to, c.CheckSuccessor(to, named != "")
 	}

@@ -20,6 +20,10 @@ type witnessCare struct {
 	marks   witness.Marks
 	refused int64 // the size of the last batch, if it was refused for space
 
+	// The commit index at sampledAt, and an election timeout or more before. See [Driver.keepsUp].
+	sample, recent proto.Index
+	sampledAt      time.Duration
+
 	holdAt    time.Duration // when commands were last held for a change; 0: not since the last change
 	isHolding bool          // a change has asked for that in this batch of steps
 }
@@ -29,6 +33,9 @@ func (d *Driver) advanceFloor(now time.Duration) {
 	c, m := d.core, &d.care.marks
 	if !d.serves() || d.currentOrder().witness == "" {
 		return
+	}
+	if w := &d.care; now >= w.sampledAt+c.ElectionTimeout() {
+		w.recent, w.sample, w.sampledAt = w.sample, c.Commit(), now
 	}
 	m.Follow(c.Log())
 	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.fillsWitness(now, max(d.admission.next, d.care.refused))) {
@@ -73,13 +80,9 @@ func (d *Driver) checkDataQuorum(now time.Duration, next proto.Configuration) er
 	if !core.HasDataQuorum(next, func(id proto.NodeID) bool { return d.mayCatchUp(now, id) }) {
 		lacking := slices.DeleteFunc(next.DataVoters(), func(id proto.NodeID) bool { return d.mayCatchUp(now, id) })
 		return fmt.Errorf("%w: beside a witness the data voters need all committed entries first, and %v do not follow: "+
-			"add new members as learners, and remove or demote dead ones", proto.ErrInvalidChange, lacking)
+			"remove or demote dead ones, and let new ones catch up as learners", proto.ErrInvalidChange, lacking)
 	}
-	isNear := func(id proto.NodeID) bool {
-		p := d.follower(id)
-		return p == nil || !d.lacksCompacted(p)
-	}
-	if core.HasDataQuorum(next, isNear) {
+	if core.HasDataQuorum(next, func(id proto.NodeID) bool { return d.keepsUp(now, id) }) {
 		if w.holdAt == 0 || now >= w.holdAt+(1+holdPause)*timeout {
 			w.holdAt = now
 		}
@@ -94,7 +97,12 @@ func (d *Driver) mayCatchUp(now time.Duration, id proto.NodeID) bool {
 	return id == d.core.ID() || p != nil && !p.IsRemoved() && !p.HasOtherIncarnation() && now < p.Contact()+d.core.ElectionTimeout()
 }
 
-// advanceOneCopy records since when a cluster with a witness has relied on one data member. Only a leader knows which ones answer.
+// keepsUp reports whether such a node also has what was committed a moment ago. One with a full or hung disk answers, and stores nothing.
+func (d *Driver) keepsUp(now time.Duration, id proto.NodeID) bool {
+	return d.mayCatchUp(now, id) && (id == d.core.ID() || d.follower(id).Match() >= d.care.recent)
+}
+
+// advanceOneCopy records since when a cluster with a witness has relied on one data member. Only a leader knows which ones keep up.
 func (d *Driver) advanceOneCopy(now time.Duration) {
 	c := d.core
 	if d.currentOrder().witness == "" {
@@ -106,7 +114,7 @@ func (d *Driver) advanceOneCopy(now time.Duration) {
 	for _, m := range c.Configuration().Members {
 		switch p := d.follower(m.ID); {
 		case m.Witness || !c.Configuration().Votes(m.ID):
-		case p == nil || d.mayCatchUp(now, m.ID) && (p.HasResponded() || p.LastError() == ""):
+		case p == nil || d.keepsUp(now, m.ID) && (p.HasResponded() || p.LastError() == ""):
 			copies++
 		default:
 			lastHeard = max(lastHeard, p.Contact())
@@ -138,7 +146,7 @@ func (d *Driver) explainWitness(now time.Duration, s *proto.Status) {
 		s.Addf(proto.CauseNoLeader, "the witness %s leads only until a data member has its entries", c.Leader())
 	}
 	if d.oneCopy.isPresent {
-		s.Addf(proto.CauseOneCopy, "only one data member votes or answers, so the state has one copy")
+		s.Addf(proto.CauseOneCopy, "only one data member votes and keeps up, so the state has one copy")
 	}
 	if (d.admission.refuses || d.care.refused > 0) && d.fillsWitness(now, d.care.refused) {
 		s.AddReason(proto.CauseDiskFull, d.describeFullWitness())

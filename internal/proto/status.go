@@ -80,7 +80,7 @@ const (
 	CauseCutOff         Cause = "cut_off"         // it cannot call its leader, a majority, or a voter that others can call
 	CauseLogBehind      Cause = "log_behind"      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = "cannot_commit"   // it votes, but its disk is full, and the others commit without it
-	CauseOneCopy        Cause = "one_copy"        // the cluster has a witness, and only one data member votes or answers
+	CauseOneCopy        Cause = "one_copy"        // the cluster has a witness, and only one data member votes and keeps up
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

@@ -1,6 +1,8 @@
 package witness
 
 import (
+	"cmp"
+
 	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -14,7 +16,7 @@ type Marks struct {
 	last      proto.Index // of the log
 }
 
-// markBytes is by how much the floor rises from one mark to the next.
+// markBytes is by how much the floor rises from one mark to the next, or by a window if that is less.
 const markBytes = 1 << 20
 
 // Follow counts what the leader has appended.
@@ -29,8 +31,14 @@ func (m *Marks) IsDue(floor proto.Index, isAwaited bool) bool {
 		return false
 	}
 	isFull := m.Room.Window > 0 && m.Room.Left == 0
-	return m.floor == 0 || isFull || isAwaited || m.ledger.After(m.floor)-m.ledger.After(floor) >= markBytes
+	return m.floor == 0 || isFull || isAwaited || m.ledger.After(m.floor)-m.ledger.After(floor) >= m.window(markBytes)
 }
+
+// window returns that of the witness, or a limit if that is less.
+func (m *Marks) window(limit int64) int64 { return min(limit, cmp.Or(m.Room.Window, limit)) }
+
+// unreported returns the size of the entries that the last report does not count, and that the witness may have to keep.
+func (m *Marks) unreported() int64 { return m.ledger.After(max(m.Room.Last, m.floor)) }
 
 // isClearUpTo reports whether nothing but the last mark lies between its floor and an entry.
 func (m *Marks) isClearUpTo(index proto.Index) bool { return index == m.at && m.at == m.floor+1 }
@@ -44,21 +52,17 @@ func (m *Marks) Appended(floor, at proto.Index) {
 	m.ledger.Forget(floor)
 }
 
-// KnowsRoom reports whether the last report says what the witness has left. It does not while a new leader waits for the first one,
-// or while the witness lacks entries whose size that leader does not know.
+// KnowsRoom reports whether the last report says what the witness has left. Otherwise the next one may admit more.
 func (m *Marks) KnowsRoom() bool {
-	return m.Room.Window > 0 && (m.Room.Left == 0 || m.ledger.After(max(m.Room.Last, m.floor)) < Unknown)
+	return m.Room.Window > 0 && (m.Room.Left == 0 || m.unreported() == 0)
 }
 
-// Allowed returns how many bytes of commands the witness takes: what it has left, or else a window after the floor. A witness that keeps
-// nothing takes the next batch, whatever its size.
+// Allowed returns how many bytes of commands the witness takes. That is a window after the floor, or after its last report if it has that
+// much left: all groups of a host are told of the same room. Instead of a window it may be the next batch, whatever its size.
 func (m *Marks) Allowed(maxWindow, next int64) int64 {
-	window := maxWindow
-	if m.Room.Window > 0 {
-		window = min(window, m.Room.Window)
-	}
-	allowed := max(0, window-m.ledger.After(m.floor), m.Room.Left-m.ledger.After(max(m.Room.Last, m.floor)))
-	if m.isClearUpTo(m.last) {
+	window := m.window(maxWindow)
+	allowed := max(0, window-m.ledger.After(m.floor), min(window, m.Room.Left)-m.unreported())
+	if m.isClearUpTo(m.last) || m.unreported() == 0 && max(1, next) <= m.Room.Left {
 		return max(allowed, next, 1)
 	}
 	return allowed

@@ -29,6 +29,8 @@ func TestFloorIsMarkedOnceItHasRisenByAMebibyte(t *testing.T) {
 	m := marked(t, markBytes-markSize-1, 1000)
 	require.False(t, m.IsDue(3, false))
 	require.True(t, m.IsDue(4, false))
+	m.Room = Room{Last: 4, Left: markBytes, Window: markBytes / 2}
+	require.True(t, m.IsDue(3, false), "or by a window")
 }
 
 func TestEveryRiseIsMarkedForAFullWitnessOrAWaitingCommand(t *testing.T) {
@@ -40,11 +42,17 @@ func TestEveryRiseIsMarkedForAFullWitnessOrAWaitingCommand(t *testing.T) {
 	require.False(t, m.IsDue(2, true), "a mark calls for no further one")
 }
 
-func TestCommandsTakeTheRoomOrElseTheWindow(t *testing.T) {
+func TestCommandsTakeAWindowAfterTheReportOrTheFloor(t *testing.T) {
 	m := marked(t, 1000, 2000)
 	require.EqualValues(t, 10_000-3000-markSize, m.Allowed(10_000, 1), "there is no report yet")
 	m.Room = Room{Last: 3, Left: 50_000, Window: 5000}
-	require.EqualValues(t, 48_000, m.Allowed(10_000, 1), "the report does not know entry 4")
+	require.EqualValues(t, 3000, m.Allowed(10_000, 20_000), "the report does not know entry 4")
+	require.False(t, m.KnowsRoom())
+	m.Room.Last = 4
+	require.EqualValues(t, 5000, m.Allowed(10_000, 1))
+	require.EqualValues(t, 20_000, m.Allowed(10_000, 20_000), "one batch may be larger")
+	require.EqualValues(t, 5000, m.Allowed(10_000, 50_001))
+	require.True(t, m.KnowsRoom())
 	m.Room.Left = 0
 	require.EqualValues(t, 5000-3000-markSize, m.Allowed(10_000, 1))
 	require.Zero(t, m.Allowed(3000, 1))

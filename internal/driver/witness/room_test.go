@@ -33,5 +33,5 @@ func TestWitnessIsFullAtItsLimitOrAtHalfOfItsRoom(t *testing.T) {
 func TestNoReportOverflows(t *testing.T) {
 	m := marked(t, 1000)
 	m.Room = RoomIn(&proto.HeartbeatResponse{WitnessLast: math.MaxUint64, WitnessRoom: math.MaxUint64, WitnessWindow: math.MaxUint64})
-	require.EqualValues(t, Unknown, m.Allowed(10_000, 1))
+	require.EqualValues(t, 10_000, m.Allowed(10_000, 1))
 }

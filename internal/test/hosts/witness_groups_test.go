@@ -67,7 +67,15 @@ func TestGroupsWithWitnessesSleepAndFailOver(t *testing.T) {
 	})
 }
 
+// Scenario X5.
 func TestWitnessesThatFillAHostLeaveRoomForReadsAndDemotions(t *testing.T) {
+	t.Parallel()
+	for name, pause := range map[string]time.Duration{"a command per heartbeat": heartbeat, "many between two heartbeats": time.Millisecond} {
+		t.Run(name, func(t *testing.T) { fillHostWithWitnesses(t, pause) })
+	}
+}
+
+func fillHostWithWitnesses(t *testing.T, pause time.Duration) {
 	t.Parallel()
 	count := testenv.Size(40, 1000)
 	logBytes := count * (32 << 10)
@@ -93,7 +101,7 @@ func TestWitnessesThatFillAHostLeaveRoomForReadsAndDemotions(t *testing.T) {
 		}
 		inEach(func(_ raft.GroupID, n *raft.Node) {
 			var err error
-			for ; err == nil; time.Sleep(heartbeat) {
+			for ; err == nil; time.Sleep(pause) {
 				_, err = n.Propose(t.Context(), command)
 			}
 			assert.ErrorIs(t, err, raft.ErrDiskFull)
@@ -111,6 +119,22 @@ func TestWitnessesThatFillAHostLeaveRoomForReadsAndDemotions(t *testing.T) {
 			_, written := n.Propose(f.context(), command)
 			assert.NoError(t, errors.Join(read, demoted, written))
 		})
+	})
+}
+
+func TestIdleWitnessesLeaveTheLogOfTheirHostForAnOutage(t *testing.T) {
+	t.Parallel()
+	const logBytes = 4 << 20
+	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.LogBytes = logBytes }), func(t *testing.T, f *fleet) {
+		groups := f.foundWitnessed(8)
+		for _, group := range groups {
+			for range 20 {
+				f.propose(group, strings.Repeat("x", 10<<10))
+				time.Sleep(heartbeat) // no command waits for a mark
+			}
+		}
+		f.awaitAsleep(groups, abc...)
+		require.Less(t, f.host("c").Status().LogBytes, int64(logBytes/8))
 	})
 }
 

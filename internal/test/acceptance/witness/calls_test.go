@@ -189,6 +189,19 @@ func TestOneCopyShowsWhileADataMemberIsSilentOrHasNoVote(t *testing.T) {
 	})
 }
 
+func TestOneCopyShowsWhileADataMemberAnswersAndStoresNothing(t *testing.T) {
+	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
+		c.DropEntriesTo("b")
+		c.write("a", 64)
+		time.Sleep(3 * electionTimeout)
+		require.True(t, c.has("a", raft.CauseOneCopy))
+		c.Network.Intercept(nil)
+		c.requireWritten("b")
+		time.Sleep(heartbeat)
+		require.False(t, c.has("a", raft.CauseOneCopy))
+	})
+}
+
 func TestClusterWithoutAWitnessHasNoMarksAndNoCause(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

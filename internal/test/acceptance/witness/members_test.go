@@ -84,7 +84,7 @@ func TestChangeThatWouldLeaveOneCopyOfAnEntryIsRefused(t *testing.T) {
 		c.Join("c")
 		err := c.change("a", removal("b"), addition("c", raft.Voter))
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
-		require.ErrorContains(t, err, "add new members as learners")
+		require.ErrorContains(t, err, "let new ones catch up as learners")
 		require.Equal(t, "a:voter b:voter w:voter ", c.Roles("a"))
 	})
 }
@@ -108,7 +108,7 @@ func TestChangeWaitsUntilTheNewDataVoterHasEverything(t *testing.T) {
 			held, longest = held+time.Since(before), max(longest, time.Since(before))
 		}
 		require.LessOrEqual(t, longest, electionTimeout)
-		require.LessOrEqual(t, held, 3*electionTimeout)
+		require.LessOrEqual(t, held, electionTimeout, "commands are not held again for a member that stores nothing")
 		require.Equal(t, "a:voter b:voter c:learner w:voter ", c.Roles("a"))
 
 		c.Network.Intercept(nil)
@@ -246,5 +246,15 @@ func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
 		c.Restart("a", "w")
 		c.write(c.Leader(), 64)
 		c.requireWritten("a")
+	})
+}
+
+func TestEachOfTwoLostDataMembersOfFourIsRemoved(t *testing.T) {
+	inCluster(t, 4, configured(small), func(t *testing.T, c *cluster) {
+		c.Kill("c", "d")
+		c.fill("a")
+		require.NoError(t, c.setRole("a", "c", raft.Learner))
+		require.NoError(t, c.tryWrite("a"))
+		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "d"))
 	})
 }
