@@ -12,22 +12,39 @@ import (
 	"github.com/raft/raft"
 )
 
-// mirror is another system. It stores each change together with the index of its command, and ignores indexes that it has.
+// position names the last entry that a mirror has. It is zero at first.
+type position struct {
+	Index raft.Index
+	Term  raft.Term
+}
+
+// mirror is another system. It stores each change together with its position. Apply fails unless it is at the position after.
 type mirror interface {
-	Position() raft.Index
-	Apply(raft.Command) error
-	Replace(state []byte, at raft.Index) error
+	Position() position
+	Apply(after position, command raft.Command) error
+	Replace(state []byte, at position) error
 }
 
 // follow copies the commands of a member into the mirror, from where that has stopped, until ctx ends.
 func follow(ctx context.Context, node *raft.Node, to mirror) error {
-	for command, err := range node.Commands(ctx, to.Position()+1) {
+	at := to.Position()
+	if at.Index > 0 {
+		isKept, err := node.Resolve(ctx, at.Index, at.Term)
+		if err != nil {
+			return err
+		}
+		if !isKept {
+			return fmt.Errorf("%w: the cluster has lost entry %d in a recovery or a restore", raft.ErrCompacted, at.Index)
+		}
+	}
+	for command, err := range node.Commands(ctx, at.Index+1) {
 		if err == nil {
-			err = to.Apply(command)
+			err = to.Apply(at, command)
 		}
 		if err != nil {
 			return err
 		}
+		at = position{command.Index, command.Term}
 	}
 	return nil // not reached, because Commands ends with an error
 }
@@ -45,7 +62,7 @@ func startOver(ctx context.Context, node *raft.Node, to mirror) error {
 	if err != nil {
 		return err
 	}
-	return to.Replace(state.Bytes(), info.Index)
+	return to.Replace(state.Bytes(), position{info.Index, info.Term})
 }
 
 // feed runs on every member. The one that leads feeds the mirror, and the next leader goes on where it has stopped.
@@ -66,7 +83,7 @@ func feed(ctx context.Context, node *raft.Node, to mirror) error {
 // retain runs on every member too, so that each has the commands that the mirror lacks.
 func retain(ctx context.Context, node *raft.Node, to mirror) {
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		if err := node.RetainLog(ctx, to.Position()+1); err != nil && ctx.Err() == nil {
+		if err := node.RetainLog(ctx, to.Position().Index+1); err != nil && ctx.Err() == nil {
 			log.Println("this member cannot feed the mirror:", err)
 		}
 	}
@@ -166,33 +183,37 @@ func mustRun(ctx context.Context, config raft.Config, machine raft.StateMachine,
 type sumMirror struct {
 	changed chan int
 
-	mu       sync.Mutex
-	position raft.Index
+	mu sync.Mutex
+	at position
 	counter
 }
 
-func (m *sumMirror) Position() raft.Index {
+func (m *sumMirror) Position() position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.position
+	return m.at
 }
 
-func (m *sumMirror) Apply(command raft.Command) error {
-	return m.change(command.Index, func() { _, _ = m.counter.Apply(command.Data) })
-}
-
-func (m *sumMirror) Replace(state []byte, at raft.Index) error {
-	return m.change(at, func() { _ = m.Restore(state) })
-}
-
-func (m *sumMirror) change(at raft.Index, do func()) error {
+func (m *sumMirror) Apply(after position, command raft.Command) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if at > m.position {
-		do()
-		m.position = at
-		m.changed <- m.sum
+	if m.at != after {
+		return errors.New("another member has fed it")
 	}
+	_, _ = m.counter.Apply(command.Data) // it refuses what the members have refused
+	m.at = position{command.Index, command.Term}
+	m.changed <- m.sum
+	return nil
+}
+
+func (m *sumMirror) Replace(state []byte, at position) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err := m.Restore(state); err != nil {
+		return err
+	}
+	m.at = at
+	m.changed <- m.sum
 	return nil
 }
 

@@ -18,6 +18,9 @@ import (
 // after its index. [Node.RetainLog] keeps the entries that a reader needs. Without it, a member that has restarted may
 // also refuse the commands of sessions before its snapshot.
 //
+// After [RecoverCluster] or [RestoreBackup], new commands get the indexes of lost ones. So a reader that resumes first passes the
+// Index and Term of its last command to [Node.Resolve], and starts over unless that returns true.
+//
 // Other errors are that of ctx, [ErrWitness], [ErrCorrupt], [ErrOverloaded] if 4,096 readers are waiting, and those of a
 // node that has stopped or is being repaired. A reader never delays the node, and holds four times MaxBatchBytes of entries at
 // most, or one larger entry. One that waits lets its group sleep.

@@ -16,7 +16,7 @@ type Option func(*Cluster)
 func WithSockets() Option { return func(c *Cluster) { c.network = newSocketNetwork() } }
 
 // WithConfig lets change adjust the Config of a member before each of its starts. It must leave ID,
-// Address, Peers, Storage and DataDir as they are.
+// Address, Peers, Storage, DataDir and Witness as they are.
 func WithConfig(change func(member int, config *raft.Config)) Option {
 	return func(c *Cluster) {
 		if change != nil {
