@@ -68,6 +68,9 @@ func (p Probe) Transfers() int { return p.d.core.Transfers() }
 // Pinned returns Demand.Pinned.
 func (p Probe) Pinned() int64 { return p.d.pin.bytes }
 
+// WitnessRoom returns how many more bytes a witness takes until it is full.
+func (p Probe) WitnessRoom() int64 { return p.d.witnessRoom().Left }
+
 // The members.
 
 func (p Probe) Configuration() proto.Configuration { return p.d.core.Configuration() }

@@ -85,6 +85,14 @@ func (o *Oracle) Before(index uint64) []Applied {
 	return o.applied[:n]
 }
 
+// IndexOf returns the index at which a command was applied, and whether it was.
+func (o *Oracle) IndexOf(command string) (uint64, bool) {
+	if n, ok := o.at[command]; ok {
+		return o.applied[n].Index, true
+	}
+	return 0, false
+}
+
 // Sessions checks a node's session table after an entry. It is a function of the log, so all nodes have the same
 // (§6.3).
 func (o *Oracle) Sessions(node int, index uint64, table []byte) error {

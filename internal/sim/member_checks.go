@@ -106,6 +106,14 @@ func (j *Judge) Written(node int, vote Ballot, log LogEnd) {
 	j.votes[vote][node] = true
 }
 
+// Holds reports whether a disk has a committed entry, or a snapshot that covers it. A log that ends in a later term has it,
+// unless it is too short.
+func (j *Judge) Holds(node int, index uint64) bool {
+	at, isKnown := j.position(index)
+	end := j.logEnds[node]
+	return index == 0 || isKnown && end.Index >= index && end.Term >= j.committed[at].term
+}
+
 // checkElectionQuorum checks that a leader has the durable votes of a quorum (§3.4, §4.3).
 func (j *Judge) checkElectionQuorum(o Observation, k *nodeRecord) {
 	if !o.Leads || k.last.Leads && k.last.Term == o.Term && k.last.Epoch == o.Epoch {

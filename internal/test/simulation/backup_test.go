@@ -23,12 +23,15 @@ func (m injector) Backup(i int) {
 		return
 	}
 	n.checkCopy()
-	r, applied, restores := n.replica, n.driver.Applied(), n.restores
+	r, applied, restores, isWitness := n.replica, n.driver.Applied(), n.restores, n.isWitness
 	job := replica.NewBackupJob(nil)
 	check := func() {
 		defer job.Close()
 		stream := &backupStream{replica: r}
 		switch _, err := r.CopyBackup(context.Background(), stream, job, noOrigin); {
+		case isWitness && (err == nil || errors.Is(err, proto.ErrWitness)):
+			n.checkServed(isWitness, "a backup", err)
+			return
 		case errors.Is(err, proto.ErrStopped) && r.HasStopped(),
 			errors.Is(err, proto.ErrNotLeader) && r.Probe().IsBetweenDisks(),
 			errors.Is(err, errMachine),

@@ -78,6 +78,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 		m.machine.Sync = m.machine.AppliedIndex
 	}
 	switch p := random.IntN(8); {
+	case m.settings.Witness && p < 6 || p == 7 && m.settings.Core.Join && m.settings.Driver.WitnessBytes > 0:
+		m.settings.Witness, m.refusal = !m.settings.Witness, "to convert it"
 	case p < 2 && state.Compacted.Index > 0:
 		for _, name := range append(snapshots, "data/snapshots/checkpoint") {
 			err = errors.Join(err, vfs.RemoveIfExists(m.disk, name))

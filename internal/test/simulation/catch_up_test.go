@@ -21,10 +21,13 @@ const (
 // checkCatchUp keeps a member away until it needs a snapshot. It must then catch up with one, over a slow link and under load.
 func (w *ward) checkCatchUp() error {
 	g := pick(w.random, w.groups...)
-	away := pick(w.random, g.membersOnRecord()...)
+	away := pick(w.random, slices.DeleteFunc(g.membersOnRecord(), func(n *node) bool { return n.isWitness })...)
 	isOther := func(n *node) bool { return n != away }
 	if away.driver == nil || g.settings.volumeBytes > 0 || g.settings.snapshots == 0 || g.settings.removeDeadAfter > 0 || !g.isQuorum(g.members.committed, isOther) {
 		return nil
+	}
+	if witness := g.witnessOf(g.members.committed); witness != nil && g.needsWitness(isOther) && (g.settings.mayFillWitness() || witness.mayLackSpace()) {
+		return nil // a full witness would end the load
 	}
 	isOver := false
 	defer func() { isOver = true }()
@@ -49,13 +52,16 @@ func (w *ward) checkCatchUp() error {
 // leaveBehind has the other members take snapshots until their logs start after an entry.
 func (w *ward) leaveBehind(g *simulation, away *node, last proto.Index) error {
 	for began := w.world.Now(); !w.stop(); w.pass(4 * electionTimeout) {
-		others := slices.DeleteFunc(g.membersOnRecord(), func(n *node) bool { return n == away || n.driver != nil && n.driver.Compacted().Index > last+10 })
+		others := slices.DeleteFunc(g.membersOnRecord(), func(n *node) bool {
+			return n == away || n.isWitness || n.driver != nil && n.driver.Compacted().Index > last+10
+		})
 		if len(others) == 0 {
 			break
 		}
 		if w.world.Now() > began+catchUpTime {
 			return fmt.Errorf("a member that is away holds no log: %s keeps entry %d: %s", others[0].id, last, g)
 		}
+		g.endRetentions()
 		for _, n := range others {
 			if n.driver != nil && !g.settings.durable {
 				n.takeSnapshot(func(proto.Index, error) {})

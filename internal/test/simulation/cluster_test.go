@@ -48,6 +48,8 @@ type simulation struct {
 	floodDone       int  // how many commands of floods are done
 
 	jobRecords jobRecords
+	witnesses  witnessRecords
+	readers    []*reader
 	divergence divergenceState
 	history    historyState
 
@@ -63,7 +65,8 @@ type simulation struct {
 // newSimulation returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
 func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
-	s := newCluster(w, "", drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")).withRollingUpdate(w.Random("update")))
+	settings := drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")).withRollingUpdate(w.Random("update"))
+	s := newCluster(w, "", settings.withWitness(w.Random("witness")).withReaders(w.Random("readers")))
 	s.seed, s.plan = seed, plan
 	if plan == nil && s.settings.targetStep == "" {
 		s.plan = s.drawPlan()
@@ -124,6 +127,8 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 			clock:       w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
 			salts:       w.Random(name + "salts of " + string(id)),
 		}
+		n.isWitness = settings.isWitnessAt(i)
+		n.awaitsUpdate = n.awaitsUpdate && !n.isWitness
 		n.clock.Bound = s.settings.clockBound()
 		n.disk.KeepAfterFailedSync(s.random.IntN(2) == 0)
 		n.snapshots, n.trailing = s.settings.snapshots, s.settings.trailing
@@ -182,6 +187,8 @@ func (s *simulation) begin() {
 		startClient(s, i)
 	}
 	startSnapshotOperator(s)
+	startWitnessOperator(s, len(s.plan) > 0)
+	startReaders(s)
 	s.scheduleProxyOutage()
 	if s.settings.volumeBytes > 0 {
 		startFillingDisks(s)
@@ -195,8 +202,16 @@ func (s *simulation) begin() {
 	s.world.Inject(s.plan, s.network, injector{s})
 }
 
-// leader returns the leader of the highest term that is not frozen, or nil.
-func (s *simulation) leader() (leader *node) {
+// leader returns the leader that callers see, or nil. There is none while a witness leads.
+func (s *simulation) leader() *node {
+	if n := s.latestLeader(); n != nil && !n.isWitness {
+		return n
+	}
+	return nil
+}
+
+// latestLeader returns the leader of the highest term that is not frozen, or nil.
+func (s *simulation) latestLeader() (leader *node) {
 	for _, n := range s.nodes {
 		if n.driver != nil && !n.frozen && n.driver.Role() == proto.Leader && (leader == nil || n.driver.Term() > leader.driver.Term()) {
 			leader = n

@@ -48,7 +48,7 @@ func (n *node) checkCopy() {
 		return
 	}
 	peers := maps.Clone(n.directory)
-	if n.random.IntN(2) == 0 { // version 0.2.0 has recorded no name
+	if n.random.IntN(2) == 0 && !n.isWitness { // version 0.2.0 has recorded no name
 		state, _ := storage.Load()
 		state.HardState.Learned = nil
 		_ = storage.Save(proto.SaveBatch{HardState: &state.HardState})

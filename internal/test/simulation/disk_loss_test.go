@@ -145,7 +145,7 @@ func (n *node) eraseDisk() {
 // forgetDisk records that the log and the snapshots are gone.
 func (n *node) forgetDisk() {
 	n.emptied, n.joins, n.otherDiskTerm, n.lastWriteUnknown, n.snapshotCorrupted, n.compacted = true, true, 0, false, false, 0
-	n.durable, n.last = proto.HardState{}, 0
+	n.durable, n.last, n.retainedFrom = proto.HardState{}, 0, 0
 	n.judge.Forget(n.number)
 	n.world.Log(sim.Line{Kind: "lose disk", Node: n.number, Peer: -1})
 }

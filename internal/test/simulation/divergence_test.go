@@ -71,7 +71,7 @@ func (m injector) Diverge(i int) {
 
 // diverge works once in a run.
 func (n *node) diverge() {
-	if n.settings.checksums == driver.NoChecksums || n.divergence.hasBegun || n.driver == nil {
+	if n.settings.checksums == driver.NoChecksums || n.divergence.hasBegun || n.driver == nil || n.isWitness {
 		return
 	}
 	n.divergence.hasBegun, n.machine.wrong = true, true
@@ -105,7 +105,7 @@ func (m *stateMachine) sum() uint64 {
 func (n *node) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
 
 func (n *node) checksums() driver.ChecksumSource {
-	if n.finding().accepted {
+	if n.finding().accepted || n.isWitness {
 		return driver.NoChecksums
 	}
 	return (&stateMachine{node: n}).Funcs().ChecksumSource()
@@ -239,7 +239,7 @@ func (v checksumView) Checksum(context.Context) (uint64, error) { return v.sum, 
 func (n *node) checkComparison(before proto.Comparison) {
 	n.updateFinding()
 	c, v := n.driver, &n.divergence
-	r, members := c.Comparison(), c.ComparedAmong()
+	r, members := c.Comparison(), n.withoutWitness(c.ComparedAmong())
 	wrong := v.wrong[r.Index]
 	if c.OwesState() {
 		n.world.Count("turns in which a snapshot was withheld")
@@ -252,10 +252,10 @@ func (n *node) checkComparison(before proto.Comparison) {
 		agreeing := slices.DeleteFunc(slices.Clone(r.Compared), func(id proto.NodeID) bool { return !isWrong(id) || !one.Votes(id) })
 		return 2*len(agreeing) > one.Voters() && slices.ContainsFunc(agreeing, func(id proto.NodeID) bool { return !c.HasDiffered(id) })
 	}
-	hasWitness := slices.ContainsFunc(r.Compared, func(id proto.NodeID) bool {
+	hasSoundVoter := slices.ContainsFunc(r.Compared, func(id proto.NodeID) bool {
 		return members.Votes(id) && !c.HasDiffered(id) && !slices.Contains(before.Differing, id) && (id != n.id || !c.IsDiverged())
 	})
-	allAgree := len(wrong) == 0 && hasWitness && r.Index != before.Index && len(r.Compared) == len(members.Members)
+	allAgree := len(wrong) == 0 && hasSoundVoter && r.Index != before.Index && len(r.Compared) == len(members.Members)
 	for _, id := range r.Differing {
 		switch isFound := c.FoundAt(id) == r.Index; {
 		case !isFound && v.named[id] && !allAgree: // checked when it was named
@@ -286,14 +286,14 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	isAccepted := func(n *node) bool { return n.finding().accepted }
 	isOwed := func() bool {
 		leader := s.leader()
-		return leader == nil || slices.ContainsFunc(s.healthyMembers(), isWrong) && s.isQuorum(leader.driver.Configuration(), isSound)
+		return leader == nil || slices.ContainsFunc(s.healthyMembers(), isWrong) && s.isQuorum(s.withoutWitness(leader.driver.Configuration()), isSound)
 	}
 	namesAll := func(n *node) bool {
 		return n.driver != nil && !slices.ContainsFunc(s.healthyMembers(), func(other *node) bool {
 			return isWrong(other) && !slices.Contains(n.driver.Differing(), other.id)
 		})
 	}
-	if healthy := s.healthyMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(2) == 0 { // few faults last long enough
+	if healthy := s.healthyDataMembers(); len(healthy) > 2 && s.twin == nil && s.random.IntN(2) == 0 { // few faults last long enough
 		n := healthy[s.random.IntN(len(healthy))]
 		n.diverge()
 		if n.host != nil && isWrong(n) {
@@ -303,7 +303,7 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {
 		return nil
 	}
-	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.healthyMembers(), not(namesAll))); {
+	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.healthyDataMembers(), not(namesAll))); {
 		if !isOwed() {
 			return nil // a restart, a snapshot or a change that was under way has ended it
 		}

@@ -91,6 +91,8 @@ func (e env) Log(note core.LogLine, _ error) {
 	switch note.Action {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
+	case "replace damaged data by a snapshot":
+		n.rescuedIn = n.epoch
 	case "bootstrap cluster":
 		n.checkFounding()
 	}

@@ -65,7 +65,7 @@ func (m injector) FailSync(i int, seed uint64) {
 }
 
 func (m injector) Leader() int {
-	if n := m.leader(); n != nil {
+	if n := m.latestLeader(); n != nil {
 		return n.number
 	}
 	return -1

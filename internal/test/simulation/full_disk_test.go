@@ -114,7 +114,16 @@ func (n *node) countRefusal(err error, kind string) {
 		return
 	}
 	n.world.Count(kind)
-	if n.settings.volumeBytes == 0 && (n.host == nil || n.host.sizes.logBytes == amplyBytes) {
+	isOfWitness := strings.Contains(err.Error(), "the witness")
+	if isOfWitness {
+		n.world.Count("commands refused by a full witness")
+	}
+	if !n.mayLackSpace() && !(isOfWitness && n.settings.mayFillWitness()) {
 		n.judge.Failf("only full disks refuse calls", "%s: %v", n.id, err)
 	}
+}
+
+// mayLackSpace reports whether the run has small volumes, or hosts with a small LogBytes.
+func (n *node) mayLackSpace() bool {
+	return n.settings.volumeBytes > 0 || n.host != nil && n.host.sizes.logBytes < amplyBytes
 }

@@ -79,7 +79,7 @@ func (m *hostMachine) image() directoryImage {
 	for _, n := range m.replicas {
 		was := *n
 		was.lastWriteUnknown = n.lastWriteUnknown || n.saving != nil
-		if n.replica != nil && n.settings.durable {
+		if n.replica != nil && n.settings.durable && !n.isWitness {
 			was.kept = n.machine.state()
 		}
 		image.replicas, image.findings = append(image.replicas, was), append(image.findings, *n.finding())

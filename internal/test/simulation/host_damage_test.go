@@ -29,10 +29,10 @@ func (h hostInjector) Wipe(i int, _ uint64) {
 // from a first start.
 func (m *hostMachine) mayWipe() bool {
 	return !m.faultsOver && !slices.ContainsFunc(m.replicas, func(n *node) bool {
-		isWitness := func(other *node) bool {
+		remembers := func(other *node) bool {
 			return other != n && other.hasKnownGroup && other.keepsDirectory() && n.simulation.peers[other.id] != ""
 		}
-		return !n.maySpare() || n.hasKnownGroup && !slices.ContainsFunc(n.nodes, isWitness)
+		return !n.maySpare() || n.hasKnownGroup && !slices.ContainsFunc(n.nodes, remembers)
 	})
 }
 

@@ -158,6 +158,12 @@ func (s *simulation) awaitHealth(stop func() bool) error {
 		err = s.awaitConvergence(fresh, false, stop)
 	}
 	if err == nil {
+		err = s.awaitWitnessRoom(stop)
+	}
+	if err == nil {
+		err = s.awaitReaders(stop)
+	}
+	if err == nil {
 		err = s.awaitCalls(stop)
 	}
 	return err

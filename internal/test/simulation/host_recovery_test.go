@@ -17,7 +17,7 @@ func (h hostInjector) LoseMajority(i int) {
 	g := h.pickGroup(h.random)
 	n, m := g.nodes[i], h.machines[i]
 	isPlain := func(n *node) bool { return n.host == nil }
-	if h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.isUnsound() || n.last <= core.BootstrapIndex {
+	if h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.isUnsound() || n.last <= core.BootstrapIndex || n.isWitness {
 		return
 	}
 	m.crash(vfs.CrashKill, 0)

@@ -36,6 +36,7 @@ type hostSizes struct {
 	balances              bool
 	lateGroupAt           time.Duration // operators do not create the last group before
 	hasSparsePulses       bool          // they are further apart than the heartbeats of the groups
+	hasWitnesses          bool          // most groups have one
 	othersLacking         int64         // hosts count so many more replicas that lack room, as if they had many more groups
 }
 
@@ -62,6 +63,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 	if late := w.Random("late group"); late.IntN(3) == 0 { // on hosts that have listened, and often amid the faults
 		r.sizes.lateGroupAt = foundingTime + time.Duration(2+late.IntN(3))*electionTimeout
 	}
+	r.sizes.hasWitnesses = w.Random("witness").IntN(4) == 0
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, newNetwork(w, r.sizes.hosts)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
@@ -129,9 +131,14 @@ func (r *hostRun) addMachines() {
 func (r *hostRun) addGroup(group proto.GroupID) {
 	name := fmt.Sprintf("group %d: ", group)
 	random := r.world.Random(name + "settings")
-	g := newEmptyCluster(r.world, name, r.drawGroupSettings(random))
+	settings := r.drawGroupSettings(random).withReaders(r.world.Random(name + "readers"))
+	if own := r.world.Random(name + "witness"); r.sizes.hasWitnesses && len(r.groups) < r.sizes.groups && own.IntN(4) > 0 {
+		settings = settings.drawWitness(own)
+	}
+	g := newEmptyCluster(r.world, name, settings)
 	g.seed, g.network, g.faults = r.seed, r.network, hostInjector{r, g}
-	founders := random.Perm(len(r.machines))[:g.settings.nodes]
+	order := random.Perm(len(r.machines))
+	founders := order[:g.settings.nodes]
 	for _, m := range r.machines {
 		at := location{address: addressOf(m.id)}
 		if len(m.replicas) > 0 { // the host may have moved
@@ -142,6 +149,7 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 			snapshots: g.settings.snapshots, trailing: g.settings.trailing,
 			memberState: memberState{inUse: true, joins: true}, tenancy: tenancy{host: m, group: group},
 		}
+		n.isWitness = settings.isWitnessAt(slices.Index(order, m.number))
 		g.directory[n.id], g.listeners[n.address] = n.address, n
 		if slices.Contains(founders, m.number) {
 			g.peers[n.id] = n.address
@@ -174,11 +182,15 @@ func (r *hostRun) run() error {
 		r.world.After(m.upTo(heartbeatInterval), m.start)
 	}
 	r.world.After(heartbeatInterval, r.tend)
+	for _, g := range r.groups {
+		startWitnessOperator(g, len(r.plan) > 0)
+	}
 	r.world.After(foundingTime-electionTimeout, func() {
 		for i, g := range r.groups {
 			for client := range g.settings.clients {
 				startClient(g, 10*i+client)
 			}
+			startReaders(g)
 			if r.random.IntN(2) == 0 {
 				r.world.After(electionTimeout/2, g.scheduleLulls)
 			}

@@ -25,10 +25,13 @@ func TestHostSimulation(t *testing.T) {
 	for _, kind := range hostFaults {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, wardEvents()))
+	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, requiredRareSharedEvents, wardEvents()))
 }
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {
+	if *witnessFlag && !newHostRun(seed, sim.Plan{}).hosts.sizes.hasWitnesses {
+		return
+	}
 	for i, g := range wholeHosts.check(t, seed, total).hosts.groups {
 		g.writeHistory(t, fmt.Sprintf("hosts-%d-group-%d", seed, groupIDs[i]))
 	}

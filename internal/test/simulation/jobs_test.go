@@ -32,6 +32,10 @@ type jobRecords struct {
 // PublishLeadership starts a job in each term that the process leads.
 func (e env) PublishLeadership(l replica.Leadership) {
 	n := e.n
+	n.checkShownLeader(l.Leader, l.Term)
+	if l.IsSelf && n.isWitness {
+		n.judge.Failf("callers see no witness lead", "%s shows itself in term %d", n.id, l.Term)
+	}
 	if !l.IsSelf || n.faultsOver || n.settings.clients == 0 {
 		return
 	}

@@ -43,6 +43,9 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 		err = s.awaitConvergence(fresh, len(away) > 0, stop)
 	}
 	if err == nil {
+		err = s.awaitWitnessRoom(stop)
+	}
+	if err == nil {
 		err = s.awaitRestores(len(away) > 0, stop)
 	}
 	if err == nil {
@@ -52,9 +55,12 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 		err = s.readAll(stop)
 	}
 	if err == nil {
+		err = s.awaitReaders(stop)
+	}
+	if err == nil {
 		err = s.awaitCalls(stop)
 	}
-	if err == nil && len(away) == 0 && (s.random.IntN(2) == 0 || s.wardCheck != nil) {
+	if err == nil && len(away) == 0 && (s.random.IntN(2) == 0 || s.wardCheck != nil || s.members.committed.Witness() != "") {
 		return s.checkWard([]*simulation{s}, stop)
 	}
 	if err == nil {
@@ -79,6 +85,8 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 				leader.propose(op, func() {
 					if op.Outcome == sim.Done {
 						fresh = command
+					} else if op.Outcome == sim.Refused {
+						s.world.After(0, s.relieveWitness)
 					}
 				})
 			}
@@ -162,9 +170,14 @@ func (s *simulation) keepAway(n *node) {
 	}
 }
 
-// hasApplied returns a predicate that reports whether a node has applied a command.
+// hasApplied returns a predicate that reports whether a node has applied a command. A witness must know of its commit.
 func hasApplied(command string) func(*node) bool {
-	return func(n *node) bool { return n.driver != nil && slices.Contains(n.machine.recent, command) }
+	return func(n *node) bool {
+		if index, isApplied := n.oracle.IndexOf(command); n.driver != nil && n.isWitness {
+			return isApplied && uint64(n.driver.Commit()) >= index
+		}
+		return n.driver != nil && slices.Contains(n.machine.recent, command)
+	}
 }
 
 func not(is func(*node) bool) func(*node) bool {

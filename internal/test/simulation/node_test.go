@@ -35,8 +35,10 @@ type node struct {
 	dependencyFaults
 	tenancy
 	admissionState
+	retentionState
 	kept *machineSnapshot // by a state machine that keeps its own state
 
+	isWitness    bool // Config.Witness; it changes only with the disk
 	awaitsUpdate bool // see [runSettings.withRollingUpdate]
 
 	frozen    bool
@@ -257,6 +259,8 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 	isUndecided := n.settings.waits && n.last == 0 // a commit of Found counts once it is durable
 	if err == nil && !n.members.foundedTwice && !isUndecided {
 		n.observe()
+		n.checkWitnessRules()
+		n.checkRetention()
 		n.traceState()
 	}
 	if err == nil && n.host != nil {

@@ -121,7 +121,10 @@ func (n *node) checkRequest(r core.Request) {
 		}
 		lastLogIndex = uint64(m.LastLogIndex)
 	case *proto.InstallSnapshot:
-		n.checkChunk(m)
+		n.checkStub(m)
+		if !proto.IsStub(m) {
+			n.checkChunk(m)
+		}
 	case *proto.ForwardRequest:
 		return
 	}

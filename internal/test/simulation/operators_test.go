@@ -98,6 +98,7 @@ func (o operator) newcomers(most int) (ids []proto.NodeID) {
 		founds := n.emptied && !n.joins // started without Join, which no leader adds
 		if n.inUse && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
 			n.eraseDisk()
+			n.mayConvert(o.random)
 			o.world.Count("ids that came back with an empty disk")
 			n.joins = n.number >= o.settings.nodes || o.settings.nodes == 1 || !o.mayFoundAgain(n) || o.random.IntN(3) > 0
 			if !n.joins {

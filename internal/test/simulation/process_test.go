@@ -65,14 +65,15 @@ func (n *node) replicaSettings() replica.Settings {
 			SnapshotEntries: n.snapshots, SnapshotBytes: 4 << 10, TrailingEntries: n.trailing,
 			Checksums: n.checksums(), CompareInterval: compareInterval, Version: n.version(), StopOnDivergence: n.stopsOnDivergence(),
 			StatesAddress: true, RemoveDeadAfter: n.settings.removeDeadAfter,
-			DiskStallLimit: 5 * electionTimeout, SnapshotRate: n.settings.snapshotRate,
+			DiskStallLimit: 5 * electionTimeout, SnapshotRate: n.settings.snapshotRate, WitnessBytes: n.settings.witnessBytes,
 		},
 		Procedures: procedure.Settings{
-			Self: proto.Member{ID: n.id, Address: n.address}, Cluster: n.settings.cluster, Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
+			Self: proto.Member{ID: n.id, Address: n.address, Witness: n.isWitness}, Cluster: n.settings.cluster,
+			Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
 		Admit:          n.admit,
-		InitialMembers: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes,
+		InitialMembers: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes, Witness: n.isWitness,
 	}
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
@@ -137,6 +138,7 @@ func (e env) BeginDisk() {
 			n.checkSessions(event)
 		}
 	})
+	n.skippedTo = max(n.skippedTo, n.driver.Applied(), n.driver.Kept(), r.Probe().Survived())
 	n.countStart()
 	if m := n.machine; m.tried != nil && !m.isPartial && !n.hasOldState() {
 		m.checkUsable("starts")

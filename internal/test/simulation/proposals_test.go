@@ -30,6 +30,7 @@ func (n *node) propose(op *sim.Operation, ended func()) {
 // recordOutcome records the result that a client gets.
 func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) {
 	op.Return = n.world.Now()
+	n.checkServed(n.isWitness, "a command", err)
 	var unknown *proto.OutcomeUnknownError
 	switch {
 	case err == nil:

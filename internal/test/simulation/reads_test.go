@@ -51,7 +51,9 @@ func (n *node) committedBefore(shown time.Duration) proto.Index {
 func (n *node) readRegister(client int, command string, options proto.ReadOptions, timeout time.Duration, ended func()) {
 	r := pendingRead{node: n, options: options, core: n.driver, round: n.driver.Round(), sees: n.mustSee(options)}
 	op := n.oracle.BeginRead(client, n.number, n.world.Now(), command, r.isWeak())
+	isWitness := n.isWitness
 	n.read(options, timeout, func(index proto.Index, err error) {
+		n.checkServed(isWitness, "a read", err)
 		op.Return, op.Outcome = n.world.Now(), sim.Refused
 		switch {
 		case err == nil:
@@ -141,13 +143,13 @@ func (r pendingRead) count() {
 	}
 }
 
-// readAll requires that every healthy member answers a read.
+// readAll requires that every healthy data member answers a read.
 func (s *simulation) readAll(stop func() bool) error {
 	deadline := s.world.Now() + 10*electionTimeout
 	answered := map[proto.NodeID]bool{}
 	lacks := func(n *node) bool { return !answered[n.id] }
-	for s.world.Now() < deadline && !stop() && slices.ContainsFunc(s.healthyMembers(), lacks) {
-		for _, n := range s.healthyMembers() {
+	for s.world.Now() < deadline && !stop() && slices.ContainsFunc(s.healthyDataMembers(), lacks) {
+		for _, n := range s.healthyDataMembers() {
 			if lacks(n) && n.driver != nil {
 				command := fmt.Sprintf("%s.%d get k0", n.id, s.world.Events())
 				n.readRegister(-1, command, proto.ReadOptions{Level: proto.ReadConfirmed}, clientTimeout, func() { answered[n.id] = true })
@@ -155,7 +157,7 @@ func (s *simulation) readAll(stop func() bool) error {
 		}
 		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
 	}
-	if !stop() && slices.ContainsFunc(s.healthyMembers(), lacks) {
+	if !stop() && slices.ContainsFunc(s.healthyDataMembers(), lacks) {
 		return fmt.Errorf("liveness: not all members answer reads: %v, %s", answered, s)
 	}
 	return s.judge.Err()

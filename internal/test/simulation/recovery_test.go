@@ -67,7 +67,7 @@ func (s *simulation) scheduleResolve(op *sim.Operation) {
 // clients.
 func (m injector) LoseMajority(i int) {
 	n := m.node(i)
-	if m.faultsOver || m.twin != nil || !n.inUse || n.isUnsound() || n.retired || n.last == 0 {
+	if m.faultsOver || m.twin != nil || !n.inUse || n.isUnsound() || n.retired || n.last == 0 || n.isWitness {
 		return
 	}
 	for _, other := range m.nodes {
@@ -153,7 +153,7 @@ func (s *simulation) restore(n *node, backup []byte) {
 		other.kill()
 	}
 	n.eraseDisk()
-	n.inUse, n.retired, n.lost = true, false, false
+	n.inUse, n.retired, n.lost, n.isWitness = true, false, false, false
 	self := proto.Member{ID: n.id, Address: n.address}
 	if err := recovery.RestoreDir(n.disk, bytes.NewReader(backup), "data", self, s.history.draw(n)); err != nil {
 		s.judge.Failf("recovery", "a backup cannot be restored on %s: %v", n.id, err)
@@ -197,6 +197,7 @@ func (s *simulation) recordLoss(n *node) {
 		s.scheduleResolve(op)
 	}
 	maps.DeleteFunc(s.divergence.wrong, func(at proto.Index, _ []proto.NodeID) bool { return at > proto.Index(kept) })
+	s.rewindReaders(proto.Index(kept))
 	s.history.kept = append(s.history.kept, proto.Index(kept))
 	for _, v := range s.history.probes {
 		v.isLost = v.isLost || v.opened.Index > proto.Index(kept)

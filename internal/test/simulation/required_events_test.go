@@ -44,6 +44,9 @@ var requiredEvents = []string{
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed",
 	"disks filled", "quotas used up", "inodes used up", "disk is full", "disk has space", "drop older snapshot", "commands refused for lack of room", "snapshots that found no room",
 	"reads amid a restore", "nodes updated", "heartbeats without reports",
+	"witnesses added", "send stub", "compactions of witnesses checked", "calls that a witness refused",
+	"pieces of feeds checked", "repeats that a feed left out", "readers that cancelled", "readers that met a compaction", "readers that caught up",
+	"retentions recorded", "retentions that came too late", "give up retention",
 }
 
 // requiredRareEvents must all occur within a thousand runs.
@@ -63,6 +66,8 @@ var requiredRareEvents = []string{
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
 	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
 	"nodes stopped before a backup was staged", "restores refused amid an update", "first ids with a colon", "wrong states that an operator accepted",
+	"ids that came back as the other kind", "retentions lost to a rescue",
+	"repeats from before a restart that a feed left out", "readers that met sessions from before a restart",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.
@@ -83,6 +88,9 @@ var requiredHostEvents = []string{
 	"comparisons that agreed", "states that diverged",
 	"restores done", "restores refused", "backups that replaced a state", "restores that were disturbed", "reads amid a restore",
 	"replicas that were slow to open", "hosts started without their directory", "founders that asked before Open",
+	"witnesses added", "send stub", "compactions of witnesses checked", "calls that a witness refused",
+	"pieces of feeds checked", "repeats that a feed left out", "readers that cancelled", "readers that met a compaction", "readers that caught up",
+	"retentions recorded", "retentions that came too late", "give up retention",
 }
 
 // requiredRareHostEvents must all occur within a thousand.
@@ -104,6 +112,13 @@ var requiredRareHostEvents = []string{
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
 	"calls of Found that succeeded", "calls of Found that failed", "older copies with a state ahead of its log", "starts refused over nodes among its groups",
 	"newcomers that found out that their addition failed",
+}
+
+// requiredRareSharedEvents must all occur within a thousand runs of either kind.
+var requiredRareSharedEvents = []string{
+	"witnesses that led", "second witnesses refused", "witnesses removed for a restore", "commands refused by a full witness",
+	"witnesses that were filled", "demotions that relieved a witness", "leaders lost beside a full witness",
+	"retentions lost to a snapshot", "retentions lost to a restore", "retentions lost to a lack of space",
 }
 
 // wardEvents must all occur within a thousand runs of either kind.

@@ -116,6 +116,7 @@ func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
 			s.world.Count("restores after the faults")
 			return s.awaitConvergence(fresh, false, stop)
 		}
+		s.removeWitness()
 		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
 	}
 	return fmt.Errorf("liveness: no restore succeeds: %s", s)
@@ -263,6 +264,9 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	}
 	if err := n.oracle.Apply(n.number, len(before), sim.Applied{Index: at, Command: foreign.Command}); err != nil {
 		n.judge.Failf("the clients' view", "%v", err)
+	}
+	if id := n.driver.Configuration().Witness(); id != "" && n.driver.Configuration().Index == proto.Index(at) {
+		n.judge.Failf("no restore beside a witness", "%s restores entry %d, and %s is a member", n.id, at, id)
 	}
 	n.history.isRewritten = true
 	n.world.Count("backups that replaced a state")

@@ -27,7 +27,7 @@ func (n *node) checkSessions(event core.Event) {
 	case *driver.EntriesApplied:
 		index = e.Index
 	case driver.SnapshotRestored:
-		index = e.ID.Index
+		index, n.skippedTo = e.ID.Index, max(n.skippedTo, e.ID.Index)
 	default:
 		return
 	}

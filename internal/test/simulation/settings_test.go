@@ -63,6 +63,11 @@ type runSettings struct {
 	disturbs        bool   // see [node.disturbSteps]
 	targetStep      string // see [simulation.runScenario]
 	removeDeadAfter time.Duration
+
+	witnessBytes     int  // Config.WitnessBytes; 0: no machine is a witness
+	listsWitness     bool // the Peers of the founders have it
+	hasSecondWitness bool // another machine is one too
+	readers          int  // of the feed
 }
 
 func drawSettings(random *rand.Rand) runSettings {

@@ -25,6 +25,7 @@ var (
 	seedFlag      = flag.Uint64("sim.seed", 0, "simulate only the run of this seed, and print its events")
 	seedsFlag     = flag.Int("sim.seeds", 0, "how many runs to simulate; 0: 8, or 150 with RAFT_TEST_FULL=1")
 	firstFlag     = flag.Int("sim.first", 1, "the seed of the first run")
+	witnessFlag   = flag.Bool("sim.witness", false, "skip the seeds whose runs have no witness")
 	traceFlag     = flag.String("sim.trace", "", "the `file` for a page that shows the run of -sim.seed")
 	reducesFlag   = flag.Bool("sim.reduce", true, "look for a smaller variant of the first runs that fail")
 	historiesFlag = flag.String("sim.histories", "", "the `directory` for the history of each run, as its clients saw it")
@@ -46,7 +47,7 @@ func TestSimulation(t *testing.T) {
 	for kind := range sim.FaultKinds {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulate, required, slices.Concat(requiredRareEvents, wardEvents()))
+	sweep(t, simulate, required, slices.Concat(requiredRareEvents, requiredRareSharedEvents, wardEvents()))
 }
 
 // sweep simulates the seeds that the flags select, and requires that the runs have had certain events.
@@ -80,7 +81,7 @@ func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, r
 		required = slices.Concat(required, requiredRare)
 	}
 	for _, kind := range required {
-		assert.True(t, runs < 100 || total.counts[kind] > 0, "no run had %q", kind)
+		assert.True(t, runs < 100 || *witnessFlag || total.counts[kind] > 0, "no run had %q", kind)
 	}
 }
 
@@ -130,8 +131,11 @@ func (w *workload) check(t *testing.T, seed uint64, total *totals) *simulation {
 }
 
 func simulate(t *testing.T, seed uint64, total *totals) {
+	if *witnessFlag && newSimulation(seed, sim.Plan{}).settings.witnessBytes == 0 {
+		return
+	}
 	s := plainNodes.check(t, seed, total)
-	if seed%2 == 0 {
+	if seed%2 == 0 && !*witnessFlag {
 		founding := newFoundingRun(seed)
 		if err := founding.run(); err != nil {
 			t.Errorf("the founding run of seed %d: %v", seed, err)

@@ -140,6 +140,9 @@ func (m *stateMachine) Sync() (proto.Index, error) {
 
 // resume returns the functions that the machine has in this run. A durable machine continues with its saved state.
 func (m *stateMachine) resume() replica.MachineFuncs {
+	if m.node.isWitness {
+		return replica.MachineFuncs{}
+	}
 	n, funcs := m.node, m.inSteps(m.withFaults(m.Funcs()))
 	if n.seed%4 == 0 {
 		funcs.CheckBackup = m.checkBackup
@@ -170,7 +173,7 @@ func (m *stateMachine) countResumed() {
 // keepState saves the state of a durable machine whose process ends. A power cut may lose what was not synced.
 func (n *node) keepState(powerCut bool) {
 	switch {
-	case n.replica == nil || !n.settings.durable:
+	case n.replica == nil || !n.settings.durable || n.isWitness:
 	case !powerCut || n.random.IntN(2) == 0:
 		n.kept = n.machine.state()
 	case n.kept != nil && n.kept.isPartial && !n.machine.isPartial:

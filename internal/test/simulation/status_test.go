@@ -30,6 +30,7 @@ func (n *node) askStatus(returned proto.Index, ended func()) {
 
 // checkStatus compares a status with what its documentation says, and with what the judge has seen.
 func (n *node) checkStatus(s proto.Status, r *replica.Replica, returned proto.Index) error {
+	n.checkShownLeader(s.Leader, s.Term)
 	serves := !slices.Contains(s.Causes, proto.CauseStopped) && !slices.Contains(s.Causes, proto.CauseRepairing)
 	for _, rule := range []struct {
 		holds bool

@@ -43,6 +43,7 @@ func (n *node) send(r core.Request) {
 	case *proto.ForwardRequest:
 		sendCall[proto.ForwardRequest, proto.ForwardResponse](n, r)
 	case *proto.InstallSnapshot:
+		n.find(r.To).noteOffer(m)
 		sendCall[proto.InstallSnapshot, proto.SnapshotResponse](n, r)
 	case *proto.AppendEntries:
 		n.stream(r.To, m)

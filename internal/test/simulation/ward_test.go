@@ -58,10 +58,13 @@ func (s *simulation) checkWard(groups []*simulation, stop func() bool) error {
 	if s.wardCheck != nil {
 		return s.wardCheck(w)
 	}
+	if groups := w.groupsWithWitness(); len(groups) > 0 && w.random.IntN(2) == 0 {
+		return w.checkFullWitness(pick(w.random, groups...))
+	}
 	if w.random.IntN(5) == 0 {
 		return w.checkAbsence()
 	}
-	if w.random.IntN(6) == 0 {
+	if w.random.IntN(6) == 0 || w.settings.durable && w.random.IntN(2) == 0 { // only such machines stream their views
 		return w.checkCatchUp()
 	}
 	if w.random.IntN(4) == 0 {
@@ -306,6 +309,9 @@ func (w *ward) checkService() error {
 // examine records unrest. A sick leader that has served may fail at any time, and hosts may balance their leaders at any time.
 func (w *ward) examine(p *patient) {
 	now := w.world.Now()
+	if p.waitsForData(w.isHealthy) {
+		p.servedAt = now
+	}
 	if p.leader != nil && !w.isHealthy(p.leader) && p.servedAt > p.calmSince {
 		p.dueAt = max(p.dueAt, p.servedAt+recoveryTime)
 	}
@@ -357,7 +363,8 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 			limit *= 3 // one step of a slow machine may take 18 election timeouts
 		}
 		canElect := p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk < 1 })
-		if !w.within(limit, func() bool { return p.hasDone || !canElect && p.simulation.leader() == nil }) {
+		follows := func(n *node) bool { return n.number != stopped }
+		if !w.within(limit, func() bool { return p.hasDone || !canElect && p.simulation.leader() == nil || p.waitsForData(follows) }) {
 			return fmt.Errorf("ready is true: no service without machine %d, beside the sick %v: %s", stopped, w.sick, p.simulation)
 		}
 		w.world.Count("members stopped after all were ready")
