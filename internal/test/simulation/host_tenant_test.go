@@ -89,6 +89,10 @@ func (n *node) runTenant() {
 	}
 	n.process++
 	machine, err := t.OpenMachine(n.openMachine)
+	if errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 { // its Peers miss the survivor
+		n.refuseTenant(err)
+		return
+	}
 	if err != nil {
 		n.judge.Failf("a replica starts", "%s: %v", n.id, err)
 		return

@@ -82,7 +82,7 @@ func startWitnessOperator(s *simulation, isFaulty bool) {
 		switch o := (operator{s, s.leader(), random}); {
 		case o.leader == nil || s.changing():
 		case s.faultsOver:
-			o.removeSurplusWitness()
+			o.freeWaitingWitness()
 		case o.configuration().Witness() == "" || random.IntN(8) == 0:
 			o.addWitness()
 		case isFaulty && random.IntN(3) == 0:
@@ -114,11 +114,16 @@ func (o operator) addWitness() {
 	})
 }
 
-// removeSurplusWitness frees a place that waits for a second witness, which can never take it.
-func (o operator) removeSurplusWitness() {
+// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one. A second one can never take it, and
+// the first only after the update.
+func (o operator) freeWaitingWitness() {
 	one := o.configuration()
 	for _, n := range o.nodes {
-		if n.isWitness && one.Witness() != "" && one.Witness() != n.id && one.Slot(n.id).ID != "" {
+		switch {
+		case !n.isWitness || one.Witness() == n.id || one.Slot(n.id).ID == "":
+		case one.Witness() == "":
+			o.updateAll()
+		default:
 			o.remove("places of second witnesses removed", n.id)
 		}
 	}
@@ -165,6 +170,8 @@ func (o operator) spareDataVoters() (spare []*node) {
 // removeWitness does what the refusal of a restore advises.
 func (s *simulation) removeWitness() {
 	if o := (operator{s, s.leader(), s.random}); o.leader != nil && o.configuration().Witness() != "" {
+		for _, c := range s.members.changes {
+			s.world.Log(sim.Line{Kind: "DBG", Text: c.what + string(c.node.id)})
 		o.remove("witnesses removed for a restore", o.configuration().Witness())
 	}
 }
