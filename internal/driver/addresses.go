@@ -34,6 +34,7 @@ func (d *Driver) recordReportedLeader(from proto.NodeID, r *proto.VoteResponse) 
 	} else {
 		a.RecordNewLeader(r.Leader, r.LeaderAddress)
 	}
+	d.reportedLeader = r.Leader
 	if r.Leader != from && !c.Configuration().Votes(r.Leader) {
 		d.pingLeader(r.Leader, 0)
 	}

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -45,6 +46,15 @@ func (d *Driver) advanceInquiry(now time.Duration) {
 		}
 	}
 	d.inquireAt = now + inquiryTimeouts*c.ElectionTimeout()
+}
+
+// askNewIncarnation pings a leader that has refused a request, because the log of this node names its earlier incarnation. It
+// would otherwise never get to answer with a dismissal.
+func (d *Driver) askNewIncarnation(e *core.ResponseReceived) {
+	if e.From == d.reportedLeader && d.core.Leader() == "" && errors.Is(e.Err, proto.ErrOtherDisk) {
+		d.reportedLeader = ""
+		d.pingLeader(e.From, 0)
+	}
 }
 
 // readDismissal passes a leader's dismissal to the core.

@@ -83,6 +83,7 @@ type Driver struct {
 	probes          probes
 	toldOfLinks     linkReport    // as it was last sent
 	inquireAt       time.Duration // see [Driver.advanceInquiry]; 0: there is no need
+	reportedLeader  proto.NodeID  // the last one that a voter has named, see [Driver.askNewIncarnation]
 	survey          clusterSurvey
 	compaction      compaction
 	durable         durableState

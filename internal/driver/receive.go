@@ -220,6 +220,7 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 	case isVote:
 		d.addresses.RecordResult(e.From, e.Err, 1)
 		d.report(now, e)
+		d.askNewIncarnation(e)
 	case isBeat:
 		d.addresses.RecordResult(e.From, e.Err, addresses.TriesPerAddress)
 		d.noteRefusal(now, e.From, e.Err)
