@@ -42,12 +42,9 @@ func (d *Driver) advanceWitness(now time.Duration) {
 	}
 }
 
-// witnessRoom returns what a witness tells its leader. A damaged one asks for every floor, because only a compaction rids it of the damage.
+// witnessRoom returns what a witness tells its leader.
 func (d *Driver) witnessRoom() witness.Room {
 	disk := witness.Disk{Limit: int64(d.settings.WitnessBytes), Unused: d.space.Unused(), Commands: d.space.Commands(), Share: d.space.Disk().Share}
-	if d.rescue.upTo > d.core.Log().Compacted().Index {
-		disk.Limit = 0
-	}
 	return witness.RoomOf(d.core.Log().Last(), d.witnessed.Total(), disk)
 }
 

@@ -70,6 +70,17 @@ func TestNewLeaderWaitsForTheReportOfItsWitness(t *testing.T) {
 	require.Positive(t, r.driver("b").admission.granted)
 }
 
+func TestDamagedWitnessCompactsAndKeepsItsRoom(t *testing.T) {
+	r := withWitness(t, "a b", 1<<20)
+	r.propose("a", "x")
+	r.pass(heartbeatInterval)
+	damaged := r.core("w").Log().Last()
+	r.do("w", ScrubDone{Damage: proto.ErrCorrupt})
+	require.Positive(t, r.driver("w").witnessRoom().Left, "commands go on while a data member is down")
+	r.pass(electionTimeout)
+	require.GreaterOrEqual(t, r.core("w").Log().Compacted().Index, damaged)
+}
+
 // A witness that is elected amid its removal goes on leading while the last configuration does not name it.
 func TestWitnessThatLeadsIsNotShownAfterItsRemoval(t *testing.T) {
 	r := withWitness(t, "a b", 1<<20)
