@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/sim"
@@ -34,7 +37,7 @@ func (s *simulation) waitsForData(follows func(*node) bool) bool {
 // relieveWitness does what the error of a full witness advises, if data voters are away for good.
 func (s *simulation) relieveWitness() {
 	follows := func(n *node) bool { return !n.keptAway && !n.lost }
-	if leader := s.leader(); leader != nil && !s.changing() && s.waitsForData(follows) {
+	if leader := s.leader(); leader != nil && s.waitsForData(follows) {
 		operator{s, leader, s.random}.demoteAbsent(follows)
 	}
 }
@@ -156,4 +159,21 @@ func (n *node) keptBytes() (bytes int) {
 // groupsWithWitness returns the groups in which a witness is a member.
 func (w *ward) groupsWithWitness() []*simulation {
 	return slices.DeleteFunc(slices.Clone(w.groups), func(g *simulation) bool { return g.members.committed.Witness() == "" })
+}
+
+// TestFullWitness fills a witness after a run without other faults, so that even a short test has that.
+func TestFullWitness(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []*workload{plainNodes, wholeHosts} {
+		for seed, isFilled := uint64(1), false; !isFilled; seed++ {
+			require.Less(t, seed, uint64(200), "no run of %s has filled a witness", kind.test)
+			s := kind.newRun(seed, sim.Plan{})
+			if !s.hasWitness() {
+				continue
+			}
+			s.wardCheck = func(w *ward) error { return w.checkFullWitness(w.groups[0]) }
+			require.NoError(t, s.runGuarded(), "seed %d of %s", seed, kind.test)
+			isFilled = s.world.Counts()["witnesses that were filled"] > 0
+		}
+	}
 }

@@ -125,14 +125,35 @@ func (m *hostMachine) checkFiles() {
 		live += int64(wal.RunOverhead + len(log.Label(key)) + len(log.Contents(key).State))
 	}
 	files, most := log.FileBytes(), 3*live+8*m.settings.segmentBytes
+	most += max(0, int64(m.largestWrite)-m.settings.segmentBytes) // that bound assumes small batches, and a file ends only after one
 	if files > most && m.settings.volumeBytes == 0 && m.failure == nil && files-m.offlineBytes() > most {
-		m.judge.Failf("bounded files", "the log of %s takes %d bytes for %d live ones, more than %d", m.id, files, live, most)
+		m.judge.Failf("bounded files", "the log of %s takes %d bytes for %d live ones, more than %d: %v", m.id, files, live, most, m.fileSizes())
 	}
 	for _, n := range m.replicas {
 		if n.tenant != nil && n.tenant.LogShare().IsLong {
 			m.world.Count("logs that were too long")
 		}
 	}
+}
+
+// noteWrite records the size of the entries that the next write takes.
+func (m *hostMachine) noteWrite() {
+	bytes := 0
+	for _, n := range m.replicas {
+		if n.saving != nil {
+			bytes += n.saving.Entries.Size()
+		}
+	}
+	m.largestWrite = max(m.largestWrite, bytes)
+}
+
+// fileSizes returns the size of each file on the disk.
+func (m *hostMachine) fileSizes() map[string]int {
+	sizes := map[string]int{}
+	for name, content := range m.disk.Files() {
+		sizes[name] = len(content)
+	}
+	return sizes
 }
 
 // groupDirs returns the names of the directories of replicas.

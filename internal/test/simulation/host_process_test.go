@@ -41,6 +41,7 @@ type hostMachine struct {
 	mendBit        func(*vfs.Memory) // before the next start; nil: none is flipped
 
 	offlineFiles []string // of the log, which a recovery has made
+	largestWrite int      // of the entries that waited for one write, in bytes
 	largestBatch int      // of the entries in one request to it, in bytes
 
 	// The process; shared is nil if none runs.

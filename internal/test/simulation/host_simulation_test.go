@@ -29,7 +29,7 @@ func TestHostSimulation(t *testing.T) {
 }
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {
-	if *witnessFlag && !newHostRun(seed, sim.Plan{}).hosts.sizes.hasWitnesses {
+	if *witnessFlag && !newHostRun(seed, sim.Plan{}).hasWitness() {
 		return
 	}
 	for i, g := range wholeHosts.check(t, seed, total).hosts.groups {

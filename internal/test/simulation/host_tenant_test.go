@@ -206,6 +206,7 @@ func (e tenantEnv) Save(batch proto.SaveBatch) {
 	n.checkBoundTerms(batch.Entries)
 	n.noteExcess(batch.Entries)
 	n.saving = &batch
+	n.host.noteWrite()
 	n.tenant.BeginSave(batch, func(err error) {
 		n.saving, n.lastWriteUnknown = nil, n.host.failure != nil
 		n.saved(batch, err)

@@ -96,7 +96,7 @@ func (o operator) newcomers(most int) (ids []proto.NodeID) {
 			continue
 		}
 		founds := n.emptied && !n.joins // started without Join, which no leader adds
-		if n.inUse && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
+		if n.inUse && n.host == nil && (founds || o.random.IntN(3) > 0) && !o.changing() && o.mayForget(n, true) {
 			n.eraseDisk()
 			n.mayConvert(o.random)
 			o.world.Count("ids that came back with an empty disk")

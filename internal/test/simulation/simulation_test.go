@@ -131,7 +131,7 @@ func (w *workload) check(t *testing.T, seed uint64, total *totals) *simulation {
 }
 
 func simulate(t *testing.T, seed uint64, total *totals) {
-	if *witnessFlag && newSimulation(seed, sim.Plan{}).settings.witnessBytes == 0 {
+	if *witnessFlag && !newSimulation(seed, sim.Plan{}).hasWitness() {
 		return
 	}
 	s := plainNodes.check(t, seed, total)

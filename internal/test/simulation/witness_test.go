@@ -35,6 +35,11 @@ func (s runSettings) drawWitness(random *rand.Rand) runSettings {
 	return s
 }
 
+// hasWitness reports whether a run of nodes or of hosts has one.
+func (s *simulation) hasWitness() bool {
+	return s.settings.witnessBytes > 0 || s.hosts != nil && s.hosts.sizes.hasWitnesses
+}
+
 // isWitnessAt reports whether a machine begins as a witness. Founders come first among the positions.
 func (s runSettings) isWitnessAt(position int) bool {
 	first := s.nodes - int(proto.BoolToUint(s.listsWitness))
@@ -170,8 +175,6 @@ func (o operator) spareDataVoters() (spare []*node) {
 // removeWitness does what the refusal of a restore advises.
 func (s *simulation) removeWitness() {
 	if o := (operator{s, s.leader(), s.random}); o.leader != nil && o.configuration().Witness() != "" {
-		for _, c := range s.members.changes {
-			s.world.Log(sim.Line{Kind: "DBG", Text: c.what + string(c.node.id)})
-		o.remove("witnesses removed for a restore", o.configuration().Witness())
+		o.ask(o.configuration().Index, []proto.MemberChange{remove(o.configuration().Witness())}, o.counting("witnesses removed for a restore"))
 	}
 }
