@@ -82,6 +82,8 @@ type admission struct {
 	pendingAt time.Duration // since when entries wait to be committed while it is blocked; 0: none does
 	refuses   bool          // the commands have waited long enough
 
+	hasWitness bool // when the grant was made
+
 	isStuck  bool // see [Driver.checkStuck]; only for one batch of steps
 	wasStuck bool // since this node last had space
 }
@@ -138,6 +140,10 @@ func (d *Driver) diskFullError(now time.Duration) error {
 // admit reports whether a batch fits into what was granted before it was dequeued. Otherwise it refuses the batch.
 func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 	a, bytes := &d.admission, int64(b.LogBytes())
+	if bytes > a.granted && a.hasWitness { // it may have got room, or fallen silent, since the grant
+		d.care.marks.Follow(d.core.Log())
+		a.granted = d.commandSpace(now)
+	}
 	if bytes > a.granted {
 		d.care.refused = bytes
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: d.diskFullError(now)})
@@ -154,7 +160,7 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
-	a.granted = d.commandSpace(now)
+	a.granted, a.hasWitness = d.commandSpace(now), d.currentOrder().witness != ""
 	a.isBlocked, a.refuses, a.isStuck = c.Role() == proto.Leader && a.granted < max(1, a.next), false, false
 	if !a.isBlocked {
 		a.wasStuck, a.pendingAt = a.wasStuck && d.space.IsFull(), 0

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/inside"
 )
 
 // withWitness returns a cluster that a leads, and in which the witness w votes.
@@ -68,6 +69,19 @@ func TestNewLeaderWaitsForTheReportOfItsWitness(t *testing.T) {
 	r.release("w", "b")
 	r.pass(heartbeatInterval)
 	require.Positive(t, r.driver("b").admission.granted)
+}
+
+func TestCommandIsAcceptedOnceAFullWitnessIsSilent(t *testing.T) {
+	r := withWitness(t, "a b", 1)
+	r.crash("w")
+	r.pass(electionTimeout / 2)
+	a := &r.driver("a").admission
+	a.granted, a.refuses = 0, true
+	inside.Set(r.core("a").Peer("w"), "contact", r.now-electionTimeout)
+	done := r.propose("a", "x")[0]
+	r.drain()
+	require.True(t, done.ended)
+	require.NoError(t, done.err)
 }
 
 func TestDamagedWitnessCompactsAndKeepsItsRoom(t *testing.T) {
