@@ -65,8 +65,16 @@ type simulation struct {
 // newSimulation returns the run of a seed, ready to begin. If plan is nil, it is drawn from the seed.
 func newSimulation(seed uint64, plan sim.Plan) *simulation {
 	w := sim.NewWorld(seed)
-	settings := drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")).withRollingUpdate(w.Random("update"))
-	s := newCluster(w, "", settings.withWitness(w.Random("witness")).withReaders(w.Random("readers")))
+	return newRunOf(w, seed, drawDataSettings(w).withWitness(w.Random("witness")).withReaders(w.Random("readers")), plan)
+}
+
+// drawDataSettings draws the settings of a run without a witness or readers.
+func drawDataSettings(w *sim.World) runSettings {
+	return drawSettings(w.Random("settings")).withSmallDisks(w.Random("small disks")).withRollingUpdate(w.Random("update"))
+}
+
+func newRunOf(w *sim.World, seed uint64, settings runSettings, plan sim.Plan) *simulation {
+	s := newCluster(w, "", settings)
 	s.seed, s.plan = seed, plan
 	if plan == nil && s.settings.targetStep == "" {
 		s.plan = s.drawPlan()

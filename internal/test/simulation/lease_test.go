@@ -32,7 +32,7 @@ func (s runSettings) clockBound() sim.Bound {
 	}
 }
 
-// newLeaseRun returns a run of three nodes with leases, in which the same faults hit each leader again and again.
+// newLeaseRun returns a run of three data members with leases, in which the same faults hit each leader again and again.
 func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 	var plan sim.Plan
 	length := testenv.Size(4*time.Second, 10*time.Second)
@@ -42,11 +42,11 @@ func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 			plan = append(plan, f)
 		}
 	}
-	s := newSimulation(seed, plan)
-	for s.settings.nodes != 3 {
+	for drawDataSettings(sim.NewWorld(seed)).nodes != 3 {
 		seed += 1000
-		s = newSimulation(seed, plan)
 	}
+	w := sim.NewWorld(seed)
+	s := newRunOf(w, seed, drawDataSettings(w), plan)
 	s.settings.leases, s.settings.exceedsDrift, s.settings.clockDrift = true, false, 0.1
 	s.settings.faultPhase, s.settings.clients, s.settings.thinkTime = length, 12, 10*time.Millisecond
 	s.setClocks()
