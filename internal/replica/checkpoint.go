@@ -31,11 +31,35 @@ func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
 	if covered == nil {
 		return synced
 	}
-	if err := store.SnapshotsOf(a.storage).WriteCheckpoint(*covered); err != nil {
-		return driver.StateSynced{Err: fmt.Errorf("the checkpoint cannot be written: %w", err)}
+	if err := a.writeCheckpoint(*covered); err != nil {
+		return driver.StateSynced{Err: err}
 	}
 	synced.Index, synced.SessionBytes = covered.Index, uint64(len(covered.Sessions))
 	return synced
+}
+
+// persistRestore is persist for a sync that the driver has not asked for. Its checkpoint is that of the restored snapshot. The
+// repeats among the entries since may not be recorded yet, so a start must be able to replay their sessions.
+func (a *applier) persistRestore(u *unsyncedRestore, last proto.EntryID) driver.StateSynced {
+	sessionBytes := uint64(len(a.sessions.Encode()))
+	if sessionBytes == 0 {
+		return a.persist(last, false)
+	}
+	index, err := a.sync()
+	if err == nil && a.unsynced == nil {
+		err = a.writeCheckpoint(proto.Checkpoint{EntryID: u.at, Command: min(index, u.at.Index), Sessions: u.sessions})
+	}
+	if err != nil || a.unsynced != nil {
+		return driver.StateSynced{Err: err}
+	}
+	return driver.StateSynced{Index: u.at.Index, SessionBytes: sessionBytes}
+}
+
+func (a *applier) writeCheckpoint(p proto.Checkpoint) error {
+	if err := store.SnapshotsOf(a.storage).WriteCheckpoint(p); err != nil {
+		return fmt.Errorf("the checkpoint cannot be written: %w", err)
+	}
+	return nil
 }
 
 // coveredCheckpoint returns the newest checkpoint that a Sync up to an index covers, or nil. A Sync may lag, so one

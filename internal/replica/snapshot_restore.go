@@ -40,7 +40,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	case err == nil:
 		restored := driver.SnapshotRestored{ID: id, Size: uint64(reader.Info().Size)}
 		if a.machine.isDurable() && id.Index > a.alreadyApplied {
-			a.unsynced, a.lastCommand, a.checkpoint = &unsyncedRestore{replaces: replaces}, 0, nil
+			a.unsynced, a.lastCommand, a.checkpoint = &unsyncedRestore{replaces: replaces, at: id, sessions: a.sessions.Encode()}, 0, nil
 			restored.Synced = a.persist(id, true)
 		}
 		a.reached, a.midChange = id.Index, false
@@ -89,6 +89,9 @@ func (a *applier) restoreSessions(reader *snapshot.Reader) error {
 type unsyncedRestore struct {
 	replaces    proto.Index // see [driver.ApplyTask]
 	hasCommands bool        // commands have followed the restore
+
+	at       proto.EntryID // of the snapshot
+	sessions []byte        // in it
 }
 
 // syncFirstCommands ends the record of a restore that has not raised the index, once commands have. Otherwise the
@@ -100,7 +103,7 @@ func (a *applier) syncFirstCommands(applied proto.Entries) {
 		for entry := range applied.All() {
 			last = proto.EntryID{Index: entry.Index, Term: entry.Term}
 		}
-		a.replica.Post(driver.RestoreSynced{StateSynced: a.persist(last, false)}) // the next sync reports a lasting error
+		a.replica.Post(driver.RestoreSynced{StateSynced: a.persistRestore(u, last)}) // the next sync reports a lasting error
 	}
 }
 
