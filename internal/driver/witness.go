@@ -42,9 +42,13 @@ func (d *Driver) advanceWitness(now time.Duration) {
 	}
 }
 
-// witnessRoom returns what a witness tells its leader.
+// witnessRoom returns what a witness tells its leader. Only a compaction rids it of damage, so it then states the smallest
+// window, which gets it every floor.
 func (d *Driver) witnessRoom() witness.Room {
 	disk := witness.Disk{Limit: int64(d.settings.WitnessBytes), Unused: d.space.Unused(), Commands: d.space.Commands(), Share: d.space.Disk().Share}
+	if d.rescue.upTo > d.core.Log().Compacted().Index {
+		disk.Commands = 0
+	}
 	return witness.RoomOf(d.core.Log().Last(), d.witnessed.Total(), disk)
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver/fitness"
 	"github.com/raft/raft/internal/driver/witness"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -39,17 +38,11 @@ func (d *Driver) advanceFloor(now time.Duration) {
 		w.recent, w.sample, w.sampledAt = w.sample, c.Commit(), now
 	}
 	m.Follow(c.Log())
-	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.wantsEveryFloor(now)) {
+	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.fillsWitness(now, max(d.admission.next, d.care.refused))) {
 		d.append(now, len(proto.FloorMark(floor)), core.FloorProposed{})
 		m.Appended(floor, c.Log().Last())
 		m.Follow(c.Log())
 	}
-}
-
-// wantsEveryFloor reports whether commands wait for the witness, or it reports trouble. Only a compaction rids it of damaged files.
-func (d *Driver) wantsEveryFloor(now time.Duration) bool {
-	p := d.follower(d.currentOrder().witness)
-	return p != nil && p.penalty != fitness.None || d.fillsWitness(now, max(d.admission.next, d.care.refused))
 }
 
 // spaceOnWitness returns how many bytes of commands the witness takes, if the next batch has a size. One that is silent or has no

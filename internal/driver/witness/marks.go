@@ -25,7 +25,7 @@ func (m *Marks) Follow(log *raftlog.View) {
 	m.last = log.Last()
 }
 
-// IsDue reports whether a floor is worth a mark. isAwaited says that the next one is needed.
+// IsDue reports whether a floor is worth a mark. isAwaited says that commands wait for one.
 func (m *Marks) IsDue(floor proto.Index, isAwaited bool) bool {
 	if floor <= m.floor || m.isClearUpTo(floor) { // otherwise each mark would call for the next
 		return false
