@@ -249,8 +249,9 @@ func (w *ward) cure() {
 // patient is a group under the load of a ward.
 type patient struct {
 	*simulation
-	servedAt time.Duration // when a command was last done promptly
-	hasDone  bool          // any command
+	servedAt time.Duration  // when a command was last done promptly
+	last     *sim.Operation // nil: none was proposed
+	hasDone  bool           // any command
 
 	leader    *node
 	term      proto.Term
@@ -263,11 +264,12 @@ func (w *ward) load(p *patient, isOver func() bool) {
 	if isOver() {
 		return
 	}
-	if leader := p.simulation.leader(); leader != nil {
+	if leader := p.simulation.leader(); leader != nil && !p.fillsWindow() {
 		command := fmt.Sprintf("ward%d-%s get k0", len(p.oracle.Operations), strings.Repeat("x", wardBytes))
 		p.members.largest = max(p.members.largest, wire.EntrySize(len(command)))
 		op := p.oracle.Begin(-1, leader.number, w.world.Now(), command)
 		began := w.world.Now()
+		p.last = op
 		leader.propose(op, func() {
 			p.hasDone = p.hasDone || op.Outcome == sim.Done
 			if op.Outcome == sim.Done && w.world.Now() <= began+promptTime {
@@ -276,6 +278,14 @@ func (w *ward) load(p *patient, isOver func() bool) {
 		})
 	}
 	w.world.After(2*heartbeatInterval, func() { w.load(p, isOver) })
+}
+
+// fillsWindow reports whether the last command is under way, and a small witness may take only one at a time. More load would
+// queue for ever behind a distant leader.
+func (p *patient) fillsWindow() bool {
+	witness := p.witnessOf(p.members.committed)
+	return witness != nil && (p.settings.mayFillWitness() || witness.mayLackSpace()) &&
+		p.last != nil && p.last.Outcome == sim.Pending && p.world.Now() < p.last.Call+2*electionTimeout
 }
 
 // checkService loads all groups, also those without a healthy majority, which must cost the others nothing.
