@@ -13,6 +13,7 @@ type Marks struct {
 
 	ledger    Ledger
 	floor, at proto.Index // in the last mark, and of that mark; 0: this leader has appended none
+	row       proto.Index // the first of the marks that precede that one without a gap, or that one
 	last      proto.Index // of the log
 }
 
@@ -40,14 +41,19 @@ func (m *Marks) window(limit int64) int64 { return min(limit, cmp.Or(m.Room.Wind
 // unreported returns the size of the entries that the last report does not count, and that the witness may have to keep.
 func (m *Marks) unreported() int64 { return m.ledger.After(max(m.Room.Last, m.floor)) }
 
-// isClearUpTo reports whether nothing but the last mark lies between its floor and an entry.
-func (m *Marks) isClearUpTo(index proto.Index) bool { return index == m.at && m.at == m.floor+1 }
+// isClearUpTo reports whether nothing but marks lies between the last floor and an entry. Several may be under way.
+func (m *Marks) isClearUpTo(index proto.Index) bool {
+	return m.at > 0 && index <= m.at && m.row <= m.floor+1
+}
 
 // At returns the index of the last mark, or 0.
 func (m *Marks) At() proto.Index { return m.at }
 
 // Appended records a mark.
 func (m *Marks) Appended(floor, at proto.Index) {
+	if m.at == 0 || at != m.at+1 {
+		m.row = at
+	}
 	m.floor, m.at = floor, at
 	m.ledger.Forget(floor)
 }
