@@ -73,7 +73,7 @@ func (m *hostMachine) checkBudgets() {
 		{"entries in its log", live, int64(m.sizes.logBytes) + groups*2*batchBytes + excess},
 	} {
 		if use.bytes > use.most || use.bytes < 0 {
-			m.judge.Failf("shared budgets", "%s holds %d bytes of %s, and may hold %d", m.id, use.bytes, use.what, use.most)
+			m.judge.Failf("shared budgets", "%s holds %d bytes of %s, and may hold %d: %s", m.id, use.bytes, use.what, use.most, m.describe())
 		}
 	}
 }
