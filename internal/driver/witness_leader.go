@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/core/raftlog"
 	"github.com/raft/raft/internal/driver/witness"
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -38,7 +39,8 @@ func (d *Driver) advanceFloor(now time.Duration) {
 		w.recent, w.sample, w.sampledAt = w.sample, c.Commit(), now
 	}
 	m.Follow(c.Log())
-	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.fillsWitness(now, max(d.admission.next, d.care.refused))) {
+	needed := max(d.admission.next, d.care.refused, raftlog.RunOverhead) // a comparison asks for that much, and waits in no inbox
+	if floor := c.Floor(); c.Handover() == nil && m.IsDue(floor, d.fillsWitness(now, needed)) {
 		d.append(now, len(proto.FloorMark(floor)), core.FloorProposed{})
 		m.Appended(floor, c.Log().Last())
 		m.Follow(c.Log())

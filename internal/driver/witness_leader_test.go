@@ -1,11 +1,13 @@
 package driver
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/inside"
 )
@@ -82,6 +84,16 @@ func TestCommandIsAcceptedOnceAFullWitnessIsSilent(t *testing.T) {
 	r.drain()
 	require.True(t, done.ended)
 	require.NoError(t, done.err)
+}
+
+func TestIdleLeaderKeepsRoomOnTheWitnessForAComparison(t *testing.T) {
+	r := withWitness(t, "a b", 1<<20)
+	r.propose("a", strings.Repeat("x", 2<<10))
+	r.pass(heartbeatInterval)
+	r.driver("a").settings.MaxUnappliedBytes = 1 << 10
+	r.driver("w").settings.WitnessBytes = int(r.driver("w").witnessed.Total()) + 10
+	r.pass(electionTimeout)
+	require.NoError(t, r.driver("a").refusalForSpace(r.now, raftlog.RunOverhead))
 }
 
 func TestDamagedWitnessCompactsAndKeepsItsRoom(t *testing.T) {

@@ -28,7 +28,8 @@ func (m *Marks) Follow(log *raftlog.View) {
 
 // IsDue reports whether a floor is worth a mark. isAwaited says that commands wait for one.
 func (m *Marks) IsDue(floor proto.Index, isAwaited bool) bool {
-	if floor <= m.floor || m.isClearUpTo(floor) { // otherwise each mark would call for the next
+	endsRow := floor == m.at && m.at > m.floor+1              // one more mark rids the witness of the others
+	if floor <= m.floor || m.isClearUpTo(floor) && !endsRow { // otherwise each mark would call for the next
 		return false
 	}
 	isFull := m.Room.Window > 0 && m.Room.Left == 0

@@ -17,5 +17,6 @@ func TestMarksThatAreUnderWayTogetherCallForNoFurtherOnes(t *testing.T) {
 			m.Appended(floor, last)
 		}
 	}
-	require.Equal(t, proto.Index(13), last)
+	require.Equal(t, proto.Index(14), last)
+	require.Equal(t, last-1, m.floor, "the witness keeps only the last mark")
 }
