@@ -296,7 +296,7 @@ func (n *node) undoFlip() {
 	n.kill()
 	if n.hasFlip() {
 		n.toggle()
-		n.damage, n.refusal = nil, nil
+		n.damage, n.refusal, n.retainedFrom = nil, nil, 0 // its last stop may have been a rescue
 		n.world.Count("corruption that no repair could have mended")
 	}
 }
