@@ -38,7 +38,7 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 //
 // The error matches [ErrCompacted] if [Node.Commands] cannot begin at from any more. Nothing has changed then.
 //
-// The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot and
-// [Node.Restore] replace them too. It then logs a warning, sets Status.RetentionLost, and retains nothing until the next call.
-// A member that has lost its data, or was repaired, has lost the request as well.
+// The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot,
+// [Node.Restore], and a snapshot that replaces a damaged log or a differing state take them too. It then logs a warning, sets
+// Status.RetentionLost, and retains nothing until the next call. A member that was wiped or repaired has lost the request as well.
 func (n *Node) RetainLog(ctx context.Context, from Index) error { return n.engine.RetainLog(ctx, from) }
