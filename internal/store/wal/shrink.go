@@ -135,5 +135,8 @@ func (s *Shared) shrink() error {
 	for _, segment := range s.index.segments {
 		kept += segment.kept
 	}
+	if 2*spaceToClean(kept) > s.active().size { // the new file would be left in turn, and all would stay until the oldest is cleaned
+		return nil
+	}
 	return s.leaveOutsized(spaceToClean(kept))
 }

@@ -34,3 +34,18 @@ func TestShrinkSurvivesACrashAtEachOperation(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedLeavesNoFileForOneAsLarge(t *testing.T) {
+	t.Parallel()
+	f := newFiller(t, 0, 1<<30, 0)
+	for index := range uint64(10) {
+		require.True(t, f.append(entryOf(1, index+1, 10<<10)))
+	}
+	before := f.log.MeasureSpace(false).Files
+	f.disk.SetCapacity(2 << 20)
+	for range 10 {
+		f.log.Shrink()
+		require.NoError(t, f.log.Append(nil))
+	}
+	require.Less(t, f.log.MeasureSpace(false).Files, before*3/2)
+}
