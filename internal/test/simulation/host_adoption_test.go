@@ -120,10 +120,12 @@ func (m *hostMachine) checkSecondAdoption(n *node, source map[string][]byte) {
 
 // checkInspection requires that offline tools find in a stopped host what its replicas have written.
 func (m *hostMachine) checkInspection() {
+	isEmpty := m.count(func(n *node) bool { return n.durable.Incarnation > 0 }) == 0
+	keepsDamage := m.count(func(n *node) bool { return n.isOutdated }) > 0 || m.hadBadRecords && isEmpty // until the first write
 	for _, n := range m.replicas {
 		found, err := recovery.InspectDir(m.disk, host.GroupPath(hostDir, fmt.Sprint(n.group)))
 		switch {
-		case m.count(func(n *node) bool { return n.isOutdated }) > 0 && store.IsDamage(err): // the records of the log may be
+		case keepsDamage && store.IsDamage(err):
 		case n.isDamaged() || n.ticket != nil:
 		case n.durable.Incarnation == 0 && !errors.Is(err, proto.ErrNoData), n.last > 0 && (err != nil || found.LastIndex != n.last):
 			n.judge.Failf("offline tools see what a host sees", "%s has entries up to %d, and InspectDir returns %+v, %v", n.id, n.last, found, err)

@@ -190,6 +190,7 @@ func (m *hostMachine) startOnDamagedRecords(flip func(*vfs.Memory)) {
 	for i, n := range m.replicas {
 		n.isOutdated, n.formerDisks, n.kept, n.lastWriteUnknown = n.durable.Incarnation > 0, nil, image.replicas[i].kept, true
 	}
+	m.hadBadRecords = true
 	m.note("hosts started on damaged records", "")
 	m.start()
 }

@@ -38,6 +38,7 @@ type hostMachine struct {
 
 	lacksDirectory bool              // its own may come back
 	olderCopy      *olderCopy        // nil unless it runs from one, and has not noticed
+	hadBadRecords  bool              // it has been started on damaged records
 	mendBit        func(*vfs.Memory) // before the next start; nil: none is flipped
 
 	offlineFiles []string // of the log, which a recovery has made

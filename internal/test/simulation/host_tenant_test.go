@@ -254,8 +254,11 @@ func (n *node) receiveHosted(request proto.PeerRequest, respond proto.Responder)
 	if n.faultsOver || n.random.IntN(odds) > 0 {
 		return
 	}
+	recoveries := len(n.members.recovered)
 	n.world.After(n.upTo(4*time.Second), func() {
-		if n.host.shared != nil && !n.faultsOver {
+		// An invitation that outlasts a recovery opens a replica which no cluster dismisses. Its operator has to delete it.
+		isStale := proto.HeaderOf(request).Disk == proto.WhichIncarnation && len(n.members.recovered) > recoveries
+		if n.host.shared != nil && !n.faultsOver && !isStale {
 			n.world.Count("requests replayed")
 			n.route(request, func(response proto.PeerResponse, err error) {
 				if err == nil {

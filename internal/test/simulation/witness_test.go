@@ -119,17 +119,21 @@ func (o operator) addWitness() {
 	})
 }
 
-// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one. A second one can never take it, and
-// the first only after the update.
+// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it ends the update, or else gives the place up.
 func (o operator) freeWaitingWitness() {
 	one := o.configuration()
+	isWiped := func(n *node) bool { // it cannot say that it understands witnesses
+		return !n.isWitness && one.Slot(n.id).IsMember() && one.Incarnation(n.id) != proto.AwaitedIncarnation && n.last == 0
+	}
 	for _, n := range o.nodes {
 		switch {
 		case !n.isWitness || one.Witness() == n.id || one.Slot(n.id).ID == "":
-		case one.Witness() == "":
+		case slices.ContainsFunc(o.nodes, func(n *node) bool { return n.awaitsUpdate }):
 			o.updateAll()
-		default:
-			o.remove("places of second witnesses removed", n.id)
+			return
+		case one.Witness() != "" || one.Intents[n.id].Replaces != "" || slices.ContainsFunc(o.nodes, isWiped):
+			o.ask(one.Index, []proto.MemberChange{remove(n.id)}, o.counting("places of refused witnesses removed"))
+			return
 		}
 	}
 }
@@ -138,15 +142,22 @@ func (o operator) freeWaitingWitness() {
 // witness has the longest log. Random faults seldom meet like that.
 func (o operator) leaveToWitness() {
 	lasts := o.leader.upTo(6 * electionTimeout)
-	var plan sim.Plan
 	for _, n := range o.spareDataVoters() {
-		plan = append(plan, sim.Fault{Kind: pick(o.random, sim.Isolate, sim.Kill), For: lasts, Node: n.number})
+		o.injectAfter(0, sim.Fault{Kind: pick(o.random, sim.Isolate, sim.Kill), For: lasts, Node: n.number})
 	}
 	if o.random.IntN(4) > 0 {
 		kind := pick(o.random, sim.Isolate, sim.Kill, sim.PowerCut, sim.Wipe)
-		plan = append(plan, sim.Fault{Kind: kind, At: lasts, For: o.leader.upTo(6 * electionTimeout), Node: o.leader.number, Seed: o.random.Uint64()})
+		o.injectAfter(lasts, sim.Fault{Kind: kind, For: o.leader.upTo(6 * electionTimeout), Node: o.leader.number, Seed: o.random.Uint64()})
 	}
-	o.world.Inject(plan, o.network, o.faults)
+}
+
+// injectAfter adds a fault to the plan, unless the faults are over by then.
+func (s *simulation) injectAfter(delay time.Duration, f sim.Fault) {
+	s.world.After(delay, func() {
+		if !s.faultsOver {
+			s.world.Inject(sim.Plan{f}, s.network, s.faults)
+		}
+	})
 }
 
 // disturbLeadingWitness sometimes lets a fault hit a witness that leads, or its successor, because that lasts only a moment.
@@ -154,10 +165,10 @@ func (n *node) disturbLeadingWitness() {
 	if n.faultsOver || n.random.IntN(2) == 0 {
 		return
 	}
-	n.world.Inject(sim.Plan{{
+	n.injectAfter(n.upTo(4*time.Millisecond), sim.Fault{
 		Kind: pick(n.random, sim.Kill, sim.PowerCut, sim.Isolate, sim.Freeze, sim.Corrupt), Node: pick(n.random, n, pick(n.random, n.nodes...)).number,
-		At: n.upTo(4 * time.Millisecond), For: n.upTo(2 * electionTimeout), Seed: n.random.Uint64(),
-	}}, n.network, n.faults)
+		For: n.upTo(2 * electionTimeout), Seed: n.random.Uint64(),
+	})
 }
 
 // spareDataVoters returns as many data followers as a majority can do without.
