@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -52,7 +53,7 @@ func chooseRemains(s Settings, remains *wal.Remains, damage error) error {
 		return damage
 	}
 	if remains.Owner == nil {
-		remains.Owner = []byte(s.ID)
+		remains.Owner = []byte(cmp.Or(ownerInStates(remains), s.ID))
 	}
 	for _, key := range proto.SortedKeys(remains.Keys) {
 		k := remains.Keys[key]
@@ -70,6 +71,17 @@ func chooseRemains(s Settings, remains *wal.Remains, damage error) error {
 		}
 	}
 	return nil
+}
+
+// ownerInStates returns the host that the hard states of the replicas name, or "" if none can be read.
+func ownerInStates(remains *wal.Remains) proto.NodeID {
+	for _, key := range proto.SortedKeys(remains.Keys) {
+		var state proto.HardState
+		if proto.UnmarshalHardState(&state, remains.Keys[key].State) == nil {
+			return state.ID
+		}
+	}
+	return ""
 }
 
 // afterDamage returns the label of a group whose later labels may be lost, or the zero value if the host is to forget it. The

@@ -89,6 +89,17 @@ func TestHostWithDamagedRecordsChangesNoFileAndGivesNoVoteWithoutALeader(t *test
 	})
 }
 
+func TestHostRefusesTheDirectoryOfAnotherWhoseNameIsDamaged(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.stop("a", "b")
+		f.flip("a", ".wal", "btch")
+		f.machines["b"].disk = f.machines["a"].disk
+		require.ErrorContains(t, f.build("b").Start(f.context()), "the directory of host a")
+	})
+}
+
 func TestReplicaWithoutALeaderStaysDamagedAfterOthersAreRepaired(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
