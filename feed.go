@@ -36,7 +36,7 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 // before, so several readers need the lowest of their indexes. RetainLog returns once the request is on the disk, which takes
 // one sync. If ctx ends first, it may still take effect.
 //
-// The error matches [ErrCompacted] if [Node.Commands] cannot begin at from any more. Nothing has changed then.
+// The error matches [ErrCompacted] if [Node.Commands] cannot begin at from. The earlier request stays in force then.
 //
 // The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot,
 // [Node.Restore], and a snapshot that replaces a damaged log or a differing state take them too. It then logs a warning, sets

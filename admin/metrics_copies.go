@@ -25,7 +25,7 @@ func (e *exposition) oneCopy(hasWitness bool, since time.Time) {
 	if !since.IsZero() {
 		seconds = max(0, time.Since(since).Seconds())
 	}
-	e.gauge("raft_one_copy_seconds", "Time for which only one data member has voted or answered, absent without a witness.").addIf(hasWitness, seconds)
+	e.gauge("raft_one_copy_seconds", "Time for which only one data member has voted and kept up, absent without a witness.").addIf(hasWitness, seconds)
 }
 
 func (e *exposition) retention(s raft.Status) {

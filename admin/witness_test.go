@@ -19,9 +19,9 @@ func withWitnesses(t *testing.T, test func(t *testing.T, a, c http.Handler, host
 		hosts, options := testhosts.StartWithWitness(t, raft.Config{ForwardAll: true}), Options{AllowChanges: true, AllowRestore: true}
 		a, c := HostHandler(hosts.ByID["a"], options), HostHandler(hosts.ByID["c"], options)
 		hosts.Found(1, 2)
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // for the witnesses to join
 		require.NoError(t, hosts.ByID["b"].Drain(t.Context(), true))
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // for the groups to fall asleep
 		require.Equal(t, 2, hosts.ByID["a"].Status().Asleep)
 		test(t, a, c, hosts)
 	})
@@ -59,7 +59,7 @@ func TestSleepingGroupsReportOneCopy(t *testing.T) {
 	withWitnesses(t, func(t *testing.T, a, _ http.Handler, hosts *testhosts.Hosts) {
 		expect(t, a, 200, "GET /summary")
 		hosts.Network.Isolate("b")
-		time.Sleep(65 * time.Second)
+		time.Sleep(65 * time.Second) // the time with one copy that is shown below
 		expect(t, a, 200, "GET /readyz")
 		assert.Contains(t, expect(t, a, 200, "GET /metrics"), `raft_host_one_copy_groups{node="a"} 2`)
 		for _, prefix := range []string{"GET ", "GET /groups/1"} {
