@@ -62,10 +62,10 @@ type record struct {
 	hasReplica, hasTombstone, wasWiped bool
 	isBeginning, isDeleting            bool // so a crash may leave the replica, or none
 
-	// isWitness says that the disk shows that the group exists or has existed. It has had a tombstone, a replica
+	// knowsGroup says that the disk shows that the group exists or has existed. It has had a tombstone, a replica
 	// that a leader has opened, or one that has seen an election.
-	isWitness bool
-	witnesses machines // at the beginning of its replica, without those that were wiped since
+	knowsGroup bool
+	knowing    machines // at the beginning of its replica, without those that were wiped since
 
 	isCalled bool        // a leader has opened the tenant that waits for its start
 	checked  proto.Index // the commit index of the replica at the last check
@@ -110,23 +110,23 @@ func (j *judge) failf(format string, args ...any) { panic(violation(fmt.Sprintf(
 func (j *judge) recordWipe(m *machine) {
 	m.record = record{wasWiped: true}
 	for _, other := range j.world.machines {
-		other.record.witnesses &^= only(m.id)
+		other.record.knowing &^= only(m.id)
 	}
 }
 
 func (j *judge) recordBeginning(m *machine) {
 	r := &m.record
-	r.hasReplica, r.hasTombstone, r.isWitness = true, false, r.isWitness || r.isCalled
+	r.hasReplica, r.hasTombstone, r.knowsGroup = true, false, r.knowsGroup || r.isCalled
 	for _, other := range j.world.machines {
-		if other.record.isWitness {
-			r.witnesses |= only(other.id)
+		if other.record.knowsGroup {
+			r.knowing |= only(other.id)
 		}
 	}
 }
 
 func (j *judge) recordDeletion(m *machine) {
 	if m.record.isDeleting {
-		m.record = record{hasTombstone: true, isWitness: true, wasWiped: m.record.wasWiped}
+		m.record = record{hasTombstone: true, knowsGroup: true, wasWiped: m.record.wasWiped}
 	}
 }
 
@@ -190,12 +190,12 @@ func (j *judge) checkStart(m *machine, isNew bool) {
 	}
 }
 
-// checkFounder is called when a replica writes entry 1 by itself. No founder in that entry may have been a witness when
+// checkFounder is called when a replica writes entry 1 by itself. No founder in that entry may have known the group when
 // the replica began, unless it was wiped since.
 func (j *judge) checkFounder(m *machine) {
 	d, _ := m.driver()
 	for _, founder := range d.Configuration().Members {
-		if m.record.witnesses&only(founder.ID) != 0 {
+		if m.record.knowing&only(founder.ID) != 0 {
 			j.failf("%s founds the group, although the disk of founder %s shows that it exists or has existed", m.id, founder.ID)
 		}
 		j.hasForgotten = j.hasForgotten || j.world.machine(founder.ID).record.wasWiped
@@ -226,7 +226,7 @@ func (j *judge) checkReplica(m *machine) {
 	}
 	d, _ := m.driver()
 	m.record.state, m.record.kept = state, promisesOf(d)
-	m.record.isWitness = m.record.isWitness || d.Term() > core.BootstrapTerm
+	m.record.knowsGroup = m.record.knowsGroup || d.Term() > core.BootstrapTerm
 	if d.VotedFor() != "" {
 		j.checkVote(m, d.Term())
 	}
@@ -317,7 +317,7 @@ func (j *judge) checkRest() {
 	}
 	for id := range w.scope.founders {
 		m := w.machine(id)
-		if d, runs := m.driver(); runs && !m.isIsolated && !m.record.isWitness && d.Settings().AsksToJoin {
+		if d, runs := m.driver(); runs && !m.isIsolated && !m.record.knowsGroup && d.Settings().AsksToJoin {
 			waiting++
 		}
 	}

@@ -58,8 +58,8 @@ func (w *world) isNoveltyDue() bool {
 
 func (m *machine) hash() uint64 {
 	r := &m.record
-	h := hash(uint64(m.lives), uint64(r.witnesses), r.state, hashOfText(m.host.Log().Label(uint64(group))),
-		flags(m.isIsolated, m.opening != nil, m.run != nil, r.hasReplica, r.hasTombstone, r.isWitness, r.wasWiped))
+	h := hash(uint64(m.lives), uint64(r.knowing), r.state, hashOfText(m.host.Log().Label(uint64(group))),
+		flags(m.isIsolated, m.opening != nil, m.run != nil, r.hasReplica, r.hasTombstone, r.knowsGroup, r.wasWiped))
 	if m.opening != nil {
 		return hash(h, uint64(len(m.opening.Peers())), flags(r.isCalled), m.hashOfDisk())
 	}

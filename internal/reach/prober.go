@@ -184,7 +184,7 @@ func (p *Prober) fail(now time.Duration, i int, failure string) {
 	if l.Failure == "" {
 		r.failingSince = r.beganAt
 	}
-	l.Failure, l.took, l.witness = failure, 0, r.vouchedBy
+	l.Failure, l.took, l.voucher = failure, 0, r.vouchedBy
 	r.pause = min(max(2*r.pause, p.settings.HeartbeatInterval), periodTimeouts*p.settings.ElectionTimeout)
 	r.dueAt = now + r.pause
 }
@@ -202,11 +202,11 @@ func (p *Prober) readAnswer(now time.Duration, from proto.NodeID, payload []byte
 		case slices.Contains(answer.Peers, string(l.Peer)):
 			r.vouchedBy = from
 			if !l.wasReached || p.table.To(from).IsLost {
-				l.witness = from
+				l.voucher = from
 			}
 			p.hasten(now, i)
 		case r.vouchedBy == from:
-			r.vouchedBy, l.witness = "", ""
+			r.vouchedBy, l.voucher = "", ""
 		}
 	}
 }

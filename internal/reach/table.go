@@ -31,7 +31,7 @@ type Link struct {
 	isUnfit    bool // Failure is a finding about a peer that runs
 	wasReached bool
 	took       time.Duration // the last probe with padding; 0 if that is no measure of the link
-	witness    proto.NodeID  // it reaches the peer, while this end does not
+	voucher    proto.NodeID  // it reaches the peer, while this end does not
 }
 
 // isReached reports whether the peer has answered, and no more than a passing failure has followed.
@@ -82,7 +82,7 @@ func (t Table) Delay(s Seat) time.Duration {
 func (t Table) Differs(earlier Table) bool {
 	return slices.ContainsFunc(earlier, func(was Link) bool {
 		l := t.To(was.Peer)
-		return l.Peer != "" && (l.isReached() != was.isReached() || l.IsLost != was.IsLost || l.witness != was.witness || (l.took == 0) != (was.took == 0))
+		return l.Peer != "" && (l.isReached() != was.isReached() || l.IsLost != was.IsLost || l.voucher != was.voucher || (l.took == 0) != (was.took == 0))
 	})
 }
 
@@ -115,18 +115,18 @@ func (t Table) CutOff(s Seat) string {
 		case l.isReached() || !s.Voters.Votes(l.Peer):
 		case !hasMajority:
 			return fmt.Sprintf("it cannot call a majority: %s: %s", l.Peer, l.reason())
-		case t.hasWitness(l) && s.Leader != s.Self && s.Voters.Votes(s.Self) && !t.canSpareLeader(s):
-			return fmt.Sprintf("it cannot call %s, although %s can: %s", l.Peer, l.witness, l.reason())
+		case t.hasVoucher(l) && s.Leader != s.Self && s.Voters.Votes(s.Self) && !t.canSpareLeader(s):
+			return fmt.Sprintf("it cannot call %s, although %s can: %s", l.Peer, l.voucher, l.reason())
 		}
 	}
 	return ""
 }
 
-// hasWitness reports whether another peer reaches the end of a link. Its word counts while it is reached itself, and again on its return.
-func (t Table) hasWitness(l Link) bool { return t.To(l.witness).isReached() }
+// hasVoucher reports whether another peer reaches the end of a link. Its word counts while it is reached itself, and again on its return.
+func (t Table) hasVoucher(l Link) bool { return t.To(l.voucher).isReached() }
 
 func (t Table) canSpareLeader(s Seat) bool {
-	return s.Voters.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(id != s.Leader && !t.hasWitness(t.To(id))) }) == 1
+	return s.Voters.QuorumValue(func(id proto.NodeID) uint64 { return proto.BoolToUint(id != s.Leader && !t.hasVoucher(t.To(id))) }) == 1
 }
 
 func (l Link) reason() string { return cmp.Or(l.Failure, "it has not answered a probe yet") }

@@ -285,7 +285,7 @@ func (r *recovery) wasDurable(s *segment, h head) (bool, error) {
 	if next+headBytes+sealBytes > s.size {
 		return false, nil
 	}
-	_, _, found, err := r.findWitness(s, next, h.number)
+	_, _, found, err := r.findProof(s, next, h.number)
 	return found, err
 }
 
@@ -296,15 +296,15 @@ func (r *recovery) checkTail(s *segment) error {
 	if r.sealed {
 		return vfs.Corruptf(r.journal.path(fileName(s.number+1, segmentSuffix)), 0, "it is missing: %s says that it follows", s.name)
 	}
-	witness, _, found, err := r.findWitness(s, r.end, r.journal.next)
+	later, _, found, err := r.findProof(s, r.end, r.journal.next)
 	if found {
-		return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, witness)
+		return vfs.Corruptf(s.name, r.end, "batch %d is damaged, and was durable when batch %d was written", r.journal.next, later)
 	}
 	return err
 }
 
-// findWitness returns the number and the offset of the first head, at or after an offset, that was written when a batch was durable.
-func (r *batchReader) findWitness(s *segment, from int64, batch uint64) (number uint64, at int64, found bool, err error) {
+// findProof returns the number and the offset of the first head, at or after an offset, that was written when a batch was durable.
+func (r *batchReader) findProof(s *segment, from int64, batch uint64) (number uint64, at int64, found bool, err error) {
 	for pos := from; pos < s.size; {
 		b, err := r.window.at(pos, min(windowBytes, s.size-pos))
 		if err != nil {

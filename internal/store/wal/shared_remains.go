@@ -157,7 +157,7 @@ func (r *remainsReader) readSegment(fs vfs.FS, name string) error {
 		return err
 	}
 	for from, found := int64(headerBytes), false; ; {
-		if _, b.end, found, err = b.findWitness(s, from, 0); !found {
+		if _, b.end, found, err = b.findProof(s, from, 0); !found {
 			return err
 		}
 		h, whole, err := b.readHead(s)
