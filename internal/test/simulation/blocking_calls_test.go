@@ -34,12 +34,12 @@ func isReady(c <-chan struct{}) bool {
 }
 
 // block calls step after every event, until it reports that the call has ended. If the process ends
-// first, block calls lost. A replica that stops in order must end all calls.
+// first, block calls lost. A caller outlasts a repair. A replica that stops in order must end all calls.
 func (n *node) block(timeout time.Duration, step func(expired bool) bool, lost func()) {
-	r, epoch, expired := n.replica, n.epoch, false
+	r, expired := n.replica, false
 	timer := n.world.After(timeout, func() { expired = true })
 	n.world.Poll(func() bool {
-		runs := n.replica == r && n.epoch == epoch
+		runs := n.replica == r
 		switch {
 		case step(expired && runs):
 		case runs:
