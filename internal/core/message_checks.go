@@ -55,6 +55,9 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
 	}
 	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
+		if (isBeat || carriesLog(e.Request)) && c.isTakenForDataMember(h) {
+			return c.witnessUnknownTo(h.From)
+		}
 		c.joinCluster(now, h, e.Request)
 		c.abandonBootstrap(h, membersIn(e.Request))
 	}
@@ -143,7 +146,7 @@ func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.Peer
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
 		return
 	}
-	if c.IsWitness() && h.Disk == 0 { // version 0.1.0 adds a node without asking what it is
+	if c.isTakenForDataMember(h) {
 		return
 	}
 	k := c.learned.Consent
@@ -176,8 +179,6 @@ func (c *Core) checkHeader(h proto.Header) error {
 	switch {
 	case proto.GroupID(h.Group) != c.settings.Group:
 		return fmt.Errorf("%w: a request of %s for group %d arrived at %s, which runs without a host", proto.ErrWrongCluster, h.From, h.Group, c.settings.ID)
-	case h.Fingerprint != c.settings.Fingerprint && waits && c.IsWitness() && h.Disk == 0:
-		return c.witnessUnknownTo(h.From)
 	case h.Fingerprint != c.settings.Fingerprint && waits && !otherIncarnation:
 		return fmt.Errorf("%w: %s has no data, and belongs to no cluster yet", proto.ErrWrongCluster, c.settings.ID)
 	case h.Fingerprint != c.settings.Fingerprint && !waits:

@@ -28,6 +28,12 @@ func (c *Core) checkOwnKind(next proto.Configuration) {
 	}
 }
 
+// isTakenForDataMember reports whether a witness that waits to be added gets a request without an incarnation. Version 0.1.0 adds
+// a node without asking what it is.
+func (c *Core) isTakenForDataMember(h proto.Header) bool {
+	return c.IsWitness() && h.Disk == 0 && c.settings.Fingerprint == [16]byte{}
+}
+
 // witnessUnknownTo returns the error with which a witness refuses to be added by a leader that would take it for a data member.
 func (c *Core) witnessUnknownTo(leader proto.NodeID) error {
 	return fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, leader)

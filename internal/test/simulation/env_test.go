@@ -88,6 +88,9 @@ func (e env) Run(j replica.Job) {
 func (e env) Log(note core.LogLine, _ error) {
 	n := e.n
 	n.world.Count(note.Action)
+	if strings.Contains(note.Fact, "update all members") {
+		n.judge.Failf("all run one release", "%s: %s: %s", n.id, note.Action, note.Fact)
+	}
 	switch note.Action {
 	case "storage repaired", "could not remove the ticket of a repair":
 		n.ticket = nil
