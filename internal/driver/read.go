@@ -24,6 +24,7 @@ type ReadWait struct {
 	Notify    func() // called if the read is slow; may be nil
 	remote    bool   // from another member, which itself waits until it has applied the index
 	Forwarded bool   // a leader has reported that MinIndex is committed
+	OfLog     bool   // its caller needs no state, so a witness takes it too
 	Others    int    // how many more readers it stands for; only the loop uses it once it has the read
 
 	// Guarded by the inbox's mu.
@@ -105,7 +106,7 @@ func (d *Driver) handleRead(now time.Duration, w *ReadWait) {
 	d.endStaleReads()
 	fresh := r.fresh[min(o.Level, proto.ReadConfirmed)]
 	switch {
-	case c.IsWitness() && !w.remote:
+	case c.IsWitness() && !w.remote && !w.OfLog:
 		d.endWait(w.Done, 0, d.refusalOfWitness())
 	case r.count >= MaxReads:
 		d.endWait(w.Done, 0, ErrTooManyReads)

@@ -127,14 +127,12 @@ func (p *confirmRead) Step(m *StepContext) Action {
 		return Finish{}
 	case m.Ended != nil:
 		return fail(m.Refusal())
-	case p.isReading && errors.Is(m.Result.Err, proto.ErrWitness): // no later read would succeed
-		return fail(m.Result.Err)
 	case p.isReading:
 		p.isReading = false
 		return m.pause(m.HeartbeatInterval)
 	default:
 		p.isReading = true
-		return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}})
+		return awaitRead(&driver.ReadWait{Options: proto.ReadOptions{Level: proto.ReadConfirmed}, OfLog: true})
 	}
 }
 

@@ -32,11 +32,15 @@ func TestWitnessReplacesNoDataMember(t *testing.T) {
 	}
 }
 
-func TestChangeOfMembersOnAWitnessEnds(t *testing.T) {
+func TestWitnessChangesMembersLikeAnyMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartFilled(t, 2, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) { config.Witness = id == "w" }})
 		c.AddVoters("w")
-		require.ErrorIs(t, c.Node("w").EnsureMember(fixture.TimeoutContext(t), fixture.Member("b")), raft.ErrWitness)
+		c.Join("c")
+		c.Join("d")
+		require.NoError(t, c.Node("w").EnsureMember(fixture.TimeoutContext(t), fixture.Member("c")))
+		require.NoError(t, c.Node("w").ReplaceMember(fixture.TimeoutContext(t), "c", fixture.Member("d")))
+		c.AwaitRoles("a:voter b:voter d:voter w:voter")
 	})
 }
