@@ -132,9 +132,13 @@ func (n *node) checkCurrent(message any) {
 }
 
 // joinsOlderCopy reports whether a new replica is given up with an older copy, and records that. The host had one replica when it
-// found that copy, so it recorded nothing, and finds it again.
+// found that copy, so it recorded nothing, and finds it again. After a restart the new replica may have entries by then.
 func (n *node) joinsOlderCopy(cause error) bool {
-	joins := errors.Is(cause, proto.ErrOlderCopy) && n.last == 0 && n.host.count(func(other *node) bool { return other.isOutdated }) > 0
+	if !errors.Is(cause, proto.ErrOlderCopy) {
+		return false
+	}
+	outdated := n.host.count(func(other *node) bool { return other.isOutdated })
+	joins := outdated == 1 || outdated > 1 && n.last == 0
 	n.isOutdated = n.isOutdated || joins
 	return joins
 }

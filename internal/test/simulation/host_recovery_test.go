@@ -20,6 +20,9 @@ func (h hostInjector) LoseMajority(i int) {
 	if h.faultsOver || slices.ContainsFunc(g.nodes, isPlain) || !g.hasBegun() || n.isUnsound() || n.last <= core.BootstrapIndex || n.isWitness {
 		return
 	}
+	if m.mendBit != nil { // a recovery refuses a damaged log
+		return
+	}
 	m.crash(vfs.CrashKill, 0)
 	before := m.disk.Files()
 	if !n.recoverDir(host.GroupPath(hostDir, fmt.Sprint(n.group))) {

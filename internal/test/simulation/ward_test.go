@@ -252,6 +252,7 @@ type patient struct {
 	servedAt time.Duration  // when a command was last done promptly
 	last     *sim.Operation // nil: none was proposed
 	hasDone  bool           // any command
+	isSlow   bool           // each majority has a disk that stores fewer commands than the load brings
 
 	leader    *node
 	term      proto.Term
@@ -264,7 +265,7 @@ func (w *ward) load(p *patient, isOver func() bool) {
 	if isOver() {
 		return
 	}
-	if leader := p.simulation.leader(); leader != nil && !p.fillsWindow() {
+	if leader := p.simulation.leader(); leader != nil && !p.isSaturated() {
 		command := fmt.Sprintf("ward%d-%s get k0", len(p.oracle.Operations), strings.Repeat("x", wardBytes))
 		p.members.largest = max(p.members.largest, wire.EntrySize(len(command)))
 		op := p.oracle.Begin(-1, leader.number, w.world.Now(), command)
@@ -280,11 +281,11 @@ func (w *ward) load(p *patient, isOver func() bool) {
 	w.world.After(2*heartbeatInterval, func() { w.load(p, isOver) })
 }
 
-// fillsWindow reports whether the last command is under way, and a small witness may take only one at a time. More load would
-// queue for ever behind a distant leader.
-func (p *patient) fillsWindow() bool {
+// isSaturated reports whether the last command is under way, and a small witness or a slow disk may take only one at a time.
+// More load would queue for ever.
+func (p *patient) isSaturated() bool {
 	witness := p.witnessOf(p.members.committed)
-	return witness != nil && (p.settings.mayFillWitness() || witness.mayLackSpace()) &&
+	return (p.isSlow || witness != nil && (p.settings.mayFillWitness() || witness.mayLackSpace())) &&
 		p.last != nil && p.last.Outcome == sim.Pending && p.world.Now() < p.last.Call+2*electionTimeout
 }
 
@@ -363,7 +364,8 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 	for _, g := range w.groups {
 		hasSpace := g.isQuorum(g.members.committed, func(n *node) bool { return !w.filled[n] })
 		if hasSpace && g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped }) {
-			patients = append(patients, &patient{simulation: g})
+			isFast := g.isQuorum(g.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk == 0 })
+			patients = append(patients, &patient{simulation: g, isSlow: !isFast && g.settings.batchBytes < wardBytes})
 			w.load(patients[len(patients)-1], func() bool { return isOver })
 		}
 	}
