@@ -3,9 +3,11 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -59,10 +61,10 @@ func filesIn(t *testing.T, dir string) map[string]string {
 }
 
 // requireOldRefuses starts the old release on the directory of a stopped witness, which it would take for that of a data member.
-func (c *processes) requireOldRefuses(t *testing.T, w member, when string) {
+func (c *processes) requireOldRefuses(t *testing.T, w member, when string, flags ...string) {
 	t.Helper()
 	before := filesIn(t, c.dataOf(w))
-	p := startProcess(t, *oldProgram, "-id", string(w.id), "-raft", w.raft, "-http", w.http, "-peers", c.peers, "-data", c.dataOf(w), "-join")
+	p := startProcess(t, *oldProgram, append(flags, "-id", string(w.id), "-raft", w.raft, "-http", w.http, "-peers", c.peers, "-data", c.dataOf(w), "-join")...)
 	select {
 	case <-p.ended:
 	case <-time.After(waitTimeout):
@@ -184,6 +186,26 @@ func TestOldReleaseRunsAgainAfterAWitness(t *testing.T) {
 		c.lead(t, m)
 		load.check(t, m.http)
 	}
+}
+
+// The old release takes the directory of a witness for damaged. If a leader agreed to a repair, the witness would lose its vote.
+func TestOldReleaseGetsNoRepairForAWitness(t *testing.T) {
+	skipWithoutOldProgram(t)
+	t.Parallel()
+	c := startProcesses(t, "-repair")
+	leader, _ := awaitLeader(t, c.members)
+	w := c.newWitness(t)
+	c.start(t, w)
+	require.Equal(t, 200, do(t, client(t), leader.http, "POST", "/members?"+w.query(), "").code)
+	require.NoError(t, c.running[w.id].interrupt())
+	var repair []string
+	if usage, _ := exec.Command(*oldProgram, "-h").CombinedOutput(); bytes.Contains(usage, []byte("-repair")) {
+		repair = []string{"-repair"}
+	}
+	c.requireOldRefuses(t, w, "although it may repair", repair...)
+	known, err := members(leader.http)
+	require.NoError(t, err)
+	require.Equal(t, "a:voter b:voter c:voter w:voter", known.roles())
 }
 
 // The old release skips the record of RetainLog, which also lists the repeated commands of sessions.

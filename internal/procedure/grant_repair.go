@@ -90,8 +90,9 @@ func (p *grantRepair) grant(m *StepContext) Action {
 func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	id := p.request.From
 	s, err := m.committedSlot(id)
+	isWitness := string(p.request.Payload) == fromWitness
 	switch {
-	case len(p.request.Payload) > 0:
+	case len(p.request.Payload) > 0 && !isWitness:
 		err = fmt.Errorf("%w: a call of kind %d has a payload", proto.ErrInvalidMessage, p.request.Kind)
 	case errors.Is(err, proto.ErrChangeInProgress) && p.state != grantStart:
 		s, err = m.Configuration.Slot(id), nil // the change of the consent waits for it, or is refused
@@ -102,6 +103,8 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 		err = fmt.Errorf("%w: %q", proto.ErrUnknownMember, id)
 	case p.request.Incarnation > 0 && proto.IncarnationsDiffer(s.Incarnation, p.request.Incarnation):
 		err = fmt.Errorf("%w: the cluster lists %s with another data directory than the one to be repaired", proto.ErrOtherDisk, id)
+	case s.Witness && !isWitness: // releases up to 0.3.0 take its intact directory for damaged, and cannot read the ticket
+		err = fmt.Errorf("%w: %s is a witness: start it with Config.Witness, in a release that has that", proto.ErrInvalidChange, id)
 	case m.WithholdsState:
 		m.emit(driver.ConsentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", proto.ErrNotAccepted)

@@ -84,8 +84,20 @@ func (p *RequestRepair) Step(m *StepContext) Action {
 	default:
 		p.state, p.leader = requestAskingLeader, m.Leader
 		m.emit(driver.RepairAsked{IsUnderWay: true})
-		return AskPeer{Request: &proto.ForwardRequest{Header: m.Header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout}
+		return m.askForRepair(m.Header, "")
 	}
+}
+
+// fromWitness is the payload of a witness's request. That of a data member has none.
+const fromWitness = "\x01"
+
+// askForRepair asks a leader for its consent. The address may be empty if the transport knows it.
+func (m *StepContext) askForRepair(header proto.Header, address string) Action {
+	request := &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}
+	if m.Self.Witness {
+		request.Payload = []byte(fromWitness)
+	}
+	return AskPeer{Request: request, Timeout: 10 * m.ElectionTimeout, Address: address}
 }
 
 // handOver leaves the choice to the driver, which prefers voters without damage. Even the only other voter
@@ -276,7 +288,7 @@ func (p *ReplaceDisk) listen(m *StepContext) Action {
 	header := proto.Header{
 		Fingerprint: c.Fingerprint, Group: uint64(m.Group), From: c.To, To: c.From, Disk: c.Incarnation, Founding: c.Founding, Incarnation: p.found.Incarnation,
 	}
-	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardRepair}, Timeout: 10 * m.ElectionTimeout, Address: c.Address}
+	return m.askForRepair(header, c.Address)
 }
 
 // check returns an error unless a leader's request is for this node, from a cluster whose log leads to the node's state.

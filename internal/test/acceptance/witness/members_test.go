@@ -238,6 +238,22 @@ func TestDamagedMembersAreRepaired(t *testing.T) {
 	})
 }
 
+func TestDamagedWitnessIsNotRepairedAsADataMember(t *testing.T) {
+	options, isMistaken := fixture.Repairing(t), false
+	inDirectory := options.Each
+	options.Each = func(id raft.NodeID, config *raft.Config) {
+		inDirectory(id, config)
+		config.Witness = config.Witness && !isMistaken
+	}
+	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
+		c.damage("w")
+		c.Kill("w")
+		isMistaken = true
+		c.RequireStartFails("w", "w is a witness")
+		c.RequireStableRoles("a:voter b:voter w:voter")
+	})
+}
+
 func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
 	inCluster(t, 1, fixture.Repairing(t), func(t *testing.T, c *cluster) {
 		c.damage("a", "w")
