@@ -23,7 +23,7 @@ func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response p
 	call, isCall := e.Request.(*proto.ForwardRequest)
 	switch {
 	case isVote && vote.Disk == proto.WhichIncarnation:
-		return nil, c.handleIncarnationQuery(vote, e.Respond)
+		return nil, c.handleIncarnationQuery(now, vote, e.Respond)
 	case isCall && call.Kind == proto.ForwardFound: // neither end need belong to a cluster
 		c.handleFoundCall(now, call, e.Respond)
 		return nil, nil
@@ -84,7 +84,7 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 
 // handleIncarnationQuery answers a leader that is about to add this node. Only here the names of the
 // clusters are compared, because a node that waits to be added has no fingerprint.
-func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Responder) error {
+func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, respond proto.Responder) error {
 	h := r.Header
 	joins := c.settings.Fingerprint == [16]byte{}
 	if joins {
@@ -111,6 +111,7 @@ func (c *Core) handleIncarnationQuery(r *proto.VoteRequest, respond proto.Respon
 	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
+		c.postponeStop(now)
 		c.answerVote(respond, &proto.VoteResponse{PreVote: true, Witness: c.IsWitness()})
 	}
 	return err

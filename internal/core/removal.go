@@ -60,7 +60,7 @@ func (c *Core) noteAdded(called uint64) {
 }
 
 // postponeStop makes a removed node wait for three more election timeouts before it stops. It may
-// have been added again at the last moment. Leaders and candidates that count on its incarnation send
+// have been added again at the last moment, or be about to. Leaders and candidates that count on its incarnation send
 // requests more often than that.
 func (c *Core) postponeStop(now time.Duration) {
 	if c.removed {

@@ -213,7 +213,7 @@ func TestMemberIsAddedAgainAtOnce(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M2: a removed node that is started again ends, but not while a candidate counts on its disk.
+// M2: a removed node that is started again ends, but not while a candidate counts on its disk, or a leader is adding it.
 //
 // Scenario M2.
 func TestRemovedNodeWaitsForACall(t *testing.T) {
@@ -230,7 +230,12 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 		require.True(t, r.up("b"))
 		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
 	}
-	r.pass(3 * electionTimeout)
+	r.pass(2 * electionTimeout)
+	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: 3, PreVote: true}
+	require.NoError(t, r.ask("a", "b", question).err)
+	r.pass(2 * electionTimeout)
+	require.True(t, r.up("b"))
+	r.pass(electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
 }
 
