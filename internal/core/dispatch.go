@@ -53,8 +53,10 @@ func (c *Core) handleAnswer(now time.Duration, e *ResponseReceived) {
 // staleResponse returns the response that replaces one of an earlier term. It grants and acknowledges nothing.
 func (c *Core) staleResponse(response proto.PeerResponse) proto.PeerResponse {
 	switch r := response.(type) {
-	case *proto.VoteResponse:
-		return &proto.VoteResponse{Term: c.currentTerm, PreVote: r.PreVote, Refusal: proto.RefusalStaleTerm, Incarnation: c.settings.Incarnation}
+	case *proto.VoteResponse: // a leader that has asked for the incarnation takes this too, so it must say what this node is
+		return &proto.VoteResponse{
+			Term: c.currentTerm, PreVote: r.PreVote, Refusal: proto.RefusalStaleTerm, Incarnation: c.settings.Incarnation, Address: r.Address, Witness: r.Witness,
+		}
 	case *proto.HeartbeatResponse:
 		return &proto.HeartbeatResponse{Term: c.currentTerm, Round: r.Round, Incarnation: c.settings.Incarnation}
 	case *proto.TimeoutNowResponse:

@@ -30,6 +30,20 @@ func withWitness(t *testing.T, members string, witnessBytes int) *rig {
 	return r
 }
 
+func TestWitnessSaysWhatItIsAlthoughItsTermRisesBeforeItAnswers(t *testing.T) {
+	r := withWitness(t, "a b", 1<<20)
+	term := r.core("w").Term()
+	r.stall("w")
+	r.ask("a", "w", &proto.Heartbeat{Term: term + 1})
+	asked := r.ask("a", "w", &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: term + 2, PreVote: true, KnowsWitnesses: true})
+	r.ask("b", "w", &proto.Heartbeat{Term: term + 2})
+	r.resume("w")
+	answer := answerOf[*proto.VoteResponse](r, asked)
+	require.Equal(t, term+2, answer.Term)
+	require.True(t, answer.Witness)
+	require.NotEmpty(t, answer.Address, "it would be taken for version 0.1.0")
+}
+
 // Each majority of four voters has one of any two data members.
 func TestFloorOfFourVotersRisesWithoutOneDataMember(t *testing.T) {
 	r := withWitness(t, "a b c", 1)
