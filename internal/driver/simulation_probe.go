@@ -83,6 +83,11 @@ func (p Probe) MayLead() bool                     { return p.d.core.MayLead() }
 func (p Probe) IsNew() bool                       { return p.d.core.IsNew() }
 func (p Probe) IsLoneInitialMember() bool         { return p.d.core.IsLoneInitialMember() }
 
+// Knows reports whether this node could ask another one for a dismissal.
+func (p Probe) Knows(id proto.NodeID) bool {
+	return p.d.core.Configuration().Slot(id).ID != "" || p.d.core.Inviter().ID == id
+}
+
 // Configurations returns those that are still known, the oldest first.
 func (p Probe) Configurations() (all []proto.Configuration) {
 	for one := range p.d.core.KnownConfigurations {

@@ -192,6 +192,9 @@ func (n *node) checkCommands(from proto.Index, piece replica.Piece) {
 // checkGap requires a reason for ErrCompacted. The entry is gone, or this process has not applied it, and it was not retained.
 func (n *node) checkGap(from proto.Index, err error) {
 	n.checkRetention()
+	if n.promised() > 0 && n.mayLackSpace() && n.driver.Status(n.clock.Now()).RetentionLost { // there was no room to record the repeats
+		n.retainedFrom = 0
+	}
 	switch promised := n.promised(); {
 	case promised > 0 && from >= promised:
 		n.judge.Failf("retained entries can be read", "%s retains from %d on, and refuses entry %d: %v", n.id, promised, from, err)

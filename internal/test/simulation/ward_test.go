@@ -102,12 +102,13 @@ func (s *simulation) needsOperator() bool {
 
 // isStray reports whether a host has a replica outside its group that only an operator can end: an operator has created or
 // stopped it, or it is damaged, and so knows nobody to ask. So it is with an empty one that a late message for its
-// predecessor has reached, if the addition was then given up.
+// predecessor has reached, if the addition was then given up, and with one that knows none of the present members.
 func (n *node) isStray() bool {
 	if n.host == nil || n.isMember() || !n.mayBelong(n) && n.hasLeft() {
 		return false
 	}
-	return n.driver == nil || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
+	isKnown := func(other *node) bool { return other != n && other.isMember() && n.driver.Knows(other.id) }
+	return n.driver == nil || !slices.ContainsFunc(n.nodes, isKnown) || n.driver.Settings().Join && (n.isCreated || !n.driver.Settings().IsInvited || n.last == 0 && n.driver.HasLostDisk(n.clock.Now()))
 }
 
 // within runs the world until a condition holds, and reports whether it does.
