@@ -21,6 +21,7 @@ type rescue struct {
 	isSaved   bool          // a snapshot has been taken since the last finding
 	reads     []core.Event  // for followers, which have met the damage and wait for that snapshot
 	readAt    time.Duration // when the last of them did
+	delegated []core.Event  // such reads that wait for a handover, although a rescue could end them
 	droppedBy uint64        // the change whose write removes the last damaged file
 }
 
@@ -41,7 +42,7 @@ func (d *Driver) handleScrubDone(e ScrubDone) {
 	if e.Damage != nil {
 		d.noteDamage()
 	} else if !d.rescue.hasBegun && len(d.rescue.reads) == 0 {
-		d.rescue.upTo = 0
+		d.rescue.upTo, d.rescue.delegated = 0, nil
 	}
 }
 
@@ -55,6 +56,9 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	switch {
 	case c.Settings().Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
 		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
+		if canRescue { // any other read would only fail again
+			r.delegated = append(r.delegated, e.Read)
+		}
 	case canRescue:
 		r.reads, r.readAt = append(r.reads, e.Read), now
 	default:
@@ -165,10 +169,10 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	}
 	c.CompactLog(now, at, at)
 	change := c.NoteChange() // the storage removes files when it writes, even if the log was this short already
-	for _, read := range r.reads {
+	for _, read := range slices.Concat(r.reads, r.delegated) {
 		c.AbandonRead(read)
 	}
-	r.reads = nil
+	r.reads, r.delegated = nil, nil
 	if at >= min(r.upTo, c.Log().Last()) {
 		d.rescue, d.damage = rescue{droppedBy: change}, nil
 	}
