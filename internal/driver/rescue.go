@@ -21,8 +21,10 @@ type rescue struct {
 	isSaved   bool          // a snapshot has been taken since the last finding
 	reads     []core.Event  // for followers, which have met the damage and wait for that snapshot
 	readAt    time.Duration // when the last of them did
-	delegated []core.Event  // such reads that wait for a handover, although a rescue could end them
 	droppedBy uint64        // the change whose write removes the last damaged file
+
+	// Reads of a snapshot that wait for a handover. Its procedure notices a later snapshot, but not that the same one is written anew.
+	delegated []core.ChunkRead
 }
 
 // ReadDamaged reports that a read for a follower has found damage.
@@ -56,8 +58,8 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	switch {
 	case c.Settings().Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
 		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
-		if canRescue { // any other read would only fail again
-			r.delegated = append(r.delegated, e.Read)
+		if chunk, isOfSnapshot := e.Read.(core.ChunkRead); isOfSnapshot {
+			r.delegated = append(r.delegated, chunk)
 		}
 	case canRescue:
 		r.reads, r.readAt = append(r.reads, e.Read), now
@@ -169,8 +171,13 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	}
 	c.CompactLog(now, at, at)
 	change := c.NoteChange() // the storage removes files when it writes, even if the log was this short already
-	for _, read := range slices.Concat(r.reads, r.delegated) {
+	for _, read := range r.reads {
 		c.AbandonRead(read)
+	}
+	for _, read := range r.delegated {
+		if read.ID.Index == at {
+			c.AbandonRead(read)
+		}
 	}
 	r.reads, r.delegated = nil, nil
 	if at >= min(r.upTo, c.Log().Last()) {
