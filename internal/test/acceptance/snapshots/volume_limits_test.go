@@ -35,6 +35,7 @@ func (c *volumeCluster) putUntilRefused(take func(*vfs.Memory)) (err error) {
 }
 
 // putAndResolve is put for a leader that may accept a command for which the others have no space. It then steps down.
+// A node without space may not learn the outcome.
 func (c *volumeCluster) putAndResolve(key int) error {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -44,7 +45,10 @@ func (c *volumeCluster) putAndResolve(key int) error {
 	_, err := node.Propose(ctx, []byte(row(fmt.Sprint(key), c.version)))
 	isCommitted := err == nil
 	if unknown := (*raft.OutcomeUnknownError)(nil); errors.As(err, &unknown) {
-		isCommitted, err = node.Resolve(ctx, unknown.Index, unknown.Term)
+		if isCommitted, err = node.Resolve(ctx, unknown.Index, unknown.Term); errors.Is(err, context.DeadlineExceeded) {
+			c.undecided = append(c.undecided, undecided{fmt.Sprint(key), c.version})
+			return nil
+		}
 	}
 	if isCommitted {
 		c.written[fmt.Sprint(key)] = c.version

@@ -28,10 +28,11 @@ import (
 // volumeCluster is a cluster whose data directories lie on small volumes in memory.
 type volumeCluster struct {
 	*fixture.Cluster
-	volumes  map[raft.NodeID]*vfs.Memory
-	storages map[raft.NodeID]*store.DiskStorage
-	written  map[string]int // the last acknowledged version of each key
-	version  int
+	volumes   map[raft.NodeID]*vfs.Memory
+	storages  map[raft.NodeID]*store.DiskStorage
+	written   map[string]int // the last acknowledged version of each key
+	undecided []undecided
+	version   int
 }
 
 // hostVolume makes a host keep its directory on a volume.
@@ -195,15 +196,26 @@ func (c *volumeCluster) putMany(id raft.NodeID, keys, commands int) {
 // requireWritten requires that nodes serve a read which sees the acknowledged commands, and no others.
 func (c *volumeCluster) requireWritten(ids ...raft.NodeID) {
 	c.T.Helper()
-	want := map[string]string{}
-	for key, version := range c.written {
-		want[key] = row(key, version)
-	}
 	for _, id := range ids {
 		_, err := c.Node(id).Read(fixture.TimeoutContext(c.T), raft.ReadOptions{Retry: true})
 		require.NoError(c.T, err, "a read on %s", id)
-		require.True(c.T, maps.Equal(want, c.Members[id].Machine.(interface{ all() map[string]string }).all()), "the state of %s", id)
+		got, want := c.Members[id].Machine.(interface{ all() map[string]string }).all(), map[string]string{}
+		for _, u := range c.undecided {
+			if got[u.key] == row(u.key, u.version) {
+				c.written[u.key] = max(c.written[u.key], u.version)
+			}
+		}
+		for key, version := range c.written {
+			want[key] = row(key, version)
+		}
+		require.True(c.T, maps.Equal(want, got), "the state of %s", id)
 	}
+}
+
+// undecided is a command whose outcome its caller has not learned. Once a read has shown it, it counts as written.
+type undecided struct {
+	key     string
+	version int
 }
 
 // row returns the command that sets a key. It has valueBytes bytes.
