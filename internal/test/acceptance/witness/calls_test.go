@@ -71,6 +71,8 @@ func TestWitnessConfirmsReadsAndKeepsLeases(t *testing.T) {
 		settle()
 		_, err := c.Node("a").Read(fixture.TimeoutContext(t), raft.ReadOptions{Level: raft.ReadConfirmed})
 		require.NoError(t, err)
+		_, err = c.Node("a").ReadIndex(fixture.TimeoutContext(t)) // after a sleep, the first round may end one from before it
+		require.NoError(t, err)
 		c.Network.Isolate("a")
 		_, err = c.Node("a").ReadIndex(fixture.TimeoutContext(t))
 		require.NoError(t, err, "the lease rests on the witness")
@@ -156,6 +158,7 @@ func TestWitnessAbstainsFromComparisons(t *testing.T) {
 
 		_, err := c.Members["b"].Machine.Apply([]byte(fixture.Flaw))
 		require.NoError(t, err)
+		c.Propose("a", "y") // a group that sleeps compares nothing
 		c.Eventually(3*fixture.CompareEvery, "a split", func() bool { return c.Status("a").Comparison.Split && c.Status("b").Comparison.Split })
 		require.Empty(t, c.Status("a").Comparison.Differing)
 		require.Empty(t, c.Status("b").Comparison.Differing)
