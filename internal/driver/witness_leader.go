@@ -57,7 +57,7 @@ func (d *Driver) spaceOnWitness(now time.Duration, next int64) int64 {
 	if p := d.follower(id); p == nil || !c.Configuration().Votes(id) || now >= p.Contact()+c.ElectionTimeout() {
 		return math.MaxInt64
 	}
-	return d.care.marks.Allowed(int64(min(d.settings.MaxUnappliedBytes, witness.Unknown)), next)
+	return d.care.marks.Allowed(min(int64(d.settings.MaxUnappliedBytes), witness.Unknown), next)
 }
 
 // fillsWitness reports whether the witness has no room for a batch of a size, or for any.

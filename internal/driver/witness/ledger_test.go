@@ -29,7 +29,7 @@ func TestLedgerFollowsALog(t *testing.T) {
 	require.EqualValues(t, 7000, l.Total())
 	require.EqualValues(t, 6000, l.After(5))
 	require.Zero(t, l.After(7))
-	require.EqualValues(t, Unknown, l.After(3), "it has not seen entry 4")
+	require.EqualValues(t, int64(Unknown), l.After(3), "it has not seen entry 4")
 
 	require.NoError(t, log.ReplaceFrom(entryAt(6, 3, 500)))
 	l.Follow(log.View())
