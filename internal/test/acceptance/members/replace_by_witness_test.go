@@ -35,7 +35,7 @@ func TestWitnessReplacesNoDataMember(t *testing.T) {
 func TestWitnessChangesMembersLikeAnyMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 2, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) { config.Witness = id == "w" }})
+		c := fixture.StartFilled(t, 2, fixture.Options{Ended: fixture.MayBeRemoved, Each: func(id raft.NodeID, config *raft.Config) { config.Witness = id == "w" }})
 		c.AddVoters("w")
 		c.Join("c")
 		c.Join("d")
