@@ -121,7 +121,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 
 // EnsureMember makes a node a member as given, whatever it was before. It adds the node, records its new address,
 // promotes or demotes it, or replaces its incarnation after it has lost its data. It changes nothing if nothing
-// differs, so it may be repeated. It works on any data member, even without Config.ForwardAll. A zero Role, Priority or
+// differs, so it may be repeated. It works on any member, even without Config.ForwardAll. A zero Role, Priority or
 // Metadata keeps the member's current value. A new member is a [Voter] by default.
 //
 // A member that is meant to vote but cannot be promoted yet stays a learner, and the error says why. Any leader
@@ -146,7 +146,7 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // ReplaceMember gives old's role to member, in one change, once member can serve. old may be dead. Any leader completes it.
 //
 // member must be running with Config.Join, or be a host. It is a learner until it has caught up, as in [Node.AddVoter], and may
-// be one already. Its Role is ignored. The number of voters stays the same throughout. ReplaceMember works on any data member, even
+// be one already. Its Role is ignored. The number of voters stays the same throughout. ReplaceMember works on any member, even
 // without Config.ForwardAll, and may be repeated: it returns nil if member belongs to the cluster and old does not.
 //
 // If ctx ends once member is a learner, the error is an [*OutcomeUnknownError], and the replacement goes on. To cancel it,
