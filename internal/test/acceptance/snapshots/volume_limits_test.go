@@ -46,6 +46,7 @@ func (c *volumeCluster) putAndResolve(key int) error {
 	isCommitted := err == nil
 	if unknown := (*raft.OutcomeUnknownError)(nil); errors.As(err, &unknown) {
 		if isCommitted, err = node.Resolve(ctx, unknown.Index, unknown.Term); errors.Is(err, context.DeadlineExceeded) {
+			require.Contains(c.T, node.Status().Causes, raft.CauseDiskFull, "the outcome stays unknown")
 			c.undecided = append(c.undecided, undecided{fmt.Sprint(key), c.version})
 			return nil
 		}
