@@ -105,6 +105,8 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 		err = fmt.Errorf("%w: the cluster lists %s with another data directory than the one to be repaired", proto.ErrOtherDisk, id)
 	case s.Witness && !isWitness: // releases up to 0.3.0 take its intact directory for damaged, and cannot read the ticket
 		err = fmt.Errorf("%w: %s is a witness: start it with Config.Witness, in a release that has that", proto.ErrInvalidChange, id)
+	case isWitness && !s.Witness && s.IsMember() && s.Incarnation != proto.AwaitedIncarnation: // the cluster would lose a copy of its state
+		err = fmt.Errorf("%w: %s is a data member: start it without Config.Witness", proto.ErrInvalidChange, id)
 	case m.WithholdsState:
 		m.emit(driver.ConsentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", proto.ErrNotAccepted)

@@ -254,6 +254,24 @@ func TestDamagedWitnessIsNotRepairedAsADataMember(t *testing.T) {
 	})
 }
 
+func TestDamagedDataMemberIsNotRepairedAsAWitness(t *testing.T) {
+	options, isMistaken := fixture.Repairing(t), false
+	inDirectory := options.Each
+	options.Each = func(id raft.NodeID, config *raft.Config) {
+		inDirectory(id, config)
+		if isMistaken {
+			config.Witness, config.Join = true, true
+		}
+	}
+	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
+		c.damage("b")
+		c.Kill("b")
+		isMistaken = true
+		c.RequireStartFails("b", "b is a data member")
+		c.RequireStableRoles("a:voter b:voter w:voter")
+	})
+}
+
 func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
 	inCluster(t, 1, fixture.Repairing(t), func(t *testing.T, c *cluster) {
 		c.damage("a", "w")
