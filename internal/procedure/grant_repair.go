@@ -97,6 +97,8 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	case errors.Is(err, proto.ErrChangeInProgress) && p.state != grantStart:
 		s, err = m.Configuration.Slot(id), nil // the change of the consent waits for it, or is refused
 	}
+	// The log records a member's kind together with its incarnation.
+	isKindKnown := s.IsMember() && s.Incarnation != proto.AnyInitialMember && s.Incarnation != proto.AwaitedIncarnation
 	switch {
 	case err != nil:
 	case s.ID == "" || s.Role == proto.Leaving || s.ID == m.Self.ID:
@@ -105,7 +107,7 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 		err = fmt.Errorf("%w: the cluster lists %s with another data directory than the one to be repaired", proto.ErrOtherDisk, id)
 	case s.Witness && !isWitness: // releases up to 0.3.0 take its intact directory for damaged, and cannot read the ticket
 		err = fmt.Errorf("%w: %s is a witness: start it with Config.Witness, in a release that has that", proto.ErrInvalidChange, id)
-	case isWitness && !s.Witness && s.IsMember() && s.Incarnation != proto.AwaitedIncarnation: // the cluster would lose a copy of its state
+	case isWitness && !s.Witness && isKindKnown: // the cluster would lose a copy of its state
 		err = fmt.Errorf("%w: %s is a data member: start it without Config.Witness", proto.ErrInvalidChange, id)
 	case m.WithholdsState:
 		m.emit(driver.ConsentWithheld{})
