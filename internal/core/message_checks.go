@@ -111,7 +111,9 @@ func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, r
 	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
-		c.postponeStop(now)
+		if r.Added == 0 { // a vacancy awaits another incarnation, and leaders ask for as long as it lasts
+			c.postponeStop(now)
+		}
 		c.answerVote(respond, &proto.VoteResponse{PreVote: true, Witness: c.IsWitness()})
 	}
 	return err

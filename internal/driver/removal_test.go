@@ -235,6 +235,9 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 	require.NoError(t, r.ask("a", "b", question).err)
 	r.pass(2 * electionTimeout)
 	require.True(t, r.up("b"))
+	search := *question
+	search.Added = 5 // for the incarnation that a vacancy awaits
+	require.NoError(t, r.ask("a", "b", &search).err)
 	r.pass(electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
 }
