@@ -168,6 +168,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleScrubDone(e)
 	case ReadDamaged:
 		d.handleReadDamaged(now, e)
+	case DamageReplaced:
+		d.core.AbandonRead(e.Read)
 	case JoinAsked:
 		d.handleJoinAsked(e)
 	case AddressInUse:

@@ -22,9 +22,7 @@ type rescue struct {
 	reads     []core.Event  // for followers, which have met the damage and wait for that snapshot
 	readAt    time.Duration // when the last of them did
 	droppedBy uint64        // the change whose write removes the last damaged file
-
-	// Reads of a snapshot that wait for a handover. Its procedure notices a later snapshot, but not that the same one is written anew.
-	delegated []core.ChunkRead
+	count     uint64        // of the snapshots that rescues have taken
 }
 
 // ReadDamaged reports that a read for a follower has found damage.
@@ -33,7 +31,11 @@ type ReadDamaged struct {
 	IsFinal bool       // this leader has tried in vain to hand over
 }
 
-func (ReadDamaged) IsEvent() {}
+// DamageReplaced reports that a snapshot has taken the place of the bytes at which a read has failed.
+type DamageReplaced struct{ Read core.Event }
+
+func (ReadDamaged) IsEvent()    {}
+func (DamageReplaced) IsEvent() {}
 
 func (d *Driver) noteDamage() { d.rescue.upTo, d.rescue.isSaved = max(1, d.core.Log().Last()), false }
 
@@ -44,7 +46,7 @@ func (d *Driver) handleScrubDone(e ScrubDone) {
 	if e.Damage != nil {
 		d.noteDamage()
 	} else if !d.rescue.hasBegun && len(d.rescue.reads) == 0 {
-		d.rescue.upTo, d.rescue.delegated = 0, nil
+		d.rescue.upTo = 0
 	}
 }
 
@@ -58,9 +60,6 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	switch {
 	case c.Settings().Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
 		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
-		if chunk, isOfSnapshot := e.Read.(core.ChunkRead); isOfSnapshot {
-			r.delegated = append(r.delegated, chunk)
-		}
 	case canRescue:
 		r.reads, r.readAt = append(r.reads, e.Read), now
 	default:
@@ -165,7 +164,7 @@ func (d *Driver) isRescueDue(now time.Duration) bool {
 // handleRescued drops the log up to a snapshot that is known to be good, whatever followers need.
 func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	c, r := d.core, &d.rescue
-	r.isSaved = true
+	r.isSaved, r.count = true, r.count+1
 	if !r.hasBegun {
 		return
 	}
@@ -174,14 +173,9 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	for _, read := range r.reads {
 		c.AbandonRead(read)
 	}
-	for _, read := range r.delegated {
-		if read.ID.Index == at {
-			c.AbandonRead(read)
-		}
-	}
-	r.reads, r.delegated = nil, nil
+	r.reads = nil
 	if at >= min(r.upTo, c.Log().Last()) {
-		d.rescue, d.damage = rescue{droppedBy: change}, nil
+		d.rescue, d.damage = rescue{droppedBy: change, count: r.count}, nil
 	}
 }
 

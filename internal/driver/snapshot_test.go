@@ -161,32 +161,6 @@ func TestNothingLeavesThatCouldNotBeRead(t *testing.T) {
 	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
 }
 
-// The leader leaves a damaged snapshot to a successor, and then loses that. Its rescue writes the same snapshot anew.
-func TestRescueResumesATransferThatWaitsForAHandover(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.tune = func(s *core.Settings) { s.Repairs = true }
-	for _, id := range r.ids {
-		r.start(id)
-	}
-	r.elect("a")
-	r.crash("c")
-	r.propose("a", "x", "y", "z")
-	r.pass(2 * electionTimeout)
-	at := r.takeSnapshot("a")
-	files := &r.node("a").snapshots
-	files.slow = true
-	r.restart("c")
-	r.passUntil(4*electionTimeout, "a read of the snapshot", func() bool { return len(files.reads) > 0 })
-	read := core.ChunkRead{SnapshotRead: files.reads[0], Err: proto.ErrCorrupt}
-	files.slow, files.reads = false, nil
-	r.do("a", ReadDamaged{Read: read})
-	require.False(t, r.logged("a", "replace damaged data by a snapshot"))
-
-	r.crash("b")
-	r.passUntil(4*electionTimeout, "c to catch up", func() bool { return r.core("c").Commit() >= at })
-	require.True(t, r.logged("a", "replace damaged data by a snapshot"))
-}
-
 // The snapshot that a chunk is read from may have been replaced by then: it begins anew
 // with the newer one.
 func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {

@@ -20,7 +20,8 @@ type View struct {
 	Applied         proto.Index
 	Applying        bool // the applier has a task
 	WritingSnapshot bool
-	Damage          error // nil unless the disk is to be repaired
+	Damage          error  // nil unless the disk is to be repaired
+	Rescues         uint64 // how many snapshots were taken because of damage; one may have the index of the one before
 }
 
 // View returns what other layers may know of the driver.
@@ -28,7 +29,8 @@ func (d *Driver) View() View {
 	v := View{
 		View: d.core.View(), LeaderAddress: d.leaderAddress(),
 		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
-		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing, Damage: d.damage,
+		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing,
+		Damage: d.damage, Rescues: d.rescue.count,
 	}
 	if v.Role == proto.Leader {
 		v.SendsIn = v.Term

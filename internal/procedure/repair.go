@@ -134,6 +134,7 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 // returning from a repair itself.
 type ResignDamaged struct {
 	Read     core.Event // the failed read
+	Rescues  uint64     // as of that read, see [driver.View]
 	attempts int
 	state    resignState
 }
@@ -152,7 +153,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 	case m.Ended != nil || p.state == resignCheckingFiles:
 		return Finish{}
 	case p.isObsolete(m):
-		m.emit(p.Read)
+		m.emit(driver.DamageReplaced{Read: p.Read})
 		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
 	case p.state == resignPausing:
@@ -178,7 +179,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 func (p *ResignDamaged) isObsolete(m *StepContext) bool {
 	switch read := p.Read.(type) {
 	case core.ChunkRead:
-		return read.ID.Index < m.Snapshot
+		return read.ID.Index < m.Snapshot || p.Rescues < m.Rescues
 	default:
 		return read.(core.EntriesRead).First < m.First
 	}

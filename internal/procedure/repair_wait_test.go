@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -20,16 +21,28 @@ func TestDamagedNodeGivesUpOnlyAfterAllSleepersHaveCalled(t *testing.T) {
 	require.ErrorContains(t, end.Err, "no leader has contacted")
 }
 
-func TestDamagedLeaderStopsResigningOnceTheEntriesAreCompacted(t *testing.T) {
-	read := core.EntriesRead{LogRead: core.LogRead{First: 5, Last: 9}, Err: proto.ErrCorrupt}
-	p, m := &ResignDamaged{Read: read}, &StepContext{Settings: &Settings{ElectionTimeout: time.Second}}
-	m.First = 5
-	require.Equal(t, Pause{}, p.Step(m))
-	m.Result.IsDue = true
-	require.IsType(t, AskDriver{}, p.Step(m))
-	require.Equal(t, KeepWaiting{}, p.Step(m))
-	require.Empty(t, m.Events)
-	m.First = 6
-	require.IsType(t, CheckFiles{}, p.Step(m))
-	require.Equal(t, []core.Event{read}, m.Events)
+func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
+	entries := core.EntriesRead{LogRead: core.LogRead{First: 5, Last: 9}, Err: proto.ErrCorrupt}
+	chunk := core.ChunkRead{SnapshotRead: proto.SnapshotRead{ID: proto.EntryID{Index: 4}}, Err: proto.ErrCorrupt}
+	for name, test := range map[string]struct {
+		read    core.Event
+		replace func(*StepContext)
+	}{
+		"compacted entries":  {entries, func(m *StepContext) { m.First++ }},
+		"later snapshot":     {chunk, func(m *StepContext) { m.Snapshot++ }},
+		"same snapshot anew": {chunk, func(m *StepContext) { m.Rescues++ }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, m := &ResignDamaged{Read: test.read, Rescues: 1}, &StepContext{Settings: &Settings{ElectionTimeout: time.Second}}
+			m.First, m.Snapshot, m.Rescues = 5, 4, 1
+			require.Equal(t, Pause{}, p.Step(m))
+			m.Result.IsDue = true
+			require.IsType(t, AskDriver{}, p.Step(m))
+			require.Equal(t, KeepWaiting{}, p.Step(m))
+			require.Empty(t, m.Events)
+			test.replace(m)
+			require.IsType(t, CheckFiles{}, p.Step(m))
+			require.Equal(t, []core.Event{driver.DamageReplaced{Read: test.read}}, m.Events)
+		})
+	}
 }
