@@ -111,7 +111,7 @@ func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, r
 	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
-		if r.Added == 0 { // a vacancy awaits another incarnation, and leaders ask for as long as it lasts
+		if r.Added == 0 { // leaders ask for as long as a vacancy lasts, and that may be for another incarnation
 			c.postponeStop(now)
 		}
 		c.answerVote(respond, &proto.VoteResponse{PreVote: true, Witness: c.IsWitness()})

@@ -208,7 +208,7 @@ type Work struct {
 	Rebuild           *RebuildJob
 	Piece             *RestoreCall // whose next piece is to be read
 	Space             SpaceWork
-	DamagedReads      []core.Event // for followers; this leader is to hand over because of them, see [ReadDamaged]
+	DamagedReads      []DamagedRead
 	FeedReads         []FeedRead
 	Examination       *ExaminationJob
 	Notices           []proto.RoutedNotice

@@ -169,7 +169,7 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case ReadDamaged:
 		d.handleReadDamaged(now, e)
 	case DamageReplaced:
-		d.core.AbandonRead(e.Read)
+		d.handleDamageReplaced(e)
 	case JoinAsked:
 		d.handleJoinAsked(e)
 	case AddressInUse:

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -31,6 +32,12 @@ type ReadDamaged struct {
 	IsFinal bool       // this leader has tried in vain to hand over
 }
 
+// DamagedRead is a failed read because of which a leader is to hand over.
+type DamagedRead struct {
+	Read    core.Event
+	Rescues uint64 // when it failed, see [View]
+}
+
 // DamageReplaced reports that a snapshot has taken the place of the bytes at which a read has failed.
 type DamageReplaced struct{ Read core.Event }
 
@@ -59,11 +66,19 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 	canRescue := d.serves() && !c.WithholdsState() && d.stateCovers(e.Read)
 	switch {
 	case c.Settings().Repairs && !e.IsFinal && !(canRescue && r.hasBegun):
-		d.work.DamagedReads = append(d.work.DamagedReads, e.Read)
+		d.work.DamagedReads = append(d.work.DamagedReads, DamagedRead{e.Read, r.count})
 	case canRescue:
 		r.reads, r.readAt = append(r.reads, e.Read), now
 	default:
 		d.step(now, e.Read)
+	}
+}
+
+// handleDamageReplaced lets the follower go on. A handover that still waits for it would begin once it has caught up.
+func (d *Driver) handleDamageReplaced(e DamageReplaced) {
+	d.core.AbandonRead(e.Read)
+	if w := d.reconfiguration.postponed; w != nil && w.IsForDamage {
+		d.endPostponed(fmt.Errorf("%w: a snapshot has replaced the damaged data", proto.ErrTransferFailed))
 	}
 }
 

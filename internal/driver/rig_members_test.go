@@ -131,7 +131,7 @@ func (r *rig) answerDiskQueries(leader proto.NodeID) {
 // transfer has a leader hand over.
 func (r *rig) transfer(id, to proto.NodeID) *decision {
 	o := new(decision)
-	r.do(id, TransferRequested{to, o.end(r.t)})
+	r.do(id, TransferRequested{To: to, Done: o.end(r.t)})
 	return o
 }
 

@@ -411,7 +411,7 @@ func (s *script) transferLeadership() {
 	if s.optional("to") {
 		to = s.node()
 	}
-	s.rig.do(id, TransferRequested{to, func(_ proto.Index, err error) {
+	s.rig.do(id, TransferRequested{To: to, Done: func(_ proto.Index, err error) {
 		switch {
 		case s.hidden["answers"]:
 		case err != nil:

@@ -13,7 +13,8 @@ import (
 
 // TransferRequested asks for another leader.
 type TransferRequested struct {
-	To proto.NodeID // empty: the best successor
+	To          proto.NodeID // empty: the best successor
+	IsForDamage bool         // so [DamageReplaced] withdraws it
 	Done
 }
 

@@ -45,7 +45,7 @@ func (p *transferLeadership) Step(m *StepContext) Action {
 	switch {
 	case !p.hasBegun:
 		p.hasBegun = true
-		return transferTo(p.to)
+		return transfer(driver.TransferRequested{To: p.to})
 	case m.Result.Err != nil && m.Ended != nil:
 		return fail(m.Ended) // the transfer continues
 	default:

@@ -238,8 +238,8 @@ func awaitRead(w *driver.ReadWait) Action {
 	return AskDriver{Event: func(done driver.Done) core.Event { w.Done = done; return w }, Cancel: driver.ReadCancelled{Wait: w}}
 }
 
-func transferTo(id proto.NodeID) Action {
-	return AskDriver{Event: func(done driver.Done) core.Event { return driver.TransferRequested{To: id, Done: done} }}
+func transfer(e driver.TransferRequested) Action {
+	return AskDriver{Event: func(done driver.Done) core.Event { e.Done = done; return e }}
 }
 
 // isMismatch reports whether a change was refused because it expected an earlier configuration.

@@ -107,7 +107,7 @@ func (p *RequestRepair) handOver(m *StepContext) Action {
 		return p.pause(m, errors.New("the other voters are not a majority"))
 	}
 	p.state = requestTransferring
-	return transferTo("")
+	return transfer(driver.TransferRequested{IsForDamage: true})
 }
 
 func (p *RequestRepair) pause(m *StepContext, err error) Action {
@@ -133,9 +133,9 @@ func (m *StepContext) ticket(leader proto.NodeID) (*proto.Ticket, error) {
 // until it is repaired. If it fell silent at once, the others might be no majority, because that follower may be
 // returning from a repair itself.
 type ResignDamaged struct {
-	Read     core.Event // the failed read
-	Rescues  uint64     // as of that read, see [driver.View]
+	driver.DamagedRead
 	attempts int
+	retryAt  time.Duration
 	state    resignState
 }
 
@@ -156,11 +156,13 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 		m.emit(driver.DamageReplaced{Read: p.Read})
 		p.state = resignCheckingFiles
 		return CheckFiles{m.ElectionTimeout / 2}
+	case p.state == resignPausing && m.Now < p.retryAt:
+		return m.pause(min(m.HeartbeatInterval, p.retryAt-m.Now))
 	case p.state == resignPausing:
-		p.state, m.Alarm = resignTransferring, m.Now+m.ElectionTimeout
-		return transferTo("")
+		p.state, m.Alarm = resignTransferring, m.Now+m.HeartbeatInterval
+		return transfer(driver.TransferRequested{IsForDamage: true})
 	case m.Result.IsDue: // a transfer may wait long for its successor
-		m.Alarm = m.Now + m.ElectionTimeout
+		m.Alarm = m.Now + m.HeartbeatInterval
 		return KeepWaiting{}
 	case p.state == resignTransferring && (err == nil || errors.Is(err, proto.ErrNotLeader)):
 		p.state = resignCheckingFiles
@@ -169,13 +171,13 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 		m.emit(driver.ReadDamaged{Read: p.Read, IsFinal: true})
 		return Finish{}
 	default:
-		p.state, p.attempts = resignPausing, p.attempts+1
-		return m.pause(m.ElectionTimeout)
+		p.state, p.attempts, p.retryAt = resignPausing, p.attempts+1, m.Now+m.ElectionTimeout
+		return m.pause(m.HeartbeatInterval)
 	}
 }
 
 // isObsolete reports whether a newer snapshot has taken the place of the damaged bytes. The follower can have that one,
-// and may be the voter that a handover needs.
+// and may be the voter that a handover or the majority needs, so this is checked at each heartbeat interval.
 func (p *ResignDamaged) isObsolete(m *StepContext) bool {
 	switch read := p.Read.(type) {
 	case core.ChunkRead:

@@ -33,10 +33,11 @@ func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
 		"same snapshot anew": {chunk, func(m *StepContext) { m.Rescues++ }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, m := &ResignDamaged{Read: test.read, Rescues: 1}, &StepContext{Settings: &Settings{ElectionTimeout: time.Second}}
+			p := &ResignDamaged{DamagedRead: driver.DamagedRead{Read: test.read, Rescues: 1}}
+			m := &StepContext{Settings: &Settings{HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second}}
 			m.First, m.Snapshot, m.Rescues = 5, 4, 1
 			require.Equal(t, Pause{}, p.Step(m))
-			m.Result.IsDue = true
+			m.Now, m.Result.IsDue = time.Second, true
 			require.IsType(t, AskDriver{}, p.Step(m))
 			require.Equal(t, KeepWaiting{}, p.Step(m))
 			require.Empty(t, m.Events)

@@ -109,9 +109,9 @@ func readResult(read core.Event, err error) core.Event {
 }
 
 // resignDamaged has a leader hand over, because reads for followers have found damage that is to be repaired.
-func (r *Replica) resignDamaged(reads []core.Event, rescues uint64) {
+func (r *Replica) resignDamaged(reads []driver.DamagedRead) {
 	for _, read := range reads {
-		r.beginOwn(&procedure.ResignDamaged{Read: read, Rescues: rescues})
+		r.beginOwn(&procedure.ResignDamaged{DamagedRead: read})
 	}
 }
 

@@ -151,7 +151,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	if r.settings.Core.Repairs {
 		r.renewClusterRecord(v)
 	}
-	r.resignDamaged(w.DamagedReads, v.Rescues)
+	r.resignDamaged(w.DamagedReads)
 	if v.Damage != nil {
 		r.requestRepair()
 	}

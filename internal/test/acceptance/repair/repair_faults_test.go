@@ -118,23 +118,26 @@ func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
 // so the follower can have it, and no handover is needed any more.
 func TestLeaderThatHasRescuedItsSnapshotStays(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
-		c.Stop("c")
-		c.ProposeMany("a", 30, 10)
-		time.Sleep(2 * electionTimeout)
-		_, err := c.Node("a").TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		before := c.Status("a")
-		c.Corrupt("a", fixture.SnapshotFiles, "command 35")
-		c.Start("c")
-		c.Stop("b")
-		c.Eventually(4*electionTimeout, "c to catch up", func() bool { return c.Status("c").LastIndex >= before.LastIndex })
-		require.Equal(t, before.SnapshotIndex, c.Status("a").SnapshotIndex)
-		c.Start("b")
-		time.Sleep(20 * electionTimeout)
-		require.Equal(t, before.Term, c.Status("a").Term)
-	})
+	for _, delay := range []time.Duration{0, electionTimeout / 2, electionTimeout * 9 / 10} {
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
+			c.Stop("c")
+			c.ProposeMany("a", 30, 10)
+			time.Sleep(2 * electionTimeout)
+			_, err := c.Node("a").TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			before := c.Status("a")
+			c.Corrupt("a", fixture.SnapshotFiles, "command 35")
+			c.Start("c")
+			time.Sleep(delay)
+			c.Stop("b")
+			c.Eventually(electionTimeout*3/2, "c to catch up", func() bool { return c.Status("c").LastIndex >= before.LastIndex })
+			require.Equal(t, before.SnapshotIndex, c.Status("a").SnapshotIndex)
+			c.Start("b")
+			time.Sleep(20 * electionTimeout)
+			require.Equal(t, before.Term, c.Status("a").Term, "after %v", delay)
+		})
+	}
 }
 
 func TestNewDiskIsDamagedToo(t *testing.T) {
