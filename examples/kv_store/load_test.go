@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -324,7 +325,8 @@ func (c *loadClient) sendInSession(w *write, method, path, content string) (pres
 		c.session = r.body
 	}
 	number := fmt.Sprint(c.count)
-	place := http.Header{keyHeader: {c.session + "-" + number}, awaitedHeader: {number}}
+	// Package http resends a request whose key has the canonical spelling, and reports only the last attempt.
+	place := http.Header{strings.ToLower(keyHeader): {c.session + "-" + number}, awaitedHeader: {number}}
 	var first *write
 	for end, isFirst := time.Now().Add(waitTimeout), true; time.Now().Before(end); isFirst = false {
 		present, err = c.sendOnce(w, method, path, content, place)
@@ -357,8 +359,6 @@ func (c *loadClient) sendOnce(w *write, method, path, content string, headers ..
 	w.end = c.load.clock.Add(1)
 	var network *net.OpError
 	switch {
-	case err != nil && len(headers) > 0: // package http resends a request with an Idempotency-Key, so a dial may be its second
-		w.outcome = unknown
 	case errors.As(err, &network) && network.Op == "dial": // also of the leader that a redirect names
 		w.outcome = refused
 	case err != nil:
@@ -501,6 +501,31 @@ func (l *load) summary() string {
 	}
 	return fmt.Sprintf("%d writes acknowledged, up to index %d, none lost and none twice; %d unknown, %d refused, %d failed comparisons, %d reads",
 		fates[applied], last, fates[unknown], fates[refused], fates[missed], gets)
+}
+
+// A process dies with a write, and the next one refuses everything. That refusal says nothing about the write.
+func TestLoadDoesNotTakeALostResponseForARefusal(t *testing.T) {
+	var writes atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/sessions" { // its connection is used again
+			fmt.Fprint(w, "7")
+			return
+		}
+		switch writes.Add(1) {
+		case 1:
+			panic(http.ErrAbortHandler)
+		case 2:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		default:
+			fmt.Fprint(w, `{"index": 9}`)
+		}
+	}))
+	defer server.Close()
+	c := &loadClient{load: &load{loadOptions: loadOptions{inSessions: true}}, http: client(t)}
+	c.load.setTargets([]member{{http: server.Listener.Addr().String()}})
+	outcome, err := c.set()
+	require.NoError(t, err)
+	require.Equal(t, applied, outcome)
 }
 
 func TestLoadChecksDetectViolations(t *testing.T) {
