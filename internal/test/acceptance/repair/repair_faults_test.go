@@ -114,8 +114,8 @@ func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
 	})
 }
 
-// The leader leaves its damaged snapshot to a successor, and then loses that. Its rescue writes the same snapshot anew,
-// so the follower can have it, and no handover is needed any more.
+// A leader with a damaged snapshot loses its only possible successor. It writes the same snapshot anew, sends that to
+// the follower, and does not hand over when the successor returns.
 func TestLeaderThatHasRescuedItsSnapshotStays(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []time.Duration{0, electionTimeout / 2, electionTimeout * 9 / 10} {
