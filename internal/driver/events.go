@@ -165,11 +165,11 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case OtherClustersFound:
 		d.handleOtherClustersFound(e)
 	case ScrubDone:
-		d.handleScrubDone(e)
+		d.handleScrubDone(now, e)
 	case ReadDamaged:
 		d.handleReadDamaged(now, e)
 	case DamageReplaced:
-		d.handleDamageReplaced(e)
+		d.handleDamageReplaced(now, e)
 	case JoinAsked:
 		d.handleJoinAsked(e)
 	case AddressInUse:

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -35,7 +34,7 @@ type ReadDamaged struct {
 // DamagedRead is a failed read because of which a leader is to hand over.
 type DamagedRead struct {
 	Read    core.Event
-	Rescues uint64 // when it failed, see [View]
+	Rescues uint64 // when the failure was reported, see [View]
 }
 
 // DamageReplaced reports that a snapshot has taken the place of the bytes at which a read has failed.
@@ -46,9 +45,18 @@ func (DamageReplaced) IsEvent() {}
 
 func (d *Driver) noteDamage() { d.rescue.upTo, d.rescue.isSaved = max(1, d.core.Log().Last()), false }
 
-func (d *Driver) handleScrubDone(e ScrubDone) {
+// setDamage records why the disk is to be repaired, or nil if it need not be.
+func (d *Driver) setDamage(now time.Duration, damage error) {
+	hasEnded := d.damage != nil && damage == nil
+	d.damage = damage
+	if hasEnded {
+		d.withdrawTransferForDamage(now)
+	}
+}
+
+func (d *Driver) handleScrubDone(now time.Duration, e ScrubDone) {
 	if d.core.Settings().Repairs {
-		d.damage = e.Damage
+		d.setDamage(now, e.Damage)
 	}
 	if e.Damage != nil {
 		d.noteDamage()
@@ -75,11 +83,9 @@ func (d *Driver) handleReadDamaged(now time.Duration, e ReadDamaged) {
 }
 
 // handleDamageReplaced lets the follower go on. A handover that still waits for it would begin once it has caught up.
-func (d *Driver) handleDamageReplaced(e DamageReplaced) {
+func (d *Driver) handleDamageReplaced(now time.Duration, e DamageReplaced) {
 	d.core.AbandonRead(e.Read)
-	if w := d.reconfiguration.postponed; w != nil && w.IsForDamage {
-		d.endPostponed(fmt.Errorf("%w: a snapshot has replaced the damaged data", proto.ErrTransferFailed))
-	}
+	d.withdrawTransferForDamage(now)
 }
 
 // decideDamagedReads stops a leader whose reads have failed, once a majority without it has answered since. An earlier
@@ -190,7 +196,8 @@ func (d *Driver) handleRescued(now time.Duration, at proto.Index) {
 	}
 	r.reads = nil
 	if at >= min(r.upTo, c.Log().Last()) {
-		d.rescue, d.damage = rescue{droppedBy: change, count: r.count}, nil
+		d.rescue = rescue{droppedBy: change, count: r.count}
+		d.setDamage(now, nil)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // TransferRequested asks for another leader.
 type TransferRequested struct {
 	To          proto.NodeID // empty: the best successor
-	IsForDamage bool         // so [DamageReplaced] withdraws it
+	IsForDamage bool         // so it is withdrawn if the damage ends first
 	Done
 }
 
@@ -63,7 +63,7 @@ func (d *Driver) handleLeaveRequested(now time.Duration, e LeaveRequested) {
 // successor reports may arrive only during the handover, which is then taken back.
 func (d *Driver) resumeTransfer(now time.Duration) {
 	c, r := d.core, &d.reconfiguration
-	if w, h := r.handover, c.Handover(); w != nil && w.wanted != nil && h != nil && h.To() == w.To && !h.IsSent() && d.isWorse(w.To) {
+	if w := d.unsentTransfer(); w != nil && d.isWorse(w.To) {
 		d.step(now, core.HandoverCancelled{Because: fmt.Sprintf("%s is not ready to serve", w.To)})
 		r.handover, r.postponed = nil, w.wanted
 	}
@@ -79,6 +79,25 @@ func (d *Driver) resumeTransfer(now time.Duration) {
 		r.handover.wanted, r.postponed = w, nil
 	case now >= w.until || d.knownPenalty(d.follower(to)) == fitness.Diverged:
 		d.endPostponed(fmt.Errorf("%w: %s is not ready to serve, and its status says why", proto.ErrTransferFailed, to))
+	}
+}
+
+// unsentTransfer returns the caller whose handover has begun and can still be taken back, or nil.
+func (d *Driver) unsentTransfer() *handoverWaiter {
+	if w, h := d.reconfiguration.handover, d.core.Handover(); w != nil && w.wanted != nil && h != nil && h.To() == w.To && !h.IsSent() {
+		return w
+	}
+	return nil
+}
+
+// withdrawTransferForDamage keeps the leadership, unless the successor has been told to campaign already.
+func (d *Driver) withdrawTransferForDamage(now time.Duration) {
+	const because = "damaged data has been replaced"
+	if w := d.unsentTransfer(); w != nil && w.wanted.IsForDamage {
+		d.step(now, core.HandoverCancelled{Because: because})
+	}
+	if w := d.reconfiguration.postponed; w != nil && w.IsForDamage {
+		d.endPostponed(fmt.Errorf("%w: %s", proto.ErrTransferFailed, because))
 	}
 }
 

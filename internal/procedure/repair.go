@@ -176,7 +176,7 @@ func (p *ResignDamaged) Step(m *StepContext) Action {
 	}
 }
 
-// isObsolete reports whether a newer snapshot has taken the place of the damaged bytes. The follower can have that one,
+// isObsolete reports whether a snapshot has taken the place of the damaged bytes. The follower can have that one,
 // and may be the voter that a handover or the majority needs, so this is checked at each heartbeat interval.
 func (p *ResignDamaged) isObsolete(m *StepContext) bool {
 	switch read := p.Read.(type) {

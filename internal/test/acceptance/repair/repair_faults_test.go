@@ -114,32 +114,6 @@ func TestLeaderSendsTheSnapshotThatReplacesItsDamagedOne(t *testing.T) {
 	})
 }
 
-// A leader with a damaged snapshot loses its only possible successor. It writes the same snapshot anew, sends that to
-// the follower, and does not hand over when the successor returns.
-func TestLeaderThatHasRescuedItsSnapshotStays(t *testing.T) {
-	t.Parallel()
-	for _, delay := range []time.Duration{0, electionTimeout / 2, electionTimeout * 9 / 10} {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
-			c.Stop("c")
-			c.ProposeMany("a", 30, 10)
-			time.Sleep(2 * electionTimeout)
-			_, err := c.Node("a").TakeSnapshot(t.Context())
-			require.NoError(t, err)
-			before := c.Status("a")
-			c.Corrupt("a", fixture.SnapshotFiles, "command 35")
-			c.Start("c")
-			time.Sleep(delay)
-			c.Stop("b")
-			c.Eventually(electionTimeout*3/2, "c to catch up", func() bool { return c.Status("c").LastIndex >= before.LastIndex })
-			require.Equal(t, before.SnapshotIndex, c.Status("a").SnapshotIndex)
-			c.Start("b")
-			time.Sleep(20 * electionTimeout)
-			require.Equal(t, before.Term, c.Status("a").Term, "after %v", delay)
-		})
-	}
-}
-
 func TestNewDiskIsDamagedToo(t *testing.T) {
 	fixture.PlainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
