@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -362,18 +364,21 @@ func TestSleeperNoticesADiskThatFillsAgain(t *testing.T) {
 	for phase := range time.Duration(4) {
 		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 			const volumeBytes = 64 << 20
-			disk, groups := f.machines["c"].disk, f.found(1)
+			disk, groups := f.machines["c"].disk, f.found(2)
+			f.propose(2, strings.Repeat("x", 8<<10)) // a full volume wakes the replica with the longest log in any case
 			fill := func() { space := disk.Space("/"); disk.SetCapacity(space.Total - space.Free) }
-			isFull := func() bool { return f.node("c", 1).Status().DiskFreeBytes == 0 }
+			// The free space does not stay at 0, because a full host gives back what it can do without.
+			isFull := func() bool { return slices.Contains(f.node("c", 1).Status().Causes, raft.CauseDiskFull) }
+			hasSpace := func() bool { return !isFull() && f.node("c", 1).Status().DiskFreeBytes > volumeBytes/2 }
 			disk.SetCapacity(volumeBytes)
 			f.sleepOn("a", groups)
-			f.eventually("space", func() bool { return !isFull() })
+			f.eventually("space", hasSpace)
 			fill()
 			f.eventually("no space", isFull)
 			time.Sleep(2 * phase * electionTimeout)
 			disk.SetCapacity(volumeBytes)
 			f.propose(1, "it measures")
-			f.eventually("space", func() bool { return !isFull() })
+			f.eventually("space", hasSpace)
 			f.awaitAsleep(groups, abc...)
 			fill()
 			f.eventually("no space again", isFull)
