@@ -208,6 +208,7 @@ func (d *Driver) giveUp(now time.Duration, r *handoverReason, fact string) bool 
 		d.step(now, core.ResignationRequested{Because: fact, Abstains: r.abstains})
 		return true
 	}
+	d.finishHandover(now) // so that no caller of the previous one is taken to wait for this one
 	if d.core.Handover() != nil || !r.isUrgent && !d.mayHandOver() {
 		return false
 	}

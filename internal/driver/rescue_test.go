@@ -65,3 +65,33 @@ func TestDamagedReadCarriesTheCountOfRescues(t *testing.T) {
 	d.handleReadDamaged(d.advancedAt, ReadDamaged{Read: read})
 	require.Equal(t, []DamagedRead{{read, 1}}, d.work.DamagedReads)
 }
+
+// The caller of the first handover must not be taken for that of the second, which goes to the same successor.
+func TestEndOfDamageLeavesTheNextHandover(t *testing.T) {
+	for name, end := range map[string]func(*rig){
+		"withdrawn": func(r *rig) { r.do("a", ScrubDone{}) },
+		"given up":  func(r *rig) { r.do("a", core.HandoverCancelled{Because: "it took too long"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRepairing(t)
+			r.pass(3 * electionTimeout)
+			r.do("a", ScrubDone{Damage: proto.ErrCorrupt})
+			r.hold("a", "b")
+			r.hold("a", "c")
+			r.propose("a", "x")
+			transfer := new(decision)
+			r.do("a", TransferRequested{IsForDamage: true, Done: transfer.end(t)})
+			successor := r.core("a").Handover().To()
+
+			r.driver("a").host.IsDraining = true
+			end(r)
+			require.Equal(t, successor, r.core("a").Handover().To())
+			r.do("a", DamageReplaced{Read: core.ChunkRead{}})
+			r.release("a", "b")
+			r.release("a", "c")
+			r.drain()
+			require.Equal(t, successor, r.leader())
+			require.ErrorIs(t, transfer.err, proto.ErrTransferFailed)
+		})
+	}
+}
