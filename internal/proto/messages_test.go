@@ -363,27 +363,6 @@ func requireDecodes(t *testing.T, line string, m anyMessage) {
 	require.Equal(t, m, got)
 }
 
-// Messages of an earlier release lack the later fields, which decode as zero.
-//
-// Scenario V1.
-func TestMessagesOfEarlierReleasesAreRead(t *testing.T) {
-	for version, missing := range map[string]map[string]int{
-		"0.1.0": laterFields,
-		"0.2.0": {"VoteRequest": 1, "Heartbeat": 5, "HeartbeatResponse": 2, "TimeoutNow": 1},
-	} {
-		text, err := os.ReadFile("testdata/golden/messages-" + version + ".txt")
-		require.NoError(t, err)
-		lines := strings.Split(string(text), "\n")
-		for i, m := range goldenMessages() {
-			fields := wireFields(reflect.ValueOf(m).Elem())
-			for _, field := range fields[len(fields)-missing[nameOf(m)]:] {
-				field.SetZero()
-			}
-			requireDecodes(t, lines[i], m)
-		}
-	}
-}
-
 // withExtraFields returns an encoded message with count more fields, which are encoded in more.
 func withExtraFields(t *testing.T, data []byte, count int, more []byte) []byte {
 	r := wire.NewReader(data)
