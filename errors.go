@@ -174,6 +174,8 @@ var (
 	// member lacks the votes and entries of that incarnation, so it does not count. Either give the member its old
 	// storage back, or remove it and then add it with Config.Join and an empty storage. On a [Host], discard only
 	// that replica, with [Host.Delete].
+	//
+	// On a Host it also reports a [DurableStateMachine] whose log is missing, and whose group would begin anew.
 	ErrOtherDisk = proto.ErrOtherDisk
 
 	// ErrInvalidMessage is returned for bytes or fields that no correct peer sends.

@@ -32,16 +32,15 @@ type HostConfig struct {
 	// If isNew is true, the replica begins empty. Open must then durably discard any state that an earlier replica
 	// of the group has left.
 	//
-	// The group may still depend on that earlier state, for example if the host was started without its directory.
-	// So Open may be called twice for a new replica: first with isNew false, and then with isNew true once the
-	// group has admitted the replica. In that case:
+	// That earlier state may be the last copy, for example if the host was started without its directory. So Open
+	// is called twice for a new replica: first with isNew false, and then with isNew true. The second call comes
+	// once there is proof that the state is empty, or that the group has its commands.
 	//
 	//   - The state machine of the first call gets no command.
-	//   - The replica keeps the config of the last call before its start. Only Admit is replaced by that of a
-	//     later call.
-	//   - If there is no state to open, the first call may return an empty state machine or an error. After an
-	//     error the call with isNew follows at once, unless the error is a timeout, or an error of the operating
-	//     system that does not match [io/fs.ErrNotExist].
+	//   - If there is no state to open, the first call returns an empty state machine, or an error that matches
+	//     [io/fs.ErrNotExist]. Any other error, and a panic, refuses the replica and keeps the state.
+	//   - The second call may come after the replica has started. The replica then keeps the config of the first
+	//     call. Only Admit is replaced.
 	//
 	// Open may be called from several goroutines at once, for different groups. It must not wait for a method of
 	// the host that concerns the same group.

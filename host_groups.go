@@ -21,9 +21,10 @@ import (
 // this host lost its data and the group still lists it as a member, the new replica asks to rejoin, even if peers
 // is empty.
 //
-// If a [DurableStateMachine] holds the state of an earlier replica, that state is kept until the group is
-// bootstrapped or has admitted the new replica. HostConfig.Open then replaces the state machine, possibly after
-// Create has returned.
+// If a [DurableStateMachine] holds the state of an earlier replica, the new replica bootstraps no group. The state
+// is kept until a group that has its commands admits the replica. HostConfig.Open then replaces the state machine,
+// possibly after Create has returned. If Create finds that no other initial member knows the group, the error
+// matches [ErrOtherDisk]. Otherwise the replica waits, and Status.Reason names the remedies.
 //
 // Once a host has deleted its replica of a group, that group cannot be bootstrapped again with this host among the
 // initial members. If peers lists this host then, and the others answer that they have deleted or lost theirs, the

@@ -89,6 +89,8 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, fmt.Errorf("%w: %s is a witness: found the cluster with the data members, and then add it", proto.ErrInvalidChange, id)
 	case c.settings.AsksToJoin:
 		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or bootstraps a cluster by itself", proto.ErrInvalidChange, id)
+	case c.settings.OldState > 0:
+		return call, false, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, id, c.settings.Group, proto.StateWithoutLog(c.settings.OldState))
 	case c.settings.NeverBootstraps:
 		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or use another group number",
 			proto.ErrOtherDisk, id, c.settings.Group)

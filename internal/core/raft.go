@@ -120,6 +120,9 @@ type Settings struct {
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
 	ChunkBytes          int  // the size of a chunk of a snapshot
+
+	// OldState is the last command in the state of an earlier replica, which the state machine held at the start; 0: none.
+	OldState proto.Index
 }
 
 // ballot is the answer of a peer in the current election or pre-election.

@@ -13,7 +13,7 @@
 //     dismissal.go: members that have missed their removal.
 //   - transfers.go, stream.go, held_log.go, pin.go, follower_state.go, shortcut.go: the catch-up of a follower by a snapshot.
 //   - compaction.go, durable_state.go, comparison.go, divergence.go: snapshots and checksums of the state. rescue.go: a snapshot takes the
-//     place of damaged files.
+//     place of damaged files. old_state.go: when the state of an earlier replica may go.
 //   - restore_call.go, restore_support.go, rebuild.go: a backup replaces the state of the running cluster.
 //   - witness.go, witness_leader.go: a voter without a state, and what its leader does for it.
 //   - space.go, space_admission.go, space_budget.go, space_refusal.go: what a node does when its disk is nearly full.

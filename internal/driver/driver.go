@@ -577,6 +577,7 @@ func (d *Driver) schedule(now time.Duration) {
 	}
 	switch {
 	case d.applying || d.compaction.reopenAt > 0 || d.core.IsWitness():
+	case d.keepsOldState(now):
 	case d.triesBackup():
 		d.scheduleTrial(now)
 	case d.core.IsInstalling() && d.core.HasRestoredSnapshot(): // the index in that state does not fit the old log

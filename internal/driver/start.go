@@ -49,6 +49,9 @@ func (d *Driver) Resume(found RecoveredState) {
 		c.Info("pass over checkpoint", "", "it is damaged: %v", found.CheckpointDamage)
 		d.compaction.wanted = true // that replaces it too
 	}
+	if old := c.Settings().OldState; old > 0 && c.IsNew() && d.isInPeers(c.ID()) {
+		c.Warn("wait to be added", "", "it does not bootstrap, because %s", proto.StateWithoutLog(old))
+	}
 	if c.IsWitness() {
 		d.applied = c.Commit()
 	}

@@ -96,6 +96,8 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	switch _, member := c.Configuration().Member(c.ID()); {
 	case c.Configuration().Index == 0 && c.Incoming() != nil:
 		s.Addf(proto.CauseNotMember, "it learns the members from its first snapshot, which %s is sending", c.Incoming().Peer())
+	case c.Configuration().Index == 0 && c.Settings().OldState > 0:
+		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and does not bootstrap, because %s", proto.StateWithoutLog(c.Settings().OldState))
 	case c.Configuration().Index == 0 && d.settings.Peers[c.ID()] != "" && len(d.MembershipView(now).Survivors) > 0:
 		s.Addf(proto.CauseNotMember, "it waits until a leader adds it, and does not bootstrap, because it has seen an existing cluster with %v; if that cluster is gone for good, "+proto.DiscardData+" and start it again",
 			d.MembershipView(now).Survivors)

@@ -10,9 +10,12 @@ import (
 )
 
 // A host without a replica of a group may only have been started without its directory. The application then still has
-// the state, and the group still counts on it. So a new replica first opens that state as it is, which also yields its
-// settings, and does not use it. The application discards it once the group has admitted the replica. The label records that
-// this is due, so a crash cannot make the old state pass for the new one's.
+// the state, which may be the last copy. So a new replica always opens that state as it is first, which also yields its
+// settings, and does not use it. The application discards it once the group has admitted the replica, and has got as far as that
+// state. A replica with such a state bootstraps no group. The label records that the discard is due, so a crash cannot
+// make the old state pass for the new one's.
+//
+// Only an empty state machine or fs.ErrNotExist shows that there is no state. Any other failure refuses the replica.
 
 // OpenFunc calls HostConfig.Open.
 type OpenFunc func(isNew bool) (replica.MachineFuncs, error)
@@ -37,55 +40,53 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	if !isNew && !t.label.hasOldState {
 		return open(false)
 	}
-	if !isNew || !t.isUncounted() {
-		switch m, err := open(false); {
-		case errors.Is(err, iofs.ErrNotExist), err != nil && isNew && !isOfSystem(err): // an application may refuse to open a state that it lacks
-		case err != nil:
-			return m, err
-		case isNew && t.origin != byCall && m.CheckEmpty(t.directory) == nil: // the caller may keep the state machine that it finds
-		default:
-			t.label.hasOldState, t.reopen = true, open
-			return m.Concealed(), nil
-		}
+	m, err := open(false)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return t.openEmpty(open)
+	} else if err != nil {
+		return m, fmt.Errorf("%w (an earlier state is kept; if there is none, Open without isNew must return an empty state machine, or an error that matches fs.ErrNotExist)", err)
 	}
-	t.label.hasOldState = false
-	return t.openEmpty(open)
+	switch kept, err := m.Kept(); {
+	case err != nil:
+		return m, fmt.Errorf("raft: host %s cannot tell whether it has an earlier state of group %d, and keeps it: repair or delete that state: %w", t.host.settings.ID, t.Group, err)
+	case kept == 0 && isNew && t.origin != byCall: // the caller may keep the state machine that it finds
+		return t.openEmpty(open)
+	case kept > 0 && t.isUnknownToOthers():
+		return m, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, t.host.settings.ID, t.Group, proto.StateWithoutLog(kept))
+	default:
+		t.label.hasOldState, t.reopen = true, open
+		return m.Concealed(kept), nil
+	}
 }
 
 // openEmpty has the application discard the state. One that stays would later pass for the replica's own, or for the
 // proof that the host's log has lost entries.
 func (t *Tenant) openEmpty(open OpenFunc) (replica.MachineFuncs, error) {
 	m, err := open(true)
-	if err == nil {
-		if err = m.CheckEmpty(t.directory); err != nil {
-			err = fmt.Errorf("raft: on host %s, Open with isNew has not returned an empty state for group %d: %w", t.host.settings.ID, t.Group, err)
-		}
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	kept, err := m.Kept()
+	if kept > 0 {
+		err = fmt.Errorf("the state machine has applied entry %d", kept)
+	}
+	if err != nil {
+		return m, fmt.Errorf("raft: on host %s, Open with isNew has not returned an empty state for group %d: %w", t.host.settings.ID, t.Group, err)
+	}
+	t.label.hasOldState = false
+	return m, nil
 }
 
-// isOfSystem reports whether an error comes from the operating system or from a deadline, as for a lock that is held or
-// a lack of descriptors. The state may then be there.
-func isOfSystem(err error) bool {
-	var cause interface{ Timeout() bool }
-	return errors.As(err, &cause)
-}
-
-// isUncounted reports whether a new replica's group is known to count on no earlier one of this host. Either all other
-// initial members say so, or the host has listened for the group in vain. The question of a leader that adds the host is not
-// enough, because it may have been delayed since before the host became a member.
-func (t *Tenant) isUncounted() bool {
-	h := t.host
+// isUnknownToOthers reports whether the replica is an initial member that nobody can be expected to admit. Either all other initial
+// members say that they do not know the group, or it has none, and the host has listened for the group in vain.
+func (t *Tenant) isUnknownToOthers() bool {
+	if !t.isInitialMember() {
+		return false
+	}
+	h, others := t.host, len(t.label.peers)-1
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	switch others := len(t.label.peers) - 1; {
-	case h.missed[t.Group] != 0 || h.heldBy[t.Group] != nil:
-		return false
-	case t.isInitialMember() && others > 0:
-		return t.denials == others
-	default:
-		return t.isAddition && (t.isInitialMember() || t.origin == byAddition)
-	}
+	return h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others && (others > 0 || t.isAddition)
 }
 
 // isInitialMember reports whether Create has begun a replica that may bootstrap its group.
@@ -94,9 +95,9 @@ func (t *Tenant) isInitialMember() bool {
 	return isListed && t.origin == byCreate && !t.label.exists && t.IsNew()
 }
 
-// Questions returns the calls that ask the other initial members whether they know the group. If none does, nothing is at stake,
-// and the application need not open the state machine twice. After a deletion they show whether the group has ended. The calls
-// are optional, and go to the addresses in Peers.
+// Questions returns the calls that ask the other initial members whether they know the group. If none does, a replica with
+// an old state would wait in vain. After a deletion they show whether the group has ended. The calls are optional, and go to
+// the addresses in Peers.
 func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
 	if !t.isInitialMember() && !t.followsDeletion() {
 		return nil
@@ -175,7 +176,6 @@ func (t *Tenant) discardOldState() bool {
 	if m, err = t.openEmpty(t.reopen); err != nil {
 		return false
 	}
-	t.label.hasOldState = false
 	if err = t.writeLabel(t.label, false); err == nil {
 		t.reopen, err = nil, t.replica.ReplaceMachine(m)
 	}

@@ -10,7 +10,8 @@ import (
 )
 
 // A restore is an adoption without a source. One write makes all its groups inactive replicas, so a host that is started too
-// early bootstraps none of them. Their snapshots follow, and a second write activates them.
+// early bootstraps none of them. Their snapshots follow, and a second write activates them. The application may have an earlier state
+// of a group, which the first start has it discard.
 
 func (l label) isRestoring() bool { return l.state == labelAdopting && l.adoption.token == 0 }
 
@@ -35,7 +36,7 @@ func (h *OfflineHost) BeginRestore(id proto.NodeID, replicas []*Offline) error {
 	}
 	err := h.relabel(replicas, func(o *Offline) label {
 		next := o.label.successor()
-		next.state, next.exists = labelAdopting, true
+		next.state, next.exists, next.hasOldState = labelAdopting, true, true
 		return next
 	})
 	if err != nil {

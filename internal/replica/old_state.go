@@ -2,42 +2,38 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/store"
 )
 
 // A new replica on a host may have to wait for its admission while the state machine still holds the state of an
-// earlier one. Package host decides when that is discarded.
+// earlier one. Package host has that discarded before the first task that needs the state.
 
-// CheckEmpty returns an error if the state machine may keep something that its replica could not rebuild. Only a
-// DurableStateMachine does. dir is that of a new replica.
-func (m MachineFuncs) CheckEmpty(dir Directory) error {
+// Kept returns the last command in the state that a new replica finds, or 0 if that state is empty. Only a
+// DurableStateMachine keeps one.
+func (m MachineFuncs) Kept() (proto.Index, error) {
 	if !m.isDurable() {
-		return nil
+		return 0, nil
 	}
-	applied, isPartial, err := m.guarded().keptState(dir.FS, dir.Path+store.SnapshotsDir)
-	if applied > 0 || isPartial {
-		err = fmt.Errorf("the state machine has applied entry %d, or holds a part of a snapshot", applied)
-	}
-	return err
+	return guard.Get(theMachine, m.AppliedIndex)
 }
 
 var errOldState = errors.New("the replica has not been admitted, and has no state yet")
 
 // Concealed returns a state machine with the same extensions that shows no state. It must get no task for which
-// [NeedsState] holds. The application reads a durable state directly, so reads wait for such a task.
-func (m MachineFuncs) Concealed() MachineFuncs {
+// [NeedsState] holds. The application reads a durable state directly, so reads wait for such a task. kept is
+// the result of [MachineFuncs.Kept].
+func (m MachineFuncs) Concealed(kept proto.Index) MachineFuncs {
 	m.Capture = func() (proto.SnapshotView, error) { return nil, errOldState }
 	if m.Checksum != nil {
 		m.Checksum = func() (uint64, error) { return 0, errOldState }
 	}
 	if m.isDurable() {
 		m.AppliedIndex = func() (proto.Index, error) { return 0, nil }
-		m.Sync, m.holdsOldState = m.AppliedIndex, true
+		m.Sync, m.holdsOldState, m.oldState = m.AppliedIndex, true, kept
 	}
 	return m
 }

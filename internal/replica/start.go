@@ -30,7 +30,8 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		settings.Driver.StateFromDisk = returning.Incarnation(r.ID())
 	}
 	settings.Core.Fingerprint, settings.Core.Incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
-	settings.Core.DurableMachine = r.machine.isDurable()
+	settings.Core.DurableMachine, settings.Core.OldState = r.machine.isDurable(), r.machine.oldState
+	settings.Core.NeverBootstraps = settings.Core.NeverBootstraps || r.machine.oldState > 0 // the state shows that the group has existed
 	c, err := core.New(settings.Core, state, r.env.Random(), 0)
 	if err != nil {
 		return nil, err
@@ -253,7 +254,7 @@ func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto
 	if last > core.BootstrapIndex { // its last write may be damaged, which looks like a torn one
 		return proto.WithSentinel(err, proto.ErrOlderCopy)
 	}
-	return err
+	return fmt.Errorf("%w: %s. If other members have it, delete the state, %s, then %s", err, proto.KeepState, proto.DiscardData, proto.AddAgain)
 }
 
 // beginAtSnapshot passes the newest undamaged snapshot to the core, and returns its size. Without a

@@ -40,7 +40,9 @@ type MachineFuncs struct {
 
 	Errors proto.ApplyErrors
 
-	holdsOldState bool // see [MachineFuncs.Concealed]
+	// See [MachineFuncs.Concealed].
+	holdsOldState bool
+	oldState      proto.Index
 }
 
 // theMachine is the callee in the errors of package guard.

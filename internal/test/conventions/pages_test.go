@@ -101,6 +101,7 @@ func TestSettingsAndErrorsAreExplained(t *testing.T) {
 		if name == "docs/guide/from-hashicorp.md" { // the left columns are about another library
 			page = regexp.MustCompile(`(?m)^\|[^|]*\|`).ReplaceAllString(page, "")
 		}
+		page = strings.ReplaceAll(page, "fs.ErrNotExist", "") // of the standard library
 		for _, err := range regexp.MustCompile(`\bErr[A-Z]\w+`).FindAllString(page, -1) {
 			assert.True(t, known[err], "%s names the error %s, which does not exist", name, err)
 		}

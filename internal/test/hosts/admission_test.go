@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"runtime"
 	"slices"
 	"sync"
@@ -262,22 +263,6 @@ func TestAdmittedReplicaBeginsWithoutTheOldState(t *testing.T) {
 	}
 }
 
-// No command follows the founding, so a read waits for no call of the state machine.
-func TestFounderDiscardsTheOldStateBeforeItServesARead(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
-		l.put("a", 1, foreignLedger())
-		l.network.Isolate("b")
-		n := l.create("a", 1, "a", "b")
-		require.NotEmpty(t, l.of("a", 1).Seen())
-		l.network.Heal()
-		l.create("b", 1, "a", "b")
-		_, err := n.Read(l.context(), raft.ReadOptions{Retry: true})
-		require.NoError(t, err)
-		require.Empty(t, l.of("a", 1).Seen())
-	})
-}
-
 // The old state may be another group's, or half restored: the record of a restore is lost with the directory.
 func TestLocalReadWaitsUntilTheOldStateIsDiscarded(t *testing.T) {
 	t.Parallel()
@@ -372,7 +357,7 @@ func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
 			if isNew {
 				return nil
 			}
-			return errors.New("no such table")
+			return fmt.Errorf("no such table: %w", fs.ErrNotExist)
 		})
 		l.begin(1, abc...)
 		l.put("c", 1, nil)
@@ -392,22 +377,6 @@ func TestStateOutlivesCreateAfterTheOtherFoundersHaveLeft(t *testing.T) {
 		l.wipe("c")
 		l.create("c", 1, "a", "c")
 		require.Equal(t, written, l.of("c", 1).Seen())
-	})
-}
-
-func TestFoundersThatAllRunOpenOnce(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.network.Delay("", "", time.Millisecond, time.Millisecond)
-		var callers sync.WaitGroup
-		for _, id := range abc {
-			callers.Go(func() { _, _ = f.host(id).Create(t.Context(), 1, peers(abc...)) })
-		}
-		callers.Wait()
-		f.propose(1, "first")
-		for _, id := range abc {
-			require.Equal(t, []opening{{1, true}}, f.opened(id))
-		}
 	})
 }
 

@@ -58,7 +58,7 @@ func TestStartReturnsOnceStateMachinesHaveCaughtUp(t *testing.T) {
 		for _, group := range groups {
 			require.Contains(t, f.recorder("a", group).Seen(), "first")
 		}
-		require.ElementsMatch(t, []opening{{1, true}, {2, true}, {3, true}, {1, false}, {2, false}, {3, false}}, f.opened("a"))
+		require.ElementsMatch(t, []opening{{1, false}, {2, false}, {3, false}}, f.opened("a")[2*3:])
 	})
 }
 
@@ -102,7 +102,7 @@ func TestCreateMayBeRepeatedAndRestartsAStoppedReplica(t *testing.T) {
 		require.Equal(t, 1, f.host("a").Status().Stopped)
 		require.NotSame(t, first, f.create("a", 1, abc...))
 		require.Equal(t, []string{"first", "meanwhile"}, f.awaitEqual(1, abc...))
-		require.Equal(t, []opening{{1, true}, {1, false}}, f.opened("a"))
+		require.Equal(t, []opening{{1, false}, {1, true}, {1, false}}, f.opened("a"))
 	})
 }
 
@@ -118,7 +118,7 @@ func TestConcurrentCreatesOpenOneReplica(t *testing.T) {
 		for _, n := range nodes {
 			require.Same(t, f.node("a", 0), n)
 		}
-		require.Equal(t, []opening{{0, false}, {0, true}}, f.opened("a"), "the host has just started, and cannot know that the group is new")
+		require.Equal(t, []opening{{0, false}, {0, true}}, f.opened("a"))
 		f.propose(0, "alone")
 	})
 }
@@ -147,7 +147,7 @@ func TestReplicaMovesByTheUsualCalls(t *testing.T) {
 			require.NotContains(t, name, "groups/1.")
 		}
 		require.Equal(t, "b:voter c:voter d:voter ", f.roles(1))
-		require.Equal(t, []opening{{1, true}}, f.opened("d"))
+		require.Equal(t, []opening{{1, false}, {1, true}}, f.opened("d"))
 
 		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("a")), "it may move back")
 		require.Equal(t, opening{1, true}, f.opened("a")[len(f.opened("a"))-1])
@@ -166,7 +166,7 @@ func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
 		f.propose(1, "without c")
 		require.NoError(t, leader.AddVoter(f.context(), fixture.Member("c")))
 		require.Equal(t, []string{"first", "without c"}, f.awaitEqual(1, abc...))
-		require.Equal(t, []opening{{1, true}, {1, false}}, f.opened("c"))
+		require.Equal(t, []opening{{1, false}, {1, true}, {1, false}}, f.opened("c"))
 	})
 }
 
@@ -184,7 +184,7 @@ func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrCannotFollow)
 		require.ErrorContains(t, err, "MaxGroups is 2")
 		require.Less(t, time.Since(began), heartbeat)
-		require.Len(t, f.opened("d"), 2)
+		require.Equal(t, []opening{{8, false}, {8, true}, {9, false}, {9, true}}, f.opened("d"))
 
 		f.remove("d", 9)
 		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")), "a tombstone takes no place")

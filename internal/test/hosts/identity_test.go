@@ -200,7 +200,7 @@ func TestTombstoneIgnoresHeartbeatsUntilTheLeaderAsks(t *testing.T) {
 			t.Helper()
 			time.Sleep(convergeTime)
 			require.False(t, f.has("c", 1))
-			require.Len(t, slices.DeleteFunc(f.opened("c"), func(o opening) bool { return o.group != 1 }), 1)
+			require.Len(t, slices.DeleteFunc(f.opened("c"), func(o opening) bool { return o.group != 1 }), 2, "the calls of the first replica")
 		}
 		requireAbsent()
 		f.crash("c")
@@ -294,7 +294,7 @@ func TestHeartbeatForARemovedMemberOpensNothing(t *testing.T) {
 		time.Sleep(convergeTime)
 		require.True(t, slices.ContainsFunc(sent.all(), listsMembers))
 		require.False(t, f.has("c", 1))
-		require.Len(t, f.opened("c"), 1)
+		require.Len(t, f.opened("c"), 2, "the calls of the first replica")
 		require.Equal(t, "a:voter b:voter ", f.roles(1))
 	})
 }
@@ -345,7 +345,7 @@ func TestAnotherClusterNameOpensNothing(t *testing.T) {
 				f.wipe("c")
 				time.Sleep(convergeTime)
 				require.True(t, slices.ContainsFunc(sent.all(), listsMembers))
-				require.Len(t, f.opened("c"), 1)
+				require.Len(t, f.opened("c"), 2, "the calls of the first replica")
 				require.False(t, f.has("c", 1))
 			})
 		})
@@ -378,7 +378,7 @@ func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
 		for _, group := range healed {
 			require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
 		}
-		for _, o := range f.opened("c")[len(groups):] {
+		for _, o := range f.opened("c")[2*len(groups):] {
 			require.Contains(t, append(healed, groups[0]), o.group)
 		}
 	})

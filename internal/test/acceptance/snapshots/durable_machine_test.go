@@ -91,6 +91,32 @@ func TestDurableStateMachineIsStreamedToAFollower(t *testing.T) {
 	})
 }
 
+// The state may be the last copy, so the error says how to keep it.
+func TestDurableStateOutlivesAStartWithAnEmptyDirectory(t *testing.T) {
+	t.Parallel()
+	fixture.PlainOnly(t, "a host starts, and its replica waits")
+	for _, joins := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			options := fixture.DurableMachines(fixture.FrequentSnapshots)
+			options.Ended = fixture.AnyExit
+			c := fixture.StartCluster(t, 1, options)
+			c.ProposeMany("a", 0, 5)
+			c.Stop("a")
+			own, written := c.Members["a"].Disk, c.Applied("a")
+			c.Members["a"].Disk, c.Members["a"].Joins = fixture.NewDisk(), joins
+			c.Start("a")
+			<-c.Node("a").Done()
+			require.ErrorContains(t, c.Node("a").Err(), "mount the data directory that belongs to this state")
+			c.Stop("a")
+			c.Members["a"].Disk = own
+			c.Start("a")
+			c.Leader()
+			require.Equal(t, written, c.Applied("a"))
+			require.Len(t, written, 5)
+		})
+	}
+}
+
 // A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
 func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,38 @@
+package driver
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// A host discards the state of an earlier replica before the first task that needs the state machine. That state may be the
+// last copy of its commands, and being admitted does not prove that it is not: the group may have begun anew elsewhere. So the
+// task waits until the group has committed as far as the old state reaches.
+//
+// The entry that admits this incarnation is written after the old state was. If it is committed with an index that the
+// old state covers, the group has another history, and never gets these commands.
+//
+// A group that was recovered or restored needs no proof, because an operator has chosen its state.
+
+// needsProof reports whether the state machine holds commands of an earlier replica that the group must be shown to have.
+func (d *Driver) needsProof() bool {
+	c := d.core
+	return d.holdsOldState() && c.Settings().OldState > 0 && c.Commit() > core.BootstrapIndex && proto.HistoryOf(c.Term()) == 0
+}
+
+// keepsOldState reports whether the applier must get no task. It stops a node whose group lacks the old state.
+func (d *Driver) keepsOldState(now time.Duration) bool {
+	if !d.needsProof() {
+		return false
+	}
+	c, old := d.core, d.core.Settings().OldState
+	if committed := c.ConfigurationAt(c.Commit()); c.Counts(committed) && committed.Index <= old {
+		_ = c.Fail(fmt.Errorf("%w: group %d has begun anew, and lacks the state that host %s has kept: it has the host as a member since entry %d, and %s",
+			proto.ErrOtherDisk, c.Settings().Group, c.ID(), committed.Index, proto.StateWithoutLog(old)))
+		return true
+	}
+	return d.backlog.Reachable(d.position(now)) < old
+}
