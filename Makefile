@@ -7,8 +7,8 @@ QUICK = format tidy vet staticcheck doc workflows test adapter pebble race linch
 LONG = releases full-api full-rest race-nodes-1 race-nodes-2 race-hosts race-examples race-rest race-small \
 	nested simcover seeds-nodes seeds-hosts explore fuzz processes host-jobs pebble-kills witness-kills vet-platforms
 
-# The tag of each release, or its commit if it has none. The newest comes first.
-RELEASES = 0380a0a7 9588e15 192f7d2
+# The tag of each release whose programs and peers are served, or its commit if it has none. The newest comes first.
+RELEASES = c1eda191
 
 GO           ?= go
 # A count, because fuzzing by time can fail on a busy machine.

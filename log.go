@@ -20,14 +20,13 @@ const (
 	EntrySessionCommand EntryKind = proto.EntrySessionCommand // a command in a session, which is executed once
 	EntryCloseSession   EntryKind = proto.EntryCloseSession
 
-	// EntryWideConfiguration is an EntryConfiguration in which a member's ID has a colon or brackets. Version
-	// 0.1.0 refuses such IDs.
+	// EntryWideConfiguration is an EntryConfiguration in which a member's ID has a colon or brackets.
 	EntryWideConfiguration EntryKind = proto.EntryWideConfiguration
 
 	// EntryRestorePiece holds a piece of the state that [Node.Restore] has been given.
 	EntryRestorePiece EntryKind = proto.EntryRestorePiece
 
-	// EntryWitnessConfiguration is an EntryConfiguration with a witness. Releases up to 0.3.0 refuse it.
+	// EntryWitnessConfiguration is an EntryConfiguration with a witness.
 	EntryWitnessConfiguration EntryKind = proto.EntryWitnessConfiguration
 )
 

@@ -53,7 +53,7 @@ type Status struct {
 	// with the leader.
 	Asleep bool `json:"asleep,omitempty"`
 
-	// ApplicationVersion is that of the node's Config. Releases up to 0.2.0 leave it empty.
+	// ApplicationVersion is that of the node's Config.
 	ApplicationVersion string `json:"application_version,omitempty"`
 
 	// ConfigurationIndex is the index of the entry that contains Members. While CommitIndex is lower, that
@@ -309,8 +309,7 @@ func (m *MemberStatus) UnmarshalJSON(data []byte) error {
 
 // ClusterStatus asks all members that this node knows for their status, concurrently and over the transport. It
 // works on any member, even without a leader. The result is sorted by ID, and is empty while the node waits to be
-// added. Each member has 1 s by default (2 election timeouts) to answer, unless ctx ends earlier. A member that
-// runs version 0.1.0 answers with [ErrUnsupported].
+// added. Each member has 1 s by default (2 election timeouts) to answer, unless ctx ends earlier.
 func (n *Node) ClusterStatus(ctx context.Context) []MemberStatus {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.config.ElectionTimeout)
 	defer cancel()

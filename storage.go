@@ -87,10 +87,10 @@ type SaveBatch = proto.SaveBatch
 //	VotedFor    NodeID    // the candidate that it voted for in Term; empty if none
 //	Incarnation uint64    // the random number that identifies this storage; never 0 once something was saved
 //	Fingerprint [16]byte  // the fingerprint of the cluster, see Header
-//	Contacts    []Contact // the incarnations of other members, in the form of version 0.1.0
+//	Contacts    []Contact // the incarnations of other members, if the log lacks them
 //	Joined      bool      // the storage was first used by a node that waited to be added, see Config.Join
 //
-//	// Version 0.1.0 did not have the next two fields, and a Storage may lose them. Without Removed the node waits
+//	// A Storage may lose the next two fields. Without Removed the node waits
 //	// for a leader. Without VotedDisk it refuses a second request for the same vote.
 //	Removed   bool   // the node has learned that this storage belongs to no member
 //	VotedDisk uint64 // the incarnation of VotedFor
@@ -106,8 +106,8 @@ type SaveBatch = proto.SaveBatch
 //	Configurations []ConfigurationEntry
 type HardState = proto.HardState
 
-// Contact names a member and its incarnation. Messages use it to list members. In a [HardState], only nodes of
-// version 0.1.0 and clusters that this version bootstrapped need it. In other clusters the configurations record
+// Contact names a member and its incarnation. Messages use it to list members. In a [HardState], only
+// clusters that version 0.1.0 bootstrapped need it. In other clusters the configurations record
 // the incarnations.
 //
 // Its fields are:

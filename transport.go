@@ -33,6 +33,8 @@ type Transport interface {
 	// The calls return the peer's response or an error: [ErrUnreachable] only if the request was
 	// certainly not delivered, the peer's own error as a [*RemoteError], and the error of ctx if
 	// that ended first.
+	//
+	// A transport carries every field of each message, and every ForwardKind.
 	CallVote(ctx context.Context, peer NodeID, request *VoteRequest) (*VoteResponse, error)
 	CallHeartbeat(ctx context.Context, peer NodeID, request *Heartbeat) (*HeartbeatResponse, error)
 	CallAppend(ctx context.Context, peer NodeID, request *AppendEntries) (*AppendResponse, error)
@@ -113,7 +115,7 @@ type AppendStream interface {
 //	Incarnation uint64 // the random number that identifies the sender's storage; 0 if not stated
 //
 //	// Disk is the incarnation that the sender's configuration records for the receiver, or a special value if it
-//	// records none. Only that incarnation handles the request. Nodes of version 0.1.0 send 0.
+//	// records none. Only that incarnation handles the request.
 //	Disk uint64
 //
 //	// Founding is the random number that the cluster drew when it was bootstrapped, or 0 if it is not known.

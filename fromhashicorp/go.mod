@@ -7,7 +7,7 @@ require (
 	github.com/hashicorp/raft v1.7.2
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/hashicorp/raft-wal v0.4.0
-	github.com/raft/raft v0.0.0-20270101132521-0380a0a7a0c3
+	github.com/raft/raft v0.0.0-20270105082744-c1eda19162d9
 	github.com/stretchr/testify v1.12.1
 	go.etcd.io/bbolt v1.3.6
 )

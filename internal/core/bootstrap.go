@@ -181,15 +181,12 @@ func (c *Core) nameInitialMember(now time.Duration, id proto.NodeID, incarnation
 
 // namedByVoters returns the configuration with which a leader begins. As long as the log does not
 // name the incarnations of all initial members, it adds the leader's own incarnation and those of its voters.
-// The first leader of the cluster also draws the Founding number. A learner that version 0.1.0
-// has added, and whose incarnation this node does not know, awaits one.
+// The first leader of the cluster also draws the Founding number.
 func (c *Core) namedByVoters() proto.Configuration {
 	next := c.configuration
 	next.Origins = maps.Clone(next.Origins)
+	awaitUnnamedLearners(next)
 	for id, from := range next.Origins {
-		if from.Incarnation == 0 && from.Added > 0 && !next.Votes(id) {
-			next.Origins[id] = proto.Origin{Added: from.Added, Incarnation: proto.AwaitedIncarnation}
-		}
 		incarnation := c.ballots[id].incarnation
 		if id == c.settings.ID {
 			incarnation = c.settings.Incarnation

@@ -47,9 +47,8 @@ type Limit struct {
 
 	AwaitsCommit bool // it gets each commit index even without entries, whatever Conditions.AnnouncedCommit says
 
-	SkipsTo      proto.Index // until it has this entry it gets a snapshot, even if the log would do
-	TakesStreams bool        // see [proto.HeartbeatResponse]
-	MayStream    bool        // a view of the state could be captured for it soon
+	SkipsTo   proto.Index // until it has this entry it gets a snapshot, even if the log would do
+	MayStream bool        // a view of the state could be captured for it soon
 }
 
 // SetConditions replaces the conditions.

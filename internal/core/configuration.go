@@ -196,11 +196,7 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 		}
 		c.putInForce(next)
 	}
-	contacts := state.Contacts
-	if c.legacyOrigins()[c.settings.ID].Added > 0 { // the contacts omit this node
-		contacts = append(slices.Clip(contacts), proto.Contact{ID: c.settings.ID, Incarnation: c.settings.Incarnation})
-	}
-	c.fillLegacyIncarnations(contacts)
+	c.fillLegacyIncarnations(state.Contacts)
 	c.removed = state.Removed && !c.Counts(c.configuration)
 	c.removals.since = c.configuration.Index
 	c.forgetConfigurations(c.commitIndex)

@@ -2,8 +2,6 @@ package core
 
 import (
 	"crypto/sha256"
-	"fmt"
-	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -39,37 +37,12 @@ func (c *Core) Identify(peers map[proto.NodeID]string) ([16]byte, proto.Learned)
 	return [16]byte(sum[:16]), next
 }
 
-// isCopy reports whether a directory is started as a copy. If its last name is unknown, it is a copy if mayBeCopy holds
-// and Peers has a majority at other addresses than the log. Fewer copies elect no leader, and the original refuses
-// them by their name.
+// isCopy reports whether a directory is started as a copy.
 func (c *Core) isCopy(fingerprint [16]byte, last proto.NameAndAddress, peers map[proto.NodeID]string) bool {
 	if last.IsKnown() {
 		return c.NameAndAddress().IsCopyOf(last)
 	}
-	isElsewhere := func(id proto.NodeID) uint64 {
-		m, _ := c.configuration.Member(id)
-		return proto.BoolToUint(id == c.settings.ID || peers[id] != "" && peers[id] != m.Address)
-	}
-	namesOthers := slices.ContainsFunc(c.configuration.Members, func(m proto.Member) bool { return m.ID != c.settings.ID && isElsewhere(m.ID) == 1 })
-	return namesOthers && c.mayBeCopy(fingerprint) && c.configuration.QuorumValue(isElsewhere) == 1
-}
-
-// mayBeCopy reports whether a directory whose last name is unknown has moved, and has a name that the
-// fingerprint does not confirm. The fingerprint can confirm it while a configuration still shows the initial members.
-func (c *Core) mayBeCopy(fingerprint [16]byte) bool {
-	own, isMember := c.configuration.Member(c.settings.ID)
-	if c.settings.Cluster == "" || !isMember || own.Address == c.settings.Address {
-		return false
-	}
-	return !slices.ContainsFunc(append(slices.Clip(c.earlier), c.configuration), func(one proto.Configuration) bool {
-		initialMembers := map[proto.NodeID]string{}
-		for _, m := range one.Members {
-			if one.Origins[m.ID].Added == 0 {
-				initialMembers[m.ID] = m.Address
-			}
-		}
-		return Bootstrap(c.settings.ID, c.settings.Cluster, c.settings.Group, initialMembers, 0).HardState.Fingerprint == fingerprint
-	})
+	return c.isUnnamedCopy(fingerprint, peers)
 }
 
 // recordName records how a node was started. A node that may be a copy waits until it has a leader.
@@ -102,23 +75,6 @@ func (c *Core) markedIfCopy(first proto.Configuration) proto.Configuration {
 		first.CopiedAt = c.log.Last()
 	}
 	return first
-}
-
-// ClaimedName returns the name that a candidate states. It is empty unless the node may be a copy.
-func (c *Core) ClaimedName() string {
-	if c.learned.LastUse.IsKnown() || !c.mayBeCopy(c.settings.Fingerprint) {
-		return ""
-	}
-	return c.settings.Cluster
-}
-
-// CheckName returns an error for a candidate that may be a copy, and has another name than this node.
-func (c *Core) CheckName(request proto.PeerRequest) error {
-	if r, ok := request.(*proto.VoteRequest); ok && r.Cluster != "" && r.Cluster != c.settings.Cluster {
-		return fmt.Errorf("%w: %s has moved and is configured for cluster %q, and %s belongs to cluster %q: it is treated as a copy",
-			proto.ErrWrongCluster, r.From, r.Cluster, c.settings.ID, c.settings.Cluster)
-	}
-	return nil
 }
 
 // keepFirstName records the cluster name that this node is about to give up, if that is the first. The fingerprint is a

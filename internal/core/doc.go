@@ -16,7 +16,7 @@
 //
 // docs/internals/departures.md explains what goes beyond it:
 //
-//   - message_checks.go: which incarnations and clusters count. legacy_incarnations.go: members of version 0.1.0.
+//   - message_checks.go: which incarnations and clusters count. old_data.go: what earlier releases have stored.
 //   - bootstrap.go, consent.go, seen_clusters.go, copy_detection.go, recovery.go: how a cluster gets and keeps its identity.
 //   - failover.go: an election before the timeout, once the leader's process has ended.
 //   - restore.go, divergence.go: the barriers around a restored state, and around one that differs.

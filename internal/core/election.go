@@ -110,7 +110,7 @@ func (c *Core) startElection(now time.Duration) {
 
 func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
-	request.Added, request.Address = c.configuration.Origins[c.settings.ID].Added, c.settings.Address
+	request.Address = c.settings.Address
 	request.Cluster = c.ClaimedName()
 	// After Node.Found, any request tells the receivers that the attempt is committed. So entry 1 must be durable first.
 	if c.joined && c.log.Last() == BootstrapIndex {

@@ -91,7 +91,6 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 			c.replyError(respond, c.stopOlderCopy(r))
 			return
 		}
-		c.recordLegacyIncarnations(r)
 		if c.log.LastTerm() == c.currentTerm {
 			c.commitTo(r.Commit)
 			c.checkRemoved(r.Configuration)

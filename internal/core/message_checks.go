@@ -34,14 +34,11 @@ func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response p
 	return c.handleRequest(now, e), nil
 }
 
-// HeaderOf returns the header of a request, with what the request means where it states nothing.
-func (c *Core) HeaderOf(request proto.PeerRequest) proto.Header {
+// headerOf returns the header of a request, with what the request means where it states nothing.
+func (c *Core) headerOf(request proto.PeerRequest) proto.Header {
 	h := proto.HeaderOf(request)
 	if call, ok := request.(*proto.ForwardRequest); ok && call.Kind == proto.ForwardJoin && h.Fingerprint == [16]byte{} {
 		h.Fingerprint = c.settings.Fingerprint // it belongs to no cluster yet
-	}
-	if beat, ok := request.(*proto.Heartbeat); ok && h.Disk == 0 {
-		h.Disk = legacyIncarnationIn(beat, c.settings.ID)
 	}
 	return h
 }
@@ -49,15 +46,12 @@ func (c *Core) HeaderOf(request proto.PeerRequest) proto.Header {
 // checkRequest returns an error unless a request is meant for this node and its incarnation. The node draws
 // its conclusions if the request shows that its cluster has gone on without this incarnation.
 func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
-	h, invalid := c.HeaderOf(e.Request), proto.CheckRequest(e.Request)
+	h, invalid := c.headerOf(e.Request), proto.CheckRequest(e.Request)
 	beat, isBeat := e.Request.(*proto.Heartbeat)
 	if (isBeat || carriesLog(e.Request)) && h.Fingerprint == [16]byte{} && c.IsNew() {
 		invalid = fmt.Errorf("%w: the request of leader %s has no fingerprint", proto.ErrInvalidMessage, h.From)
 	}
 	if invalid == nil && proto.GroupID(h.Group) == c.settings.Group {
-		if (isBeat || carriesLog(e.Request)) && c.isTakenForDataMember(h) {
-			return c.witnessUnknownTo(h.From)
-		}
 		c.joinCluster(now, h, e.Request)
 		c.abandonBootstrap(h, membersIn(e.Request))
 	}
@@ -106,9 +100,6 @@ func (c *Core) handleIncarnationQuery(now time.Duration, r *proto.VoteRequest, r
 	if err == nil && c.IsLoneInitialMember() { // it may give its incarnation up at any time
 		err = fmt.Errorf("%w: %s was started to bootstrap a cluster: "+proto.DiscardData+", and start it with Join", proto.ErrOtherDisk, c.settings.ID)
 	}
-	if err == nil && c.IsWitness() && !r.KnowsWitnesses {
-		err = c.witnessUnknownTo(h.From)
-	}
 	if err == nil {
 		c.noteInviter(h.From, r.Address)
 		if r.Added == 0 { // leaders ask for as long as a vacancy lasts, and that may be for another incarnation
@@ -147,9 +138,6 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 // before it sends anything, and the node's vote may be needed.
 func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.PeerRequest) {
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
-		return
-	}
-	if c.isTakenForDataMember(h) {
 		return
 	}
 	k := c.learned.Consent
@@ -224,7 +212,7 @@ func IsSameBootstrap(a, b uint64) bool { return a == b || a == 0 || b == 0 }
 // only member and has led it alone since. If another node then knows it with another incarnation, that
 // incarnation is lost and the cluster exists already. This node must neither vote nor lead.
 func (c *Core) IsLoneInitialMember() bool {
-	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.configuration.Index <= BootstrapIndex+1) // version 0.2.0 has no record
+	isFirst := c.SoleVoter() && (c.learned.IsAlone || c.hasFirstMembers())
 	if c.commitIndex > BootstrapIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
@@ -239,7 +227,7 @@ func (c *Core) IsLoneInitialMember() bool {
 func (c *Core) isReplaced(r *proto.Heartbeat) bool {
 	wasNamed := c.configuration.Origins[c.settings.ID].Incarnation == c.settings.Incarnation
 	isLater := r.Configuration > c.configuration.Index && r.Term >= c.currentTerm
-	isOtherNamed := legacyIncarnationIn(r, c.settings.ID) > 0
+	_, isOtherNamed := proto.FindIncarnation(r.Contacts, c.settings.ID)
 	return wasNamed && isLater && isOtherNamed && r.Founding == c.configuration.Founding && r.Founding > 0
 }
 

@@ -13,7 +13,7 @@ import (
 type Progress struct {
 	id          proto.NodeID
 	incarnation uint64          // Header.Disk of messages to it
-	contacts    []proto.Contact // the same in the form of version 0.1.0; nil if no incarnation is named
+	contacts    []proto.Contact // the same as Heartbeat.Contacts; nil if no incarnation is named
 
 	match proto.Index // up to here the follower's log is durable and matches the leader's; matchIndex in the thesis
 	next  proto.Index // the next entry to send; nextIndex in the thesis

@@ -127,7 +127,7 @@ func (c *Core) handleProposal(e CommandsProposed) {
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: e.Count, Body: e.Body}.WithChecksum())
 }
 
-// ComparisonMark is the data of an EntryNoop at which states are compared. Earlier releases ignore it.
+// ComparisonMark is the data of an EntryNoop at which states are compared.
 const ComparisonMark = "compare"
 
 // MarkProposed makes a leader append a mark.

@@ -9,7 +9,7 @@ import (
 // ClusterSeen reports that a node that knows a cluster has answered this node's join request.
 type ClusterSeen struct {
 	Peer    proto.NodeID
-	Members []proto.Contact // empty if it runs a release up to 0.2.0
+	Members []proto.Contact
 }
 
 // recordCluster makes a new node remember a member of a cluster, and the members that it lists. As long as one of

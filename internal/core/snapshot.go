@@ -213,7 +213,6 @@ func (c *Core) CompactLog(now time.Duration, upTo, keep proto.Index) {
 	if term, ok := c.log.Term(upTo); ok && upTo > c.log.Compacted().Index {
 		c.log.Compact(proto.EntryID{Index: upTo, Term: term})
 	}
-	c.forgetWitness()
 }
 
 // RecordRetention changes the durable record of what the driver keeps of the log, and returns the number of that change.

@@ -68,9 +68,7 @@ func (c *Core) chooseSnapshot(now time.Duration, p *Progress) {
 	case hasFile:
 	case c.WithholdsState(): // only the file of a restore may leave
 		return
-	case c.settings.DurableMachine && p.answered == 0: // its first answer says whether it takes a stream
-		return
-	case !c.settings.DurableMachine || !p.limit.TakesStreams:
+	case !c.settings.DurableMachine:
 		c.out.WantsSnapshot = true
 		return
 	case !p.limit.MayStream:
@@ -100,7 +98,7 @@ type ViewCaptured struct {
 }
 
 func (c *Core) handleViewCaptured(now time.Duration, e ViewCaptured) {
-	if p := c.Peer(e.To); p != nil && p.transfer == nil && p.limit.TakesStreams && !p.removed && c.NeedsSnapshot(p) && c.maySendSnapshot() && !c.WithholdsState() {
+	if p := c.Peer(e.To); p != nil && p.transfer == nil && !p.removed && c.NeedsSnapshot(p) && c.maySendSnapshot() && !c.WithholdsState() {
 		c.beginTransfer(now, p, e.ID)
 		p.transfer.isStreamed, p.transfer.view = true, e.View
 	}
@@ -112,7 +110,7 @@ const readAhead = 4
 // readChunks asks for further bytes once all that were read are sent, if the window has room.
 func (c *Core) readChunks(now time.Duration, p *Progress) {
 	t, chunk := p.transfer, c.chunkBytes(p)
-	room := t.roomAt(len(t.chunks), chunk, c.windowBound(p))
+	room := t.roomAt(len(t.chunks), chunk, c.inflightBytes(p))
 	if t.isReading || t.firstUnsent() >= 0 || room == 0 || t.size > 0 && t.readTo >= t.size {
 		return
 	}
@@ -145,7 +143,7 @@ func (c *Core) arrearsOfRate(p *Progress) int {
 // hasChunkFor reports whether a chunk was read for a follower, and fits into its window.
 func (c *Core) hasChunkFor(p *Progress) bool {
 	i := p.transfer.firstUnsent()
-	return i >= 0 && p.transfer.roomAt(i, c.chunkBytes(p), c.windowBound(p)) > 0
+	return i >= 0 && p.transfer.roomAt(i, c.chunkBytes(p), c.inflightBytes(p)) > 0
 }
 
 // IsRateLimited reports whether only the rate holds back the next chunk for a follower.
@@ -158,14 +156,6 @@ func (c *Core) IsRateLimited(now time.Duration, p *Progress) bool {
 func (c *Core) isOutrun(t *Transfer) bool { return c.log.Grown()-t.grown > t.moved }
 
 func (c *Core) chunkBytes(p *Progress) int { return max(1, c.settings.ChunkBytes>>p.slow) }
-
-// windowBound returns how many bytes of chunks may be under way. Earlier releases take one chunk at a time.
-func (c *Core) windowBound(p *Progress) int {
-	if !p.limit.TakesStreams {
-		return 0
-	}
-	return c.inflightBytes(p)
-}
 
 // Transfers returns how many snapshots this node is sending.
 func (c *Core) Transfers() (count int) {

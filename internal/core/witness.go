@@ -28,17 +28,6 @@ func (c *Core) checkOwnKind(next proto.Configuration) {
 	}
 }
 
-// isTakenForDataMember reports whether a witness that waits to be added gets a request without an incarnation. Version 0.1.0 adds
-// a node without asking what it is.
-func (c *Core) isTakenForDataMember(h proto.Header) bool {
-	return c.IsWitness() && h.Disk == 0 && c.settings.Fingerprint == [16]byte{}
-}
-
-// witnessUnknownTo returns the error with which a witness refuses to be added by a leader that would take it for a data member.
-func (c *Core) witnessUnknownTo(leader proto.NodeID) error {
-	return fmt.Errorf("%w: %s is a witness, which the release of %s does not know: update all members first", proto.ErrCannotFollow, c.settings.ID, leader)
-}
-
 // CheckWitnesses returns an error if a change to next breaks rule 1, or has a witness replace a member. The witness of the
 // configuration in force still counts, because the change may be lost.
 func (c *Core) CheckWitnesses(next proto.Configuration) error {
@@ -128,17 +117,6 @@ func (c *Core) mayCompactUpTo() proto.Index {
 		return min(c.floor, c.log.Durable())
 	}
 	return c.log.Last()
-}
-
-// forgetWitness drops the configurations with a witness that has been removed, once no start needs the entry of that removal.
-// Earlier releases then open the storage again.
-func (c *Core) forgetWitness() {
-	hasWitness := func(one proto.Configuration) bool { return one.Witness() != "" }
-	isCovered := c.configuration.Index <= max(c.snapshot.Index, c.log.Compacted().Index)
-	if isCovered && !hasWitness(c.configuration) && c.Counts(c.configuration) && slices.ContainsFunc(c.earlier, hasWitness) {
-		c.earlier = nil
-		c.NoteChange()
-	}
 }
 
 // needsStub reports whether a follower is a witness that lacks committed entries which are not in memory. It would only forget them.

@@ -55,16 +55,6 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 	}
 }
 
-// bytesBeforeSync returns by how much the log must grow before it is compacted. A snapshot that a caller has asked for counts
-// while it has the sessions for the log, because releases without checkpoints start only from that.
-func (d *Driver) bytesBeforeSync() uint64 {
-	s := &d.durable
-	if s.sessionBytes > 0 && s.requested > 0 && s.requested == d.compaction.last.index {
-		return d.compaction.size
-	}
-	return s.sessionBytes
-}
-
 func (d *Driver) noteDurable(e StateSynced) {
 	if e.Index > 0 && e.Index >= d.durable.index {
 		d.durable.index, d.durable.sessionBytes = e.Index, e.SessionBytes

@@ -371,7 +371,7 @@ func stopTime(c *core.Core) {
 // here waits have no length.
 func clearPenalties(d *Driver) {
 	c := d.core
-	d.backlog, d.oldLeader = fitness.Backlog{}, oldLeader{}
+	d.backlog = fitness.Backlog{}
 	d.backlog.Start(stepTime)
 	inside.Set(&d.backlog, "first", core.BootstrapIndex)
 	inside.Set(&d.backlog, "currentUntil", never)

@@ -75,7 +75,7 @@ func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
 // Scenario E17.
 func TestPromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){
-		"the leader uses leases, or is of version 0.1.0": func(r *rig, _ proto.NodeID) {
+		"the leader uses leases": func(r *rig, _ proto.NodeID) {
 			*inside.Field[time.Duration](r.core("a"), "settings.Lease") = electionTimeout / 2
 			r.pass(heartbeatInterval)
 			r.reportLeaderEnded("b")

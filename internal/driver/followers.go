@@ -35,12 +35,11 @@ type follower struct {
 	isFull       bool            // it has no disk space for commands
 	space        uint64          // see HeartbeatResponse.Room
 	restoreSpace uint64          // see HeartbeatResponse.RestoreRoom
-	lastKind     proto.EntryKind // the last kind of entries that it understands; 0 for version 0.1.0
+	lastKind     proto.EntryKind // the last kind of entries that it understands; 0 until it has answered
 	version      versionDigest
 	isHasty      bool // it has a shorter election timeout than this leader
 	pace         pace
 	cannotCall   bool // this leader
-	takesStreams bool
 
 	attempts attempts
 	hold     hold

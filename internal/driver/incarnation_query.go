@@ -122,9 +122,6 @@ func (d *Driver) incarnationInAnswer(e *core.ResponseReceived) (incarnation, err
 		return incarnation{}, fmt.Errorf("%w: %w", proto.ErrInvalidChange, e.Err)
 	case response == nil:
 		return incarnation{}, e.Err
-	case response.Address == "" && d.core.Term() >= proto.TermsPerHistory:
-		return incarnation{}, fmt.Errorf("%w: %s runs version 0.1.0, which does not know how sessions are named after a recovery: upgrade %s first",
-			proto.ErrInvalidChange, e.From, e.From)
 	default:
 		return incarnation{response.Incarnation, response.Witness}, nil
 	}

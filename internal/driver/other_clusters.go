@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -34,7 +33,7 @@ type clusterSurvey struct {
 }
 
 // advanceSurvey asks those of Config.Peers that may belong to another cluster. The question is
-// one for the status, which changes nothing in any release.
+// one for the status, which changes nothing.
 func (d *Driver) advanceSurvey(now time.Duration) {
 	c, s, timeout := d.core, &d.survey, d.core.ElectionTimeout()
 	if s.dueAt == 0 || c.Configuration().Index == 0 {
@@ -69,8 +68,7 @@ func (d *Driver) advanceSurvey(now time.Duration) {
 }
 
 // mayBeOtherCluster reports whether a node may belong to another cluster. A follower leaves the members to its leader
-// until that leader has found another cluster, unless the leader runs a release without surveys. So a healthy
-// cluster sends no questions, even during an election.
+// until that leader has found another cluster. So a healthy cluster sends no questions, even during an election.
 func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	c, timeout := d.core, d.core.ElectionTimeout()
 	_, isMember := c.Configuration().Member(id)
@@ -82,7 +80,7 @@ func (d *Driver) mayBeOtherCluster(now time.Duration, id proto.NodeID) bool {
 	case p != nil:
 		return now >= p.Contact()+timeout || !p.HasResponded() && slices.Contains(d.survey.foreign, id)
 	default:
-		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther || d.oldLeader.isFollowed
+		return now >= d.survey.ledAt+4*timeout || d.survey.leaderSeesOther
 	}
 }
 
@@ -92,18 +90,12 @@ func (d *Driver) handleSurveyAnswer(e *core.ResponseReceived) {
 	s.asking = Without(s.asking, e.From)
 	d.addresses.Outdate()
 	switch at, isKnown := slices.BinarySearch(s.foreign, e.From); {
-	case !isOtherCluster(e.Err):
+	case !errors.Is(e.Err, proto.ErrWrongCluster):
 		s.foreign = Without(s.foreign, e.From)
 	case !isKnown:
 		s.foreign = slices.Insert(slices.Clone(s.foreign), at, e.From)
 		s.isNews = true
 	}
-}
-
-// isOtherCluster reports whether a refusal comes from a node of another cluster. Up to version 0.2.0
-// an empty node refuses in the same way, and names a fingerprint of zeros.
-func isOtherCluster(err error) bool {
-	return errors.Is(err, proto.ErrWrongCluster) && !strings.Contains(err.Error(), fmt.Sprintf("%x", [16]byte{}))
 }
 
 func (d *Driver) handleOtherClustersFound(e OtherClustersFound) {

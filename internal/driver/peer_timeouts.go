@@ -15,7 +15,7 @@ import (
 // timeouts are the HeartbeatInterval and the ElectionTimeout of a member.
 type timeouts struct{ interval, election time.Duration }
 
-// checkTimeouts warns once about a peer whose timeouts do not fit this node's. Releases up to 0.2.0 state none.
+// checkTimeouts warns once about a peer whose timeouts do not fit this node's.
 func (d *Driver) checkTimeouts(peer proto.NodeID, interval, election uint64) {
 	theirs := timeouts{time.Duration(min(interval, math.MaxInt64/3)), time.Duration(min(election, math.MaxInt64))}
 	if theirs == (timeouts{d.core.HeartbeatInterval(), d.core.ElectionTimeout()}) { // the usual case takes no memory

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -22,8 +21,8 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
 
-		// The leader may have chosen before it knew of a divergence. One of an earlier release knows no penalties.
-		DeclinesHandover: c.IsDiverged() && d.servingLeader() != "" || d.oldLeader.isFollowed && d.penalty >= fitness.Unready,
+		// The leader may have chosen before it knew of a divergence.
+		DeclinesHandover: c.IsDiverged() && d.servingLeader() != "",
 
 		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
 		HoldsJointPhase:  d.holdsJointPhase(now),

@@ -88,7 +88,6 @@ func (d *Driver) sendProbes(now time.Duration) {
 	calls := p.Tick(now)
 	for _, call := range calls {
 		request := &proto.ForwardRequest{Header: c.Header(call.To, 0), Kind: proto.ForwardProbe, Payload: call.Payload}
-		request.Founding = 0 // an earlier release would refuse one that is not committed
 		put(&p.calls, request, call)
 		d.work.Requests = append(d.work.Requests, core.Request{To: call.To, Message: request, Term: c.Term(), Timeout: call.Timeout})
 	}

@@ -77,7 +77,7 @@ func addressIn(request proto.PeerRequest) string {
 
 // noteRequestOfOtherIncarnation learns from a request that was meant for another incarnation of this node.
 func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.PeerRequest) {
-	c, h := d.core, d.core.HeaderOf(request)
+	c, h := d.core, proto.HeaderOf(request)
 	if proto.ShowsElection(h) {
 		d.noteMissed(now)
 	}
@@ -108,7 +108,9 @@ func (d *Driver) receiveEntries(now time.Duration, r *proto.AppendEntries, e *co
 	taken, cost := d.space.Fit(fresh, r.LeaderCommit)
 	lacksSpace := taken.Len() < fresh.Len()
 	if lacksSpace {
-		e = d.shortened(r, fresh.First()-1+proto.Index(taken.Len()), e.Respond)
+		short := *r
+		short.Entries = proto.EntriesUpTo(r.Entries, fresh.First()-1+proto.Index(taken.Len()))
+		e = &core.RequestReceived{Request: &short, Respond: e.Respond}
 	}
 	response, isAccepted := d.deliver(now, e)
 	if !isAccepted || !d.follows(r.From, r.Term) {
@@ -207,8 +209,6 @@ func (d *Driver) receiveResult(now time.Duration, e *core.ResponseReceived) {
 		d.handleChecksumAnswer(now, e)
 	case isCall && call.Kind == proto.ForwardProbe:
 		d.handleProbeAnswer(now, call, e)
-	case isCall && call == d.oldLeader.question:
-		d.handleCommitAnswer(e)
 	case isCall && call.Kind == proto.ForwardStatus:
 		d.handleSurveyAnswer(e)
 	case isCall:
@@ -306,7 +306,7 @@ func (d *Driver) noteFailure(to proto.NodeID, term proto.Term) {
 // noteRefusal records that a member refuses a leader's requests because it has another incarnation, or is of another cluster.
 func (d *Driver) noteRefusal(now time.Duration, from proto.NodeID, err error) {
 	p := d.follower(from)
-	if s := &d.survey; p != nil && !p.IsRemoved() && isOtherCluster(err) && !slices.Contains(s.refusing, from) {
+	if s := &d.survey; p != nil && !p.IsRemoved() && errors.Is(err, proto.ErrWrongCluster) && !slices.Contains(s.refusing, from) {
 		s.refusing = append(slices.Clip(s.refusing), from)
 	}
 	if d.core.NoteOtherIncarnation(now, from, err) {

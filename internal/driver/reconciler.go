@@ -23,7 +23,7 @@ type reconciler struct {
 }
 
 // repairConsentTimeouts is for how many election timeouts a leader does not promote a member after consenting to its
-// repair. A node of version 0.2.0 does not report that it is about to give its incarnation up.
+// repair. The member may be about to give its incarnation up.
 const repairConsentTimeouts = 10
 
 func (d *Driver) reconcile(now time.Duration) {

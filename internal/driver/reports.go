@@ -45,7 +45,6 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 
 // readLeaderReport reads a heartbeat of this node's leader. answer is nil if the core has refused it.
 func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
-	d.oldLeader.isFollowed = beat.LeaderCommit == 0
 	if beat.LeaderCommit > core.BootstrapIndex {
 		d.backlog.Confirm(beat.LeaderCommit)
 	}
@@ -70,7 +69,7 @@ func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *prot
 		}
 		p.pace = pace{durationOf(answer.Reach), fitness.Past{Took: durationOf(answer.SaveWait), At: now}, fitness.Past{Took: durationOf(answer.ApplyWait), At: now}}
 	}
-	p.lastKind, p.version, p.takesStreams = answer.LastKind, versionDigest(answer.Version), answer.TakesStreams
+	p.lastKind, p.version = answer.LastKind, versionDigest(answer.Version)
 	p.isHasty, p.slack = answer.Timeout < uint64(d.core.ElectionTimeout()), 0
 	if !p.IsRemoved() {
 		d.recordDivergenceReport(p.ID(), answer.DiffersAt)

@@ -22,7 +22,7 @@ import (
 // snapshot to the stub a.
 func sendingSnapshot(t *testing.T) *rig {
 	r := newRig(t, "a b c")
-	r.tune = func(c *core.Settings) { c.ChunkBytes = 100 }
+	r.tune = func(c *core.Settings) { c.ChunkBytes, c.MaxInflightBytes = 100, 100 }
 	r.startAt("b", nodeState{log: "1 1 1 1 1 1 1 1 1 1 1 1", term: 1, commit: 12, compacted: 10})
 	r.drain()
 	r.appoint("b")

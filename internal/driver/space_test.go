@@ -80,13 +80,6 @@ func TestFullFollowerCommitsNoEntryThatItCouldNotReplace(t *testing.T) {
 	require.EqualValues(t, 1, r.core("b").Commit())
 }
 
-func TestFullFollowerAnswersAnEarlierReleaseWithAnError(t *testing.T) {
-	r := fullFollower(t)
-	r.driver("b").oldLeader.isFollowed = true
-	request := &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(2, 30<<10))}
-	require.ErrorIs(t, r.askAndDrain("a", "b", request).err, proto.ErrDiskFull)
-}
-
 // Scenario D10.
 func TestFullClusterElectsALeaderThatRefusesCommands(t *testing.T) {
 	r := newCluster(t, "a b c")

@@ -61,8 +61,7 @@ func (d *Driver) noteAbsences(now time.Duration) {
 	}
 }
 
-// penaltyOf adds what a leader sees of a follower to what the follower has reported. Earlier releases
-// report nothing.
+// penaltyOf adds what a leader sees of a follower to what the follower has reported.
 func (d *Driver) penaltyOf(now time.Duration, p *follower) fitness.Penalty {
 	c := d.core
 	seen := fitness.None

@@ -79,8 +79,7 @@ func (d *Driver) yieldTransfer(now time.Duration, p *follower) {
 // delaysOther reports whether a learner has the group's only transfer or its view, while a voter waits for that.
 func (d *Driver) delaysOther(now time.Duration, p *follower) bool {
 	return !d.holdsVote(p) && slices.ContainsFunc(d.followers, func(q *follower) bool {
-		awaitsFile := p.Transfer().IsStreamed() && d.compaction.isAwaited && !q.takesStreams && d.isGettingState(now, q) && !d.pausesSnapshots(now)
-		return q.Transfer() == nil && (q.AwaitsTransfer() && (d.isHosted || q.AwaitsView()) || awaitsFile) && d.isUrgent(now, q)
+		return q.Transfer() == nil && q.AwaitsTransfer() && (d.isHosted || q.AwaitsView()) && d.isUrgent(now, q)
 	})
 }
 
@@ -128,7 +127,7 @@ func (d *Driver) followTransfer(now time.Duration, p *follower) {
 
 // limitSnapshots sets how a follower may get a snapshot.
 func (d *Driver) limitSnapshots(now time.Duration, p *follower, limit *core.Limit) {
-	limit.TakesStreams, limit.SkipsTo = p.takesStreams, p.shortcut.to
+	limit.SkipsTo = p.shortcut.to
 	if d.lacksCompacted(p) || p.Match() < p.shortcut.to {
 		at, _ := d.snapshotLimit()
 		limit.MayStream = now >= p.attempts.retryAt && at >= p.shortcut.to && !p.state.isLacking && d.mayStream(now)

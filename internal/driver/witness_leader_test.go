@@ -41,7 +41,7 @@ func TestWitnessSaysWhatItIsAlthoughItsTermRisesBeforeItAnswers(t *testing.T) {
 	answer := answerOf[*proto.VoteResponse](r, asked)
 	require.Equal(t, term+2, answer.Term)
 	require.True(t, answer.Witness)
-	require.NotEmpty(t, answer.Address, "it would be taken for version 0.1.0")
+	require.NotEmpty(t, answer.Address)
 }
 
 // Each majority of four voters has one of any two data members.

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -26,9 +25,6 @@ func (p *pulses) advanceProbes(now time.Duration) (calls []reach.Call, isNews bo
 func (h *Host) sendProbe(c reach.Call) {
 	request := &proto.ForwardRequest{Header: proto.Header{From: h.settings.ID, To: c.To}, Kind: proto.ForwardProbe, Payload: c.Payload}
 	h.env.SendPulse(request, c.Timeout, func(response proto.PeerResponse, err error) {
-		if errors.Is(err, proto.ErrWrongCluster) { // a host of 0.3.0 has passed it to its replica of group 0, so it has arrived
-			err = nil
-		}
 		h.withLinks(func(p *pulses, now time.Duration) {
 			if finding := p.prober.End(now, c, response, err); finding != "" {
 				h.env.ReportLink(c.To, finding)

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/reach"
 )
 
 // pulseFromB passes a pulse of b to host a, and returns the answer.
@@ -79,17 +78,6 @@ func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
 		env.respond(&proto.ForwardResponse{Payload: proto.PulseAnswer{Link: 1, IsOneWay: isOneWay}.Marshal()}, nil)
 		require.Equal(t, want, h.unheard(h.Budgets.Host.Load()))
 	}
-}
-
-// Release 0.3.0 passes the probe of a host to its replica of group 0.
-func TestProbeThatAReplicaRefusesHasArrived(t *testing.T) {
-	h, tenant, book := openWithOldAddress(t)
-	env := &answeringEnv{bookEnv: book}
-	h.env = env
-	tenant.SetMembers([]proto.NodeID{"a", "b"})
-	h.Pulse()
-	env.respondToProbe(nil, proto.ErrWrongCluster)
-	require.Empty(t, h.Reach().CutOff(reach.Seat{Self: "a", Leader: "b"}))
 }
 
 func TestEpochIsAlignedAndStaysMonotonic(t *testing.T) {

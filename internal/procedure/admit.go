@@ -124,12 +124,8 @@ func (p *admitMember) decide(m *StepContext) Action {
 	if err != nil {
 		return fail(err)
 	}
-	if j.IsReturning { // the log overrides the ticket, unless version 0.2.0 has dropped an intent
-		role := min(j.Member.Role, s.Intended().Role)
-		if mayBeRemoved && s.Added > j.Generation {
-			role = s.Intended().Role
-		}
-		j.Member = proto.MergeMember(s.Intended(), proto.Member{Address: j.Member.Address, Role: role})
+	if j.IsReturning { // the log overrides the ticket
+		j.Member = proto.MergeMember(s.Intended(), proto.Member{Address: j.Member.Address, Role: returningRole(j, s, mayBeRemoved)})
 	}
 	if j.KeepsRole {
 		j.Member.Role = s.Intended().Role

@@ -105,8 +105,8 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 		err = fmt.Errorf("%w: %q", proto.ErrUnknownMember, id)
 	case p.request.Incarnation > 0 && proto.IncarnationsDiffer(s.Incarnation, p.request.Incarnation):
 		err = fmt.Errorf("%w: the cluster lists %s with another data directory than the one to be repaired", proto.ErrOtherDisk, id)
-	case s.Witness && !isWitness: // releases up to 0.3.0 take its intact directory for damaged, and cannot read the ticket
-		err = fmt.Errorf("%w: %s is a witness: start it with Config.Witness, in a release that has that", proto.ErrInvalidChange, id)
+	case s.Witness && !isWitness:
+		err = fmt.Errorf("%w: %s is a witness: start it with Config.Witness", proto.ErrInvalidChange, id)
 	case isWitness && !s.Witness && isKindKnown: // the cluster would lose a copy of its state
 		err = fmt.Errorf("%w: %s is a data member: start it without Config.Witness", proto.ErrInvalidChange, id)
 	case m.WithholdsState:

@@ -106,8 +106,6 @@ func (p *forwardedMemberCall) Step(m *StepContext) Action {
 		return fail(fmt.Errorf("%w: %s, which asks for a change", proto.ErrUnknownMember, p.request.From))
 	case m.Role != proto.Leader: // the call is never forwarded again
 		return fail(&proto.NotLeaderError{Leader: m.Leader, Address: m.LeaderAddress})
-	case c.Basis > 0 && m.Configuration.Index > c.Basis:
-		return fail(fmt.Errorf("%w: entry %d has changed the members since the call was sent", proto.ErrChangeInProgress, m.Configuration.Index))
 	case c.Timeout > 0:
 		m.Deadline = m.Now + min(c.Timeout, maxCallTime)
 	}
@@ -172,7 +170,6 @@ func (p *ensureOnAnyMember) Step(m *StepContext) Action {
 			return p.giveUp(m)
 		}
 		call := p.call
-		call.Basis = m.Commit
 		if p.hadSlot || p.hasChanged {
 			call.Expected = p.confirmed
 		}

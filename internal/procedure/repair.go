@@ -323,10 +323,6 @@ func (p *ReplaceDisk) afterAsking(m *StepContext) Action {
 		}
 		return m.pause(m.ElectionTimeout)
 	}
-	if earlier := p.found.Ticket; earlier != nil && granted.Intents[m.Self.ID] == (proto.Intent{}) {
-		was, _ := earlier.Member(m.Self.ID) // a leader of version 0.2.0 takes a voter that returns for a learner
-		granted = proto.NewTicket(granted.Fingerprint, granted.Configuration, was)
-	}
 	p.state = replaceMovingFiles
 	return QuarantineFiles{granted, proto.ErrorText(p.Damage)}
 }

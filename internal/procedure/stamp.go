@@ -11,8 +11,6 @@ import (
 // changes the members or the leader has a stamp: the term, the configuration, and how often the leader has confirmed
 // the members in question since. Each call that succeeds changes one of these. The leader acts only on the stamp that
 // is current. It refuses any other and returns the current one, with which a sender that still waits asks again.
-//
-// Releases up to 0.3.0 send no stamp, and ignore one.
 
 // Confirmations counts the calls that have succeeded on a leader without an entry, because they found nothing to change.
 type Confirmations struct {

@@ -94,7 +94,7 @@ func (c *codec) invalid() error {
 	return fmt.Errorf("%w: %s: field %d: %w", ErrInvalidMessage, c.message, c.count, c.err)
 }
 
-// optionalFields begins the fields that version 0.1.0 does not have.
+// optionalFields begins the fields that a peer of version 0.4.0, or a stored record, may lack.
 func (c *codec) optionalFields() { c.optional = true }
 
 // next begins a field. It returns false after an error, or if the field is missing.
@@ -126,10 +126,8 @@ func (c *codec) header(h *Header) {
 	number(c, &h.Incarnation)
 }
 
-// headerTail handles the fields of a header that version 0.1.0 lacks. They follow the request's fields of that
-// version.
+// headerTail handles the fields of a header that come amid the request's own.
 func (c *codec) headerTail(h *Header) {
-	c.optionalFields()
 	number(c, &h.Disk)
 	number(c, &h.Founding)
 }
@@ -185,16 +183,6 @@ func number[T ~uint8 | ~uint16 | ~uint64](c *codec, n *T) {
 	}
 }
 
-// trailingNumbers handles the last fields of a message. It writes no zeros at the end.
-func (c *codec) trailingNumbers(all ...*uint64) {
-	for !c.reading && len(all) > 0 && *all[len(all)-1] == 0 {
-		all = all[:len(all)-1]
-	}
-	for _, n := range all {
-		number(c, n)
-	}
-}
-
 func (c *codec) flag(f *bool) {
 	if !c.next() {
 		return
@@ -204,27 +192,6 @@ func (c *codec) flag(f *bool) {
 		return
 	}
 	*f = c.r.Bool()
-}
-
-// trailingFlags handles flags at the end of a message. It writes none after the last one that is set.
-func (c *codec) trailingFlags(all ...*bool) {
-	for !c.reading && len(all) > 0 && !*all[len(all)-1] {
-		all = all[:len(all)-1]
-	}
-	for _, f := range all {
-		c.flag(f)
-	}
-}
-
-// lastFlag handles a flag at the end of a message, which is written only if it is set.
-func (c *codec) lastFlag(f *bool) {
-	c.optionalFields()
-	if c.reading {
-		*f = false
-	}
-	if c.reading || *f {
-		c.flag(f)
-	}
 }
 
 // member handles the ID of a node. Unlike node, it refuses an empty ID.

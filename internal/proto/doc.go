@@ -10,7 +10,7 @@
 //   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go and divergence.go.
 //   - Members: member.go, duties.go, configuration.go, intent.go, slot.go, witness.go.
 //   - Records on disk: storage.go, hard_state.go, learned.go, retention.go, directory_copy.go, snapshot.go, checkpoint.go, backup.go,
-//     repair_ticket.go, cluster_record.go. The space for them: disk_space.go.
+//     repair_ticket.go, cluster_record.go. The space for them: disk_space.go. What earlier releases wrote: old_data.go.
 //   - What callers pass and get: read_options.go, result.go, status.go, role.go, readiness.go.
 //   - Errors: errors.go, error_causes.go, advice.go, and their codes on the wire in error_codes.go.
 //   - Shared by all: limits.go, sorted_keys.go.

@@ -87,7 +87,7 @@ func ForwardedOutcome(r *ForwardResponse, from NodeID) (Result, error) {
 		return Result{}, &ConfigurationMismatchError{Have: r.Index}
 	}
 	var err error = &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
-	if r.DiskFull && r.Code == CodeNotAccepted { // an earlier release would not know a new code for a refusal
+	if r.DiskFull && r.Code == CodeNotAccepted {
 		err = WithSentinel(err, ErrDiskFull)
 	}
 	return Result{}, err

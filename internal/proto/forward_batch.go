@@ -15,7 +15,7 @@ const (
 	MaxListedBytes    = 128 << 10
 )
 
-// CommandList is the payload of a ForwardCommands. An empty list asks whether the leader takes such calls.
+// CommandList is the payload of a ForwardCommands. A node of version 0.4.0 begins with an empty one.
 type CommandList struct {
 	Ticket  uint64 // a random number, which each [OutcomeList] repeats
 	Count   uint64

@@ -9,7 +9,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// An earlier release skips the flag, and must still see that the command was not accepted.
 func TestDiskFullIsForwardedWithAKnownCode(t *testing.T) {
 	var response ForwardResponse
 	require.NoError(t, response.UnmarshalBinary(testenv.Encode(t, NewForwardResponse(Result{}, fmt.Errorf("%w: on a", ErrDiskFull)))))

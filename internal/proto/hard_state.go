@@ -5,18 +5,10 @@ import (
 	"slices"
 )
 
-// recoveredMark precedes the hard state of a node whose cluster was recovered. Version 0.1.0
-// refuses to start with it. That version names sessions by their index alone, so it would not
-// execute the same commands as the other members.
-const recoveredMark = "\xc0" // nil in MessagePack
-
 // AppendHardState appends the hard state to dst, encoded like a message.
 func AppendHardState(h *HardState, dst []byte) ([]byte, error) {
 	if IsOfWitness(h) {
 		dst = append(dst, witnessMark...)
-	}
-	if h.Term >= TermsPerHistory {
-		dst = append(dst, recoveredMark...)
 	}
 	c := newEncoder(dst, "HardState")
 	h.fields(&c)
@@ -26,7 +18,7 @@ func AppendHardState(h *HardState, dst []byte) ([]byte, error) {
 // UnmarshalHardState reads what AppendHardState wrote. It copies what it keeps.
 func UnmarshalHardState(h *HardState, data []byte) error {
 	data = bytes.TrimPrefix(data, []byte(witnessMark))
-	c := newDecoder(append([]byte(nil), bytes.TrimPrefix(data, []byte(recoveredMark))...), "HardState")
+	c := newDecoder(append([]byte(nil), withoutRecoveredMark(data)...), "HardState")
 	h.fields(&c)
 	return c.finishDecoding()
 }
@@ -95,7 +87,7 @@ type HardState struct {
 	Configurations []ConfigurationEntry
 }
 
-// Contact names the incarnation of another member, in the form of version 0.1.0.
+// Contact names the incarnation of a member.
 // The root package documents its fields.
 type Contact struct {
 	ID          NodeID

@@ -7,7 +7,7 @@ import (
 )
 
 // Intent is what a configuration says about the future of a member or a vacancy. It never changes what
-// counts: only Member.Role and the named incarnation do. So releases up to 0.2.0 may skip it.
+// counts: only Member.Role and the named incarnation do.
 type Intent struct {
 	Role     MemberRole // Voter: it is promoted once it has caught up; Learner: it was demoted; 0: it stays what it is
 	Stage    Stage
@@ -25,7 +25,6 @@ type Intent struct {
 	LacksVote bool
 
 	// Replaces is the member whose role this learner gets once it has caught up, in the change that removes that member.
-	// A leader up to version 0.3.0 only promotes the learner.
 	Replaces NodeID
 }
 

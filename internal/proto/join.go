@@ -45,18 +45,12 @@ func (r JoinCall) Marshal() []byte {
 func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	var c MemberCall
 	r := wire.NewReader(data)
-	left := c.readFields(&r)
-	if left > 0 {
-		request.Cluster, left = r.String(len(data)), left-1
+	left := c.readFields(&r) - 6
+	if left < 0 {
+		r.Fail("a field is missing")
 	}
-	if left > 1 {
-		request.IsReturning, request.Generation, left = r.Bool(), Index(r.Uint()), left-2
-	}
-	for _, flag := range []*bool{&request.MayBeCopy, &request.Declines, &request.KeepsRole} {
-		if left > 0 {
-			*flag, left = r.Bool(), left-1
-		}
-	}
+	request.Cluster, request.IsReturning, request.Generation = r.String(len(data)), r.Bool(), Index(r.Uint())
+	request.MayBeCopy, request.Declines, request.KeepsRole = r.Bool(), r.Bool(), r.Bool()
 	if left > 0 {
 		request.Invitation, left = r.Bytes(), left-1
 	}
@@ -88,9 +82,9 @@ func (a *JoinResponse) fields(c *codec) {
 	c.fingerprint(&a.Fingerprint)
 	number(c, &a.Incarnation)
 	c.contacts(&a.Invited)
-	c.optionalFields()
 	c.contacts(&a.Members)
-	c.lastFlag(&a.HasListened)
+	c.optionalFields()
+	c.flag(&a.HasListened)
 }
 
 // Marshal returns the payload of the response.
@@ -101,8 +95,7 @@ func (a JoinResponse) Marshal() []byte {
 	return data
 }
 
-// DecodeJoinResponse reads what Marshal wrote. It returns the zero value for other data, because releases
-// up to 0.2.0 send none if they know a cluster.
+// DecodeJoinResponse reads what Marshal wrote. It returns the zero value for other data, or for none.
 func DecodeJoinResponse(data []byte) (a JoinResponse) {
 	c := newDecoder(data, "joinAnswer")
 	a.fields(&c)

@@ -30,11 +30,4 @@ func TestJoinCallsAreChecked(t *testing.T) {
 		_, err := DecodeJoinCall(call.Marshal()[:n])
 		require.ErrorIs(t, err, ErrInvalidMessage, "%d bytes", n)
 	}
-
-	call.MayBeCopy = true
-	short := call.Marshal()
-	short[0]-- // the length of the array, which now ends before Declines
-	got, err = DecodeJoinCall(short[:len(short)-1])
-	require.NoError(t, err)
-	require.Equal(t, call, got)
 }

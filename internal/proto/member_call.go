@@ -16,10 +16,6 @@ type MemberCall struct {
 	Expected Index
 	Changes  []MemberChange
 	Timeout  time.Duration // until the caller's deadline; 0: it has none
-
-	// Basis is the commit index of a caller that may repeat the call. The leader refuses it if the members have
-	// changed since. It takes the place of ForwardRequest.Stamp if either end runs version 0.3.0. 0: none.
-	Basis Index
 }
 
 // DecodeMemberCall returns the call in a request.
@@ -61,10 +57,9 @@ func (c MemberCall) HoldsIn(configuration Configuration) bool {
 	})
 }
 
-// Marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout, "", basis].
-// Version 0.2.0 reads the fourth field as the cluster name of a [JoinCall].
+// Marshal encodes the call as [expected, [[kind, force, id, address, role, priority, metadata], ...], timeout].
 func (c MemberCall) Marshal() []byte {
-	return wire.AppendUint(wire.AppendString(c.appendFields(wire.AppendArrayLen(nil, 5)), ""), uint64(c.Basis))
+	return c.appendFields(wire.AppendArrayLen(nil, 3))
 }
 
 func (c MemberCall) appendFields(b []byte) []byte {
@@ -81,12 +76,7 @@ func (c MemberCall) appendFields(b []byte) []byte {
 // unmarshal reads what Marshal wrote, and ignores further fields.
 func (c *MemberCall) unmarshal(data []byte) error {
 	r := wire.NewReader(data)
-	left := c.readFields(&r)
-	if left > 1 {
-		r.Skip(1)
-		c.Basis, left = Index(r.Uint()), left-2
-	}
-	r.Skip(left)
+	r.Skip(c.readFields(&r))
 	if r.Err() != nil {
 		return fmt.Errorf("%w: call about members: %w", ErrInvalidMessage, r.Err())
 	}
@@ -116,11 +106,9 @@ func (c *MemberCall) readFields(r *wire.Reader) (left int) {
 		}
 		c.Changes = append(c.Changes, MemberChange{Kind: ChangeKind(kind), Member: m, Force: force})
 	}
-	if fields > 2 {
-		c.Timeout = time.Duration(min(r.Uint(), math.MaxInt64))
-	}
-	if fields < 2 {
+	c.Timeout = time.Duration(min(r.Uint(), math.MaxInt64))
+	if fields < 3 {
 		r.Fail("not a call about members")
 	}
-	return fields - min(fields, 3)
+	return max(0, fields-3)
 }

@@ -23,16 +23,6 @@ func TestMemberCallsAreChecked(t *testing.T) {
 	require.ErrorIs(t, new(MemberCall).unmarshal(many.Marshal()), ErrInvalidMessage)
 }
 
-func TestMemberCallsFitVersion020(t *testing.T) {
-	old := []byte("\x94\x05\x91\x97\x00\xc2\xa1a\xa3a:1\x00\x00\xc4\x01m\x07\xa0") // as that version writes it
-	want := MemberCall{Expected: 5, Changes: []MemberChange{{Member: Member{ID: "a", Address: "a:1", Metadata: []byte("m")}}}, Timeout: 7}
-	var c MemberCall
-	require.NoError(t, c.unmarshal(old))
-	require.Equal(t, want, c)
-	want.Basis = 9
-	require.Equal(t, slices.Concat([]byte{0x95}, old[1:], []byte{9}), want.Marshal(), "it skips a further field")
-}
-
 func FuzzCallsAboutMembers(f *testing.F) {
 	f.Add(NewMemberCall(Member{ID: "a", Address: "a:1"}).Marshal())
 	f.Add(JoinResponse{Incarnation: 3, Invited: []Contact{{"a", 4}}}.Marshal())

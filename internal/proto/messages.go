@@ -15,8 +15,7 @@ type Header struct {
 	Founding    uint64
 }
 
-// Values of Header.Disk that name no incarnation. Incarnations are odd, and so is the mark of version 0.1.0
-// for an incarnation that does not count.
+// Values of Header.Disk that name no incarnation. Incarnations are odd.
 const (
 	AnyInitialMember   uint64 = math.MaxUint64 - 1 // the log does not name this initial member yet
 	WhichIncarnation   uint64 = math.MaxUint64 - 3 // a leader asks a node for its incarnation, before it adds it
@@ -41,9 +40,8 @@ type VoteRequest struct {
 	PreVote      bool
 	Transfer     bool // the leader asked for this election: stickiness does not refuse it (§3.10)
 
-	// Added is the entry that added the candidate, as far as it knows, or 0 for an initial member.
-	// Only nodes of version 0.1.0 use that. In a question for the receiver's incarnation it is the entry that
-	// has given the receiver a vacancy, if the leader wants only the incarnation that it has admitted.
+	// Added, in a question for the receiver's incarnation, is the entry that has given the receiver a vacancy, if the
+	// leader wants only the incarnation that it has admitted.
 	Added Index
 
 	Address string // where the sender listens
@@ -55,7 +53,7 @@ type VoteRequest struct {
 	// It is nil if there are none, and a pointer so that requests stay comparable.
 	Members *[]Contact
 
-	// KnowsWitnesses is set in a question for the receiver's incarnation. Releases up to 0.3.0 do not set it.
+	// KnowsWitnesses is set in a question for the receiver's incarnation. A witness of version 0.4.0 requires that.
 	KnowsWitnesses bool
 }
 
@@ -75,7 +73,6 @@ func (m *VoteRequest) fields(c *codec) {
 	c.flag(&m.PreVote)
 	c.flag(&m.Transfer)
 	number(c, &m.Added)
-	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.Cluster)
 	c.headerTail(&m.Header)
@@ -88,7 +85,8 @@ func (m *VoteRequest) fields(c *codec) {
 	} else if c.reading {
 		m.Members = nil
 	}
-	c.lastFlag(&m.KnowsWitnesses)
+	c.optionalFields()
+	c.flag(&m.KnowsWitnesses)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -132,13 +130,9 @@ func (m *VoteResponse) fields(c *codec) {
 	number(c, &m.Refusal)
 	c.node(&m.Leader)
 	number(c, &m.Incarnation)
-	c.optionalFields()
 	c.address(&m.Address)
 	c.address(&m.LeaderAddress)
-	if !c.reading && !m.Witness {
-		c.trailingNumbers((*uint64)(&m.Dismissal))
-		return
-	}
+	c.optionalFields()
 	number(c, &m.Dismissal)
 	c.flag(&m.Witness)
 }
@@ -180,7 +174,7 @@ type Heartbeat struct {
 	Commit        Index
 	Round         uint64 // counts the leader's rounds of heartbeats
 	LeaderAddress string
-	// Contacts holds the receiver and Header.Disk, for receivers of version 0.1.0.
+	// Contacts holds the receiver and Header.Disk, if a configuration of the leader has named that incarnation.
 	Contacts []Contact
 	// Configuration is the index of the leader's configuration.
 	Configuration Index
@@ -189,7 +183,7 @@ type Heartbeat struct {
 	// NoLease says that the leader uses no lease in this term, so the receiver promises it no quiet time.
 	NoLease bool
 	// LeaderCommit is the leader's commit index, by which the receiver judges its lag. It is 1 until the
-	// leader has committed an entry of its term. Releases up to 0.2.0 send 0.
+	// leader has committed an entry of its term.
 	LeaderCommit Index
 	// OtherCluster says that the leader has found another cluster, so the receiver checks its Peers too.
 	OtherCluster bool
@@ -200,8 +194,7 @@ type Heartbeat struct {
 	// not answered the last heartbeat. Cluster is the leader's Config.Cluster then.
 	Members []Contact
 	Cluster string
-	// Interval and Timeout are the sender's HeartbeatInterval and ElectionTimeout, in nanoseconds. Releases up to
-	// 0.2.0 send 0.
+	// Interval and Timeout are the sender's HeartbeatInterval and ElectionTimeout, in nanoseconds.
 	Interval, Timeout uint64
 	// CommonKind is the last kind of entries that the members of Configuration are known to understand, or 0.
 	CommonKind uint64
@@ -219,7 +212,6 @@ func (m *Heartbeat) fields(c *codec) {
 	c.address(&m.LeaderAddress)
 	c.contacts(&m.Contacts)
 	number(c, &m.Configuration)
-	c.optionalFields()
 	number(c, &m.Match)
 	c.headerTail(&m.Header)
 	c.flag(&m.NoLease)
@@ -228,14 +220,12 @@ func (m *Heartbeat) fields(c *codec) {
 	number(c, &m.DiffersAt)
 	c.contacts(&m.Members)
 	c.address(&m.Cluster)
-	if !c.reading && !m.OthersHaveSpace {
-		c.trailingNumbers(&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion)
-		return
-	}
-	for _, n := range [...]*uint64{&m.Interval, &m.Timeout, &m.CommonKind, &m.CommonVersion} {
-		number(c, n)
-	}
-	c.lastFlag(&m.OthersHaveSpace)
+	c.optionalFields()
+	number(c, &m.Interval)
+	number(c, &m.Timeout)
+	number(c, &m.CommonKind)
+	number(c, &m.CommonVersion)
+	c.flag(&m.OthersHaveSpace)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -259,8 +249,7 @@ type HeartbeatResponse struct {
 	Quiet       uint64 // nanoseconds for which the responder refuses votes after a heartbeat, at least
 	Address     string // where the responder listens
 
-	// LastKind is the last kind of entries that the responder understands. Version 0.1.0 sends 0 and
-	// understands those up to [EntryCloseSession].
+	// LastKind is the last kind of entries that the responder understands.
 	LastKind EntryKind
 
 	// Handicap is the responder's penalty: 0 if it could serve as leader at once, and the higher the worse it would.
@@ -275,11 +264,11 @@ type HeartbeatResponse struct {
 	DiskFull bool
 	// Room is for how many bytes of commands it has disk space, at least 1. It is 0 if the responder knows no limit.
 	Room uint64
-	// Version is a digest of its ApplicationVersion, or 0 if that is empty. Releases up to 0.3.0 send 0.
+	// Version is a digest of its ApplicationVersion, or 0 if that is empty.
 	Version uint64
 
-	// How fast the responder is, in nanoseconds. Reach is how long a probe of a majority takes, the largest int64 if that
-	// fails, and 0 in releases up to 0.3.0. SaveWait and ApplyWait are how long entries have lately waited for its disk and
+	// How fast the responder is, in nanoseconds. Reach is how long a probe of a majority takes, or the largest int64 if that
+	// fails. SaveWait and ApplyWait are how long entries have lately waited for its disk and
 	// its state machine.
 	Reach, SaveWait, ApplyWait uint64
 
@@ -287,12 +276,12 @@ type HeartbeatResponse struct {
 	CannotCall bool
 
 	// TakesStreams says that the responder takes [MaxChunks] chunks of a snapshot at once, in any order, and a snapshot
-	// whose size is not known before its end. Releases up to 0.3.0 do not.
+	// whose size is not known before its end. It is always set: a leader of version 0.4.0 goes by it.
 	TakesStreams bool
 	// LacksState says that its state machine has yet to restore a snapshot.
 	LacksState bool
 
-	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
+	// RestoreRoom is like Room, for the state of a backup.
 	RestoreRoom uint64
 
 	// A witness takes WitnessRoom bytes of entries after WitnessLast, the end of its log, until it is full. From then on
@@ -306,35 +295,26 @@ func (m *HeartbeatResponse) fields(c *codec) {
 	number(c, &m.Round)
 	number(c, &m.Incarnation)
 	number(c, &m.Quiet)
-	c.optionalFields()
 	c.address(&m.Address)
 	number(c, &m.LastKind)
 	number(c, &m.Handicap)
 	number(c, &m.DiffersAt)
-	hasPace := m.Reach|m.SaveWait|m.ApplyWait|m.RestoreRoom|m.WitnessWindow != 0 || m.CannotCall || m.TakesStreams || m.LacksState
-	if !c.reading && !m.DiskFull && m.Room == 0 && m.Version == 0 && !hasPace {
-		c.trailingNumbers(&m.Interval, &m.Timeout)
-		return
-	}
+	c.optionalFields()
 	number(c, &m.Interval)
 	number(c, &m.Timeout)
 	c.flag(&m.DiskFull)
-	if !c.reading && !hasPace {
-		c.trailingNumbers(&m.Room, &m.Version)
-		return
-	}
-	for _, n := range [...]*uint64{&m.Room, &m.Version, &m.Reach, &m.SaveWait, &m.ApplyWait} {
-		number(c, n)
-	}
-	if !c.reading && m.RestoreRoom|m.WitnessWindow == 0 {
-		c.trailingFlags(&m.CannotCall, &m.TakesStreams, &m.LacksState)
-		return
-	}
-	for _, f := range [...]*bool{&m.CannotCall, &m.TakesStreams, &m.LacksState} {
-		c.flag(f)
-	}
+	number(c, &m.Room)
+	number(c, &m.Version)
+	number(c, &m.Reach)
+	number(c, &m.SaveWait)
+	number(c, &m.ApplyWait)
+	c.flag(&m.CannotCall)
+	c.flag(&m.TakesStreams)
+	c.flag(&m.LacksState)
 	number(c, &m.RestoreRoom)
-	c.trailingNumbers((*uint64)(&m.WitnessLast), &m.WitnessRoom, &m.WitnessWindow)
+	number(c, &m.WitnessLast)
+	number(c, &m.WitnessRoom)
+	number(c, &m.WitnessWindow)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -414,7 +394,8 @@ func (m *AppendResponse) fields(c *codec) {
 	number(c, &m.ConflictIndex)
 	number(c, &m.ConflictTerm)
 	number(c, &m.Incarnation)
-	c.lastFlag(&m.DiskFull)
+	c.optionalFields()
+	c.flag(&m.DiskFull)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -426,6 +407,7 @@ func (m AppendResponse) AppendBinary(dst []byte) ([]byte, error) {
 
 // UnmarshalBinary reads what AppendBinary wrote. The message aliases data.
 func (m *AppendResponse) UnmarshalBinary(data []byte) error {
+	*m = AppendResponse{}
 	c := newDecoder(data, "AppendResponse")
 	m.fields(&c)
 	return c.finishDecoding()
@@ -513,7 +495,8 @@ func (m *TimeoutNow) fields(c *codec) {
 	number(c, &m.Term)
 	c.headerTail(&m.Header)
 	c.flag(&m.Named)
-	c.lastFlag(&m.HasFailed)
+	c.optionalFields()
+	c.flag(&m.HasFailed)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -604,9 +587,8 @@ func (m *ForwardRequest) fields(c *codec) {
 	c.bytes(&m.Payload)
 	c.headerTail(&m.Header)
 	number(c, &m.SenderTerm)
-	if c.reading || len(m.Stamp) > 0 {
-		c.bytes(&m.Stamp)
-	}
+	c.optionalFields()
+	c.bytes(&m.Stamp)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].
@@ -648,10 +630,8 @@ func (m *ForwardResponse) fields(c *codec) {
 	c.text(&m.Message, math.MaxInt)
 	c.bytes(&m.Payload)
 	c.optionalFields()
-	if c.reading || len(m.Wrapped) > 0 || m.DiskFull {
-		c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
-	}
-	c.lastFlag(&m.DiskFull)
+	c.texts(&m.Wrapped, maxApplyErrors, maxApplyErrorText)
+	c.flag(&m.DiskFull)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

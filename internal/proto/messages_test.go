@@ -230,44 +230,21 @@ func referenceEncoding(t *testing.T, m anyMessage) []byte {
 // headerFields is how many fields of a header come first.
 const headerFields = 5
 
-// laterFields is how many fields, at the end, the messages of version 0.1.0 lack.
-var laterFields = map[string]int{
-	"VoteRequest": 6, "VoteResponse": 2, "Heartbeat": 9, "HeartbeatResponse": 4,
-	"AppendEntries": 2, "InstallSnapshot": 2, "TimeoutNow": 3, "ForwardRequest": 3,
-}
-
 // afterHeader are the fields that follow the whole header.
 var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbeat.Members", "Heartbeat.Cluster",
 	"Heartbeat.NoLease", "Heartbeat.LeaderCommit", "Heartbeat.OtherCluster", "Heartbeat.DiffersAt", "TimeoutNow.Named", "ForwardRequest.SenderTerm"}
 
-// ifSet are the fields that are written only if they, or later ones, are set.
-var ifSet = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
+// optional are the fields at the end that a message may lack.
+var optional = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
 	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "TakesStreams", "LacksState", "RestoreRoom", "HasFailed", "OthersHaveSpace",
 	"KnowsWitnesses", "Witness", "WitnessLast", "WitnessRoom", "WitnessWindow"}
 
-// withAllFields sets the fields in ifSet, as a later release does that writes further ones.
-func withAllFields(m anyMessage) anyMessage {
-	for _, name := range ifSet {
-		switch field := reflect.ValueOf(m).Elem().FieldByName(name); {
-		case field.CanUint():
-			field.SetUint(1)
-		case field.Kind() == reflect.Bool:
-			field.SetBool(true)
-		case field.IsValid() && name == "Stamp":
-			field.SetBytes([]byte{1})
-		case field.IsValid():
-			field.Set(reflect.ValueOf([]string{"w"}))
-		}
-	}
-	return m
-}
-
 // wireFields returns the fields of a message in the order of its encoding. That is the order of declaration,
-// except that the header's last fields and those in afterHeader come at the end. Those in ifSet follow them.
+// except that the header's last fields and those in afterHeader come at the end. Those in optional follow them.
 func wireFields(v reflect.Value) []reflect.Value {
 	var fields, last, extra []reflect.Value
 	for i := range v.NumField() {
-		if slices.Contains(ifSet, v.Type().Field(i).Name) {
+		if slices.Contains(optional, v.Type().Field(i).Name) {
 			extra = append(extra, v.Field(i))
 		} else if v.Type().Field(i).Anonymous {
 			header := wireFields(v.Field(i))
@@ -278,9 +255,6 @@ func wireFields(v reflect.Value) []reflect.Value {
 			fields = append(fields, v.Field(i))
 		}
 	}
-	for len(extra) > 0 && extra[len(extra)-1].IsZero() {
-		extra = extra[:len(extra)-1]
-	}
 	return slices.Concat(fields, last, extra)
 }
 
@@ -290,7 +264,7 @@ func TestMessagesMatchTheMsgpackLibrary(t *testing.T) {
 	})
 }
 
-// goldenMessages returns the messages whose bytes are under testdata. They must never change.
+// goldenMessages returns the messages whose bytes are under testdata. They may only gain fields at the end.
 func goldenMessages() []anyMessage {
 	header := Header{
 		Fingerprint: [16]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15},
@@ -379,7 +353,7 @@ func TestUnknownTrailingFieldIsSkipped(t *testing.T) {
 		msgpack.RawMessage{0xd4, 1, 2}, msgpack.RawMessage{0xc7, 2, 1, 3, 4},
 	))
 	forEachMessage(t, func(t *testing.T, m anyMessage) {
-		data := withExtraFields(t, testenv.Encode(t, withAllFields(m)), 11, later.Bytes())
+		data := withExtraFields(t, testenv.Encode(t, m), 11, later.Bytes())
 		got := newLike(m)
 		require.NoError(t, got.UnmarshalBinary(data))
 		require.Equal(t, m, got)
@@ -448,12 +422,20 @@ func TestTooFewFieldsAreRefused(t *testing.T) {
 		data := testenv.Encode(t, m)
 		r := wire.NewReader(data)
 		require.Equal(t, len(fields), r.ArrayLen())
-		for n := range len(fields) - laterFields[nameOf(m)] {
+		required := len(fields)
+		for _, name := range optional {
+			required -= int(BoolToUint(reflect.ValueOf(m).Elem().FieldByName(name).IsValid()))
+		}
+		for n := range len(fields) {
 			all := r.Rest()
 			fewer := wire.NewReader(all)
 			fewer.Skip(n)
 			short := append(wire.AppendArrayLen(nil, n), all[:len(all)-len(fewer.Rest())]...)
-			requireInvalid(t, m, short)
+			if n < required {
+				requireInvalid(t, m, short)
+			} else {
+				require.NoError(t, newLike(m).UnmarshalBinary(short))
+			}
 		}
 	}
 }
@@ -490,7 +472,7 @@ func TestWrongTypesAreRefused(t *testing.T) {
 			case reflect.Slice, reflect.Array, reflect.Struct:
 				own = "bytes"
 			}
-			if field.Type() == reflect.TypeFor[[]Contact]() || field.Kind() == reflect.Pointer {
+			if field.Type() == reflect.TypeFor[[]Contact]() || field.Type() == reflect.TypeFor[[]string]() || field.Kind() == reflect.Pointer {
 				own = "array"
 			}
 			r := wire.NewReader(data)
@@ -568,9 +550,9 @@ func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 // Scenario W4.
 func TestFingerprintsHaveSixteenBytes(t *testing.T) {
 	data := testenv.Encode(t, &TimeoutNow{Header: Header{From: "a", To: "b"}})
-	require.Equal(t, []byte{0x99, 0xc4, 16}, data[:3])
+	require.Equal(t, []byte{0x9a, 0xc4, 16}, data[:3])
 	for _, n := range []int{0, 15, 17} {
-		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x98}, make([]byte, n)), data[19:]...))
+		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x9a}, make([]byte, n)), data[19:]...))
 	}
 }
 
@@ -676,12 +658,12 @@ func TestClaimedLengthsAllocateLittle(t *testing.T) {
 // Scenario W4.
 func TestDeeplyNestedUnknownFields(t *testing.T) {
 	deep := append(bytes.Repeat([]byte{0x91}, testenv.Size(1<<18, 8<<20)), 0xc0)
-	data := withExtraFields(t, testenv.Encode(t, withAllFields(&VoteResponse{})), 1, deep)
+	data := withExtraFields(t, testenv.Encode(t, &VoteResponse{}), 1, deep)
 	require.NoError(t, (&VoteResponse{}).UnmarshalBinary(data))
 
 	deep = deep[len(deep)-1<<14:]
 	for _, m := range emptyMessages() {
-		data := testenv.Encode(t, withAllFields(minimal(m)))
+		data := testenv.Encode(t, minimal(m))
 		require.NoError(t, newLike(m).UnmarshalBinary(withExtraFields(t, data, 1, deep)))
 		require.NoError(t, newLike(m).DecodeMsgpack(msgpack.NewDecoder(bytes.NewReader(withExtraFields(t, data, 1, deep)))))
 		requireInvalid(t, m, withExtraFields(t, data, 1, deep[:len(deep)-1]))

@@ -35,7 +35,7 @@ const witnessMark = "\xc3" // true in MessagePack
 // IsOfWitness reports whether a hard state is that of a witness.
 func IsOfWitness(h *HardState) bool { return bytes.HasPrefix(h.Learned, []byte(witnessMark)) }
 
-// floorPrefix begins the data of an EntryNoop that carries a floor. Earlier releases ignore it.
+// floorPrefix begins the data of an EntryNoop that carries a floor.
 const floorPrefix = "floor "
 
 // FloorMark returns the encoded entry that lets a witness compact its log up to floor.

@@ -239,7 +239,7 @@ func (p *Prober) Answer(now time.Duration, self proto.NodeID, request *proto.For
 	return &proto.ForwardResponse{Payload: probe.Marshal()}, nil
 }
 
-// hasArrived reports whether an error is the answer of the right peer. Releases up to 0.3.0 refuse probes.
+// hasArrived reports whether an error is the answer of the right peer.
 func hasArrived(err error) bool {
 	_, isRefusal := proto.AsRemoteError(err)
 	return isRefusal && !errors.Is(err, proto.ErrUnreachable) && !errors.Is(err, proto.ErrWrongNode) && !errors.Is(err, proto.ErrWrongCluster)

@@ -14,7 +14,7 @@ import (
 )
 
 // flight is one call that carries commands to the leader, from its start until each caller has its own outcome. Several
-// commands travel as a [proto.CommandList]. A lone one travels in a form that every release knows, and with the context
+// commands travel as a [proto.CommandList]. A lone one travels in a call of its own kind, and with the context
 // of its caller.
 type flight struct {
 	replica    *Replica
@@ -75,8 +75,8 @@ func (f *flight) add(p passenger) {
 	f.passengers, f.bytes = append(f.passengers, p), f.bytes+len(p.entry)
 }
 
-// start makes the call for the callers that still wait. previous is the flight that had their commands, or nil.
-func (f *flight) start(previous *flight) {
+// start makes the call for the callers that still wait.
+func (f *flight) start() {
 	r, parent := f.replica, context.Background()
 	if len(f.passengers) == 1 {
 		parent = f.passengers[0].caller.forwarding().Context
@@ -84,7 +84,7 @@ func (f *flight) start(previous *flight) {
 	f.task.ctx, f.cancel = context.WithCancel(parent)
 	f.waiting.Store(int32(len(f.passengers)))
 	for i := range f.passengers {
-		f.board(&f.passengers[i], previous)
+		f.board(&f.passengers[i])
 	}
 	f.passengers = slices.DeleteFunc(f.passengers, func(p passenger) bool { return p.caller == nil })
 	if len(f.passengers) == 0 {
@@ -97,14 +97,14 @@ func (f *flight) start(previous *flight) {
 }
 
 // board ties a caller to the flight, unless it has left. A caller in a session watches for its value itself, through all attempts.
-func (f *flight) board(p *passenger, previous *flight) {
-	if !p.caller.forwarding().flight.CompareAndSwap(previous, f) {
+func (f *flight) board(p *passenger) {
+	if !p.caller.forwarding().flight.CompareAndSwap(nil, f) {
 		f.bytes -= len(p.entry)
 		p.complete(proto.Result{}, proto.NotAcceptedError(context.Canceled))
 		f.leave()
 		return
 	}
-	if kind, data, _ := wire.ReadEntry(p.entry); previous == nil && proto.EntryKind(kind) == proto.EntryCommand {
+	if kind, data, _ := wire.ReadEntry(p.entry); proto.EntryKind(kind) == proto.EntryCommand {
 		p.values = f.replica.WatchValues(proto.EntryCommand, data)
 	}
 }
@@ -242,12 +242,7 @@ func (r *Replica) receiveOutcomes(request *proto.ForwardRequest) error {
 // end takes the end of the procedure.
 func (f *flight) end(_ proto.Result, err error) {
 	f.cancel()
-	r := f.replica
-	r.forwarder.noteAnswer(f)
-	if f.ticket != 0 && !f.isAnswered && isUnsupported(err) { // the leader has started again, with an earlier release
-		r.startSingly(f, f)
-		return
-	}
+	f.replica.forwarder.noteAnswer(f)
 	for i := range f.passengers {
 		switch p := &f.passengers[i]; {
 		case p.caller == nil:

@@ -2,13 +2,11 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/raft/raft/internal/driver"
-	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/wire"
 )
@@ -57,23 +55,9 @@ func (c *ForwardingCallback) completeInAnyOrder(result proto.Result, err error) 
 
 // forwarder is the state of a replica's forwarding. Only turns use it.
 type forwarder struct {
-	leader  Leadership  // that support is about
-	support listSupport // of that leader, and of the transport to it
-
 	lists  map[uint64]*flight // the unanswered ones, by ticket
 	latest [2]*flight         // the last calls, while they are unanswered
 }
-
-// listSupport says whether lists of commands reach a leader. Releases up to 0.3.0 refuse them, and a transport may fail
-// in a way that leaves the outcome unknown. So commands travel singly until an empty list has succeeded.
-type listSupport uint8
-
-const (
-	listsUntried listSupport = iota
-	listsBeingTried
-	listsTaken
-	listsRefused
-)
 
 // forwardDelay is how long an unanswered call may hold back later commands. It limits the rate of calls under load, and is
 // all that a lost call or a distant leader adds to the latency of others.
@@ -130,7 +114,7 @@ func (r *Replica) endRefused(runs []driver.FailedRun) {
 		}
 	}
 	for _, f := range flights {
-		r.dispatch(f)
+		f.start()
 	}
 }
 
@@ -148,7 +132,7 @@ func (r *Replica) seat(flights []*flight, leader proto.NodeID, p passenger) []*f
 	}
 	f := r.newFlight(leader, limits, p)
 	if !isListable {
-		r.dispatch(f)
+		f.start()
 		return flights
 	}
 	return append(flights, f)
@@ -158,58 +142,4 @@ func (r *Replica) seat(flights []*flight, leader proto.NodeID, p passenger) []*f
 // the batches of entries that the transport has to carry anyway.
 func (r *Replica) hasRoom(f *flight, p passenger) bool {
 	return len(f.passengers) < proto.MaxListedCommands && f.bytes+len(p.entry) <= min(proto.MaxListedBytes, r.settings.Core.MaxBatchBytes)
-}
-
-// dispatch starts a flight, as a list if its leader takes those.
-func (r *Replica) dispatch(f *flight) {
-	w := &r.forwarder
-	if len(f.passengers) == 1 {
-		f.start(nil)
-		return
-	}
-	if w.leader != r.leadership {
-		w.leader, w.support = r.leadership, listsUntried
-	}
-	if w.support == listsTaken {
-		f.start(nil)
-		return
-	}
-	if w.support == listsUntried {
-		r.tryLists(f.leader)
-	}
-	r.startSingly(f, nil)
-}
-
-// tryLists sends an empty list, and records what that shows.
-func (r *Replica) tryLists(leader proto.NodeID) {
-	w, tried := &r.forwarder, r.leadership
-	w.support = listsBeingTried
-	call := procedure.CommandCall{Leader: leader, Kind: proto.ForwardCommands, Payload: proto.BeginCommandList(0, 0, 0), Timeouts: 1}
-	call.Answered = func(response *proto.ForwardResponse) (proto.Index, error) {
-		_, err := proto.ForwardedOutcome(response, leader)
-		return 0, err
-	}
-	r.Begin(context.Background(), procedure.NewForwardCommands(call), func(_ proto.Result, err error) {
-		switch {
-		case w.leader != tried:
-		case err == nil:
-			w.support = listsTaken
-		case isUnsupported(err):
-			w.support = listsRefused
-		default:
-			w.support = listsUntried
-		}
-	})
-}
-
-// isUnsupported reports whether a leader has refused a list as a kind of call that it does not know.
-func isUnsupported(err error) bool {
-	return errors.Is(err, proto.ErrNotAccepted) && errors.Is(err, proto.ErrUnsupported)
-}
-
-// startSingly makes a call for each command of a list. previous is that list if it has started, and otherwise nil.
-func (r *Replica) startSingly(list, previous *flight) {
-	for _, p := range list.passengers {
-		r.newFlight(list.leader, list.limits, p).start(previous)
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,11 +43,15 @@ func TestChangelogHasUnreleased(t *testing.T) {
 	assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## [Unreleased]\n"), "CHANGELOG.md has no section for what is unreleased")
 }
 
+// oldestServed is the first release whose programs and peers are served. Of earlier ones only the stored data is.
+const oldestServed = "0.4.0"
+
 func TestEachReleaseIsCheckedAndHasUpgradeNotes(t *testing.T) {
 	listed := regexp.MustCompile(`\nRELEASES = (.*)`).FindStringSubmatch(read(t, "Makefile"))
 	require.NotNil(t, listed)
-	assert.Equal(t, revisions(t), strings.Fields(listed[1]), "RELEASES in the Makefile differs from the changelog")
-	for _, r := range releases(t) {
+	served := slices.IndexFunc(releases(t), func(r release) bool { return r.version == oldestServed }) + 1
+	assert.Equal(t, revisions(t)[:served], strings.Fields(listed[1]), "RELEASES in the Makefile differs from the changelog")
+	for _, r := range releases(t)[:served] {
 		assert.True(t, strings.Contains(read(t, "UPGRADING.md"), "\n## From version "+r.version+"\n"), "UPGRADING.md has no section for %s", r.version)
 	}
 }

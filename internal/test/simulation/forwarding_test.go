@@ -51,9 +51,6 @@ func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Dura
 		switch p := procedure.ForRequest(request, response.(*proto.ForwardResponse)); {
 		case p != nil:
 			n.runProcedure(p, min(timeout, 20*electionTimeout), answer)
-		case request.Kind == proto.ForwardCommands && n.refusesLists():
-			n.world.Count("lists of commands refused")
-			respond(nil, proto.ErrUnsupported)
 		case response.(*proto.ForwardResponse).Code != proto.CodeOK:
 			respond(response, nil)
 		case request.Kind == proto.ForwardCommands:
@@ -70,12 +67,6 @@ func (n *node) forwardResponder(request *proto.ForwardRequest, timeout time.Dura
 			respond(response, nil)
 		}
 	}
-}
-
-// refusesLists reports whether the node answers as an earlier release. That changes far more often than by restarts, so that
-// members send lists to a leader that has taken them before.
-func (n *node) refusesLists() bool {
-	return n.seed%4 == 0 && (int(n.world.Now()/electionTimeout)+n.number)%4 == 0
 }
 
 // serveList does what raft.Node.HandleForward does with a list of commands. During the faults it refuses some of them.

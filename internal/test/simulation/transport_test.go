@@ -64,7 +64,7 @@ func sendCall[Request, Response any, Q interface {
 }](n *node, r core.Request) {
 	epoch, to := n.epoch, n.find(r.To)
 	arrive := func(b []byte, respond proto.Responder) {
-		to.receive(Q(withoutReports(mustDecode[Request, Q](b), n, to)), respond)
+		to.receive(Q(mustDecode[Request, Q](b)), respond)
 	}
 	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
 		switch {
@@ -72,7 +72,7 @@ func sendCall[Request, Response any, Q interface {
 		case err != nil:
 			n.replica.Answered(r, nil, err)
 		default:
-			n.replica.Answered(r, A(withoutReports(mustDecode[Response, A](b), to, n)), nil)
+			n.replica.Answered(r, A(mustDecode[Response, A](b)), nil)
 		}
 	})
 }

@@ -96,7 +96,7 @@ func (s *simulation) needsOperator() bool {
 		len(s.healthyMembers()) < len(leader.driver.Configuration().Members) ||
 		slices.ContainsFunc(s.nodes, func(n *node) bool {
 			isWiped := n.isMember() && (s.members.committed.Incarnation(n.id) != n.durable.Incarnation || n.last == 0)
-			return n.keptAway || n.awaitsUpdate && n.replica != nil || isWiped || n.isStray()
+			return n.keptAway || isWiped || n.isStray()
 		})
 }
 

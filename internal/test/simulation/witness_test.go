@@ -119,7 +119,7 @@ func (o operator) addWitness() {
 	})
 }
 
-// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it ends the update, or else gives the place up.
+// freeWaitingWitness does what the refusal of a witness advises, if a place waits for one: it gives the place up.
 func (o operator) freeWaitingWitness() {
 	one := o.configuration()
 	isWiped := func(n *node) bool { // it cannot say that it understands witnesses
@@ -128,9 +128,6 @@ func (o operator) freeWaitingWitness() {
 	for _, n := range o.nodes {
 		switch {
 		case !n.isWitness || one.Witness() == n.id || one.Slot(n.id).ID == "":
-		case slices.ContainsFunc(o.nodes, func(n *node) bool { return n.awaitsUpdate }):
-			o.updateAll()
-			return
 		case one.Witness() != "" || one.Intents[n.id].Replaces != "" || slices.ContainsFunc(o.nodes, isWiped):
 			o.ask(one.Index, []proto.MemberChange{remove(n.id)}, o.counting("places of refused witnesses removed"))
 			return

@@ -27,7 +27,7 @@ type listing struct {
 	*fixture.Cluster
 
 	mu      sync.Mutex
-	lists   []int // how many commands each had, without the empty ones
+	lists   []int // how many commands each had
 	largest int   // payload of a call or a response
 	fault   func(ctx context.Context, request *raft.ForwardRequest) error
 }
@@ -66,29 +66,10 @@ func (t listingTransport) CallForward(ctx context.Context, to raft.NodeID, reque
 }
 
 func isList(r *raft.ForwardRequest) bool {
-	return r.Kind == raft.ForwardCommands && proto.CountListed(r.Payload) > 0
+	return r.Kind == raft.ForwardCommands
 }
 
-// withListing runs a test once b has found out that a takes lists.
 func withListing(t *testing.T, options fixture.Options, test func(*testing.T, *listing)) {
-	withNewListing(t, options, func(t *testing.T, l *listing) {
-		l.tryLists()
-		test(t, l)
-	})
-}
-
-// tryLists has b forward two commands together, which change no state machine.
-func (l *listing) tryLists() {
-	ctx, cancel := context.WithCancel(l.T.Context())
-	defer cancel()
-	l.holdBack()
-	for range 2 {
-		go l.Node("b").ProposeInSession(ctx, raft.SessionPlace{Session: 1, Sequence: 1, FirstAwaited: 1}, nil)
-	}
-	time.Sleep(10 * callTime)
-}
-
-func withNewListing(t *testing.T, options fixture.Options, test func(*testing.T, *listing)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := new(listing)
 		options.Configure = fixture.ForwardingAll
@@ -301,56 +282,15 @@ func TestLostListHoldsUpNoOtherAndEndsWithItsCallers(t *testing.T) {
 	})
 }
 
-func TestCommandsGoSinglyWhereListsDoNotArrive(t *testing.T) {
-	t.Parallel()
-	for name, refuse := range map[string]func(context.Context) error{
-		"an earlier release": func(context.Context) error {
-			return &raft.RemoteError{Peer: "a", Code: raft.CodeOf(raft.ErrUnsupported)}
-		},
-		"a transport fails":    func(context.Context) error { return errors.New("no such kind") },
-		"a transport loses it": func(ctx context.Context) error { return fixture.Sleep(ctx, time.Hour) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withNewListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
-				var refusals atomic.Int64
-				l.setFault(func(ctx context.Context, r *raft.ForwardRequest) error {
-					if r.Kind != raft.ForwardCommands {
-						return nil
-					}
-					refusals.Add(1)
-					return refuse(ctx)
-				})
-				for _, prefix := range []string{"first", "second"} {
-					ctx, cancel := context.WithTimeout(t.Context(), 15*callTime)
-					l.requireDone(prefix, l.proposeTogether(ctx, prefix, 5))
-					cancel()
-				}
-				require.Empty(t, l.takeLists())
-				if name == "an earlier release" {
-					require.EqualValues(t, 1, refusals.Load(), "a leader is asked once")
-				}
-
-				l.setFault(nil)
-				l.MakeLeader("c")
-				l.tryLists()
-				l.requireDone("updated", l.proposeTogether(t.Context(), "updated", 5))
-				require.Equal(t, []int{5}, l.takeLists())
-			})
-		})
-	}
-}
-
-func TestListToALeaderThatWentBackToAnEarlierRelease(t *testing.T) {
+// Calls that travelled singly would exceed what a leader serves at a time.
+func TestFirstCommandsUnderEachLeaderShareACall(t *testing.T) {
 	t.Parallel()
 	withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
-		l.setFault(func(_ context.Context, r *raft.ForwardRequest) error {
-			if !isList(r) {
-				return nil
-			}
-			return &raft.RemoteError{Peer: "a", Code: raft.CodeOf(raft.ErrUnsupported)}
-		})
-		l.requireDone("x", l.proposeTogether(t.Context(), "x", 5))
-		require.Equal(t, []int{5}, l.takeLists())
+		for _, leader := range []raft.NodeID{"a", "c"} {
+			l.MakeLeader(leader)
+			l.requireDone(string(leader), l.proposeTogether(t.Context(), string(leader), 5))
+			require.Equal(t, []int{5}, l.takeLists())
+		}
 	})
 }
 

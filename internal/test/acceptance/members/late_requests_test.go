@@ -100,7 +100,6 @@ func TestCallsOfALaggingMemberSucceed(t *testing.T) {
 	})
 }
 
-// Version 0.3.0 sends none.
 func TestCallWithoutAStampIsServed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

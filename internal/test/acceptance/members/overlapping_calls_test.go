@@ -107,15 +107,13 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 		id            raft.NodeID
 		first, second raft.MemberRole
 		roles         string
-		transport     func(raft.Transport) raft.Transport
 	}{
-		{"c", raft.Learner, raft.Voter, fixture.ThreeVoters, nil},
-		{"d", raft.Voter, raft.Learner, fixture.ThreeVoters + " d:learner", nil},
-		{"c", raft.Learner, raft.Voter, fixture.ThreeVoters, func(t raft.Transport) raft.Transport { return withoutStamps{t} }},
+		{"c", raft.Learner, raft.Voter, fixture.ThreeVoters},
+		{"d", raft.Voter, raft.Learner, fixture.ThreeVoters + " d:learner"},
 	} {
 		t.Run(fmt.Sprint(v.first), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Transport: v.transport})
+				c := fixture.StartCluster(t, 3, fixture.Options{})
 				c.MakeLeader("a")
 				c.Join("d")
 				var isLate atomic.Bool
@@ -136,15 +134,6 @@ func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
 			})
 		})
 	}
-}
-
-// withoutStamps is a transport that forwards calls as version 0.3.0 does.
-type withoutStamps struct{ raft.Transport }
-
-func (t withoutStamps) CallForward(ctx context.Context, peer raft.NodeID, request *raft.ForwardRequest) (*raft.ForwardResponse, error) {
-	plain := *request
-	plain.Stamp = nil
-	return t.Transport.CallForward(ctx, peer, &plain)
 }
 
 // The first attempt has reached the leader in time, and still waits there for the disk of d when the second has succeeded.

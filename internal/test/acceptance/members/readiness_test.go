@@ -46,79 +46,54 @@ func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
 
 func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 	t.Parallel()
-	for name, options := range fixture.Releases {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartFilled(t, 3, options)
-				c.Stop("c")
-				c.Start("c")
-				c.AwaitReady("c") // although it gets nothing but heartbeats
-				c.DropEntriesTo("c")
-				c.ProposeMany("a", 30, 20)
-				time.Sleep(2 * electionTimeout)
-				require.Equal(t, c.Status("a").CommitIndex, c.Status("c").LeaderCommitIndex)
-				require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{MaxLag: 19}))
-				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
-				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		c.Stop("c")
+		c.Start("c")
+		c.AwaitReady("c") // although it gets nothing but heartbeats
+		c.DropEntriesTo("c")
+		c.ProposeMany("a", 30, 20)
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, c.Status("a").CommitIndex, c.Status("c").LeaderCommitIndex)
+		require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{MaxLag: 19}))
+		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
+		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
 
-				c.Stop("c")
-				c.Start("c")
-				time.Sleep(2 * electionTimeout)
-				require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{}), "it lacks entries from before its start")
-				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
-				c.Network.Intercept(nil)
-				c.AwaitReady("c")
-			})
-		})
-	}
+		c.Stop("c")
+		c.Start("c")
+		time.Sleep(2 * electionTimeout)
+		require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{}), "it lacks entries from before its start")
+		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{MaxLag: 20}))
+		c.Network.Intercept(nil)
+		c.AwaitReady("c")
+	})
 }
 
 // The commit index on the disks is older than the last writes, and so is that of a new leader.
 func TestMembersThatAllRestartedAreReadyOnceTheyHaveAllWrites(t *testing.T) {
 	t.Parallel()
-	for name, options := range fixture.Sample(fixture.Releases, "this release") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartFilled(t, 3, options)
-				c.Propose("a", "last")
-				c.Kill(c.IDs...)
-				c.Options.Machine = func(raft.NodeID) raft.StateMachine {
-					return &fixture.Recorder{Before: func(command string) error {
-						if command == "last" {
-							time.Sleep(10 * time.Second)
-						}
-						return nil
-					}}
-				}
-				c.DelayAll(time.Millisecond)
-				c.Start(c.IDs...)
-				c.Eventually(time.Minute, "one is ready", func() bool {
-					return slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return c.FailedChecks(id, raft.ReadyOptions{}) == "" })
-				})
-				for _, id := range c.IDs {
-					if c.FailedChecks(id, raft.ReadyOptions{}) == "" {
-						require.Contains(t, c.Applied(id), "last", id)
-					}
-				}
-			})
-		})
-	}
-}
-
-func TestUnknownLagIsNotReady(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{Transport: fixture.AsEarlierRelease})
-		c.Stop("c")
-		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			_, asks := fixture.ForwardedCallIn(message)
-			return raft.Verdict{Drop: asks && from == "c"}
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		c.Propose("a", "last")
+		c.Kill(c.IDs...)
+		c.Options.Machine = func(raft.NodeID) raft.StateMachine {
+			return &fixture.Recorder{Before: func(command string) error {
+				if command == "last" {
+					time.Sleep(10 * time.Second)
+				}
+				return nil
+			}}
+		}
+		c.DelayAll(time.Millisecond)
+		c.Start(c.IDs...)
+		c.Eventually(time.Minute, "one is ready", func() bool {
+			return slices.ContainsFunc(c.IDs, func(id raft.NodeID) bool { return c.FailedChecks(id, raft.ReadyOptions{}) == "" })
 		})
-		c.Start("c")
-		time.Sleep(convergeTime)
-		require.Equal(t, "applied", c.FailedChecks("c", raft.ReadyOptions{MaxLag: 1000}))
-		c.Network.Intercept(nil)
-		c.AwaitReady("c")
+		for _, id := range c.IDs {
+			if c.FailedChecks(id, raft.ReadyOptions{}) == "" {
+				require.Contains(t, c.Applied(id), "last", id)
+			}
+		}
 	})
 }
 

@@ -107,26 +107,23 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	for name, options := range fixture.Sample(fixture.Releases, "this release") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				options.Machine = func(raft.NodeID) raft.StateMachine {
-					return &fixture.Streamer{Restoring: func(ctx context.Context) error { return fixture.Sleep(ctx, time.Minute) }}
-				}
-				c := fixture.StartFilled(t, 3, options)
-				c.Prefer("b", 1)
-				_, err := c.Node("b").TakeSnapshot(t.Context())
-				require.NoError(t, err)
-				c.Stop("b")
-				time.Sleep(2 * convergeTime)
-				c.Start("b")
-				c.RequireStableLeader("a", 52*time.Second, "during the restore")
-				require.Contains(t, c.FailedChecks("b", raft.ReadyOptions{}), "snapshot")
-				require.ErrorIs(t, c.Node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
-				c.Eventually(4*convergeTime, "b leads", func() bool { return c.IsLeader("b") })
-			})
-		})
-	}
+	var options fixture.Options
+	synctest.Test(t, func(t *testing.T) {
+		options.Machine = func(raft.NodeID) raft.StateMachine {
+			return &fixture.Streamer{Restoring: func(ctx context.Context) error { return fixture.Sleep(ctx, time.Minute) }}
+		}
+		c := fixture.StartFilled(t, 3, options)
+		c.Prefer("b", 1)
+		_, err := c.Node("b").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.Stop("b")
+		time.Sleep(2 * convergeTime)
+		c.Start("b")
+		c.RequireStableLeader("a", 52*time.Second, "during the restore")
+		require.Contains(t, c.FailedChecks("b", raft.ReadyOptions{}), "snapshot")
+		require.ErrorIs(t, c.Node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+		c.Eventually(4*convergeTime, "b leads", func() bool { return c.IsLeader("b") })
+	})
 }
 
 func TestTransferWaitsForARestoreWithoutHoldingCommands(t *testing.T) {

@@ -59,31 +59,23 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 	}
 }
 
-func TestOtherClusterIsNoticedUnderAnyLeader(t *testing.T) {
+func TestOtherClusterIsNoticedUnderALeaderWithoutPeers(t *testing.T) {
 	t.Parallel()
-	for name, transport := range fixture.Sample(map[string]func(raft.Transport) raft.Transport{
-		"without Peers": nil, "of an earlier release": fixture.AsEarlierRelease,
-	}, "without Peers") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				options := fixture.Directories(t)
-				options.Transport = transport
-				c := fixture.StartFilled(t, 3, options)
-				c.Join("d")
-				require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-				c.MakeLeader("d")
-				c.Stop("a")
-				_, err := raft.RecoverCluster(c.OfflineDir("a"), fixture.Member("a"))
-				require.NoError(t, err)
-				c.Start("a")
-				fixture.Idle(4 * convergeTime)
-				require.True(t, c.IsLeader("d"))
-				for _, id := range c.Others("a") {
-					require.Equal(t, []raft.NodeID{"a"}, c.Status(id).OtherCluster, id)
-				}
-			})
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Directories(t))
+		c.Join("d")
+		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
+		c.MakeLeader("d")
+		c.Stop("a")
+		_, err := raft.RecoverCluster(c.OfflineDir("a"), fixture.Member("a"))
+		require.NoError(t, err)
+		c.Start("a")
+		fixture.Idle(4 * convergeTime)
+		require.True(t, c.IsLeader("d"))
+		for _, id := range c.Others("a") {
+			require.Equal(t, []raft.NodeID{"a"}, c.Status(id).OtherCluster, id)
+		}
+	})
 }
 
 func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {

@@ -131,28 +131,23 @@ func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 
 func TestRestartedMemberStillDiffers(t *testing.T) {
 	t.Parallel()
-	for name, options := range fixture.Sample(fixture.Releases, "this release") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				options.Machine, options.Configure = fixture.NewSumming, fixture.ComparingRarely
-				c := fixture.StartCluster(t, 3, options)
-				c.Diverge("b")
-				time.Sleep(fixture.RareComparison + 2*convergeTime)
-				_, err := c.Node("b").TakeSnapshot(t.Context())
-				require.NoError(t, err)
-				c.Stop("b")
-				c.Start("b")
-				time.Sleep(electionTimeout)
-				if options.Transport == nil {
-					require.Equal(t, "state", c.FailedChecks("b", raft.ReadyOptions{}))
-				}
-				c.Prefer("b", 1)
-				c.RequireStableLeader("a", 4*convergeTime, "b is preferred")
-				c.Stop("a")
-				require.EqualValues(t, "c", c.Leader())
-			})
-		})
-	}
+	var options fixture.Options
+	synctest.Test(t, func(t *testing.T) {
+		options.Machine, options.Configure = fixture.NewSumming, fixture.ComparingRarely
+		c := fixture.StartCluster(t, 3, options)
+		c.Diverge("b")
+		time.Sleep(fixture.RareComparison + 2*convergeTime)
+		_, err := c.Node("b").TakeSnapshot(t.Context())
+		require.NoError(t, err)
+		c.Stop("b")
+		c.Start("b")
+		time.Sleep(electionTimeout)
+		require.Equal(t, "state", c.FailedChecks("b", raft.ReadyOptions{}))
+		c.Prefer("b", 1)
+		c.RequireStableLeader("a", 4*convergeTime, "b is preferred")
+		c.Stop("a")
+		require.EqualValues(t, "c", c.Leader())
+	})
 }
 
 func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {

@@ -1,7 +1,6 @@
 package repair_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -360,37 +359,6 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 			})
 		})
 	}
-}
-
-// oldNewcomers is a transport whose peers answer questions as version 0.1.0 does.
-type oldNewcomers struct{ raft.Transport }
-
-func (o oldNewcomers) CallVote(ctx context.Context, peer raft.NodeID, request *raft.VoteRequest) (*raft.VoteResponse, error) {
-	response, err := o.Transport.CallVote(ctx, peer, request)
-	if response != nil {
-		response = &raft.VoteResponse{Term: response.Term, VoteGranted: response.VoteGranted, PreVote: response.PreVote,
-			Incarnation: response.Incarnation}
-	}
-	return response, err
-}
-
-// A node of version 0.1.0 would not execute the commands of sessions that were opened after a
-// recovery. No such node joins then.
-func TestOldReleaseDoesNotJoinARecoveredCluster(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Transport = func(transport raft.Transport) raft.Transport { return oldNewcomers{transport} }
-	synctest.Test(t, func(t *testing.T) {
-		c, a, _, _ := lostMajority(t, options)
-		_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
-		require.NoError(t, err)
-		c.Start(a)
-		c.Leader()
-		c.Join("x")
-		err = c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member("x"))
-		require.ErrorIs(t, err, raft.ErrInvalidChange)
-		require.ErrorContains(t, err, "upgrade x first")
-	})
 }
 
 // A sole voter gets a new address, also twice without a start in between. It keeps its state and its sessions.

@@ -24,34 +24,6 @@ func (c streamCluster) takeSnapshot(id raft.NodeID) <-chan error {
 	return taken
 }
 
-// An earlier release finds the sessions only in that snapshot.
-func TestRequestedSnapshotOutlastsTheCommandsBesideIt(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		c.Session("a")
-		c.ProposeMany("a", 0, 1)
-		c.awaitState("b")
-		goOn := make(chan struct{})
-		c.Database("b").OnWrite(blockAt(5, goOn))
-		taken := c.takeSnapshot("b")
-		c.ProposeMany("a", 0, 40)
-		close(goOn)
-		require.NoError(t, <-taken)
-		c.ProposeMany("a", 0, 40)
-		c.awaitState("b")
-		synctest.Wait()
-		require.Equal(t, 1, c.copies("b"))
-		require.GreaterOrEqual(t, c.Status("b").SnapshotIndex+1, c.Status("b").FirstIndex)
-
-		for range streamPieces + 1 {
-			_, err := c.Node("a").Propose(t.Context(), make([]byte, fixture.PieceBytes))
-			require.NoError(t, err)
-		}
-		c.ProposeMany("a", 0, 40)
-		c.Eventually(time.Minute, "the log has left it behind", func() bool { return c.copies("b") == 0 })
-	})
-}
-
 func TestSnapshotRequestedDuringItsRestoreStays(t *testing.T) {
 	t.Parallel()
 	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {

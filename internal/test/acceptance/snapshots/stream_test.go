@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -322,30 +321,6 @@ func TestRestoreDoesNotWaitForAStream(t *testing.T) {
 	})
 }
 
-func TestEarlierReleaseGetsAFileInSingleChunks(t *testing.T) {
-	t.Parallel()
-	asEarlier := func(o *fixture.Options) {
-		withoutRateLimit(o)
-		o.Transport = fixture.AsEarlierRelease
-	}
-	inStreamCluster(t, asEarlier, func(t *testing.T, c streamCluster) {
-		var sentAt atomic.Int64
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if m, ok := message.(*raft.InstallSnapshot); ok {
-				now := time.Now().UnixNano()
-				assert.NotZero(t, m.Size)
-				assert.GreaterOrEqual(t, now-sentAt.Swap(now), int64(heartbeat), "the last chunk has not arrived")
-				return raft.Verdict{Delay: heartbeat}
-			}
-			return raft.Verdict{}
-		})
-		require.NoError(t, <-c.add("d"))
-		require.NotZero(t, sentAt.Load())
-		c.ProposeMany("a", 0, 40)
-		require.Zero(t, c.copies("a"))
-	})
-}
-
 func TestWindowFillsALongLink(t *testing.T) {
 	t.Parallel()
 	const pieces, roundTrip = 512, 70 * time.Millisecond
@@ -370,46 +345,26 @@ func TestChunksDoNotQueueOnASlowLink(t *testing.T) {
 	})
 }
 
-// oneEarlier makes c look like a member of version 0.3.0.
-type oneEarlier struct{ raft.Transport }
-
-func (t oneEarlier) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
-	if peer == "c" {
-		return fixture.AsEarlierRelease(t.Transport).CallHeartbeat(ctx, peer, request)
-	}
-	return t.Transport.CallHeartbeat(ctx, peer, request)
-}
-
 func TestNeededVoterGoesBeforeALearner(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"of an earlier release", "restarted in its stream"} {
-		t.Run(how, func(t *testing.T) {
-			inStreamCluster(t, func(o *fixture.Options) {
-				if how == "of an earlier release" {
-					o.Transport = func(t raft.Transport) raft.Transport { return oneEarlier{t} }
-				}
-			}, func(t *testing.T, c streamCluster) {
-				c.leaveBehind("c")
-				c.Database("a").Pieces = 4 * streamPieces // 16 s
-				c.Join("d")
-				c.Network.Bandwidth("a", "d", 64<<10) // 128 s
-				require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-				c.awaitWait("d", "receiver")
-				time.Sleep(5 * streamTime)
-				c.Start("c")
-				if how == "restarted in its stream" {
-					c.awaitHalf("c")
-					c.Restart("c")
-				}
-				time.Sleep(electionTimeout)
-				c.Kill("b")
-				began := time.Now()
-				_, err := c.Node("a").Propose(t.Context(), []byte("needs c"))
-				require.NoError(t, err)
-				require.Less(t, time.Since(began), 30*time.Second)
-			})
-		})
-	}
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.leaveBehind("c")
+		c.Database("a").Pieces = 4 * streamPieces // 16 s
+		c.Join("d")
+		c.Network.Bandwidth("a", "d", 64<<10) // 128 s
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
+		c.awaitWait("d", "receiver")
+		time.Sleep(5 * streamTime)
+		c.Start("c")
+		c.awaitHalf("c")
+		c.Restart("c")
+		time.Sleep(electionTimeout)
+		c.Kill("b")
+		began := time.Now()
+		_, err := c.Node("a").Propose(t.Context(), []byte("needs c"))
+		require.NoError(t, err)
+		require.Less(t, time.Since(began), 30*time.Second)
+	})
 }
 
 // The view is fast enough on average, and late once in each MiB.

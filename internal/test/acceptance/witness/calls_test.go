@@ -2,9 +2,7 @@ package witness_test
 
 import (
 	"bytes"
-	"context"
 	"io"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -215,29 +213,6 @@ func TestClusterWithoutAWitnessHasNoMarksAndNoCause(t *testing.T) {
 		require.Equal(t, before+raft.Index(len(c.written)), c.Status("a").LastIndex)
 		require.Empty(t, c.Status("a").Causes)
 	})
-}
-
-// A transport that maps the fields by hand, or an earlier release, would add the witness as a data member.
-func TestWitnessRefusesALeaderThatWouldNotRecordWhatItIs(t *testing.T) {
-	fixture.PlainOnly(t, "the wrapper hides what a host needs of its transport")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := withWitnesses(fixture.Options{Transport: func(t raft.Transport) raft.Transport { return unaware{t} }})
-		c := fixture.StartCluster(t, 2, options)
-		c.Join("w")
-		err := c.Node(c.LeaderOf("a", "b")).AddVoter(fixture.TimeoutContext(t), fixture.Member("w"))
-		require.ErrorIs(t, err, raft.ErrCannotFollow)
-		require.ErrorContains(t, err, "update all members first")
-		require.False(t, strings.Contains(c.Roles("a"), "w"))
-	})
-}
-
-type unaware struct{ raft.Transport }
-
-func (u unaware) CallVote(ctx context.Context, to raft.NodeID, r *raft.VoteRequest) (*raft.VoteResponse, error) {
-	older := *r
-	older.KnowsWitnesses = false
-	return u.Transport.CallVote(ctx, to, &older)
 }
 
 func TestStartReturnsOnceAWitnessServes(t *testing.T) {

@@ -12,8 +12,6 @@ import (
 	"github.com/raft/raft/internal/test/fixture"
 )
 
-// Calls that programs for version 0.1.0 rely on.
-
 func TestSoleVoterHoldsEarlyCalls(t *testing.T) {
 	t.Parallel()
 	for name, call := range map[string]func(context.Context, *raft.Node) error{

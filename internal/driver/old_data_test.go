@@ -47,29 +47,6 @@ func TestSnapshotKeepsTheDisksThatNoEntryNames(t *testing.T) {
 }
 
 // Scenario V1.
-func TestHeartbeatsNameTheDisksThatNoEntryNames(t *testing.T) {
-	r := withUnnamedMember(t, "b", proto.Voter)
-	recordedDisk := func(configuration proto.Index, disk uint64) uint64 {
-		r.askAndDrain("a", "b", &proto.Heartbeat{Term: 2, Configuration: configuration, Contacts: []proto.Contact{{ID: "d", Incarnation: disk}}})
-		return r.namedDisks("b")["d"]
-	}
-	require.Zero(t, recordedDisk(3, 0xdd), "a later configuration may have added d again")
-	require.Equal(t, uint64(0xa2), recordedDisk(2, 0xa2))
-	require.Equal(t, uint64(0xa2), recordedDisk(2, 0xdd), "a name never changes")
-	r.restart("b")
-	require.NoError(t, r.core("b").CheckAnswer("d", 0xa2))
-	require.ErrorIs(t, r.core("b").CheckAnswer("d", 0xdd), proto.ErrOtherDisk)
-}
-
-// Scenario V1.
-func TestHeartbeatNamesTheDiskOfItsSender(t *testing.T) {
-	r := withUnnamedMember(t, "b", proto.Voter)
-	r.askAndDrain("d", "b", &proto.Heartbeat{Term: 3, Configuration: 2}) // before any entry of that term
-	r.restart("b")
-	require.Equal(t, uint64(0xa2), r.namedDisks("b")["d"])
-}
-
-// Scenario V1.
 func TestNameBelongsToOneAddition(t *testing.T) {
 	r := withUnnamedMember(t, "b", proto.Voter, proto.Contact{ID: "d", Incarnation: 0xa2})
 	again := r.core("b").Configuration()
@@ -155,7 +132,4 @@ func TestRecordsOfTheFirstVersion(t *testing.T) {
 	require.Zero(t, c.Configuration().Founding, "it was founded without a number")
 	r.restart("b")
 	require.ErrorIs(t, r.core("b").CheckAnswer("c", 0xcc), proto.ErrOtherDisk)
-
-	beat := &proto.Heartbeat{Term: 3, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}}
-	require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk, "a leader of that version lists the disks that it has seen")
 }
