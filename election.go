@@ -123,10 +123,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 //	PreVote      bool  // the request is a pre-vote, which changes no term and no vote
 //	Transfer     bool  // the leader asked for this election, so contact with it is no reason to refuse (§3.10)
 //
-//	// Added is the index of the entry that added the candidate, as far as the candidate knows, or 0 for an initial
-//	// member. Only nodes of version 0.1.0 use that value. When a leader asks for the receiver's incarnation, Added
-//	// is set only if the leader wants the one incarnation that it has admitted as a replacement. It is then the
-//	// index of the entry that reserved the member's ID for that incarnation.
+//	// Added is set in a question for the receiver's incarnation, if the leader wants only the one that it has admitted
+//	// as a replacement. It is then the index of the entry that reserved the member's ID for that incarnation.
 //	Added Index
 //
 //	// Address is where the sender listens.
@@ -144,7 +142,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {
 //	// receiver that has lost its log. It is nil if there are none, and a pointer so that requests stay comparable.
 //	Members *[]Contact
 //
-//	// KnowsWitnesses is set in a question for the receiver's incarnation. A witness refuses the question without it.
+//	// KnowsWitnesses is set in a question for the receiver's incarnation. A witness of version 0.4.0 requires that.
 //	KnowsWitnesses bool
 type VoteRequest = proto.VoteRequest
 
@@ -200,7 +198,7 @@ const (
 //	// LeaderAddress is where the leader listens.
 //	LeaderAddress string
 //
-//	// Contacts holds the receiver's ID and Header.Disk, for receivers of version 0.1.0.
+//	// Contacts holds the receiver's ID and Header.Disk, if a configuration of the leader has named that incarnation.
 //	Contacts []Contact
 //
 //	// Configuration is the index of the leader's configuration.
@@ -215,7 +213,7 @@ const (
 //	NoLease bool
 //
 //	// LeaderCommit is the leader's commit index, by which the receiver measures its lag. It is 1 until the leader
-//	// has committed an entry of its term. Releases up to 0.2.0 send 0.
+//	// has committed an entry of its term.
 //	LeaderCommit Index
 //
 //	// OtherCluster says that the leader has discovered another cluster, so the receiver checks its Peers too.
@@ -232,8 +230,7 @@ const (
 //	// Cluster is the leader's Config.Cluster. It is set only together with Members.
 //	Cluster string
 //
-//	// Interval and Timeout are the leader's HeartbeatInterval and ElectionTimeout, in nanoseconds. Releases up to
-//	// 0.2.0 send 0.
+//	// Interval and Timeout are the leader's HeartbeatInterval and ElectionTimeout, in nanoseconds.
 //	Interval uint64
 //	Timeout  uint64
 //
@@ -262,8 +259,7 @@ type Heartbeat = proto.Heartbeat
 //	// Address is where the responder listens.
 //	Address string
 //
-//	// LastKind is the highest kind of entry that the responder understands. Version 0.1.0 sends 0, and understands
-//	// the kinds up to EntryCloseSession.
+//	// LastKind is the highest kind of entry that the responder understands.
 //	LastKind EntryKind
 //
 //	// Handicap is the responder's fitness to lead. 0 means that it could serve as leader at once, and higher
@@ -284,12 +280,10 @@ type Heartbeat = proto.Heartbeat
 //	// limit.
 //	Room uint64
 //
-//	// Version is a digest of the responder's Config.ApplicationVersion, or 0 if that is empty. Releases up to
-//	// 0.3.0 send 0.
+//	// Version is a digest of the responder's Config.ApplicationVersion, or 0 if that is empty.
 //	Version uint64
 //
 //	// Reach is how many nanoseconds the responder needs to probe a majority, or the largest int64 if it cannot.
-//	// Releases up to 0.3.0 send 0.
 //	Reach uint64
 //
 //	// SaveWait and ApplyWait are how many nanoseconds entries have lately waited for its disk and its state machine.
@@ -300,13 +294,13 @@ type Heartbeat = proto.Heartbeat
 //	CannotCall bool
 //
 //	// TakesStreams says that the responder takes several chunks of a snapshot at once, in any order, and a snapshot
-//	// whose size is not known before its end.
+//	// whose size is not known before its end. It is always set.
 //	TakesStreams bool
 //
 //	// LacksState says that the responder's state machine has yet to restore a snapshot.
 //	LacksState bool
 //
-//	// RestoreRoom is like Room, for the state of a backup. Releases up to 0.3.0 send 0, and Room then stands for it.
+//	// RestoreRoom is like Room, for the state of a backup.
 //	RestoreRoom uint64
 //
 //	// A witness takes WitnessRoom bytes of entries after WitnessLast, the end of its log, until it is full. From then on

@@ -155,8 +155,8 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 //
 // A witness replaces no member: the error matches [ErrInvalidChange].
 //
-// The error matches [ErrUnknownMember] if old is no member, [ErrMemberExists] if member is a voter already or has another
-// address, and [ErrUnsupported] if the leader runs version 0.3.0 or earlier. [Node.ChangeMembers] lists further errors.
+// The error matches [ErrUnknownMember] if old is no member, and [ErrMemberExists] if member is a voter already or has another
+// address. [Node.ChangeMembers] lists further errors.
 func (n *Node) ReplaceMember(ctx context.Context, old NodeID, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
 	_, err := n.engine.RunProcedure(ctx, procedure.NewReplaceMember(old, member, n.engine.DeadlineOf(ctx)))

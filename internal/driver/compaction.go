@@ -206,7 +206,7 @@ func (d *Driver) logIsLong() bool {
 	long := entries >= proto.Index(d.settings.SnapshotEntries) || bytes >= uint64(d.settings.SnapshotBytes)
 	size := p.size
 	if d.compactsBySync() {
-		size = d.bytesBeforeSync()
+		size = d.durable.sessionBytes
 	}
 	return d.applied > p.last.index && long && bytes >= size
 }

@@ -18,7 +18,6 @@
 //   - witness.go, witness_leader.go: a voter without a state, and what its leader does for it.
 //   - space.go, space_admission.go, space_budget.go, space_refusal.go: what a node does when its disk is nearly full.
 //   - addresses.go, refusals.go, other_clusters.go, peer_timeouts.go: peers that have moved, or do not fit.
-//     legacy_leader.go: leaders of earlier releases.
 //   - allowance.go, shared_connections.go, election_slot.go: what a replica may use of its host. sleep.go, roll_call.go:
 //     idle groups there.
 //   - commit_notice.go, spare_follower.go, deferrable.go, ready_ack.go, memory_reuse.go: messages and steps that it saves.

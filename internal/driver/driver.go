@@ -70,8 +70,7 @@ type Driver struct {
 	order     order
 
 	penalty   fitness.Penalty // of this node
-	oldLeader oldLeader
-	version   versionDigest // of this node
+	version   versionDigest   // of this node
 	supported supportReport
 
 	sleep     sleep.Group
@@ -318,7 +317,6 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 	d.advanceRestore(now)
 	d.awaitSnapshot()
 	d.advanceReads(now)
-	d.askForCommit(now)
 	d.advanceSurvey(now)
 	d.advanceProbes(now)
 	d.advanceInquiry(now)

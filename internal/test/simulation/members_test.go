@@ -83,7 +83,6 @@ func (n *node) recordMembers() {
 				n.members.added[m.ID] = max(n.members.added[m.ID], one.Index)
 			}
 		}
-		n.checkUnderstood(before, one)
 		before, n.members.largest = one, max(n.members.largest, wire.EntrySize(len(one.Data)))
 	}
 	if c.Configuration().IsJoint() && !n.faultsOver && n.random.IntN(10) == 0 {
