@@ -101,7 +101,7 @@ func mustStart(ctx context.Context, config raft.Config) *raft.Node {
 	return node
 }
 
-// save writes a backup with every acknowledged write. It replaces the file only by a whole backup.
+// save writes a backup with every acknowledged write. The file appears once it is whole, and replaces no other.
 func save(ctx context.Context, node *raft.Node, name string) error {
 	if _, err := node.ReadIndex(ctx); err != nil {
 		return err
@@ -115,7 +115,7 @@ func save(ctx context.Context, node *raft.Node, name string) error {
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return os.Rename(file.Name(), name)
+	return os.Link(file.Name(), name)
 }
 
 // restore makes a directory for node9 from a backup.

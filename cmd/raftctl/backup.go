@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/backup"
+	"github.com/raft/raft/internal/recovery"
 )
 
 const backupSummary = "The backup is intact. It covers entry %d of term %d, with %d bytes of state."
@@ -79,10 +79,10 @@ func (t *tool) backup(ctx context.Context) error {
 		verdict = "may be old"
 	}
 	result := object{
-		"index": r.last.Index, "term": r.last.Term, "state_bytes": r.size,
+		"index": r.info.Index, "term": r.info.Term, "state_bytes": r.info.StateBytes,
 		"node": d.source(), "current": d.isCurrent, "diverged": d.divergence() != "",
 	}
-	return t.printf(result, backupSummary+" It is from %s, and %s.", r.last.Index, r.last.Term, r.size, d.source(), verdict)
+	return t.printf(result, backupSummary+" It is from %s, and %s.", r.info.Index, r.info.Term, r.info.StateBytes, d.source(), verdict)
 }
 
 func (t *tool) warnOfBackup(d download) {
@@ -108,8 +108,7 @@ type receiver struct {
 	destination io.Writer
 
 	received download
-	last     raft.EntryID
-	size     int64
+	info     raft.BackupInfo
 }
 
 // receive checks a download while it copies it. If it fails, retry says whether the destination is
@@ -118,7 +117,11 @@ func (r *receiver) receive(ctx context.Context, d download) (retry bool, err err
 	defer d.Body.Close()
 	body := &errorRecorder{Reader: d.Body}
 	r.received = d
-	switch r.last, r.size, err = raft.InspectBackup(backup.Entire{Reader: io.TeeReader(body, r.destination)}); {
+	file, isFile := r.destination.(*recovery.Draft) // unlike a stream, it can be written again
+	if isFile {
+		file.IsDoubted = d.divergence() != ""
+	}
+	switch r.info, err = recovery.CopyBackup(body, r.destination, d.from.status.Fingerprint, d.from.status.Founding); {
 	case err == nil:
 		return false, nil
 	case ctx.Err() != nil:
@@ -127,8 +130,7 @@ func (r *receiver) receive(ctx context.Context, d download) (retry bool, err err
 		return false, failf(exitFailed, "the backup arrived incomplete or damaged: %w", err)
 	}
 	err = fmt.Errorf("%s aborted the transfer (%w): it may be busy with another backup, or have stopped", d.from.host(), body.err)
-	file, isFile := r.destination.(tempFile)
-	return isFile && file.truncate() == nil, err
+	return isFile && file.Reset() == nil, err
 }
 
 // errorRecorder keeps the error of its reader, which distinguishes a broken transfer from a damaged backup.

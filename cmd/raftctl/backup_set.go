@@ -33,7 +33,9 @@ func (t *tool) backupSet(ctx context.Context) error {
 	}
 	ctx, stop := t.untilSignal(ctx) // to remove the unfinished files
 	defer stop()
-	backups, err := recovery.WriteSet(ctx, t.args[0], groups, t.progress("groups backed up"), func(ctx context.Context, group raft.GroupID, file *os.File) error {
+	w := recovery.SetWriter{Groups: groups, Insists: t.force, Progress: t.progress("groups backed up")}
+	w.IsLeftOut = func(group raft.GroupID) bool { return !t.selects(group) } // confirmSmallerSet has asked
+	w.Take = func(ctx context.Context, group raft.GroupID, file *recovery.Draft) error {
 		doubt, err := t.backupGroup(ctx, f, group, file)
 		if doubt != "" {
 			mu.Lock()
@@ -41,11 +43,15 @@ func (t *tool) backupSet(ctx context.Context) error {
 			doubts.add(group, doubt)
 		}
 		return err
-	})
+	}
+	backups, kept, err := w.Write(ctx, t.args[0])
 	if errors.Is(err, raft.ErrDataDirInUse) {
 		return fmt.Errorf("another backup is under way in %s: wait for it to end", t.args[0])
 	} else if err != nil {
-		return err
+		return withForceAdvice(err)
+	}
+	for _, dir := range kept {
+		t.warnOfKept(dir)
 	}
 	verdict := "Each has every acknowledged write."
 	for _, line := range doubts.lines() {
@@ -64,7 +70,7 @@ func (t *tool) confirmSmallerSet(groups []raft.GroupID) error {
 	}
 	t.warnf("the earlier set has %s, and the new one will not. Those files stay, and the manifest will not list them.", describeGroups(dropped))
 	if slices.ContainsFunc(dropped, func(group raft.GroupID) bool { return !t.selects(group) }) {
-		return t.confirm(nil, "replace the set")
+		return t.confirm(nil, "replace the set in "+t.args[0])
 	}
 	return nil
 }
@@ -90,9 +96,9 @@ func (t *tool) checkCovered(f fleet) error {
 }
 
 // backupGroup also says what may be wrong with the backup.
-func (t *tool) backupGroup(ctx context.Context, f fleet, group raft.GroupID, file *os.File) (doubt string, err error) {
+func (t *tool) backupGroup(ctx context.Context, f fleet, group raft.GroupID, file *recovery.Draft) (doubt string, err error) {
 	one, err := t.forGroup(ctx, f, group)
-	r := receiver{tool: one, destination: tempFile{file}}
+	r := receiver{tool: one, destination: file}
 	if err == nil {
 		err = r.fromBestNode(ctx)
 	}

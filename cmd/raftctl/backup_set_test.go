@@ -24,7 +24,7 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		s.run("backup part -only 1", exitFailed, "(?s)the earlier set has group 3, and the new one will not.*not confirmed")
 		s.run("backup part -only 1 -yes", 0, "complete, with group 1")
 		require.FileExists(t, "part/group-3.1.backup")
-		s.run("backup a", exitFailed, "it is a data directory")
+		s.run("backup a", exitFailed, "a is a data directory")
 		s.run("verify set", 0, "^All backups are intact: 4 groups")
 		s.run("inspect set", 0, `\n7 .* group-7.1.backup`)
 		s.run("inspect set/group-2.1.backup", 0, `taken of group 2 of the cluster "rack"`)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
@@ -24,7 +23,8 @@ func (r *receiver) fromBestNode(ctx context.Context) error {
 		}
 		i := slices.IndexFunc(nodes, mayBeCurrent(tried))
 		if i < 0 {
-			if !t.stale && slices.ContainsFunc(reached, func(n node) bool { return t.reachesLeader(ctx, n) }) {
+			keepsLeader := func(n node) bool { return t.probe(ctx, n.base).hasLeader() } // it may have lost it since the first probe
+			if !t.stale && slices.ContainsFunc(reached, keepsLeader) {
 				return joinFailures(failures)
 			}
 			if i := slices.IndexFunc(t.usable(), node.divergesUnderALeader); i >= 0 && !t.stale && !t.diverged {
@@ -135,49 +135,9 @@ func (n node) divergence() string {
 
 func (n node) divergesUnderALeader() bool { return n.divergence() != "" && n.hasLeader() }
 
-// hasUnconfirmedLeader reports whether the node runs version 0.2.0 and names a leader. Its handler does not
-// confirm a backup with that leader, and as a learner it names a dead leader forever.
-func (n node) hasUnconfirmedLeader() bool { return n.status.Fingerprint == "" && n.hasLeader() }
-
-// liveLeader returns the status of the leader that n can reach.
-func (t *tool) liveLeader(ctx context.Context, n node) (raft.Status, error) {
-	members, err := t.clusterStatus(ctx, n)
-	if err != nil {
-		return raft.Status{}, err
-	}
-	if leader := health.Leader(members); leader.ID != "" {
-		return leader, nil
-	}
-	return raft.Status{}, failf(exitUnhealthy, "%s reaches no leader", n.status.ID)
-}
-
-// reachesLeader probes a node again, because it may have lost its leader since the first probe.
-func (t *tool) reachesLeader(ctx context.Context, n node) bool {
-	if n = t.probe(ctx, n.base); n.hasUnconfirmedLeader() {
-		_, err := t.liveLeader(ctx, n)
-		return err == nil
-	}
-	return n.hasLeader()
-}
-
 // requestCurrent asks for a backup that has every acknowledged write.
 func (t *tool) requestCurrent(ctx context.Context, n node) (download, error) {
-	if !n.hasUnconfirmedLeader() {
-		return t.requestBackup(ctx, n, "&stale=false")
-	}
-	leader, err := t.liveLeader(ctx, n)
-	if err != nil {
-		return download{}, err
-	}
-	// A new leader's log has every acknowledged write before its commit index says so (section 6.4).
-	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if t.probe(ctx, n.base).status.AppliedIndex >= leader.LastIndex {
-			d, err := t.requestBackup(ctx, n, "")
-			d.isCurrent = err == nil && d.Header.Get("Raft-Has-Leader") != "false"
-			return d, err
-		}
-	}
-	return download{}, failf(exitUnhealthy, "%s may lack acknowledged writes: ask another member, or accept that with -stale", n.status.ID)
+	return t.requestBackup(ctx, n, "&stale=false")
 }
 
 // requestAnyAge accepts an old backup with -stale, or from a node without a leader.

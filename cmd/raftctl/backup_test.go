@@ -20,26 +20,15 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// scripted serves a status, the status of a leader among the members, and backups.
-func scripted(own, leader raft.Status, backup http.HandlerFunc) http.HandlerFunc {
+// scripted serves a status and backups.
+func scripted(own raft.Status, backup http.HandlerFunc) http.HandlerFunc {
 	return asAdmin(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/status":
+		if r.URL.Path == "/status" {
 			json.NewEncoder(w).Encode(own)
-		case "/cluster":
-			json.NewEncoder(w).Encode([]raft.MemberStatus{{Status: own}, {Status: leader}})
-		default:
+		} else {
 			backup(w, r)
 		}
 	})
-}
-
-// legacyBackupHandler returns a handler that sends a backup as version 0.2.0 does. It clears the shell's addresses.
-func (s *shell) legacyBackupHandler() http.HandlerFunc {
-	s.start("z", false)
-	backup := s.run("backup -", 0, "^raft.bak")
-	clear(s.env)
-	return func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, backup) }
 }
 
 func TestDivergedMemberIsTheLastResort(t *testing.T) {
@@ -48,7 +37,7 @@ func TestDivergedMemberIsTheLastResort(t *testing.T) {
 		s.startThree()
 		time.Sleep(compareInterval + 5*time.Second)
 		s.run("backup f -diverged", 0, "^The backup is intact.*from b, and has every")
-		s.run("backup f -diverged -addr pipe:3/raft -o json", 0, `(?s)the state of c differs from the majority's.*"diverged":true`)
+		s.run("backup f -diverged -addr pipe:3/raft -o json", 0, `(?s)kept as f.kept-1.*the state of c differs from the majority's.*"diverged":true`)
 	})
 }
 
@@ -62,21 +51,22 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 	})
 }
 
-func TestBackupFromNodesThatConfirmNothing(t *testing.T) {
+func TestBackupReplacesNoNewerOrForeignFileUnlessForced(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		whole := s.legacyBackupHandler()
-		learner := raft.Status{ID: "d", Leader: "b", AppliedIndex: 7}
-		s.serve(scripted(learner, raft.Status{}, whole))
-		s.serve(scripted(raft.Status{ID: "a", AppliedIndex: 6, Causes: []raft.Cause{raft.CauseNoLeader}}, raft.Status{}, whole))
-		s.run("backup f", 0, "(?s)^Warning: .*may be old.*from d, and may be old")
-
+		a, _, _ := s.startThree()
+		s.network.Isolate("c")
+		s.propose(a)
+		time.Sleep(5 * time.Second)
+		s.run("backup f", 0, "has every")
+		s.run("backup f", 0, "^The backup is intact")
+		good := s.run("verify f", 0, "")
+		s.run("backup f -addr pipe:3/raft", exitFailed, "f: the earlier backup is newer.*-force")
 		clear(s.env)
-		justElected := raft.Status{ID: "b", Role: raft.Leader, Term: 2, CommitIndex: 7, LastIndex: 9}
-		s.serve(scripted(learner, justElected, whole))
-		s.run("backup f", exitUnhealthy, "d may lack acknowledged writes")
-		learner.AppliedIndex = 9
-		s.serve(scripted(learner, justElected, whole))
-		s.run("backup f", 0, "from d, and has every")
+		s.start("z", false)
+		s.run("backup f", exitFailed, "of another cluster")
+		require.Equal(t, good, s.run("verify f", 0, ""))
+		s.run("backup f -force", 0, "kept as f.kept-1")
+		require.Equal(t, good, s.run("verify f.kept-1", 0, ""))
 	})
 }
 
@@ -90,21 +80,24 @@ func TestBackupTriesAnotherNodeAfterABrokenTransfer(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 		b := raft.Status{ID: "b", Leader: "a", Fingerprint: "1"}
-		s.serve(scripted(b, raft.Status{}, breaks))
+		s.serve(scripted(b, breaks))
 		s.run("backup f", 0, "(?s)pipe:2 aborted the transfer.*from a")
 		s.run("verify f", 0, "is intact")
 		require.Equal(t, 1, strings.Count(s.run("backup -", exitFailed, "pipe:2 aborted the transfer"), "raft.bak"))
 		require.NotContains(t, s.run("backup f -addr pipe:2/raft", exitFailed, "raftctl: pipe:2 aborted the transfer"), "damaged")
 
 		b.Backup = &raft.SnapshotTransfer{}
-		s.serve(scripted(b, raft.Status{}, breaks))
+		s.serve(scripted(b, breaks))
 		s.run("backup - -addr pipe:3/raft,pipe:1/raft", 0, "^raft.bak")
 	})
 }
 
 func TestBackupWarnsOfASecondCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		s.serve(scripted(raft.Status{ID: "a", OtherCluster: []raft.NodeID{"b"}}, raft.Status{}, s.legacyBackupHandler()))
+		s.start("z", false)
+		backup := s.run("backup -", 0, "^raft.bak")
+		clear(s.env)
+		s.serve(scripted(raft.Status{ID: "a", OtherCluster: []raft.NodeID{"b"}}, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, backup) }))
 		s.run("backup f", 0, `Warning: \[b\] of the Peers of a belong to another cluster`)
 	})
 }
@@ -137,24 +130,23 @@ func edited(node *raft.Node, old, new string) http.HandlerFunc {
 
 func TestBackupHasEveryAcknowledgedWrite(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		a, b, c := s.startThree()
+		a, b, _ := s.startThree()
 		s.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			_, isAppend := message.(*raft.AppendEntries)
 			return raft.Verdict{Drop: isAppend && to == "c"}
 		})
 		s.propose(a)
-		s.serve(edited(c, `"fingerprint"`, `"unknown"`)) // as version 0.2.0
 		covers := fmt.Sprint("covers entry ", a.Status().CommitIndex)
 		s.run("backup f", 0, covers+".* from b, and has every")
 		s.run("backup f -addr pipe:3/raft", exitUnhealthy, "with -stale")
 		s.run("verify f", 0, covers)
-		s.run("backup f -addr pipe:3/raft -stale --json", 0, `(?s)may be old.*"current":false`)
+		s.run("backup old -addr pipe:3/raft -stale --json", 0, `(?s)may be old.*"current":false`)
 
 		s.serve(edited(b, `"refused"`, `"comparison":{"differing":["b"]},"refused"`))
-		s.run("backup f -addr pipe:5/raft", exitFailed, "with -diverged")
-		s.run("backup f -addr pipe:5/raft,pipe:1/raft", 0, "from a")
-		s.run("backup f -addr pipe:5/raft -diverged", 0, "Warning: the state of b differs")
-		s.run("members -addr pipe:5/raft", exitUnhealthy, "The state of b differs")
+		s.run("backup f -addr pipe:4/raft", exitFailed, "with -diverged")
+		s.run("backup f -addr pipe:4/raft,pipe:1/raft", 0, "from a")
+		s.run("backup f -addr pipe:4/raft -diverged", 0, "Warning: the state of b differs")
+		s.run("members -addr pipe:4/raft", exitUnhealthy, "The state of b differs")
 		s.run("status", exitUnhealthy, "b is not ready: state")
 
 		s.network.Isolate("a") // all still name a as their leader

@@ -3,12 +3,10 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/raft/raft"
 )
@@ -64,29 +62,18 @@ func (t *tool) change(ctx context.Context, r request, done string) error {
 	return t.print(answer, row{done})
 }
 
-// ensure adds or changes a member. If no node supports clearing a field, it makes the rest of the change.
+// ensure adds or changes a member.
 func (t *tool) ensure(ctx context.Context, member raft.Member) (answer json.RawMessage, err error) {
-	send := func(clearPriority, clearMetadata bool) error {
-		body, err := json.Marshal(struct {
-			raft.Member
-			ClearPriority bool `json:"clear_priority,omitempty"`
-			ClearMetadata bool `json:"clear_metadata,omitempty"`
-		}{member, clearPriority, clearMetadata})
-		if err != nil {
-			return err
-		}
-		defer t.showProgress(ctx, member.ID)()
-		return t.call(ctx, t.nodes, post("/members", body), &answer)
+	body, err := json.Marshal(struct {
+		raft.Member
+		ClearPriority bool `json:"clear_priority,omitempty"`
+		ClearMetadata bool `json:"clear_metadata,omitempty"`
+	}{member, t.given["priority"] && t.priority == 0, t.given["metadata"] && t.metadata == ""})
+	if err != nil {
+		return nil, err
 	}
-	n := bestInformed(t.nodes)
-	was, _ := memberOf(n.status, member.ID)
-	err = send(t.given["priority"] && t.priority == 0 && (was.Priority > 0 || n.isDenied()),
-		t.given["metadata"] && t.metadata == "" && (len(was.Metadata) > 0 || n.isDenied()))
-	if tooOld := err; errors.Is(tooOld, errCannotClear) {
-		if err = send(false, false); err == nil {
-			t.warnf("nothing is cleared. %v.", tooOld)
-		}
-	}
+	defer t.showProgress(ctx, member.ID)()
+	err = t.call(ctx, t.nodes, post("/members", body), &answer)
 	return answer, err
 }
 
@@ -138,13 +125,10 @@ func (t *tool) replace(ctx context.Context, member raft.Member) error {
 }
 
 // isUnreachable reports whether a member is known not to answer. The handler accepts any address for such a
-// member, which may be about to move. A member of version 0.1.0 answers with ErrUnsupported, and so is
-// reachable.
+// member, which may be about to move.
 func (t *tool) isUnreachable(ctx context.Context, id raft.NodeID) bool {
 	members, _ := t.clusterStatus(ctx, bestInformed(t.nodes)) // the change is made in any case
-	return slices.ContainsFunc(members, func(m raft.MemberStatus) bool {
-		return m.Member.ID == id && m.Err != nil && !strings.Contains(m.Err.Error(), strings.TrimPrefix(raft.ErrUnsupported.Error(), "raft: "))
-	})
+	return slices.ContainsFunc(members, func(m raft.MemberStatus) bool { return m.Member.ID == id && m.Err != nil })
 }
 
 func (t *tool) promote(ctx context.Context) error {

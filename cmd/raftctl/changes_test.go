@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"net/http"
 	"testing"
 	"time"
@@ -64,27 +62,11 @@ func TestAddSaysThatAMemberHasNotAnswered(t *testing.T) {
 	})
 }
 
-func TestHandlerThatCanNeitherClearNorForce(t *testing.T) {
+func TestAddClearsOnlyWhatIsNamed(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
-		a := s.start("a", false)
-		s.run("add a a:1 -metadata x", 0, "")
-		handler := admin.Handler(a, admin.Options{AllowChanges: true})
-		s.serve(asAdmin(func(w http.ResponseWriter, r *http.Request) { // as version 0.2.0
-			body, _ := io.ReadAll(r.Body)
-			r.Body = io.NopCloser(bytes.NewReader(body))
-			refusal := "raft: no working majority would be left; set Force to do it anyway"
-			if bytes.Contains(body, []byte("clear_")) {
-				refusal = `bad request: json: unknown field "clear_metadata"`
-			} else if r.Method != http.MethodDelete {
-				handler.ServeHTTP(w, r)
-				return
-			}
-			http.Error(w, fmt.Sprintf(`{"error":%q}`, refusal), http.StatusBadRequest)
-		}))
-		s.run("add a a:1 -metadata= -priority 3 -addr pipe:2/raft", 0, "(?s)nothing is cleared.*too old.*a is a member")
-		s.run("status", 0, `priority 3, metadata "x"`)
-		s.run("remove a -force -addr pipe:2/raft", exitFailed, "would be left; the node is too old to force")
-		s.run("add a a:1 -metadata=", 0, "^a is a member") // by the second address
+		s.start("a", false)
+		s.run("add a a:1 -metadata x -priority 3", 0, "")
+		s.run("add a a:1 -metadata=", 0, "^a is a member")
 		s.run("status", 0, "priority 3\n")
 	})
 }

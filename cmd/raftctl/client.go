@@ -69,18 +69,12 @@ func (t *tool) call(ctx context.Context, nodes []node, r request, result any) er
 // open tries the nodes in turn. It moves on only if the request has certainly changed nothing.
 func (t *tool) open(ctx context.Context, nodes []node, r request) (*http.Response, error) {
 	var failures []error
-	var tooOld error
 	for _, n := range nodes {
 		response, err := t.send(ctx, n.base, r)
-		if errors.Is(err, errCannotClear) || errors.Is(err, errCannotForce) {
-			tooOld = err
-		} else if !isUnavailable(err) {
+		if !isUnavailable(err) {
 			return response, err
 		}
 		failures = append(failures, err)
-	}
-	if tooOld != nil {
-		return nil, tooOld
 	}
 	return nil, joinFailures(failures)
 }

@@ -45,26 +45,11 @@ func byCluster(nodes []node) (clusters [][]node) {
 // isForeignTo reports whether two nodes belong to different clusters.
 func (n node) isForeignTo(other node) bool {
 	a, b := n.status, other.status
-	if differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding) {
-		return true
-	}
-	// Version 0.2.0 reports no identity, so three facts replace it. Each restore or recovery takes the term
-	// past the next multiple of 2^32. A term has one leader. Of two leaders of one cluster, at least one lists
-	// the other.
-	return (a.Fingerprint == "" || b.Fingerprint == "") && (a.Term>>32 != b.Term>>32 ||
-		differ(a.Leader, b.Leader) && (a.Term == b.Term || isVoterWithout(a, b.Leader) && isVoterWithout(b, a.Leader)))
+	return differ(a.Fingerprint, b.Fingerprint) || differ(a.Founding, b.Founding)
 }
 
 // differ reports whether two values are both known, and not the same.
 func differ[T ~string](x, y T) bool { return x != "" && y != "" && x != y }
-
-// isVoterWithout reports whether a node is a voter that does not list id. A learner proves nothing, because
-// in version 0.2.0 it names its last leader forever.
-func isVoterWithout(s raft.Status, id raft.NodeID) bool {
-	own, _ := memberOf(s, s.ID)
-	_, lists := memberOf(s, id)
-	return own.Role == raft.Voter && !lists
-}
 
 func describeClusters(clusters [][]node) string {
 	ids := make([][]raft.NodeID, len(clusters))

@@ -83,8 +83,11 @@ and "snapshot restore".`,
 it comes from the most advanced node, with a warning. FILE is replaced only once the
 backup is complete and checked. It may be a link, a pipe, or - for standard output.
 On hosts, without -group, FILE is a directory. It gets a set: a backup of each group, and
-last a manifest. An earlier set there is replaced once the new one is complete. -force accepts
-that hosts which do not answer may have further groups.
+last a manifest. An earlier set there is replaced once the new one is complete.
+-force is needed to replace a backup that is newer or of another cluster, a set with further
+groups, or a file that is no backup. It also accepts that hosts may have groups that do not show.
+An earlier backup is deleted only if the new one continues it. Otherwise it is kept, as
+FILE.kept-1 or FILE/kept-1. FILE must be outside all data directories.
 See docs/operations/backup.md.`,
 		example: "backup monday.backup",
 	},

@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/raft/raft/internal/recovery"
 )
 
 // maxLinks bounds a chain of symbolic links.
@@ -28,7 +30,7 @@ func (t *tool) writeBackup(name string, write func(io.Writer) error) (isStdout b
 	case name == "-" || os.SameFile(info, stdout):
 		return true, write(t.stdout)
 	case info == nil || info.Mode().IsRegular():
-		return false, replaceFile(name, write)
+		return false, t.replaceFile(name, write)
 	case info.IsDir() || info.Mode().Type() == os.ModeDevice:
 		return false, fmt.Errorf("%s is not a regular file: name one, a pipe, or - for standard output", name)
 	}
@@ -65,34 +67,26 @@ func followLinks(name string) (string, error) {
 	return "", fmt.Errorf("%s: too many symbolic links", name)
 }
 
-// tempFile is a file that does not have its final name yet. Unlike a stream, it can be truncated and written again.
-type tempFile struct{ *os.File }
-
-func (d tempFile) truncate() error {
-	_, err := d.Seek(0, io.SeekStart)
-	return errors.Join(err, d.Truncate(0))
-}
-
-// replaceFile writes a file that only its owner can read, and renames it to name once it is complete.
-func replaceFile(name string, write func(io.Writer) error) error {
+// replaceFile writes a file that only its owner can read, and gives it the name once it is complete.
+func (t *tool) replaceFile(name string, write func(io.Writer) error) error {
 	name, err := followLinks(name)
 	if err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".unfinished-")
-	if err != nil {
-		return err
+	kept, err := recovery.FileWriter{Insists: t.force, Take: func(d *recovery.Draft) error { return write(d) }}.Write(name)
+	if kept != "" {
+		t.warnOfKept(kept)
 	}
-	defer os.Remove(file.Name())
-	if err := errors.Join(write(tempFile{file}), file.Sync(), file.Close()); err != nil {
-		return err
+	return withForceAdvice(err)
+}
+
+func (t *tool) warnOfKept(name string) {
+	t.warnf("nothing proves that the new backup has all that the earlier one had, so that is kept as %s. Delete it once you do not need it.", name)
+}
+
+func withForceAdvice(err error) error {
+	if errors.As(err, new(recovery.RefusedError)) {
+		return fmt.Errorf("%w; nothing is replaced: write elsewhere, or insist once with -force, which deletes no earlier backup", err)
 	}
-	if err := os.Rename(file.Name(), name); err != nil {
-		return err
-	}
-	if dir, err := os.Open(filepath.Dir(name)); err == nil {
-		defer dir.Close()
-		_ = dir.Sync() // not every system can sync a directory
-	}
-	return nil
+	return err
 }

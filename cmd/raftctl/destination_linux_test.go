@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
 )
 
 func TestBackupFollowsLinksAndPipes(t *testing.T) {
@@ -15,7 +18,9 @@ func TestBackupFollowsLinksAndPipes(t *testing.T) {
 	require.NoError(t, err)
 	defer stdout.Close()
 	write := func(name string) (bool, error) {
-		return (&tool{stdout: stdout}).writeBackup(name, func(w io.Writer) error { _, err := io.WriteString(w, name); return err })
+		return (&tool{stdout: stdout, stderr: io.Discard}).writeBackup(name, func(w io.Writer) error {
+			return raft.WriteBackup(w, raft.EntryID{Index: 1, Term: 1}, strings.NewReader(name))
+		})
 	}
 	require.NoError(t, os.Mkdir("nas", 0o700))
 	for _, c := range []struct{ link, target, file string }{
@@ -28,7 +33,7 @@ func TestBackupFollowsLinksAndPipes(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.file == "out", isStdout)
 		content, _ := os.ReadFile(c.file)
-		require.Equal(t, c.link, string(content))
+		require.Contains(t, string(content), c.link)
 		target, _ := os.Readlink(c.link)
 		require.Equal(t, c.target, target)
 	}
@@ -41,7 +46,7 @@ func TestBackupFollowsLinksAndPipes(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	content, _ := io.ReadAll(r)
-	require.Equal(t, pipe, string(content))
+	require.Contains(t, string(content), pipe)
 
 	require.NoError(t, os.Symlink("loop", "loop"))
 	_, err = write("loop")

@@ -32,7 +32,7 @@ func TestSlowLeaderIsAwaitedWhenTheOthersCannotHelp(t *testing.T) {
 		s.propose(a)
 		s.env["RAFTCTL_ADDR"] = "pipe:4/raft,pipe:3/raft"
 		s.run("backup f", 0, "^Waiting for pipe:4.\n.*from a, and has every")
-		s.run("backup f -timeout 5", 0, "(?s)pipe:4 is skipped: .*within -timeout 5s")
+		s.run("backup old -timeout 5", 0, "(?s)pipe:4 is skipped: .*within -timeout 5s")
 		s.run("members", exitUnhealthy, "degraded: 2 of 3")
 		s.run("status", 0, "Node +a")
 		s.run("status b", 0, "Node +b")

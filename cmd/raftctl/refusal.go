@@ -15,20 +15,11 @@ const mountHint = "-addr must include the path at which the admin handler is mou
 
 var errNoHandler = errors.New("it is not an admin handler: " + mountHint)
 
-// A handler of version 0.2.0 refuses these requests before it changes anything.
-var (
-	errCannotClear = errors.New("the node is too old to clear a priority or metadata: upgrade it")
-	errCannotForce = errors.New("the node is too old to force a change: upgrade it")
-)
-
 // errReadOnly is matched by the refusal of a handler without AllowChanges.
 var errReadOnly = errors.New("this handler is read-only")
 
 // asFlags turns the parameters in the handler's advice into the flags that set them.
 var asFlags = strings.NewReplacer("?force=true", "-force", "?foreign=true", "-force", "?stale=true", "-stale", "?diverged=true", "-diverged")
-
-// forceAdvice is for Go programs. Only a handler of version 0.2.0 passes it on.
-var forceAdvice = regexp.MustCompile(`(;|, or) set Force.*`)
 
 // deniedError is a refusal by middleware around the handler, which may allow the same client other endpoints.
 type deniedError struct{ error }
@@ -41,12 +32,6 @@ func (r request) refusal(response *http.Response) error {
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
 		return deniedError{fmt.Errorf("%w: check $RAFTCTL_TOKEN or $RAFTCTL_USER", err)}
-	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "clear_`):
-		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotClear)
-	case status == http.StatusBadRequest && isOurs && strings.Contains(words, `unknown field "replaces`):
-		return fmt.Errorf("%s: the node is too old to replace a member: upgrade it", response.Request.URL.Host)
-	case status == http.StatusBadRequest && isOurs && forceAdvice.MatchString(words):
-		return fmt.Errorf("%s; %w", forceAdvice.ReplaceAllString(err.Error(), ""), errCannotForce)
 	case status == http.StatusGatewayTimeout, status >= 500 && !isOurs:
 		return r.unanswered(err)
 	case status/100 == 3 && location != nil:

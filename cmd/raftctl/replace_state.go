@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
@@ -20,8 +18,6 @@ import (
 const restorePath = "/restore"
 
 const restoreWithoutWitness = "remove the witness, restore, and add it again without its old data"
-
-var errCannotRestore = errors.New("the node is too old to restore a backup while it runs: upgrade all members")
 
 func (t *tool) replaceState(ctx context.Context) error {
 	if isSetArgument(t.args[0]) {
@@ -171,8 +167,6 @@ func restoreRefusal(response *http.Response) error {
 	switch status := response.StatusCode; {
 	case !isFromAdmin(response):
 		return err
-	case status == http.StatusNotFound, status == http.StatusForbidden && strings.Contains(err.Error(), "AllowChanges"):
-		return fmt.Errorf("%s: %w", response.Request.URL.Host, errCannotRestore) // only an earlier release asks for that option
 	case status == http.StatusUnprocessableEntity:
 		return damagedError{err}
 	case status == http.StatusInternalServerError: // from middleware that has recovered from a panic

@@ -28,7 +28,7 @@ func (s *shell) writeBackup(stateBytes int) string {
 
 // serveLeader puts a leader that answers restores with a handler at the front of the addresses.
 func (s *shell) serveLeader(restore http.HandlerFunc) {
-	s.serve(scripted(raft.Status{ID: "a", Role: raft.Leader, Leader: "a", Term: 1}, raft.Status{}, restore))
+	s.serve(scripted(raft.Status{ID: "a", Role: raft.Leader, Leader: "a", Term: 1}, restore))
 }
 
 func refuseWith(status int, text string) http.HandlerFunc {
@@ -103,12 +103,6 @@ func TestReplaceStateSaysWhyAHandlerRefuses(t *testing.T) {
 		s.stdin = s.writeBackup(100)
 		s.start("a", false)
 		s.run("replace-state f -yes", exitFailed, "must set admin.Options.AllowRestore; nothing is changed")
-		readOnly := refuseWith(403, "this handler is read-only: the application must set admin.Options.AllowChanges")
-		for _, old := range []http.HandlerFunc{readOnly, http.NotFound} { // as version 0.2.0 answers
-			clear(s.env)
-			s.serveLeader(old)
-			s.run("replace-state f -yes", exitFailed, "too old.*nothing is changed")
-		}
 	})
 }
 

@@ -22,13 +22,14 @@ type BackupOrigin struct {
 	Cluster     string    // the name
 	Fingerprint string    // as in Status
 	Time        time.Time // only for people; zero: not known
+	Founding    string    // as in Status; version 0.4.0 writes none
 }
 
 // maxOriginText bounds each text of an origin.
 const maxOriginText = 64 << 10
 
-// Marshal encodes it as [index, term, sessions, details of refusals, [is hosted, group, cluster, fingerprint, time]]. The last
-// two fields are left out as far as they are empty.
+// Marshal encodes it as [index, term, sessions, details of refusals, [is hosted, group, cluster, fingerprint, time, founding]].
+// The last two fields are left out as far as they are empty.
 func (m BackupMetadata) Marshal() []byte {
 	table, details := session.Split(m.Sessions)
 	fields := 3 + max(min(1, len(details)), 2*int(BoolToUint(m.Origin != BackupOrigin{})))
@@ -38,8 +39,9 @@ func (m BackupMetadata) Marshal() []byte {
 		b = wire.AppendBytes(b, details)
 	}
 	if o := m.Origin; fields > 4 {
-		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 5), o.IsHosted), uint64(o.Group))
+		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 6), o.IsHosted), uint64(o.Group))
 		b = wire.AppendTime(wire.AppendString(wire.AppendString(b, wire.Clip(o.Cluster, maxOriginText)), o.Fingerprint), o.Time)
+		b = wire.AppendString(b, o.Founding)
 	}
 	return b
 }
@@ -54,7 +56,10 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	}
 	if fields > 3 {
 		parts := r.ArrayLen()
-		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), r.Time()}, fields-1
+		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), r.Time(), ""}, fields-1
+		if parts > 5 {
+			m.Origin.Founding, parts = r.String(maxOriginText), parts-1
+		}
 		r.Skip(parts - 5)
 	}
 	r.Skip(fields - 3)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/wire/crc32c"
 )
 
@@ -20,11 +21,13 @@ type BackupInfo struct {
 	Group       *proto.GroupID `json:"group,omitempty"`
 	Cluster     string         `json:"cluster,omitempty"`
 	Fingerprint string         `json:"fingerprint,omitempty"`
+	Founding    string         `json:"founding,omitempty"`
 	Time        time.Time      `json:"time,omitzero"`
 }
 
 func infoOf(m proto.BackupMetadata) BackupInfo {
-	info := BackupInfo{Index: m.Index, Term: m.Term, Cluster: m.Origin.Cluster, Fingerprint: m.Origin.Fingerprint, Time: m.Origin.Time}
+	o := m.Origin
+	info := BackupInfo{Index: m.Index, Term: m.Term, Cluster: o.Cluster, Fingerprint: o.Fingerprint, Founding: o.Founding, Time: o.Time}
 	if m.Origin.IsHosted {
 		info.Group = &m.Origin.Group
 	}
@@ -42,6 +45,20 @@ func CopyState(r io.Reader, w io.Writer) (BackupInfo, error) {
 	info, err := readBackup(r, func(state io.Reader, _ proto.BackupMetadata) error {
 		_, err := io.Copy(w, state)
 		return err
+	})
+	return info, backupError("read a backup", err)
+}
+
+// CopyBackup reads and checks a whole backup, and writes it to w. If it is of the cluster with this fingerprint and does not name the
+// founding, as from a node of version 0.4.0, the copy does. Without that, no backup is proven to continue it.
+func CopyBackup(r io.Reader, w io.Writer, fingerprint, founding string) (BackupInfo, error) {
+	info, r := PeekBackup(r)
+	if info.Founding != "" || founding == "" || info.Fingerprint != fingerprint {
+		return CheckBackup(backup.Entire{Reader: io.TeeReader(r, w)})
+	}
+	info, err := readBackup(backup.Entire{Reader: r}, func(state io.Reader, m proto.BackupMetadata) error {
+		m.Origin.Founding = founding
+		return writeBackup(w, m, state)
 	})
 	return info, backupError("read a backup", err)
 }

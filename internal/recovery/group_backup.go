@@ -9,6 +9,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/backup"
+	"github.com/raft/raft/internal/store/vfs"
 )
 
 // GroupBackup is one backup of a set. The root package documents its fields.
@@ -18,34 +19,35 @@ type GroupBackup struct {
 	Info  BackupInfo    `json:"backup,omitzero"`
 }
 
-// OpenGroupBackup opens the file of a backup, which may have been compressed since it was listed.
-func OpenGroupBackup(b GroupBackup) (*os.File, error) {
-	file, err := os.Open(b.File)
+// OpenGroupBackup opens the file of a backup.
+func OpenGroupBackup(b GroupBackup) (*os.File, error) { return openListed(b.File, os.Open) }
+
+// openListed opens a file that may have been compressed since it was listed.
+func openListed[F io.Closer](name string, open func(string) (F, error)) (F, error) {
+	file, err := open(name)
 	if !errors.Is(err, iofs.ErrNotExist) {
 		return file, err
 	}
-	if file, err = os.Open(b.File + ".gz"); errors.Is(err, iofs.ErrNotExist) {
-		err = fmt.Errorf("%w: %s is missing", backup.ErrDamaged, b.File)
+	if file, err = open(name + ".gz"); errors.Is(err, iofs.ErrNotExist) {
+		err = fmt.Errorf("%w: %s is missing", backup.ErrDamaged, name)
 	}
 	return file, err
 }
 
 // CheckGroupBackup reads and checks the whole file, and that it is the one that was listed.
 func CheckGroupBackup(b GroupBackup) (BackupInfo, error) {
-	info, err := b.check()
+	info, err := b.read(vfs.OSForBackups(), discardState)
 	return info, withBackupSentinel(err)
 }
 
-func (b GroupBackup) check() (BackupInfo, error) { return b.read(discardState) }
-
 // read is readBackup for a file of a set.
-func (b GroupBackup) read(use func(io.Reader, proto.BackupMetadata) error) (BackupInfo, error) {
-	file, err := OpenGroupBackup(b)
+func (b GroupBackup) read(fs vfs.FS, use func(io.Reader, proto.BackupMetadata) error) (BackupInfo, error) {
+	file, err := openListed(b.File, fs.Open)
 	if err != nil {
 		return BackupInfo{}, err
 	}
 	defer file.Close() // it was only read
-	found, err := readBackup(backup.Entire{Reader: file}, func(state io.Reader, m proto.BackupMetadata) error {
+	found, err := readBackup(backup.Entire{Reader: readerOf(file)}, func(state io.Reader, m proto.BackupMetadata) error {
 		if err := b.checkBeginning(infoOf(m)); err != nil {
 			return err
 		}
@@ -55,7 +57,7 @@ func (b GroupBackup) read(use func(io.Reader, proto.BackupMetadata) error) (Back
 		err = fmt.Errorf("%w: its state is not the one that the manifest lists", backup.ErrDamaged)
 	}
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", file.Name(), err)
+		return BackupInfo{}, fmt.Errorf("%s: %w", b.File, err)
 	}
 	return found, nil
 }

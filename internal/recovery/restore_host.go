@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 type HostRestore struct {
 	Member   proto.Member
 	Backups  []GroupBackup
+	From     vfs.FS        // has the backups; nil: the operating system
 	Draw     func() uint64 // all random numbers; several goroutines call it
 	Progress Progress
 }
@@ -38,7 +40,7 @@ func (r HostRestore) Into(ctx context.Context, hostDir string) error {
 
 // IntoDir checks the beginning of each backup before it changes anything.
 func (r HostRestore) IntoDir(ctx context.Context, fs vfs.FS, dir string) error {
-	r.Backups = slices.Clone(r.Backups)
+	r.Backups, r.From = slices.Clone(r.Backups), cmp.Or(r.From, vfs.OSForBackups())
 	lasts, err := r.check(ctx)
 	if err != nil {
 		return err
@@ -76,7 +78,7 @@ func (r HostRestore) check(ctx context.Context) ([]proto.EntryID, error) {
 	}
 	lasts, clusters := make([]proto.EntryID, len(r.Backups)), make([]string, len(r.Backups))
 	err := Each(ctx, len(lasts), parallelFiles, nil, func(_ context.Context, i int) error {
-		_, err := r.Backups[i].read(func(_ io.Reader, m proto.BackupMetadata) error {
+		_, err := r.Backups[i].read(r.From, func(_ io.Reader, m proto.BackupMetadata) error {
 			lasts[i], clusters[i] = m.EntryID, m.Origin.Cluster
 			return errEnough
 		})
@@ -112,7 +114,7 @@ func (r HostRestore) fill(ctx context.Context, h *host.OfflineHost, lasts []prot
 	}
 	batches := make([]proto.SaveBatch, len(replicas))
 	err := Each(ctx, len(replicas), parallelFiles, r.Progress, func(ctx context.Context, i int) error {
-		_, err := r.Backups[i].read(func(state io.Reader, m proto.BackupMetadata) (err error) {
+		_, err := r.Backups[i].read(r.From, func(state io.Reader, m proto.BackupMetadata) (err error) {
 			if batches[i], err = restoredBatch(m, r.Member, r.Draw); err != nil {
 				return err
 			}

@@ -17,6 +17,11 @@ func Read(name string, maxBytes int64) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close() // it was only read
+	return ReadFrom(file, name, maxBytes)
+}
+
+// ReadFrom is [Read] for a file that is open.
+func ReadFrom(file io.Reader, name string, maxBytes int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(file, maxBytes+1))
 	if err == nil && int64(len(data)) > maxBytes {
 		err = fmt.Errorf("%s is too large: want at most %d bytes", name, maxBytes)

@@ -51,6 +51,9 @@ var (
 	ErrNewer = errors.New("a later version of this library wrote the backup")
 )
 
+// Begins reports whether these first bytes of a file are those of a backup, which may be damaged.
+func Begins(start []byte) bool { return bytes.HasPrefix(start, []byte(magic)) }
+
 // Writer writes a backup. Its end is written by Close.
 type Writer struct {
 	w      io.Writer
