@@ -37,7 +37,7 @@ func (d *Draft) Write(p []byte) (int, error) {
 // Reset empties the file, for another attempt.
 func (d *Draft) Reset() error {
 	d.size = 0
-	return d.file.Truncate(0)
+	return vfs.Empty(d.file)
 }
 
 // fill has take write the file, and then syncs and closes it.

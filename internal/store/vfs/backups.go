@@ -20,3 +20,6 @@ func openPrivate(name string, flag int) (File, error) {
 	}
 	return newOSFile(file), nil
 }
+
+// Empty removes the content of a file.
+func Empty(file File) error { return file.Truncate(0) }
