@@ -117,6 +117,7 @@ func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
 //	Group       *GroupID  // nil unless it is from a replica on a Host
 //	Cluster     string    // Config.Cluster
 //	Fingerprint string    // as in Status
+//	Founding    string    // as in Status; empty if version 0.4.0 wrote it
 //	Time        time.Time // when it was taken
 type BackupInfo = recovery.BackupInfo
 

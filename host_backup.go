@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -28,19 +27,25 @@ type GroupBackup = recovery.GroupBackup
 // "raftctl backup", which takes each group once. The set lacks the groups in which this host is the witness.
 //
 // dir is created if needed. A set that it has is replaced only once the new one is complete and checked, so after an error or
-// a crash the call may be repeated. The backups of groups that the new set lacks stay in dir, unlisted.
+// a crash the call may be repeated.
+//
+// The error matches [fs.ErrExist], and the earlier set stays, if that is newer, is of another cluster, is from before a recovery,
+// or has a group that this host has lost. To insist, remove its manifest.json. It matches too if dir lies in a data directory.
+// An earlier backup is removed only if the new one is proven to continue it. Otherwise it moves into a directory such as
+// dir/kept-1. Those of groups that the host has deleted or left stay in dir, unlisted.
 //
 // Backup waits for a group without a leader. It fails if a replica has stopped, or has diverged.
 // The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir. If the host
 // has only witnesses, it matches both ErrNoData and [ErrWitness].
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	var groups []GroupID
-	hasWitness := false
+	hasWitness, isSkipped := false, map[GroupID]bool{}
 	for _, g := range h.Overview(ReadyOptions{}).Groups {
 		switch {
 		case g.State == GroupJoining || g.State == GroupRemoved:
+			isSkipped[g.Group] = true
 		case g.Witness == h.config.ID:
-			hasWitness = true
+			hasWitness, isSkipped[g.Group] = true, true
 		default:
 			groups = append(groups, g.Group)
 		}
@@ -49,7 +54,9 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 		return nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", ErrWitness, h.config.ID), ErrNoData)
 	}
 	slices.Sort(groups)
-	return recovery.WriteSet(ctx, dir, groups, nil, func(ctx context.Context, group GroupID, file *os.File) error {
+	w := recovery.SetWriter{Groups: groups}
+	w.IsLeftOut = func(group GroupID) bool { return isSkipped[group] || h.engine.Shared().HasDeleted(group) }
+	w.Take = func(ctx context.Context, group GroupID, file *recovery.Draft) error {
 		n, ok := h.Node(group)
 		if !ok {
 			return fmt.Errorf("%w: its replica could not be opened", ErrStopped)
@@ -59,7 +66,12 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 		}
 		_, err := n.Backup(ctx, file)
 		return err
-	})
+	}
+	backups, _, err := w.Write(ctx, dir)
+	if errors.As(err, new(recovery.RefusedError)) {
+		err = fmt.Errorf("%w; if that is intended, name another directory, or remove its %s, which loses no backup", err, recovery.ManifestName)
+	}
+	return backups, err
 }
 
 // awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.

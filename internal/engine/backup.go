@@ -34,7 +34,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (proto.Index, error) {
 }
 
 func (n *Node) backupOrigin() proto.BackupOrigin {
-	o := proto.BackupOrigin{Cluster: n.settings.Cluster, Fingerprint: n.Status().Fingerprint, Time: time.Now()}
+	s := n.Status()
+	o := proto.BackupOrigin{Cluster: n.settings.Cluster, Fingerprint: s.Fingerprint, Founding: s.Founding, Time: time.Now()}
 	if home, isHosted := n.home.(*hostedHome); isHosted {
 		o.IsHosted, o.Group = true, home.tenant.Group
 	}
