@@ -42,6 +42,15 @@ func (c *counter) Restore(snapshot []byte) (err error) {
 	return err
 }
 
+// CheckBackup lets Node.Restore replace the state. It restores the backup into a temporary instance.
+func (*counter) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	snapshot, err := io.ReadAll(r)
+	if err != nil {
+		return 0, err
+	}
+	return 0, new(counter).Restore(snapshot)
+}
+
 // batchCounter is a counter that takes the commands that are ready together.
 type batchCounter struct{ counter }
 

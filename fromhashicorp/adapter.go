@@ -24,33 +24,64 @@ import (
 //   - A nil value of an error type, such as a nil *MyError, is a success. It arrives as Result.Value, and is not
 //     encoded.
 //
-// If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine] or [io.Closer], so does the returned
-// state machine.
+// If fsm implements [raft.DurableStateMachine], [raft.ChecksumStateMachine], [raft.BackupChecker] or [io.Closer], so
+// does the returned state machine. [raft.Node.Restore] needs a BackupChecker.
 func Adapt(fsm hashicorp.FSM, encode func(response any) []byte) raft.StateMachine {
 	m := &machine{fsm: fsm, encode: encode}
-	durable, isDurable := fsm.(raft.DurableStateMachine)
-	summing, hasChecksum := fsm.(raft.ChecksumStateMachine)
-	switch {
-	case isDurable && hasChecksum:
+	d, isDurable := fsm.(durable)
+	s, isSumming := fsm.(summing)
+	c, isChecking := fsm.(checking)
+	switch { // a node finds the extensions by type assertion, so each combination needs a type
+	case isDurable && isSumming && isChecking:
 		return struct {
 			*machine
-			raft.DurableStateMachine
-			raft.ChecksumStateMachine
-		}{m, durable, summing}
+			durable
+			summing
+			checking
+		}{m, d, s, c}
+	case isDurable && isSumming:
+		return struct {
+			*machine
+			durable
+			summing
+		}{m, d, s}
+	case isDurable && isChecking:
+		return struct {
+			*machine
+			durable
+			checking
+		}{m, d, c}
+	case isSumming && isChecking:
+		return struct {
+			*machine
+			summing
+			checking
+		}{m, s, c}
 	case isDurable:
 		return struct {
 			*machine
-			raft.DurableStateMachine
-		}{m, durable}
-	case hasChecksum:
+			durable
+		}{m, d}
+	case isSumming:
 		return struct {
 			*machine
-			raft.ChecksumStateMachine
-		}{m, summing}
+			summing
+		}{m, s}
+	case isChecking:
+		return struct {
+			*machine
+			checking
+		}{m, c}
 	default:
 		return m
 	}
 }
+
+type (
+	durable  = raft.DurableStateMachine
+	summing  = raft.ChecksumStateMachine
+	checking = raft.BackupChecker
+)
 
 type machine struct {
 	raft.Unimplemented

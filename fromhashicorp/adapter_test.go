@@ -1,6 +1,7 @@
 package fromhashicorp_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -120,15 +121,55 @@ func (*fullLedger) Checksum() (uint64, error) { return 1, nil }
 func (*fullLedger) Close() error              { return errRefused }
 
 func TestAdapterHasTheExtensionsOfItsFSM(t *testing.T) {
-	for _, fsm := range []hashicorp.FSM{new(ledger), new(durableLedger), new(summingLedger), new(fullLedger)} {
-		extensions := func(v any) [3]bool {
+	type checker = raft.BackupChecker
+	for _, fsm := range []hashicorp.FSM{
+		new(ledger), new(durableLedger), new(summingLedger), new(fullLedger), new(checkingLedger),
+		struct {
+			*durableLedger
+			checker
+		}{},
+		struct {
+			*summingLedger
+			checker
+		}{},
+		struct {
+			*fullLedger
+			checker
+		}{},
+	} {
+		extensions := func(v any) [4]bool {
 			_, isDurable := v.(raft.DurableStateMachine)
 			_, hasChecksum := v.(raft.ChecksumStateMachine)
+			_, checks := v.(raft.BackupChecker)
 			closer, ok := v.(io.Closer)
-			return [3]bool{isDurable, hasChecksum, ok && closer.Close() == errRefused}
+			return [4]bool{isDurable, hasChecksum, checks, ok && closer.Close() == errRefused}
 		}
 		require.Equal(t, extensions(fsm), extensions(fromhashicorp.Adapt(fsm, nil)), "%T", fsm)
 	}
+}
+
+type checkingLedger struct{ ledger }
+
+func (*checkingLedger) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return 0, new(ledger).Restore(io.NopCloser(r))
+}
+
+func TestFSMChecksABackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 1, opener(func() hashicorp.FSM { return new(checkingLedger) }))
+		c.Propose([]byte("x"))
+		var good, bad bytes.Buffer
+		_, err := c.Node(0).Backup(t.Context(), &good)
+		require.NoError(t, err)
+		require.NoError(t, raft.WriteBackup(&bad, raft.EntryID{Index: 1, Term: 1}, strings.NewReader("no ledger")))
+		c.Propose([]byte("y"))
+
+		_, err = c.Node(0).Restore(t.Context(), &bad)
+		require.ErrorContains(t, err, "refuses the backup's state")
+		_, err = c.Node(0).Restore(t.Context(), &good)
+		require.NoError(t, err)
+		require.Equal(t, "&{2}", string(c.Propose([]byte("z")).Response))
+	})
 }
 
 func TestDurableFSMIsNotGivenACommandTwice(t *testing.T) {

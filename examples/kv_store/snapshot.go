@@ -113,6 +113,11 @@ func (s *store) RestoreFrom(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
+// CheckBackup lets Node.Restore replace the state. It reads the backup as RestoreFrom does, and keeps nothing.
+func (*store) CheckBackup(ctx context.Context, r io.Reader) (raft.Index, error) {
+	return 0, new(store).RestoreFrom(ctx, r)
+}
+
 // readSnapshot reads what WriteTo has written. It also accepts the older format, which has no index.
 func readSnapshot(ctx context.Context, d decoder) (values map[string][]byte, index raft.Index, err error) {
 	code, err := d.PeekCode()

@@ -35,7 +35,7 @@ func TestReaderPassesOnlyToTheStateThatItHasConfirmed(t *testing.T) {
 	require.False(t, passes(m, m.gate.current()), "after a failed restore")
 
 	require.NoError(t, m.RestoreFrom(t.Context(), bytes.NewReader(snapshot)))
-	require.False(t, passes(m, before), "the state may be a backup on trial")
+	require.False(t, passes(m, before), "the state is another one")
 	require.True(t, passes(m, m.gate.current()))
 
 	successor := s.replica(1)

@@ -1,0 +1,17 @@
+package main
+
+import (
+	"context"
+	"io"
+
+	"github.com/raft/raft"
+)
+
+// CheckBackup lets Node.Restore replace the state. It restores the backup into a temporary instance.
+func (*table) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	snapshot, err := io.ReadAll(r)
+	if err != nil {
+		return 0, err
+	}
+	return 0, newTable().Restore(snapshot)
+}
