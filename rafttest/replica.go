@@ -1,7 +1,9 @@
 package rafttest
 
 import (
+	"context"
 	"fmt"
+	"io"
 
 	"github.com/raft/raft"
 )
@@ -29,12 +31,25 @@ func openReplica(open opener, dir string, isPartial bool, member int, l *ledger)
 	return &replica{machine: m, name: fmt.Sprint("member ", member), ledger: l, busy: make(chan struct{}, 1)}, nil
 }
 
-// forNode returns a state machine that is durable if the user's is.
+// forNode returns a state machine that is durable, and checks backups, if the user's does.
 func (r *replica) forNode() raft.StateMachine {
-	if r.durable() != nil {
+	_, checks := r.user.(raft.BackupChecker)
+	switch isDurable := r.durable() != nil; {
+	case isDurable && checks:
+		return struct {
+			durableReplica
+			backupChecker
+		}{durableReplica{r}, backupChecker{r}}
+	case isDurable:
 		return durableReplica{r}
+	case checks:
+		return struct {
+			*replica
+			backupChecker
+		}{r, backupChecker{r}}
+	default:
+		return r
 	}
-	return r
 }
 
 func (r *replica) lock() (unlock func()) {
@@ -77,6 +92,13 @@ func (r *replica) Restore(snapshot []byte) error {
 func (r *replica) Checksum() (uint64, error) {
 	defer r.lock()()
 	return r.checksum()
+}
+
+type backupChecker struct{ of *replica }
+
+func (c backupChecker) CheckBackup(ctx context.Context, state io.Reader) (raft.Index, error) {
+	defer c.of.lock()()
+	return c.of.user.(raft.BackupChecker).CheckBackup(ctx, state)
 }
 
 type durableReplica struct{ *replica }

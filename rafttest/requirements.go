@@ -47,6 +47,8 @@ var requirements = []requirement{
 	{"an interrupted restore can be repeated", checkInterrupted,
 		"The restore of a snapshot of Before was interrupted, and a durable machine was reopened. " +
 			"It restored that snapshot again, or one that includes Between, and applied the rest."},
+	{"a check of a backup is exact and changes nothing", checkBackups,
+		"The machine applied Between, checked another's snapshot of Before, whole and cut off, and applied After."},
 }
 
 // handovers bounds the restores or crashes in a row, because opening a durable machine may be slow.
