@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/raft/raft/internal/engine"
+	"github.com/raft/raft/internal/ops/hooks"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -32,26 +33,38 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 // higher than the last index of both the log and the backup. The members and the fingerprint stay the same, and a
 // new term begins. All sessions end, including those in the backup.
 //
+// The state machine must implement [BackupChecker]. Otherwise Restore fails at once, without reading backup.
+//
 // A restore has these steps:
 //
 //   - The node copies backup to a file beside the snapshots. It accepts the same input as [RestoreBackup].
-//   - From then on commands wait, and membership changes fail with [ErrChangeInProgress]. The jobs of
-//     [Node.WhileLeading] end, except a job that makes this call.
-//   - As a trial, this node's state machine restores the backup, and then its own state again. Reads on this node
-//     wait meanwhile. A [BackupChecker] is asked instead.
+//   - It gives up a snapshot that it is writing, and waits for the backups that it is taking.
+//   - From then on commands wait, and membership changes fail with [ErrChangeInProgress].
+//   - This node's state machine checks the backup. Its state stays as it is, and reads go on.
 //   - The new state goes through the log to all members, which switch to it together. Either all members switch or
 //     none does, whatever crashes. Commands that have waited are applied to the new state.
 //
 // An error that matches [ErrNotAccepted] means that the state has not changed. It also matches the cause:
 // [ErrNotLeader], [ErrCorrupt] for a damaged backup, [ErrChangeInProgress], [ErrDiskFull], the error of the state
-// machine, the error of ctx, or [ErrUnsupported]. The cause is ErrUnsupported until every member has reported that
-// it supports restores and has this node's Config.ApplicationVersion. Any other error is an
+// machine, the error of ctx, or [ErrUnsupported]. The cause is ErrUnsupported without a BackupChecker, and until every
+// member has reported that it has this node's Config.ApplicationVersion. Any other error is an
 // [*OutcomeUnknownError]: pass its index and term to [Node.Resolve].
 //
 // Restore does not interrupt a call of backup.Read. If ctx belongs to a job of [Node.WhileLeading] on this node,
 // the end of that job does not cancel the call.
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
 	return n.engine.Restore(ctx, backup)
+}
+
+func init() {
+	hooks.ExpectRestores = func(nodeOrHost any) {
+		switch s := nodeOrHost.(type) {
+		case *Node:
+			s.engine.ExpectRestores()
+		case *Host:
+			s.engine.ExpectRestores()
+		}
+	}
 }
 
 // WriteBackup writes a backup of any state to w, without a node. state must yield the bytes that the state machine

@@ -77,8 +77,7 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 // A leader that is cut off learns late that its term has ended, so jobs on two nodes may run at the same time.
 // Only their commands exclude each other.
 //
-// [Node.Restore] ends the job as the end of a term does, before the state machine tries the backup. If the restore
-// fails, the job starts again in the same term. Only a job that calls Restore on its own goroutine keeps running.
+// A [Node.Restore] that succeeds begins a new term, so the job starts again on the new state.
 func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) error {
 	return n.engine.WhileLeading(ctx, job)
 }

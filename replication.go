@@ -73,9 +73,6 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte, a attem
 	if common := n.replica.LastCommonKind(); kind > common {
 		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
 	}
-	if err := n.engine.CheckJob(ctx); err != nil {
-		return nil, err
-	}
 	w := n.pool.Get().(*replica.Waiter)
 	w.Term, w.ContextDone, w.InSession = n.engine.BoundTerm(ctx), ctx.Done(), a.inSession
 	if a.mayForward && n.config.ForwardProposals {

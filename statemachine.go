@@ -14,7 +14,7 @@ import (
 //
 // The methods must be deterministic, because every member executes the same commands and must reach the same state
 // (thesis §2.1). They must not call a method of the Node that waits. A panic in any of them stops the node, with
-// the panic as the cause. The exception is a panic while [Node.Restore] tries a backup.
+// the panic as the cause.
 type StateMachine interface {
 	// Apply executes one committed command. Commands come in log order. command is valid only
 	// during the call and must not be changed, because the log may still write or send it. Copy
@@ -32,9 +32,6 @@ type StateMachine interface {
 
 	// Restore replaces the whole state with that of a snapshot, which may come from another member. It is called
 	// when the node starts, or at any later time. The state machine may keep snapshot. An error stops the node.
-	//
-	// While [Node.Restore] tries a backup, an error or a panic only refuses that backup. The node then calls
-	// Restore again with its own state, so Restore must be able to replace a half-restored state.
 	Restore(snapshot []byte) error
 }
 
@@ -182,8 +179,7 @@ type StreamingStateMachine interface {
 	// RestoreFrom may wait until a view that is being written is closed, because the ctx of that view has already
 	// ended. It must not wait for the node, which applies nothing meanwhile.
 	//
-	// An error has the same effect as an error of [StateMachine.Restore], also while [Node.Restore] tries a
-	// backup.
+	// An error has the same effect as an error of [StateMachine.Restore].
 	RestoreFrom(ctx context.Context, r io.Reader) error
 }
 
@@ -191,7 +187,7 @@ type StreamingStateMachine interface {
 type SnapshotView interface {
 	// WriteTo writes the state. It is called at most once, on a separate goroutine, while commands are applied. It
 	// must return the error of a failed write, and should return soon after ctx has ended. ctx ends when the node
-	// stops, restores a newer snapshot, or gives up the transfer that the view is for.
+	// stops, restores a newer snapshot or a backup, or gives up the transfer that the view is for.
 	WriteTo(ctx context.Context, w io.Writer) error
 
 	// Close releases the view. It is always called, once.
@@ -231,9 +227,8 @@ type ChecksumView interface {
 // the replies to the session commands between that Sync and the restart are unknown.
 type DurableStateMachine interface {
 	// AppliedIndex returns the index of the last command whose effect the state contains, or 0 if there is none.
-	// Run calls it once, and again after each repair, see Config.Repair. [Node.Restore] calls it while it tries a
-	// backup, to learn the index in the backup's state. A [Host] calls it to check that a new state is empty. The
-	// result is ignored after an interrupted restore.
+	// Run calls it once, and again after each repair, see Config.Repair. A [Host] calls it to check that a new
+	// state is empty. The result is ignored after an interrupted restore.
 	AppliedIndex() (Index, error)
 
 	// Sync makes durable what was applied or restored, and returns the index up to which everything is
@@ -241,9 +236,8 @@ type DurableStateMachine interface {
 	Sync() (Index, error)
 }
 
-// BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] then asks it about a
-// backup, instead of restoring that as a trial. So the leader needs no disk space for a copy of its own state, and does
-// not restore that again. A [DurableStateMachine] needs this to restore a backup while its disk is full.
+// BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] needs it, and asks
+// it about a backup before the cluster commits to that. Package rafttest tests it.
 type BackupChecker interface {
 	// CheckBackup returns an error unless the state machine would restore the state in r, for example by restoring it
 	// into a temporary instance. It must leave its own state as it is. A state that it accepts and that then cannot be

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/hooks"
 )
 
 // Options are the settings of a [Handler] or a [HostHandler]. The zero value is read-only.
@@ -22,7 +23,8 @@ type Options struct {
 	AllowChanges bool
 
 	// AllowRestore lets every client replace the whole state of the cluster by a backup, see [raft.Node.Restore].
-	// It is independent of AllowChanges. Requests that a browser makes for another site are refused.
+	// It is independent of AllowChanges. Requests that a browser makes for another site are refused. The state machine
+	// must implement [raft.BackupChecker]. Otherwise the node or the host logs a warning, and refuses each restore.
 	AllowRestore bool
 
 	// AllowDelete lets every client delete any replica of a host, with its log and its snapshots. Without it a client can delete
@@ -82,6 +84,9 @@ type handler struct {
 func Handler(node *raft.Node, options Options) http.Handler {
 	h, history := &handler{node: node, options: options.usable()}, newEventHistory()
 	go history.record(node.Events(context.Background()))
+	if options.AllowRestore {
+		hooks.ExpectRestores(node)
+	}
 	return h.options.guard(route(h.routes("", history)))
 }
 

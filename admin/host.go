@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/hooks"
 )
 
 type hostHandler struct {
@@ -23,6 +24,9 @@ func HostHandler(host *raft.Host, options Options) http.Handler {
 	options = options.usable()
 	h := &hostHandler{host: host, options: options, history: newEventHistory()}
 	go h.history.record(host.Events(context.Background()))
+	if options.AllowRestore {
+		hooks.ExpectRestores(host)
+	}
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", hostPage)

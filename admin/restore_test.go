@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -21,7 +22,7 @@ import (
 	"github.com/raft/raft"
 )
 
-// textMachine has a text as its state. It refuses the state "refused", and takes an hour to restore "slow".
+// textMachine has a text as its state. It refuses the state "refused", and takes an hour to check "slow", and a moment for "brief".
 type textMachine struct{ text atomic.Value }
 
 func (m *textMachine) Apply(command []byte) ([]byte, error) {
@@ -33,14 +34,23 @@ func (m *textMachine) Snapshot() ([]byte, error) { return []byte(m.text.Load().(
 
 func (m *textMachine) Restore(state []byte) error {
 	m.text.Store(string(state))
+	return nil
+}
+
+func (*textMachine) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	state, err := io.ReadAll(r)
 	switch string(state) {
 	case "refused":
-		return errors.New("no such schema")
+		return 0, errors.New("no such schema")
+	case "brief":
+		time.Sleep(time.Millisecond)
 	case "slow":
 		time.Sleep(time.Hour)
 	}
-	return nil
+	return 0, err
 }
+
+func (megabyteMachine) CheckBackup(context.Context, io.Reader) (raft.Index, error) { return 0, nil }
 
 // withTextCluster runs a test on three nodes with the state "own". a leads.
 func withTextCluster(t *testing.T, options Options, test func(t *testing.T, all map[raft.NodeID]servedNode, state func() any)) {
@@ -190,10 +200,10 @@ func TestRestoreOutlastsTheServersTimeouts(t *testing.T) {
 
 func TestRestoreWithUnknownOutcomeNamesItsEntry(t *testing.T) {
 	withTextCluster(t, Options{AllowRestore: true}, func(t *testing.T, all map[raft.NodeID]servedNode, _ func() any) {
-		// The followers stop once the trial has begun, so the decision is appended and never committed.
+		// The followers stop during the check, so the decision is appended and never committed.
 		a, answer := all["a"], make(chan string)
 		before := a.node.Status().CommitIndex
-		go func() { answer <- expect(t, a, 504, "POST /restore "+backupOf(t, "new")) }()
+		go func() { answer <- expect(t, a, 504, "POST /restore "+backupOf(t, "brief")) }()
 		synctest.Wait()
 		require.Greater(t, a.node.Status().CommitIndex, before)
 		require.NoError(t, all["b"].node.Stop(t.Context()))

@@ -126,7 +126,7 @@ func (d *Driver) mayCapture() bool {
 // awaitsTurnToWrite reports whether a snapshot is due and could begin soon. A replica whose state machine
 // hangs must not keep others waiting.
 func (d *Driver) awaitsTurnToWrite(now time.Duration) bool {
-	return d.isHosted && !d.isApplierStuck(now) && !d.triesBackup() && d.needsCapture(now)
+	return d.isHosted && !d.isApplierStuck(now) && d.needsCapture(now)
 }
 
 func (d *Driver) isApplierStuck(now time.Duration) bool {

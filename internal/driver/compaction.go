@@ -113,10 +113,10 @@ func (d *Driver) highestStoredIndex() proto.Index {
 	return max(d.applied, d.kept)
 }
 
-// hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, a
-// backup that is only being tried, or the state of an earlier replica.
+// hidesState reports whether readers must wait, because the state machine may hold a part of a snapshot, or
+// the state of an earlier replica.
 func (d *Driver) hidesState() bool {
-	return d.holdsOldState() || d.lacksState() || d.triesBackup()
+	return d.holdsOldState() || d.lacksState()
 }
 
 // lacksState reports whether the state machine has yet to restore a snapshot, or is doing so.
@@ -157,7 +157,7 @@ func (d *Driver) needsCapture(now time.Duration) bool {
 		return !isAmidRestore && d.coveredMark().index < d.heldAfter(now) && (d.syncsForSpace(now) || !d.pausesSnapshots(now) && (d.logIsLong() || d.isCompactionUrgent(now)))
 	case d.isRescueDue(now):
 		return true
-	case isAmidRestore: // a snapshot would soon be obsolete
+	case isAmidRestore || d.hasBegunRestore(): // a snapshot would soon be obsolete
 		isNeeded := p.isWanted() || d.isCompactionUrgent(now) && p.last.index < limit
 		return isNeeded && !d.pausesSnapshots(now) && limit > d.core.Snapshot().Index && d.core.KnowsConfigurationAt(limit)
 	case len(p.waiters) > 0:

@@ -77,7 +77,7 @@ func (TransferRequested) IsEvent()    {}
 func (*RestoreCall) IsEvent()         {}
 func (RestoreCancelled) IsEvent()     {}
 func (StagingChanged) IsEvent()       {}
-func (TrialEnded) IsEvent()           {}
+func (BackupChecked) IsEvent()        {}
 func (PieceRead) IsEvent()            {}
 
 // handle handles one event. Events for the core are checked first and then passed on.
@@ -207,8 +207,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case StagingChanged:
 		d.staging.count = max(0, d.staging.count+e.By) // it may have begun on an earlier disk
 		d.staging.until = now + d.core.ElectionTimeout()
-	case TrialEnded:
-		d.handleTrialEnded(e)
+	case BackupChecked:
+		d.handleBackupChecked(e)
 	case PieceRead:
 		d.handlePieceRead(e)
 	case NodeFailed:

@@ -34,7 +34,11 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 		return
 	}
 	waitsForLeader := c.Role() == proto.Follower && c.Leader() != "" && c.Term() < decision.Restore.To.Term
-	if waitsForLeader || !d.isRebuildDue() || d.hasView() || now < d.rebuild.retryAt {
+	if waitsForLeader || !d.isRebuildDue() || now < d.rebuild.retryAt {
+		return
+	}
+	if d.hasView() {
+		d.claimView()
 		return
 	}
 	after := decision
@@ -56,6 +60,14 @@ func (d *Driver) isRebuildDue() bool {
 // hasView reports whether the state is being captured or streamed, or a snapshot is being written.
 func (d *Driver) hasView() bool {
 	return d.compaction.writing || d.compaction.capturing || d.comparison.viewing || d.stream.phase != streamClosed
+}
+
+// claimView gives up the snapshot or the checksum that is being written, because a restore needs its place and makes it
+// obsolete. A backup or a rescue may be the last copy of the present state, so it goes on. So does a snapshot after a
+// failed rebuild, which may need the space that this frees.
+func (d *Driver) claimView() {
+	isNeeded := d.compaction.copying != nil || d.rescue.isWriting || d.rebuild != rebuild{}
+	d.work.CancelsView = d.compaction.writing && !isNeeded
 }
 
 // handleRebuilt puts the snapshot in place of the log.

@@ -21,12 +21,11 @@ type RestoreCall struct {
 	Last   proto.Index         // what the backup covers
 	Size   int64               // of its state
 
-	began   proto.EntryID // the configuration that holds commands back; zero until that is appended
-	tryAt   time.Duration // when the trial may begin; 0 until reads are held back
-	isTried bool
-	reading bool       // a piece is being read
-	piece   *PieceRead // read, and not appended yet
-	isWhole bool       // the log has all pieces
+	began     proto.EntryID // the configuration that holds commands back; zero until that is appended
+	isChecked bool          // the state machine has accepted the backup
+	reading   bool          // a piece is being read
+	piece     *PieceRead    // read, and not appended yet
+	isWhole   bool          // the log has all pieces
 
 	flow         pieceFlow
 	lacksSpaceAt time.Duration // since when the call or its piece waits for disk space; 0 if it does not
@@ -45,8 +44,8 @@ type (
 	// StagingChanged reports that a caller begins to copy a backup, or has ended that.
 	StagingChanged struct{ By int }
 
-	// TrialEnded reports that the state machine has its own state again.
-	TrialEnded struct {
+	// BackupChecked reports what the state machine says about a backup.
+	BackupChecked struct {
 		Call    *RestoreCall
 		Applied proto.Index // what a DurableStateMachine has found in the state of the backup
 		Err     error       // why that state is of no use
@@ -78,9 +77,9 @@ func (d *Driver) handleRestoreCall(call *RestoreCall) {
 	d.restore = call
 }
 
-func (d *Driver) handleTrialEnded(e TrialEnded) {
-	d.applying, d.isTrying, e.Call.isTried = false, false, true
-	d.space.FilesChanged()
+func (d *Driver) handleBackupChecked(e BackupChecked) {
+	d.applying, d.isChecking, e.Call.isChecked = false, false, true
+	d.space.FilesChanged()                    // the state machine may have used the volume
 	e.Call.Last = max(e.Call.Last, e.Applied) // otherwise it would skip commands after a restart
 	if err := cmp.Or(e.Err, checkRestoredIndex(e.Call.Last)); err != nil {
 		d.failRestore(e.Call, err)
@@ -133,10 +132,8 @@ func (d *Driver) advanceRestore(now time.Duration) {
 		d.failRestore(call, d.notLeader())
 	case !d.majorityTakesState(now, 0):
 		d.failRestore(call, lackOfSpaceForState(call.Size))
-	case call.isTried:
+	case call.isChecked:
 		d.appendPieces(now, call)
-	case call.tryAt == 0 && d.isTrialDue() && !d.hasView():
-		call.tryAt = now + c.HeartbeatInterval() // for readers that have just been let through
 	}
 	r := c.Configuration().Restore
 	if !r.IsUnderWay() || d.applied <= r.From {
@@ -170,6 +167,8 @@ func (d *Driver) beginRestore(now time.Duration, call *RestoreCall) {
 	case call.Source == nil:
 		d.staging.until = now + d.core.ElectionTimeout()
 		d.endRestore(0, nil)
+	case d.compaction.writing || d.compaction.capturing || len(d.compaction.backups) > 0: // commands go on meanwhile
+		d.claimView()
 	default:
 		d.finishChange() // its caller is to learn the index of its own configuration
 		call.lacksSpaceAt = 0
@@ -237,12 +236,9 @@ func (d *Driver) majorityTakesState(now time.Duration, size int64) bool {
 	return !slices.ContainsFunc(d.followers, lacks) || d.isMajority(now, true, fits)
 }
 
-// takesState reports whether a follower has space for so many bytes of pieces. An earlier release counts them as commands.
+// takesState reports whether a follower has space for so many bytes of pieces. One that names no limit has, unless it is full.
 func (p *follower) takesState(size uint64) bool {
-	if p.restoreSpace == 0 {
-		return !p.isFull && (p.space == 0 || p.space >= size)
-	}
-	return p.restoreSpace > max(1, size)
+	return p.restoreSpace == 0 && !p.isFull || p.restoreSpace > max(1, size)
 }
 
 // piecesBytes returns how much of the disk the pieces of a restore take, or a little more.
@@ -259,22 +255,12 @@ func (d *Driver) hasRestoreCaller() bool {
 	return d.restore != nil || d.staging.count > 0 || d.advancedAt < d.staging.until
 }
 
-// isTrialDue reports whether the state machine has applied all commands before a restore, and has not tried the backup yet.
-func (d *Driver) isTrialDue() bool {
-	call := d.restore
-	return call != nil && call.began.Index > 0 && d.applied >= call.began.Index && !call.isTried
-}
+// hasBegunRestore reports whether commands wait for the restore of a caller.
+func (d *Driver) hasBegunRestore() bool { return d.restore != nil && d.restore.began.Index > 0 }
 
-// triesBackup reports whether the state machine has a state that is only being tried, or is about to get one.
-func (d *Driver) triesBackup() bool {
-	return d.isTrying || d.restore != nil && d.restore.tryAt > 0 && !d.restore.isTried
-}
-
-// scheduleTrial has the applier try the state of the backup, once that is due.
-func (d *Driver) scheduleTrial(now time.Duration) {
-	if now >= d.restore.tryAt {
-		d.applying, d.isTrying, d.work.Apply = true, true, &ApplyTask{Trial: d.restore}
-	}
+// isCheckDue reports whether the state machine has applied all commands before a restore, and has yet to check the backup.
+func (d *Driver) isCheckDue() bool {
+	return d.hasBegunRestore() && d.applied >= d.restore.began.Index && !d.restore.isChecked
 }
 
 // appendPieces appends the state piece by piece, and then the decision. A node that has space for all pieces also has

@@ -9,11 +9,11 @@ import (
 	"github.com/raft/raft/internal/wire/crc32c"
 )
 
-// Only the leader tries a backup, and a member that cannot restore it stops. So each member must understand the entries
+// Only the leader checks a backup, and a member that cannot restore it stops. So each member must understand the entries
 // of a restore, and run the leader's version of the application. Members state both in their answers to heartbeats. The
 // leader's heartbeats sum the answers up, so that a later leader knows about a member that is down.
 
-// versionDigest stands for a Config.ApplicationVersion. That of the empty version is 0, which earlier releases send too.
+// versionDigest stands for a Config.ApplicationVersion. That of the empty version is 0.
 type versionDigest uint64
 
 // mixedVersions is the digest of no version.
@@ -28,7 +28,7 @@ func digestOf(version string) versionDigest {
 
 // support is what a member runs, or what several members have in common.
 type support struct {
-	kind    proto.EntryKind // the last kind of entries that is understood; 0 for version 0.1.0
+	kind    proto.EntryKind // the last kind of entries that is understood; 0 if that is unknown
 	version versionDigest
 }
 

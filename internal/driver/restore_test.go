@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -30,10 +31,10 @@ type rigRestore struct {
 	decision
 }
 
-// beginRestore has a leader begin a restore, and passes the time until it has tried the state.
+// beginRestore has a leader begin a restore, and passes the time until it has checked the backup.
 func (r *rig) beginRestore(id proto.NodeID) *rigRestore {
 	call := r.callRestore(id)
-	r.passUntil(electionTimeout, "the trial", func() bool { return call.isTried })
+	r.passUntil(electionTimeout, "the check", func() bool { return call.isChecked })
 	return call
 }
 
@@ -66,6 +67,7 @@ func TestNoReadIsConfirmedOnceARestoreIsDecided(t *testing.T) {
 	r := restoringCluster(t)
 	call := r.beginRestore("a")
 	r.supply("a", call, false)
+	r.pass(heartbeatInterval)
 	require.NotZero(t, r.node("a").driver.View().LeaseEnd, "reads go on while the pieces travel")
 	r.supply("a", call, true)
 	r.pass(2 * heartbeatInterval)
@@ -75,25 +77,28 @@ func TestNoReadIsConfirmedOnceARestoreIsDecided(t *testing.T) {
 	require.False(t, reads[0].ended || reads[1].ended)
 }
 
-func TestReadsWaitWhileAStateIsTried(t *testing.T) {
+func TestReadsGoOnWhileABackupIsChecked(t *testing.T) {
 	r := restoringCluster(t)
+	a := r.node("a")
 	call := r.callRestore("a")
-	r.passUntil(electionTimeout, "that reads are held back", func() bool { return call.tryAt > 0 })
-	require.Nil(t, r.node("a").task, "readers that were let through get time")
-	r.node("a").slow = true
-	r.passUntil(electionTimeout, "the trial", func() bool { return r.node("a").task != nil })
-	require.Zero(t, r.node("a").driver.View().LeaseEnd)
-	local, confirmed, elsewhere := r.readAs("a", proto.ReadOptions{Level: proto.ReadLocal}), r.readIndex("a"), r.readIndex("b")
+	a.slow = true
+	r.drain()
+	r.apply("a") // the beginning of the restore
+	r.pass(heartbeatInterval)
+	require.NotNil(t, a.task.Check)
+	require.NotZero(t, a.driver.View().LeaseEnd)
+	local, confirmed := r.readAs("a", proto.ReadOptions{Level: proto.ReadLocal}), r.readIndex("a")
+	r.pass(heartbeatInterval)
+	require.True(t, local.ended && confirmed.ended)
+	require.NoError(t, errors.Join(local.err, confirmed.err))
+
 	r.do("a", RestoreCancelled{Call: call.RestoreCall, Cause: io.ErrClosedPipe})
 	r.pass(heartbeatInterval)
 	require.ErrorIs(t, call.err, proto.ErrNotAccepted)
-	require.False(t, local.ended || confirmed.ended, "the trial outlasts its caller")
-	require.False(t, r.core("a").Configuration().Restore.IsUnderWay())
-	require.True(t, elsewhere.ended)
-	r.node("a").slow = false
+	a.slow = false
 	r.drain()
-	require.True(t, local.ended && confirmed.ended)
-	require.Equal(t, []string{"x"}, r.node("a").machine.commands)
+	require.False(t, r.core("a").Configuration().Restore.IsUnderWay())
+	require.Equal(t, []string{"x"}, a.machine.commands)
 }
 
 func TestNextLeaderGivesUpAnUndecidedRestore(t *testing.T) {

@@ -2,9 +2,11 @@ package driver_test
 
 import (
 	"context"
+	"io"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store"
@@ -18,6 +20,8 @@ func init() {
 		return d, err
 	}
 	driver.RigRunTask = func(m driver.RigMachine, sessions *session.Table, storage store.Storage, task *driver.ApplyTask) ([]core.Event, error) {
-		return replica.ApplyAlone(replica.NewMachineFuncs(m.Apply, m.Snapshot, m.Restore), sessions, storage, task)
+		machine := replica.NewMachineFuncs(m.Apply, m.Snapshot, m.Restore)
+		machine.CheckBackup = func(context.Context, io.Reader) (proto.Index, error) { return 0, nil }
+		return replica.ApplyAlone(machine, sessions, storage, task)
 	}
 }

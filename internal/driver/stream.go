@@ -53,7 +53,7 @@ func (d *Driver) isCapturingFor(p *follower) bool {
 
 // isViewClaimed reports whether a rescue or a restore needs the view. Neither can wait for a stream.
 func (d *Driver) isViewClaimed(now time.Duration) bool {
-	return d.isRescueDue(now) || d.isTrialDue() || d.isRebuildDue()
+	return d.isRescueDue(now) || d.isRebuildDue()
 }
 
 // scheduleStream has the applier capture a view if a follower waits for one, and reports whether it did. A sync goes first, so

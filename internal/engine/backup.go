@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	"go.uber.org/zap"
+
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/replica"
@@ -59,12 +61,32 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 		return 0, proto.NotRestoredError(err)
 	}
 	defer state.Close() // the next start removes what remains
-	defer n.interruptJobs(ctx)()
 	ended := newOutcomes()
 	cancel = n.Replica.Restore(state, last.Index, ended.send)
 	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
 	outcome := <-ended // only the loop knows whether the restore may still happen
 	return outcome.index, outcome.err
+}
+
+// ExpectRestores warns if the node would refuse each restore. An operator should not learn that in an emergency.
+func (n *Node) ExpectRestores() {
+	if n.Replica.LacksChecker() {
+		n.log.Warn("refuse all restores", zap.String("because", "admin.Options.AllowRestore is set, but "+replica.NoChecker))
+	}
+}
+
+// ExpectRestores is [Node.ExpectRestores] for the present and all later replicas. One warning stands for all.
+func (h *Host) ExpectRestores() {
+	h.expectsRestores.Store(true)
+	for _, home := range h.sortedHomes() {
+		h.warnOfNoChecker(home.node)
+	}
+}
+
+func (h *Host) warnOfNoChecker(n *Node) {
+	if n.Replica.LacksChecker() && h.expectsRestores.Swap(false) {
+		n.ExpectRestores()
+	}
 }
 
 func (n *Node) stage(ctx context.Context, backup io.Reader) (*store.StagedState, proto.EntryID, error) {

@@ -63,6 +63,7 @@ func (h *hostedHome) run() {
 		h.node, err = nil, proto.StoppedError(n.settings.ID, h.host.Err())
 		return
 	}
+	h.host.warnOfNoChecker(n)
 	close(h.made)
 	h.host.active.Add(1)
 	n.run(h.host.ctx, func(error) { h.host.active.Done() })

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -39,6 +40,8 @@ type Host struct {
 	Events   Watchers[Event]
 	logLimit logging.GroupLimit
 	viewing  sync.Mutex // held while Overview asks the replicas
+
+	expectsRestores atomic.Bool // and has not warned of a replica that takes none
 
 	mu       sync.RWMutex // guards what follows
 	ran      bool

@@ -80,9 +80,6 @@ type Node struct {
 	serving  bool  // the loop has begun
 	err      error // what Run returns
 	jobs     map[*runningJob]bool
-
-	restores      int           // calls of Restore that keep jobs from starting
-	restoresEnded chan struct{} // closed when the last of them ends; nil without any
 }
 
 // NodeMaker is [NewNode], or its counterpart on a host.

@@ -69,7 +69,7 @@ const (
 	CauseDiskFull       Cause = "disk_full"       // its disk has no space for commands, or it leads and no majority has
 	CauseUncommitted    Cause = "uncommitted"     // entries of this leader wait for a majority
 	CauseUnapplied      Cause = "unapplied"       // committed entries wait for the state machine
-	CauseRestoring      Cause = "restoring"       // a snapshot replaces its log or its state, or it tries a backup
+	CauseRestoring      Cause = "restoring"       // a snapshot replaces its log or its state, or it checks a backup
 	CauseSnapshotFailed Cause = "snapshot_failed" // one could not be taken, stored or opened
 	CausePeerRefused    Cause = "peer_refused"    // a member is of another cluster, or has another incarnation
 	CauseStatesDiffer   Cause = "states_differ"   // see Status.Comparison

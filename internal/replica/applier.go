@@ -104,8 +104,9 @@ func (a *applier) run(task *driver.ApplyTask) error {
 	switch {
 	case task.Restore != proto.EntryID{}:
 		return a.restore(task.Restore, task.Replaces)
-	case task.Trial != nil:
-		return a.try(task.Trial)
+	case task.Check != nil:
+		a.replica.Post(a.machine.check(task.Check))
+		return nil
 	case task.Capture != nil:
 		return a.capture(task.Capture)
 	default:

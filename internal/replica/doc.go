@@ -13,7 +13,7 @@
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
 //   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
 //     checkpoint.go: how it makes a durable state suffice for a start.
-//   - restore.go, trial.go: a backup replaces the state of the running cluster.
+//   - restore.go, backup_check.go: a backup replaces the state of the running cluster. old_trial.go: what version 0.4.0 has left of that.
 //   - feed.go: the requests and the jobs of readers of the log.
 //   - witness.go: the start of a voter without a state. scan.go: how the log is read back.
 //   - space.go: the jobs that measure and free disk space.

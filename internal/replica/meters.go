@@ -191,9 +191,9 @@ func (o *turnMeter) observeWork(now time.Duration, v *driver.View, w *driver.Wor
 	}
 	switch task := w.Apply; {
 	case task == nil && v.Applying:
-	case task == nil || task.Capture != nil:
+	case task == nil || task.Capture != nil || task.Check != nil:
 		o.applying.End(now)
-	case task.Restore != proto.EntryID{} || task.Trial != nil:
+	case task.Restore != proto.EntryID{}:
 		o.applying.Begin(now, &o.Restore)
 	default:
 		o.applying.Begin(now, &o.Apply)

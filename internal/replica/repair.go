@@ -234,7 +234,7 @@ func (r *Replica) examineDisk(ctx context.Context, d Directory, found *procedure
 		found.Incarnation = 0 // the leader may still address the previous incarnation
 	}
 	if found.Applied == 0 && r.machine.isDurable() {
-		if err := r.machine.endInterruptedTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
+		if err := r.undoTrial(ctx, fs, dir+store.SnapshotsDir); err != nil {
 			return err
 		}
 		if found.Applied, _, err = r.machine.keptState(fs, dir+store.SnapshotsDir); err != nil {

@@ -46,11 +46,14 @@ type Replica struct {
 	survived proto.Index    // what the state machine had applied when the last disk was released
 	repairState
 
+	hasUndoneTrial bool // see [Replica.undoTrial]
+
 	divergence *proto.Divergence // the last disk's record about the state machine; nil if none could be read
 
 	diskState
 
 	// What other goroutines may read.
+	lacksChecker  bool // never changes
 	lease         leaseView
 	values        valueLog
 	isAsleep      atomic.Bool
@@ -155,7 +158,7 @@ type diskState struct {
 // New returns a replica without a disk. Start gives it one.
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
-		settings: settings, machine: machine.guarded(), env: env,
+		settings: settings, machine: machine.guarded(), env: env, lacksChecker: machine.CheckBackup == nil && !settings.Witness,
 		last: proto.Status{ID: settings.Core.ID},
 	}
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)

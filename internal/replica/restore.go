@@ -17,6 +17,10 @@ import (
 // CheckRestore passes an error to done unless a restore could begin now. Once cancel is called, done is called
 // soon, as with Restore. Any goroutine may call it.
 func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause error)) {
+	if r.lacksChecker {
+		done(0, proto.NotRestoredError(fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker)))
+		return func(error) {}
+	}
 	return r.beginRestore(&driver.RestoreCall{Done: done})
 }
 

@@ -20,7 +20,7 @@ func (r *Replica) executeSnapshotWork(w *driver.Work) {
 	if w.Stream != nil {
 		r.stream = r.snapshots.Stream(r.jobs, *w.Stream)
 	}
-	if w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
+	if w.CancelsView || w.Apply != nil && w.Apply.Restore != (proto.EntryID{}) {
 		r.cancelView(snapshot.ErrNotNewer) // the restore may need the place of the view
 	}
 	if w.Useless != nil {

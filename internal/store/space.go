@@ -80,21 +80,6 @@ func (s *Snapshots) checkStagingSpace(size, bytes int64) error {
 	return err
 }
 
-// checkTrialSpace is checkStagingSpace for the copy of the node's own state. No snapshot is taken during a trial, so the copy
-// has the space of the next one. Beyond that it leaves what the log keeps for commands, which other groups may send.
-func (s *Snapshots) checkTrialSpace(size, bytes int64) error {
-	if s.log == nil {
-		return nil
-	}
-	var space vfs.Space
-	files := s.Files.Usage(func() { space = s.FS.Space(s.Dir) })
-	needed := s.log.SmallestSegment(space.Total) + 2*s.log.SegmentLimit(space)
-	if space.IsKnown() && size > files.Newest+files.Newest/8 && bytes > space.Free-needed {
-		return fmt.Errorf("%w: %d bytes are free, and the log needs %d", vfs.ErrNoSpace, space.Free, needed)
-	}
-	return nil
-}
-
 // UnsavedError is the error of a Save that has written nothing, because the volume is full. It may be repeated.
 type UnsavedError struct {
 	error

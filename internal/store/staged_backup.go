@@ -42,38 +42,36 @@ func (s *Snapshots) Stage(state io.Reader) (*StagedState, error) {
 			_ = staged.Close() // the next start removes what remains
 		}
 	}()
-	err = writeAside(&sparingWriter{file: io.NewOffsetWriter(file, 0), check: s.checkStagingSpace}, func(w io.Writer) (err error) {
-		staged.Size, err = io.Copy(w, state)
-		return err
-	})
+	staged.Size, err = writeAside(&sparingWriter{file: io.NewOffsetWriter(file, 0), snapshots: s}, state)
 	if isStaged = err == nil; !isStaged {
 		return nil, asDiskFull(err)
 	}
 	return staged, nil
 }
 
-// writeAside writes a state to a file in the format of a backup, without metadata.
-func writeAside(file io.Writer, writeState func(io.Writer) error) error {
+// writeAside writes a state to a file in the format of a backup, without metadata, and returns the size of the state.
+func writeAside(file io.Writer, state io.Reader) (int64, error) {
 	b, err := backup.NewWriter(file, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if err := writeState(b); err != nil {
-		return err
+	size, err := io.Copy(b, state)
+	if err != nil {
+		return 0, err
 	}
-	return b.Close()
+	return size, b.Close()
 }
 
 // sparingWriter leaves the space that the node needs for other files.
 type sparingWriter struct {
-	file  io.Writer
-	check func(size, bytes int64) error
-	size  int64
+	file      io.Writer
+	snapshots *Snapshots
+	size      int64
 }
 
 func (w *sparingWriter) Write(p []byte) (int, error) {
 	w.size += int64(len(p))
-	if err := w.check(w.size, int64(len(p))); err != nil {
+	if err := w.snapshots.checkStagingSpace(w.size, int64(len(p))); err != nil {
 		return 0, err
 	}
 	return w.file.Write(p)
@@ -90,6 +88,18 @@ func asDiskFull(err error) error {
 // stateIn returns the state in a file that writeAside has written.
 func stateIn(file vfs.File) (io.Reader, error) {
 	return backup.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
+}
+
+// CheckedStateIn returns the state in such a file, and its size. It checks the whole file first.
+func CheckedStateIn(file vfs.File) (state io.Reader, size int64, err error) {
+	if state, err = stateIn(file); err != nil {
+		return nil, 0, err
+	}
+	if size, err = io.Copy(io.Discard, state); err != nil {
+		return nil, 0, err
+	}
+	state, err = stateIn(file)
+	return state, size, err
 }
 
 // Open returns a reader of the whole state.

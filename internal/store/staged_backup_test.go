@@ -64,7 +64,7 @@ func TestStagedStateIsRemovedAtTheNextStart(t *testing.T) {
 	require.Empty(t, disk.Files())
 }
 
-// The pieces go into the log after the trial, so nothing else would notice.
+// The pieces go into the log after the check, so nothing else would notice.
 func TestDamageToAStagedStateGivesNoWrongPiece(t *testing.T) {
 	state, refused := patterned(100), 0
 	for offset, size := int64(0), int64(1); offset < size; offset++ {
@@ -82,4 +82,20 @@ func TestDamageToAStagedStateGivesNoWrongPiece(t *testing.T) {
 		}
 	}
 	require.Greater(t, refused, len(state))
+}
+
+func openSnapshots(t *testing.T, disk vfs.FS) *Snapshots {
+	s := &Snapshots{FS: disk, Dir: "snapshots"}
+	require.NoError(t, s.Open([16]byte{1}))
+	require.NoError(t, s.Clean())
+	return s
+}
+
+// patterned returns bytes whose period divides no size of a piece or a sector.
+func patterned(size int) []byte {
+	state := make([]byte, size)
+	for i := range state {
+		state[i] = byte(i % 251)
+	}
+	return state
 }

@@ -30,14 +30,19 @@ func writeState(ctx context.Context, j proto.SnapshotJob, w io.Writer) (err erro
 	return cmp.Or(guard.Call(theView, func() error { return j.View.WriteTo(ctx, w) }), ctx.Err()) // a view may give up without an error
 }
 
-// countingWriter shows the progress of a snapshot, also within one large write.
+// countingWriter shows the progress of a snapshot, also within one large write. It fails once ctx has ended, which
+// a view may not look at.
 type countingWriter struct {
+	ctx   context.Context
 	w     io.Writer
 	bytes *atomic.Int64
 }
 
 func (c countingWriter) Write(p []byte) (written int, err error) {
 	for piece := range slices.Chunk(p, 1<<20) {
+		if err := c.ctx.Err(); err != nil {
+			return written, err
+		}
 		n, err := c.w.Write(piece)
 		c.bytes.Add(int64(n))
 		written += n

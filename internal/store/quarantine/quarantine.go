@@ -114,7 +114,7 @@ func moveFiles(fs vfs.FS, dir string, discardLog func() error) error {
 			return err
 		}
 		err := forEachFile(fs, from, func(name string) error {
-			if from == dir && !wal.Owns(name) || name == snapshot.RestoringName {
+			if from == dir && !wal.Owns(name) || name == snapshot.RestoringName || name == snapshot.BeforeTrialName {
 				return nil
 			}
 			if err := fs.Rename(from+"/"+name, to+"/"+name); err != nil {

@@ -176,7 +176,7 @@ func IsWritten(name string) bool {
 // of the file of a trial, or of the record of a restore. A start needs no other file.
 func IsComplete(name string) bool {
 	_, isCopy := parseCopy(name)
-	return isWhole(name) || isCopy || name == checkpointName || name == trialName || name == RestoringName
+	return isWhole(name) || isCopy || name == checkpointName || name == BeforeTrialName || name == RestoringName
 }
 
 // Clean removes the leftovers of an interrupted process. Call it before anything is

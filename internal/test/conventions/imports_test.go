@@ -12,7 +12,7 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview",
+	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store backup scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
@@ -51,7 +51,7 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health pagestyle recovery",
+	"admin":     "raft backup health hooks pagestyle recovery",
 	"raftctl":   "raft backup health placement recovery textfile",
 	"placement": "raft",
 	"health":    "raft proto quorum",

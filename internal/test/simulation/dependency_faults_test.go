@@ -96,7 +96,7 @@ func (m *stateMachine) withFaults(f replica.MachineFuncs) replica.MachineFuncs {
 		if n.failing != method || n.faultsOver {
 			return false
 		}
-		broken = method != failingCapture && (n.running == nil || n.running.Trial == nil) // a trial goes back to the own state
+		broken = method != failingCapture
 		n.world.Count([]string{
 			failingApply: "transactions that failed", failingRestore: "restores that failed", failingCapture: "captures that failed",
 		}[method])

@@ -104,9 +104,6 @@ func (r pendingRead) isWeak() bool {
 
 // check checks a read that has returned an index against the current state machine.
 func (r pendingRead) check(command string, index proto.Index) {
-	if r.node.task != nil && r.node.task.Trial != nil {
-		r.simulation.judge.Failf("a state on trial is not used", "%s lets %q through while its state machine tries a backup", r.id, command)
-	}
 	r.machine.checkUsable("answers a read")
 	missing, misses := r.oracle.Misses(r.machine.n, uint64(r.sees))
 	stale := misses || index < r.sees

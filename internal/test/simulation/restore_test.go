@@ -23,7 +23,7 @@ import (
 // foreignState is the state in such a backup.
 type foreignState struct {
 	Command   string // whose effect it has
-	IsRefused bool   // by the state machine, once that has taken it
+	IsRefused bool   // by the check of the state machine
 	Padding   string // so that it takes several pieces
 }
 
@@ -167,7 +167,7 @@ func (n *node) recordRestore(op *sim.Operation, foreign *foreignState, atLeast, 
 		n.judge.Failf("documented errors", "a restore ends with %v", err)
 	}
 	if errors.Is(err, errRefusedState) {
-		n.world.Count("states that a trial refused")
+		n.world.Count("states that a check refused")
 	}
 	n.world.Count("restores " + string(op.Outcome))
 }
@@ -178,8 +178,7 @@ func (o operator) disturbRestore(n *node) {
 	restore := func() proto.Restore { return n.driver.Configuration().Restore }
 	isCommitted := func() bool { return n.driver.Configuration().Index <= n.driver.Commit() }
 	stages := []func() bool{
-		func() bool { return n.machine.tried != nil },
-		func() bool { return n.task != nil && n.task.Trial != nil },
+		func() bool { return n.task != nil && n.task.Check != nil },
 		func() bool { return restore().IsUnderWay() && n.driver.Last() > restore().From },
 		func() bool { return restore().IsDecided() },
 		func() bool { return restore().IsDecided() && isCommitted() },
@@ -190,17 +189,11 @@ func (o operator) disturbRestore(n *node) {
 		func() bool { return slices.ContainsFunc(o.nodes, (*node).isBehindRestore) },
 	}
 	stage := random.IntN(len(stages) + 3)
-	if n.settings.durable && random.IntN(3) == 0 { // only such a machine keeps a state on trial
-		stage = 0
-	}
 	if stage >= len(stages) {
 		return
 	}
 	kinds := []sim.FaultKind{sim.Kill, sim.PowerCut, sim.Isolate, sim.Isolate, sim.Freeze, sim.Blackout, sim.LoseMajority, sim.Corrupt, sim.NoFiles}
 	fault := sim.Fault{Kind: kinds[random.IntN(len(kinds))], Node: n.number, For: time.Duration(random.Int64N(int64(4 * electionTimeout))), Seed: random.Uint64()}
-	if stage == 0 && n.settings.durable {
-		fault.Kind = sim.Kill
-	}
 	if fault.Kind == sim.LoseMajority {
 		fault.Node, fault.For = random.IntN(o.settings.nodes), 0
 	}
@@ -217,7 +210,7 @@ func (o operator) disturbRestore(n *node) {
 	}
 	for _, other := range o.nodes {
 		if other != n && stage == len(stages)-1 { // so that the others campaign without the snapshot
-			at(stages[3], sim.Fault{Kind: sim.NoFiles, Node: other.number, For: 8 * electionTimeout, Seed: random.Uint64()})
+			at(stages[2], sim.Fault{Kind: sim.NoFiles, Node: other.number, For: 8 * electionTimeout, Seed: random.Uint64()})
 		}
 	}
 	at(stages[stage], fault)
@@ -235,30 +228,34 @@ func (n *node) isBehindRestore() bool {
 // checkBackup judges the state of a backup, and leaves the own one as it is.
 func (m *stateMachine) checkBackup(_ context.Context, r io.Reader) (proto.Index, error) {
 	var state machineSnapshot
-	if err := json.NewDecoder(r).Decode(&state); err != nil {
+	if m.hasEnded {
+		return 0, errProcessEnded
+	}
+	data, err := m.node.readState(r)
+	if err = errors.Join(err, m.endStep()); err == nil {
+		err = json.Unmarshal(data, &state)
+	}
+	if err != nil {
 		return 0, err
 	}
-	m.node.world.Count("backups that were checked without a trial")
+	m.node.world.Count("backups that were checked")
 	if state.Foreign.IsRefused {
 		return 0, errRefusedState
 	}
 	return state.Index, nil
 }
 
-// restoreForeign restores the state of a backup, for a trial or for good.
+// restoreForeign restores the state of a backup.
 func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	n, foreign := m.node, state.Foreign
-	m.store, m.index, m.wrong, m.tried, m.isPartial = sim.NewStore(), state.Index, false, foreign, false
+	m.store, m.index, m.wrong, m.isPartial = sim.NewStore(), state.Index, false, false
 	m.store.Apply(foreign.Command)
-	if n.running.Trial != nil {
-		if foreign.IsRefused {
-			return errRefusedState
-		}
-		return nil
+	if foreign.IsRefused {
+		n.judge.Failf("a refused backup reaches no state", "%s restores %q", n.id, foreign.Command)
 	}
 	at := uint64(n.running.Restore.Index)
 	before := n.oracle.Before(at)
-	m.n, m.tried, m.recent = len(before)+1, nil, nil
+	m.n, m.recent = len(before)+1, nil
 	for _, a := range before {
 		m.recent = append(m.recent, a.Command)
 	}

@@ -51,7 +51,7 @@ func forKinds(t *testing.T, kinds []machineKind, f func(*testing.T, machineKind)
 	}
 }
 
-// restoreHook runs after a state machine has replaced its state, and decides what that call returns.
+// restoreHook runs after a state machine has checked a backup or replaced its state, and decides what that call returns.
 type restoreHook struct {
 	after atomic.Pointer[func(call int) error]
 	calls atomic.Int64
@@ -76,12 +76,28 @@ func (h *restoreHook) restore(m raft.StateMachine, state []byte) error {
 	return err
 }
 
+// check restores into a temporary instance.
+func (h *restoreHook) check(temporary raft.StateMachine, r io.Reader) (raft.Index, error) {
+	state, err := io.ReadAll(r)
+	if err == nil {
+		err = h.restore(temporary, state)
+	}
+	if durable, ok := temporary.(*fixture.DurableMachine); ok {
+		return durable.Current.Applied, err
+	}
+	return 0, err
+}
+
 type hookedPlain struct {
 	*fixture.Recorder
 	hook *restoreHook
 }
 
 func (m hookedPlain) Restore(state []byte) error { return m.hook.restore(m.Recorder, state) }
+
+func (m hookedPlain) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return m.hook.check(fixture.NewRecorder(), r)
+}
 
 type hookedStreamer struct {
 	*fixture.Streamer
@@ -94,6 +110,10 @@ func (m hookedStreamer) RestoreFrom(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	return m.hook.restore(&m.Recorder, state.Bytes())
+}
+
+func (m hookedStreamer) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return m.hook.check(fixture.NewRecorder(), r)
 }
 
 type contextBound struct {
@@ -114,6 +134,10 @@ type hookedDurable struct {
 }
 
 func (m hookedDurable) Restore(state []byte) error { return m.hook.restore(m.DurableMachine, state) }
+
+func (m hookedDurable) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return m.hook.check(new(fixture.DurableMachine), r)
+}
 
 // restorable is a cluster that a leads, and that has applied ownCommand.
 type restorable struct {
@@ -233,8 +257,7 @@ type restoreStage int
 const (
 	readingBackup      restoreStage = iota // half of it is read
 	announcing                             // no follower has the configuration that begins the restore
-	tryingState                            // the state machine has the state of the backup
-	undoingTrial                           // it has its own again, and has not returned
+	checkingBackup                         // the state machine has read the backup, and has not returned
 	sendingPieces                          // the followers have the first piece, and the leader has not appended the last
 	sendingDecision                        // only the leader has the decision
 	committingDecision                     // the followers have it too, and the leader does not know that
@@ -244,7 +267,7 @@ const (
 )
 
 var restoreStages = map[string]restoreStage{
-	"reading": readingBackup, "announcing": announcing, "trying": tryingState, "undoing": undoingTrial, "pieces": sendingPieces,
+	"reading": readingBackup, "announcing": announcing, "checking": checkingBackup, "pieces": sendingPieces,
 	"deciding": sendingDecision, "committing": committingDecision, "building": buildingSnapshot, "campaigning": campaigning,
 	"switching": switchingState,
 }
@@ -284,7 +307,7 @@ func (c *restorable) pauseRestore(stage restoreStage) pausedRestore {
 		<-resumed
 	}
 	c.hook.set(func(call int) error {
-		if call == map[restoreStage]int{tryingState: 1, undoingTrial: 2, switchingState: 3}[stage] {
+		if call == map[restoreStage]int{checkingBackup: 1, switchingState: 2}[stage] {
 			wait()
 		}
 		return nil
@@ -373,7 +396,7 @@ func atEachStage(t *testing.T, options fixture.Options, f stageTest) {
 
 // atSomeStages is atEachStage with fewer stages in the default run.
 func atSomeStages(t *testing.T, options fixture.Options, f stageTest) {
-	atStages(t, fixture.Sample(restoreStages, "trying", "committing", "campaigning"), options, f)
+	atStages(t, fixture.Sample(restoreStages, "checking", "committing", "campaigning"), options, f)
 }
 
 type stageTest func(*testing.T, *restorable, restoreStage, pausedRestore)

@@ -30,25 +30,17 @@ func writeGoldenRestore(t *testing.T, name string) {
 	})
 }
 
-// In "trying", the state machine of a has the state of the backup, and its own is in a file. In "committing",
-// all logs end with the decision.
+// All logs end with the decision.
 func TestGoldenRestoreGoesOn(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{"trying": ownCommand, "committing": backupCommand} {
-		t.Run(name, func(t *testing.T) {
-			writeGoldenRestore(t, name)
-			synctest.Test(t, func(t *testing.T) {
-				c := newRestorable(t, 3, durableKind, fixture.Directories(t))
-				if name == "trying" {
-					c.durables["a"] = &fixture.DurableMachine{Durable: fixture.DurableState{Commands: []string{backupCommand}, Applied: backupIndex}}
-				}
-				for _, id := range c.IDs {
-					require.NoError(t, os.CopyFS(c.Config(id).DataDir, os.DirFS(goldenRestores+name+"/"+string(id))))
-				}
-				c.Start(c.IDs...)
-				requireLasting(c.Cluster, want)
-				requireOnlySnapshots(c.Cluster, "a")
-			})
-		})
-	}
+	writeGoldenRestore(t, "committing")
+	synctest.Test(t, func(t *testing.T) {
+		c := newRestorable(t, 3, durableKind, fixture.Directories(t))
+		for _, id := range c.IDs {
+			require.NoError(t, os.CopyFS(c.Config(id).DataDir, os.DirFS(goldenRestores+"committing/"+string(id))))
+		}
+		c.Start(c.IDs...)
+		requireLasting(c.Cluster, backupCommand)
+		requireOnlySnapshots(c.Cluster, "a")
+	})
 }

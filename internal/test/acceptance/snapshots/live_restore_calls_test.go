@@ -55,7 +55,7 @@ func TestEveryCallEndsDuringARestore(t *testing.T) {
 // A command that has waited finds its session ended, on whichever node it was proposed.
 func TestSessionDoesNotReachAcrossARestore(t *testing.T) {
 	t.Parallel()
-	for _, stage := range []restoreStage{tryingState, committingDecision, campaigning} {
+	for _, stage := range []restoreStage{checkingBackup, committingDecision, campaigning} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, 3, durableKind, fixture.Options{Configure: fixture.Forwarding})
 			sessions := []*raft.Session{c.Session("a"), c.Session("b")}

@@ -93,7 +93,7 @@ func TestRestoreIsAllOrNothingIfItsLeaderIsCutOff(t *testing.T) {
 		o := c.AwaitOutcome(p.ended)
 		c.Network.Heal()
 		switch {
-		case stage < tryingState || stage == sendingPieces:
+		case stage < checkingBackup || stage == sendingPieces:
 			fixture.RequireRefused(t, o.Err)
 			require.ErrorIs(t, o.Err, raft.ErrNotLeader)
 		case stage < buildingSnapshot: // it appends a small state and the decision before it notices
@@ -166,7 +166,7 @@ func TestMemberIsRepairedAroundARestore(t *testing.T) {
 			})
 		})
 	}
-	for name, stage := range fixture.Sample(map[string]restoreStage{"trying": tryingState, "pieces": sendingPieces, "committing": committingDecision}, "committing") {
+	for name, stage := range fixture.Sample(map[string]restoreStage{"checking": checkingBackup, "pieces": sendingPieces, "committing": committingDecision}, "committing") {
 		t.Run(name, func(t *testing.T) {
 			forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, fixture.Repairing(t))
@@ -191,11 +191,10 @@ func (c *restorable) corruptOwnCommand(id raft.NodeID) {
 	c.Corrupt(id, filepath.Base(names[0]), ownCommand)
 }
 
-// The repair interrupts the trial, and must not keep the state that is being tried.
 func TestLeaderIsRepairedDuringARestore(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	for name, stage := range fixture.Sample(map[string]restoreStage{"reading": readingBackup, "trying": tryingState, "undoing": undoingTrial}, "trying") {
+	for name, stage := range fixture.Sample(map[string]restoreStage{"reading": readingBackup, "checking": checkingBackup}, "checking") {
 		t.Run(name, func(t *testing.T) {
 			forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, fixture.Repairing(t))
@@ -243,91 +242,6 @@ func TestOutcomeOfARestoreIsResolvedMuchLater(t *testing.T) {
 			}
 		})
 	}
-}
-
-// crashInTrial leaves the directory and the durable state of a as a loss of power during the trial does.
-func (c *restorable) crashInTrial() {
-	p := c.pauseRestore(tryingState)
-	dir, copied := c.Config("a").DataDir, testenv.TempDir(c.T)+"/copy"
-	require.NoError(c.T, os.CopyFS(copied, os.DirFS(dir)))
-	tried := c.durables["a"].Durable
-	require.Equal(c.T, []string{backupCommand}, tried.Commands)
-	p.crash(c, "a")
-	fixture.RequireRefused(c.T, c.AwaitOutcome(p.ended).Err)
-	require.NoError(c.T, os.RemoveAll(dir))
-	require.NoError(c.T, os.Rename(copied, dir))
-	c.durables["a"].Durable = tried
-}
-
-func TestDurableMachineCrashesInTheTrial(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startRestorable(t, n, durableKind, fixture.Directories(t))
-			v := proposeInNewSession(c.Cluster, "a")
-			c.crashInTrial()
-			c.Start("a")
-			requireLasting(c.Cluster, ownCommand, "visit")
-			requireOnlySnapshots(c.Cluster, "a")
-			_, _ = c.Node(c.Leader()).ProposeInSession(fixture.TimeoutContext(t), v.place, []byte("visit")) // the reply may be lost
-			c.AwaitApplied(ownCommand, "visit", "afterwards")
-		})
-	}
-}
-
-func TestDurableMachineCrashesInTheTrialAndIsRepaired(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startRestorable(t, 3, durableKind, fixture.Repairing(t))
-		c.crashInTrial()
-		c.Corrupt("a", fixture.LogFiles, ownCommand)
-		c.Start("a")
-		c.AwaitRepair([]string{ownCommand}, "a")
-		c.AwaitVoters("abc")
-		requireLasting(c.Cluster, ownCommand, "afterwards")
-	})
-}
-
-func TestDurableMachineCrashesInTheTrialAndIsRecovered(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startRestorable(t, 3, durableKind, fixture.Directories(t))
-		c.crashInTrial()
-		c.Kill("b", "c")
-		recoverAlone(c.Cluster, "a")
-		requireLasting(c.Cluster, ownCommand)
-	})
-}
-
-// A repair would keep the state of the backup, and serve it as that of the cluster.
-func TestDurableMachineDoesNotStartWithADamagedCopyOfItsState(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.Repairing(t)
-		options.Ended = fixture.AnyExit
-		c := startRestorable(t, 3, durableKind, options)
-		c.crashInTrial()
-		c.Corrupt("a", "snapshots/before-trial", ownCommand)
-		for range 2 {
-			c.Start("a")
-			c.AwaitEnd("a")
-			require.ErrorContains(t, c.Node("a").Err(), "cannot get its own state back")
-			c.Stop("a")
-		}
-	})
-}
-
-func TestNodeStopsIfItsMachineRefusesItsOwnState(t *testing.T) {
-	t.Parallel()
-	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
-		c := startRestorable(t, 3, kind, fixture.Options{Ended: fixture.AnyExit})
-		c.hook.set(func(call int) error { return map[int]error{2: fixture.ErrMachine}[call] })
-		require.ErrorIs(t, requireNotRestored(c.Cluster, "a", bytes.NewReader(c.backupOf(0, backupCommand))), raft.ErrStopped)
-		c.AwaitEnd("a")
-		require.ErrorContains(t, c.Node("a").Err(), "cannot get its own state back")
-		c.Restart("a")
-		requireLasting(c.Cluster, ownCommand)
-	})
 }
 
 func recoverAlone(c *fixture.Cluster, id raft.NodeID) {

@@ -176,7 +176,7 @@ func TestJobOfALeaderBeginsAnewAfterARestore(t *testing.T) {
 			jobs := make(chan job, 10)
 			c.Lead(t.Context(), "a", func(ctx context.Context) { jobs <- job{ctx, c.Applied("a")} })
 			first := fixture.Receive(t, jobs, "the first job")
-			p := c.pauseRestore(tryingState)
+			p := c.pauseRestore(checkingBackup)
 			bound := c.ProposeLater(context.WithoutCancel(first.ctx), "a", "decided on the old state")
 			synctest.Wait()
 			p.resume()
@@ -190,21 +190,6 @@ func TestJobOfALeaderBeginsAnewAfterARestore(t *testing.T) {
 			require.Empty(t, jobs)
 		})
 	}
-}
-
-func TestJobOfALeaderDoesNotBeginInATrial(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startRestorable(t, 3, plainKind, fixture.Options{})
-		p, saw := c.pauseRestore(tryingState), make(chan []string, 10)
-		c.Lead(t.Context(), "a", func(context.Context) { saw <- c.Applied("a") })
-		time.Sleep(electionTimeout)
-		require.Empty(t, saw)
-		p.cancel()
-		synctest.Wait()
-		p.resume()
-		require.Equal(t, []string{ownCommand}, fixture.Receive(t, saw, "the job"))
-	})
 }
 
 func TestDamagedBackupChangesNothing(t *testing.T) {
@@ -298,35 +283,11 @@ func TestRefusedStateChangesNothing(t *testing.T) {
 				require.Equal(t, name == "error", errors.Is(err, fixture.ErrMachine))
 				require.NoError(t, c.AwaitOutcome(waited).Err)
 				require.ErrorContains(t, requireNotRestored(c.Cluster, "a", bytes.NewReader(writtenBackup(t, 1, []byte(`["half`)))), "JSON")
+				require.EqualValues(t, 2, c.hook.calls.Load(), "only the checks have seen these states")
 				requireKept(c.Cluster, "a", v)
 				require.Equal(t, term, c.Status("a").Term)
 				requireOnlySnapshots(c.Cluster, "a")
 				requireLasting(c.Cluster, ownCommand, "visit", "has waited")
-			})
-		})
-	}
-}
-
-func TestRestoreNeedsACopyOfThePresentState(t *testing.T) {
-	t.Parallel()
-	for name, fail := range map[string]func(*fixture.Streamer){
-		"capture": func(m *fixture.Streamer) { m.Capturing = func() error { return fixture.ErrMachine } },
-		"panic":   func(m *fixture.Streamer) { m.Capturing = func() error { panic(fixture.ErrMachine) } },
-		"write": func(m *fixture.Streamer) {
-			m.Writing = func(context.Context, io.Writer, []byte) error { return fixture.ErrMachine }
-		},
-		"close": func(m *fixture.Streamer) { m.Closing = func() error { return fixture.ErrMachine } },
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startRestorable(t, 1, streamingKind, fixture.Directories(t))
-				m := c.Members["a"].Machine.(hookedStreamer).Streamer
-				fail(m)
-				require.ErrorContains(t, requireNotRestored(c.Cluster, "a", bytes.NewReader(c.backupOf(0, backupCommand))), fixture.ErrMachine.Error())
-				require.Zero(t, c.hook.calls.Load())
-				require.Zero(t, m.Open.Load())
-				requireOnlySnapshots(c.Cluster, "a")
-				requireLasting(c.Cluster, ownCommand)
 			})
 		})
 	}
@@ -338,51 +299,43 @@ var everyRead = []raft.ReadOptions{
 
 func leasing(config *raft.Config) { config.LeaseReads, config.ForwardProposals = true, true }
 
-func TestNoReadSeesTheTriedState(t *testing.T) {
+func TestReadsGoOnDuringTheCheck(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
-		for _, isCancelled := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				c := startRestorable(t, n, plainKind, fixture.Options{Configure: leasing})
-				for _, options := range everyRead {
-					require.NoError(t, c.AwaitOutcome(c.ReadLater(t.Context(), "a", options)).Err)
-				}
-				p := c.pauseRestore(tryingState)
-				if isCancelled {
-					p.cancel()
-					synctest.Wait()
-				}
-				var reads []<-chan fixture.Outcome
-				for range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			c := startRestorable(t, n, plainKind, fixture.Options{Configure: leasing})
+			p := c.pauseRestore(checkingBackup)
+			for range 3 {
+				for _, id := range c.IDs {
 					for _, options := range everyRead {
-						reads = append(reads, c.ReadLater(t.Context(), "a", options))
+						require.NoError(t, c.AwaitOutcome(c.ReadLater(t.Context(), id, options)).Err)
+						require.Equal(t, []string{ownCommand}, c.Applied(id))
 					}
-					time.Sleep(2 * heartbeat)
 				}
-				node, copied := c.Node("a"), make(chan []byte, 1)
-				go func() {
-					var backup bytes.Buffer
-					_, _ = node.Backup(t.Context(), &backup) // its content is checked
-					copied <- backup.Bytes()
-				}()
-				synctest.Wait()
-				require.Empty(t, copied)
-				for i, read := range reads {
-					require.Empty(t, read, "%+v", everyRead[i%len(everyRead)])
-				}
-				for _, id := range c.Others("a") {
-					require.NoError(t, c.AwaitOutcome(c.ReadLater(t.Context(), id, raft.ReadOptions{})).Err)
-					require.Equal(t, []string{ownCommand}, c.Applied(id))
-				}
-				p.resume()
-				for _, read := range reads {
-					require.NoError(t, c.AwaitOutcome(read).Err)
-				}
-				require.Equal(t, isCancelled, c.AwaitOutcome(p.ended).Err != nil)
-				require.Contains(t, string(<-copied), ownCommand)
-			})
-		}
+				time.Sleep(10 * electionTimeout)
+			}
+			p.resume()
+			require.NoError(t, c.AwaitOutcome(p.ended).Err)
+		})
 	}
+}
+
+func TestRestoreNeedsAChecker(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters, Configure: fixture.ForwardingAll})
+		leader := c.Leader()
+		last, began := c.Propose(leader, ownCommand).Index, time.Now()
+		backup := bytes.NewReader(writtenBackup(t, 1, nil))
+		for _, id := range c.IDs {
+			err := requireNotRestored(c, id, backup)
+			require.ErrorIs(t, err, raft.ErrUnsupported)
+			require.ErrorContains(t, err, "raft.BackupChecker: add the method CheckBackup(")
+		}
+		require.Zero(t, time.Since(began))
+		require.EqualValues(t, backup.Size(), backup.Len())
+		require.Equal(t, last, c.Status(leader).LastIndex)
+	})
 }
 
 // Once a node has served the new state, no linearizable read on any node may see the old one.
@@ -482,7 +435,7 @@ func TestCommandsWaitForARestore(t *testing.T) {
 
 func TestChangesAreRefusedDuringARestore(t *testing.T) {
 	t.Parallel()
-	for name, stage := range fixture.Sample(restoreStages, "announcing", "trying", "building") {
+	for name, stage := range fixture.Sample(restoreStages, "announcing", "checking", "building") {
 		if stage == readingBackup || stage >= campaigning {
 			continue
 		}
@@ -530,7 +483,7 @@ func TestOneOfSimultaneousRestoresSucceeds(t *testing.T) {
 
 func TestRestoreFollowsACancelledOneAtOnce(t *testing.T) {
 	t.Parallel()
-	for _, stage := range []restoreStage{announcing, tryingState, undoingTrial, sendingPieces} {
+	for _, stage := range []restoreStage{announcing, checkingBackup, sendingPieces} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startRestorable(t, 3, durableKind, fixture.Options{})
 			p := c.pauseRestore(stage)

@@ -57,7 +57,7 @@ func TestNextLeaderKnowsTheVersionOfAMemberThatIsDown(t *testing.T) {
 	})
 }
 
-func TestUpdateDuringTheTrialEndsARestore(t *testing.T) {
+func TestUpdateDuringTheCheckEndsARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		versions := map[raft.NodeID]string{"a": "1", "b": "1", "c": "1"}

@@ -4,16 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -56,7 +52,7 @@ func (c *volumeCluster) restoreRefusedState() error {
 
 func TestClusterFullOfStateRestoresASmallBackup(t *testing.T) {
 	t.Parallel()
-	for kind, percents := range map[string][]int{inMemory: testenv.Size([]int{8}, []int{0, 1, 8}), checking: {0}} {
+	for kind, percents := range map[string][]int{inMemory: testenv.Size([]int{8}, []int{0, 1, 8}), durable: {0}} {
 		for _, percent := range percents {
 			for _, restarts := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%d percent, restart %t", percent, restarts), func(t *testing.T) {
@@ -85,20 +81,8 @@ func TestClusterFullOfStateRestoresASmallBackup(t *testing.T) {
 	}
 }
 
-func TestFullDurableMachineWithoutACheckKeepsItsState(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, tables(durable))
-		c.fillWithState(durable)
-		err := c.restoreRefusedState()
-		require.ErrorIs(t, err, raft.ErrDiskFull)
-		require.ErrorContains(t, err, "BackupChecker")
-		c.requireWritten("a")
-	})
-}
-
 // Another program has left less space than the state has.
-func TestStateWithoutSpaceForACopyWaitsInMemory(t *testing.T) {
+func TestRestoreNeedsNoSpaceForThePresentState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, fixture.Options{})
@@ -111,27 +95,6 @@ func TestStateWithoutSpaceForACopyWaitsInMemory(t *testing.T) {
 		c.requireWritten("a")
 		require.True(t, c.restoreRows(0))
 		c.requireServing("a")
-	})
-}
-
-// The copy of the state makes the leader full, while the others are not.
-func TestSlowTrialKeepsItsLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		c.putMany("a", keysFor(33), keysFor(33))
-		c.TakeSnapshot("a")
-		var trials atomic.Int64
-		c.volumes["a"].Inject(func(op vfs.Op) error {
-			if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, "before-trial") {
-				trials.Add(1)
-				time.Sleep(20 * electionTimeout)
-			}
-			return nil
-		})
-		require.True(t, c.restoreRows(1))
-		require.Positive(t, trials.Load())
-		c.requireServing(c.IDs...)
 	})
 }
 

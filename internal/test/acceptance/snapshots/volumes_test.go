@@ -291,26 +291,18 @@ func (m *durableTable) Restore(state []byte) error {
 	return m.table.Restore(state)
 }
 
-// checkingTable is a durableTable that checks backups.
-type checkingTable struct{ durableTable }
+func (*table) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return fixture.CheckWith(&table{rows: map[string]string{}}, r)
+}
 
-func (*checkingTable) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
-	state, err := io.ReadAll(r)
-	if err != nil {
-		return 0, err
-	}
-	temporary := &durableTable{table: table{rows: map[string]string{}}}
-	if err := temporary.Restore(state); err != nil {
-		return 0, err
-	}
-	return temporary.AppliedIndex()
+func (*durableTable) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	return fixture.CheckWith(&durableTable{table: table{rows: map[string]string{}}}, r)
 }
 
 // The kinds of tables.
 const (
 	inMemory = "in memory"
 	durable  = "durable"
-	checking = "checking"
 )
 
 // tables returns the options of a cluster with a kind of tables.
@@ -318,14 +310,11 @@ func tables(kind string) fixture.Options {
 	if kind == inMemory {
 		return fixture.Options{}
 	}
-	all := map[raft.NodeID]*checkingTable{}
+	all := map[raft.NodeID]*durableTable{}
 	return fixture.Options{Machine: func(id raft.NodeID) raft.StateMachine {
 		if all[id] == nil {
-			all[id] = new(checkingTable)
+			all[id] = new(durableTable)
 			all[id].rows = map[string]string{}
-		}
-		if kind == durable {
-			return &all[id].durableTable
 		}
 		return all[id]
 	}}

@@ -1,0 +1,10 @@
+package hosts_test
+
+import (
+	"context"
+	"io"
+
+	"github.com/raft/raft"
+)
+
+func (*sizedState) CheckBackup(context.Context, io.Reader) (raft.Index, error) { return 0, nil }
