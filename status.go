@@ -137,7 +137,7 @@ const (
 	CauseDiskFull       Cause = proto.CauseDiskFull       // it lacks disk space for commands, or it leads and no majority has space
 	CauseUncommitted    Cause = proto.CauseUncommitted    // entries of this leader wait for a majority
 	CauseUnapplied      Cause = proto.CauseUnapplied      // committed entries wait for the state machine
-	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot is replacing its log or its state, or it is trying a backup
+	CauseRestoring      Cause = proto.CauseRestoring      // a snapshot is replacing its log or its state, or it is checking a backup
 	CauseSnapshotFailed Cause = proto.CauseSnapshotFailed // a snapshot could not be taken, stored or opened
 	CausePeerRefused    Cause = proto.CausePeerRefused    // a member belongs to another cluster, or has another incarnation
 	CauseStatesDiffer   Cause = proto.CauseStatesDiffer   // see Status.Comparison

@@ -99,7 +99,7 @@ type Driver struct {
 	reads           reads
 	resolutions     []*Resolution // callers of Node.Resolve
 	restore         *RestoreCall  // nil: no caller waits
-	isTrying        bool          // the applier tries the state of a backup
+	isChecking      bool          // the applier checks a backup
 	rebuild         rebuild
 	witnessed       witness.Ledger // the log of a witness
 	oneCopy         oneCopy
@@ -168,11 +168,11 @@ type Caller interface {
 }
 
 // ApplyTask asks the applier to apply a run of committed entries, to restore a snapshot, to
-// capture the state, or to try that of a backup.
+// capture the state, or to check that of a backup.
 type ApplyTask struct {
 	Restore proto.EntryID // if not zero
 	Capture *CaptureTask  // if not nil
-	Trial   *RestoreCall  // if not nil
+	Check   *RestoreCall  // if not nil
 
 	Replaces proto.Index // with Restore: the highest index that the state before it may have stored
 
@@ -200,6 +200,7 @@ type Work struct {
 	Save              *proto.SaveBatch
 	Apply             *ApplyTask
 	Snapshot          *proto.SnapshotJob
+	CancelsView       bool               // of the last Snapshot; SnapshotWritten still follows
 	Stream            *proto.SnapshotJob // the view that SnapshotReads read from here on
 	SpoolBytes        int                // of that view; StreamSpooled must follow
 	ClosesStream      bool               // StreamClosed must follow
@@ -576,8 +577,8 @@ func (d *Driver) schedule(now time.Duration) {
 	switch {
 	case d.applying || d.compaction.reopenAt > 0 || d.core.IsWitness():
 	case d.keepsOldState(now):
-	case d.triesBackup():
-		d.scheduleTrial(now)
+	case d.isCheckDue():
+		d.applying, d.isChecking, d.work.Apply = true, true, &ApplyTask{Check: d.restore}
 	case d.core.IsInstalling() && d.core.HasRestoredSnapshot(): // the index in that state does not fit the old log
 	case d.needsRestore():
 		d.compaction.fresh, d.compaction.restoring = false, d.core.Snapshot().Index

@@ -31,9 +31,9 @@ func (d *Driver) position(now time.Duration) fitness.Position {
 	return p
 }
 
-// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state, or a backup is being tried.
+// isRestoring reports whether a snapshot is arriving, or is replacing the log or the state, or a backup is being checked.
 func (d *Driver) isRestoring() bool {
-	return d.core.Incoming() != nil || d.core.IsInstalling() || d.compaction.restoring > 0 || d.compaction.isPartial || d.isTrying
+	return d.core.Incoming() != nil || d.core.IsInstalling() || d.compaction.restoring > 0 || d.compaction.isPartial || d.isChecking
 }
 
 // penaltyForTrouble returns this node's penalty as a leader for everything but its backlog.

@@ -122,8 +122,8 @@ func (d *Driver) explain(now time.Duration, s *proto.Status, shortage error) {
 	if c.IsInstalling() {
 		s.Addf(proto.CauseRestoring, "a snapshot is replacing the log")
 	}
-	if d.isTrying {
-		s.Addf(proto.CauseRestoring, "the state machine is trying a backup")
+	if d.isChecking {
+		s.Addf(proto.CauseRestoring, "the state machine is checking a backup")
 	}
 	if index := d.compaction.restoring; index > 0 {
 		s.Addf(proto.CauseRestoring, "the state machine is restoring the snapshot of entry %d", index)

@@ -44,7 +44,7 @@ func (r *Replica) AwaitsState() bool { return r.driver.AwaitsState() }
 // NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
 // such a task only as a member of a group that has elected a leader. An initial member writes entry 1 by itself.
 func NeedsState(task *driver.ApplyTask) bool {
-	return task.Last > core.BootstrapIndex || task.Restore != proto.EntryID{} || task.Trial != nil
+	return task.Last > core.BootstrapIndex || task.Restore != proto.EntryID{}
 }
 
 // ReplaceMachine replaces the state machine by one with the same extensions. It may be called before Start, or in

@@ -44,6 +44,11 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	snapshots := store.SnapshotsOf(storage)
+	if snapshots != nil {
+		if err := r.undoTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
+			return nil, fmt.Errorf("raft: node %s: %w", r.ID(), err)
+		}
+	}
 	d, found, err := StartDriver(ctx, c, snapshots, r.machine, settings.Driver)
 	if errors.Is(err, errAheadOfLog) && r.settings.ReportOlderCopy != nil {
 		r.settings.ReportOlderCopy(err)
@@ -196,9 +201,6 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	}
 	if err := snapshots.Open(own.Fingerprint); err != nil {
 		return found, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
-	}
-	if err := machine.endInterruptedTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
-		return found, fmt.Errorf("raft: node %s: %w", id, err)
 	}
 	if c.IsWitness() {
 		return found, nil

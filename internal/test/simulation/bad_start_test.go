@@ -67,8 +67,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 	m.settings.Core.Join = m.settings.Core.Join || state.HardState.Removed
 	m.settings.Driver.StopOnDivergence = false // that refusal would come before the one for the mistake
 	for name := range m.disk.Files() {
-		// The state machine can be judged only once a trial has ended, and while no restore is unfinished.
-		if strings.HasSuffix(name, "before-trial") || strings.HasSuffix(name, snapshot.RestoringName) {
+		// The state machine can be judged only while no restore is unfinished.
+		if strings.HasSuffix(name, snapshot.RestoringName) {
 			err = errors.Join(err, m.disk.Remove(name))
 		}
 	}

@@ -46,7 +46,7 @@ func (m *hostMachine) startFromCopy(image directoryImage, withStates bool) {
 		n.isOutdated, n.formerDisks = n.durable.Incarnation > 0, nil
 		n.kept = image.replicas[i].kept
 		if newer := present.replicas[i].kept; !withStates && newer != nil && newer.Index > n.last && !newer.isPartial && newer.Foreign == nil {
-			n.kept = newer // only its own directory records that a state is partial or on trial
+			n.kept = newer // only its own directory records that a state is partial
 			m.world.Count("older copies with a state ahead of its log")
 		}
 	}

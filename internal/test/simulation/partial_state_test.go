@@ -18,7 +18,7 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-// A durable machine restores in steps, as a database does, and so does any machine in the trial of a backup. The
+// A durable machine restores in steps, as a database does, and any machine pauses in the check of a backup. The
 // applier's task is then a coroutine. Between two steps the replica turns, clients read, and the process may end.
 
 // steppedTask is a task of the applier that has begun, and pauses inside the state machine.
@@ -32,7 +32,7 @@ var errProcessEnded = errors.New("the process has ended")
 
 // takesSteps reports whether the state machine pauses in a task.
 func (n *node) takesSteps(task *driver.ApplyTask) bool {
-	return task.Trial != nil || task.Restore != proto.EntryID{} && n.settings.durable
+	return task.Check != nil || task.Restore != proto.EntryID{} && n.settings.durable
 }
 
 // stepTask runs the applier's task up to its next pause.
@@ -55,7 +55,7 @@ func (n *node) stepTask() {
 }
 
 // disturbTask has a client read from a node whose task has paused, or ends the process for a while. That is
-// likelier at the rare moments at which a durable machine has a backup on trial, or a restore that is not synced.
+// likelier at the rare moments at which a durable machine has a restore that is not synced.
 func (n *node) disturbTask() {
 	machines, m := injector{n.simulation}, n.machine
 	isUnsynced := n.kept != nil && n.kept.isPartial && !m.isPartial
@@ -64,7 +64,7 @@ func (n *node) disturbTask() {
 		return
 	case p == 0:
 		n.stop()
-	case p == 1, p < 10 && n.settings.durable && m.tried != nil:
+	case p == 1:
 		n.kill()
 	case p == 2, p < 18 && isUnsynced:
 		machines.PowerCut(n.number, n.random.Uint64())
@@ -190,13 +190,11 @@ func (n *node) discardPartialState() {
 	n.world.Count("members replaced over a lost snapshot")
 }
 
-// checkUsable requires that the state is whole, and not that of a backup on trial.
+// checkUsable requires that the state is whole.
 func (m *stateMachine) checkUsable(what string) {
 	switch n := m.node; {
 	case m.isPartial:
 		n.judge.Failf("a partial state is not used", "%s %s after a part of a restore, at index %d", n.id, what, m.index)
-	case m.tried != nil:
-		n.judge.Failf("a state on trial is not used", "%s %s with that of %q", n.id, what, m.tried.Command)
 	case m.isUnchecked:
 		m.checkLoaded()
 	}

@@ -140,9 +140,6 @@ func (e env) BeginDisk() {
 	})
 	n.skippedTo = max(n.skippedTo, n.driver.Applied(), n.driver.Kept(), r.Probe().Survived())
 	n.countStart()
-	if m := n.machine; m.tried != nil && !m.isPartial && !n.hasOldState() {
-		m.checkUsable("starts")
-	}
 	n.world.Log(sim.Line{Kind: "start", Node: n.number, Peer: -1, Text: n.name})
 	n.world.Count("starts")
 	_ = n.scrub() // what a crash leaves must not count as damage

@@ -61,7 +61,7 @@ var requiredRareEvents = []string{
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "bad starts refused",
 	"cannot restore snapshot", "cannot send snapshot", "cannot store snapshot", "entries that a stream had no room for",
 	"founders that lost their disks and heard from a survivor", "removed founders that came back with their old Peers", "remove dead member",
-	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused", "durable states that a crash left in a trial",
+	"restores after the faults", "restores unknown", "restores given up", "states that a check refused",
 	"starts on a full disk", "reads refused for lack of room", "writes that waited for room",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
 	"restores that met a read error", "recoveries cut short", "nodes stopped over their damage",
@@ -104,9 +104,9 @@ var requiredRareHostEvents = []string{
 	"sleeping leaders that stopped", "sleeping leaders that heard nothing", "sleeping leaders that were not heard", "sleeping leaders that were drained",
 	"turns in a shortage of room",
 	"diverged members named", "diverged members that all had to name", "nodes that stopped over divergence",
-	"restores after the faults", "restores unknown", "restores given up", "states that a trial refused",
+	"restores after the faults", "restores unknown", "restores given up", "states that a check refused",
 	"partial states resumed with an index", "partial states resumed without an index", "restores that a power cut made partial again",
-	"restores that met a read error", "durable states that a crash left in a trial",
+	"restores that met a read error",
 	"recoveries", "recoveries cut short", "voters added after a recovery", "acknowledged commands that were lost",
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
@@ -127,7 +127,7 @@ func wardEvents() []string {
 		"majorities that served beside sick members", "sick leaders replaced", "illnesses that readiness showed", "link is unfit",
 		"members stopped after all were ready", "members that missed their removal and found out",
 		"catch-ups under load", "catch-ups that held more than the usual log", "chunks of streams", "syncs that lagged",
-		"streams that wrote ahead", "backups that were checked without a trial",
+		"streams that wrote ahead", "backups that were checked",
 	}
 	for _, ill := range illnesses {
 		events = append(events, ill.name)

@@ -21,7 +21,6 @@ type stateMachine struct {
 	wrong  bool        // see [injector.Diverge]
 
 	lastSynced  *machineSnapshot // at the last Sync; nil: none since the state was loaded
-	tried       *foreignState    // the state is that of a backup on trial; nil: it is the node's own
 	isPartial   bool             // a restore has begun, and has not stored its rows
 	isUnchecked bool             // see [stateMachine.checkLoaded]
 	hasView     bool             // a capture has returned one, which is not written or closed yet
@@ -66,13 +65,13 @@ type machineSnapshot struct {
 
 // state returns a copy of the present state.
 func (m *stateMachine) state() *machineSnapshot {
-	return &machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, m.tried, m.isPartial}
+	return &machineSnapshot{m.n, m.store.Values(), m.latest(20), m.index, m.wrong, nil, m.isPartial}
 }
 
 // load replaces the state.
 func (m *stateMachine) load(state *machineSnapshot) {
 	m.n, m.store, m.recent, m.index = state.Applied, sim.StoreOf(state.Values), slices.Clone(state.Recent), state.Index
-	m.wrong, m.tried, m.isPartial = state.Wrong, state.Foreign, state.isPartial
+	m.wrong, m.isPartial = state.Wrong, state.isPartial
 	m.isUnchecked, m.lastSynced = true, nil
 }
 
@@ -144,9 +143,7 @@ func (m *stateMachine) resume() replica.MachineFuncs {
 		return replica.MachineFuncs{}
 	}
 	n, funcs := m.node, m.inSteps(m.withFaults(m.Funcs()))
-	if n.seed%4 == 0 {
-		funcs.CheckBackup = m.checkBackup
-	}
+	funcs.CheckBackup = m.checkBackup
 	if !n.settings.durable {
 		funcs.AppliedIndex, funcs.Sync = nil, nil
 	} else if n.kept != nil {
@@ -161,8 +158,6 @@ func (m *stateMachine) countResumed() {
 	w := m.node.world
 	w.Count("state machines resumed")
 	switch {
-	case m.tried != nil:
-		w.Count("durable states that a crash left in a trial")
 	case m.isPartial && m.index == 0:
 		w.Count("partial states resumed without an index")
 	case m.isPartial:
