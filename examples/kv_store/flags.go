@@ -162,6 +162,11 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	if flags.NArg() > 0 {
 		problem("%q: want flags only", flags.Args())
 	}
+	flags.Visit(func(f *flag.Flag) {
+		if f.Name == "data" && *data == "" { // as from an unset variable: the node would start without its data
+			problem("-data is empty: want a directory")
+		}
+	})
 	members, err := parsePeers(*peers)
 	if err != nil {
 		problems = append(problems, err)

@@ -129,6 +129,7 @@ func TestBadFlagsAreReportedAllAtOnce(t *testing.T) {
 		"bad id":         {[]string{"-peers", "a!=h:1=h:2,b?=h:3=h:4"}, []string{`"a!"`, `"b?"`}},
 		"small segments": {[]string{"-segment-bytes", "1"}, []string{"SegmentBytes is 1: want 65536"}},
 		"no snapshots":   {[]string{"-snapshot-entries", "-1"}, []string{"SnapshotEntries is -1: want 1"}},
+		"empty data":     {[]string{"-id", "a", "-data", ""}, []string{"-data is empty"}},
 		"data of all":    {[]string{"-id", "a", "-data", dir}, []string{"node a has its data in " + filepath.Join(dir, "a.raft")}},
 		"join, nobody":   {[]string{"-join"}, []string{"-join goes with -id, -raft and -http"}},
 		"join, nowhere":  {[]string{"-join", "-id", "d", "-raft", "h"}, []string{"-raft: address h: missing port", "-http: missing port"}},

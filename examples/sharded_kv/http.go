@@ -74,6 +74,12 @@ func (s *server) serveKey(r *http.Request, method string, value []byte) answer {
 // serveLocalKey uses the replica on this host, which passes the call on to its leader.
 func (s *server) serveLocalKey(r *http.Request, method string, value []byte) answer {
 	key := r.URL.Query().Get("key")
+	if key == countKey {
+		return answer{http.StatusBadRequest, []byte("the key is empty\n")}
+	}
+	if err := s.checkCount(); err != nil {
+		return answer{http.StatusServiceUnavailable, fmt.Appendln(nil, err)}
+	}
 	if method == http.MethodGet {
 		return s.get(r.Context(), key)
 	}

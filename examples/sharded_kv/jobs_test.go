@@ -179,7 +179,7 @@ func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
 		require.Eventually(t, func() bool { return s.countsAsDead("a", "d") || s.countsAsDead("b", "d") }, settleTimeout, 100*time.Millisecond)
 		s.start("ef")
 		require.Eventually(t, func() bool { return len(overviewAt(s.web("e")).Groups)*len(overviewAt(s.web("f")).Groups) > 0 }, settleTimeout, 100*time.Millisecond)
-		s.interrupt("retire d -yes")
+		s.interrupt("retire d -yes -force")
 		s.interrupt("rebalance -yes")
 	})
 	s.requireAllKeys("e")
@@ -204,7 +204,7 @@ func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
 	s.interrupt("recover a a.json f.json -yes")
 	s.start("afg")
 	s.awaitAnswers()
-	s.interrupt("retire b e -voters 3 -yes")
+	s.interrupt("retire b e -voters 3 -yes -force")
 	s.requireAllKeys("a")
 
 	s.stop("fg", os.Kill) // two of three

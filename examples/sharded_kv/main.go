@@ -106,6 +106,7 @@ func runOne(ctx context.Context, s settings, stdout io.Writer) error {
 		select {
 		case <-ctx.Done():
 		case <-server.host.Done():
+		case err = <-server.failed:
 		}
 	}
 	return cmp.Or(err, server.stop())

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -49,7 +47,7 @@ func (s *server) place(ctx context.Context) {
 	var settledFor raft.Index
 	for pause(ctx, placeInterval) {
 		roster := s.roster()
-		if roster.Leader == "" || roster.ConfigurationIndex == settledFor && time.Since(settledAt) < idleInterval && s.host.Status().Stopped == 0 {
+		if roster.Leader == "" || s.checkCount() != nil || roster.ConfigurationIndex == settledFor && time.Since(settledAt) < idleInterval && s.host.Status().Stopped == 0 {
 			continue
 		}
 		if err := s.placeOnce(ctx, roster.Members); err != nil {
@@ -94,15 +92,15 @@ func isIn(members []raft.Member) func(raft.NodeID) bool {
 	}
 }
 
-// overviews returns those of all hosts, without the roster. It fails while one is down, or is drained for an operator's job.
+// overviews returns those of all hosts, with the groups that move. It fails while one is down, or is drained for an operator's job.
 func (s *server) overviews(ctx context.Context, roster []raft.Member) ([]raft.HostOverview, error) {
 	hosts := make([]raft.HostOverview, len(roster))
 	for i, m := range roster {
-		a := s.peers.send(ctx, string(m.Metadata), request{method: http.MethodGet, path: "/raft/groups"})
-		if json.Unmarshal(a.body, &hosts[i]) != nil || hosts[i].Status.ID != m.ID || hosts[i].Status.Draining {
+		var ok bool
+		if hosts[i], ok = s.overviewOf(ctx, m); !ok || hosts[i].Status.Draining {
 			return nil, fmt.Errorf("%s does not answer, or is draining", m.ID)
 		}
-		hosts[i].Groups = slices.DeleteFunc(hosts[i].Groups, func(g raft.GroupStatus) bool { return g.Group == rosterGroup })
+		hosts[i].Groups = slices.DeleteFunc(hosts[i].Groups, func(g raft.GroupStatus) bool { return g.Group == rosterGroup || g.Group > raft.GroupID(s.groups) })
 	}
 	return hosts, nil
 }

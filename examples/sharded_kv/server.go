@@ -44,11 +44,14 @@ type server struct {
 	web      http.Server
 	cancel   context.CancelFunc
 	workers  sync.WaitGroup
+
+	hasSurplus atomic.Bool // it has opened a replica above its number of groups
+	failed     chan error  // gets why it cannot go on
 }
 
 // listen returns a server that has its ports. Call stop on it, even if start fails.
 func listen(given settings) (s *server, err error) {
-	s = &server{settings: given, peers: newClient(given.tls)}
+	s = &server{settings: given, peers: newClient(given.tls), failed: make(chan error, 1)}
 	s.shards, s.servedAt = make([]atomic.Pointer[shard], s.groups+1), make([]atomic.Pointer[string], s.groups+1)
 	if s.raftListener, err = listenAt(&s.raftAddress); err != nil {
 		return nil, err
@@ -98,13 +101,18 @@ func (s *server) start(ctx context.Context) (err error) {
 	}
 	s.workers.Go(func() { _ = s.web.Serve(s.httpListener) }) // until stop
 	s.workers.Go(func() { s.place(running) })
+	s.workers.Go(func() {
+		if err := s.watchCount(running); err != nil {
+			s.failed <- err
+		}
+	})
 	return nil
 }
 
-// open needs no isNew, because a shard stores nothing itself.
+// open needs no isNew, because a shard stores nothing itself. It opens a group above -groups too, which shows whether that is wrong.
 func (s *server) open(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
-	if group < 1 || group > raft.GroupID(s.groups) {
-		return nil, errors.New("the store has no such group: all hosts need the same -groups")
+	if group < 1 || group > maxGroups {
+		return nil, errors.New("the store has no such group")
 	}
 	config.Admit = func(_ context.Context, r raft.JoinRequest) error {
 		if group != rosterGroup && r.Current == nil {
@@ -113,7 +121,11 @@ func (s *server) open(group raft.GroupID, _ bool, config *raft.Config) (raft.Sta
 		return nil // a new host, or one that has lost its disk
 	}
 	fresh := &shard{values: map[string][]byte{}}
-	s.shards[group].Store(fresh)
+	if group > raft.GroupID(s.groups) {
+		s.hasSurplus.Store(true)
+	} else {
+		s.shards[group].Store(fresh)
+	}
 	return fresh, nil
 }
 
