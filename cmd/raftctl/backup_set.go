@@ -18,16 +18,22 @@ func (t *tool) backupSet(ctx context.Context) error {
 	for t.awaitSlow(ctx) {
 	}
 	defer t.warnOfSkipped()
-	f, err := t.askFleet(ctx)
+	f, isComplete, err := t.askAllGroups(ctx)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.checkDistinct(), t.only.checkWithin(f.groups(), "on these hosts"), t.checkCovered(f)); err != nil {
+	if err := t.only.checkWithin(f.groups(), "on these hosts"); err != nil {
 		return err
+	}
+	if err := t.except.checkWithin(f.groups(), "on these hosts"); err != nil { // it may have been deleted since, and no backup is lost
+		t.warnf("-except leaves nothing out: %v.", err)
 	}
 	var mu sync.Mutex // guards doubts
 	var doubts findings
 	groups := slices.DeleteFunc(f.groups(), func(group raft.GroupID) bool { return !t.selects(group) })
+	if len(groups) == 0 && len(f.groups()) > 0 {
+		return errNoGroupLeft
+	}
 	if err := t.confirmSmallerSet(groups); err != nil {
 		return err
 	}
@@ -58,7 +64,12 @@ func (t *tool) backupSet(ctx context.Context) error {
 		t.warnf("%s.", line)
 		verdict = "Some may lack acknowledged writes, or have a wrong state."
 	}
-	return t.printf(object{"backups": backups, "current": len(doubts.texts) == 0}, "The set is complete, with %s. %s", describeSet(backups), verdict)
+	extent := "is complete"
+	if !isComplete {
+		extent = "may lack groups, and is written"
+	}
+	result := object{"backups": backups, "current": len(doubts.texts) == 0, "complete": isComplete}
+	return t.printf(result, "The set %s, with %s. %s", extent, describeSet(backups), verdict)
 }
 
 // confirmSmallerSet warns if the directory has a set with further groups. It asks if the flags leave one of those out.
@@ -78,21 +89,6 @@ func (t *tool) confirmSmallerSet(groups []raft.GroupID) error {
 // without returns the groups that a sorted list lacks.
 func without(groups, sorted []raft.GroupID) []raft.GroupID {
 	return slices.DeleteFunc(groups, func(group raft.GroupID) bool { _, isFound := slices.BinarySearch(sorted, group); return isFound })
-}
-
-// checkCovered returns an error if so many hosts are absent that they may have all replicas of a group.
-func (t *tool) checkCovered(f fleet) error {
-	absent := f.absent()
-	mayHide := func(r replica) bool { return r.isMember() && len(r.Voters) > 0 && len(r.Voters) <= len(absent) }
-	for _, replicas := range f.replicas {
-		if t.only == nil && !t.force && slices.ContainsFunc(replicas, mayHide) {
-			return failf(exitUnhealthy, "the hosts %v do not answer or are not in -addr, and may have groups that no other host has: accept that with -force", absent)
-		}
-	}
-	if len(absent) > 0 {
-		t.warnf("the hosts %v do not answer or are not in -addr. The set lacks any group that only they have.", absent)
-	}
-	return nil
 }
 
 // backupGroup also says what may be wrong with the backup.
@@ -152,11 +148,14 @@ func (t *tool) readSet(dir string) ([]raft.GroupBackup, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := t.except.checkWithin(groupsOf(backups), "in "+dir); err != nil { // the group that was meant would be overwritten
+		return nil, failf(exitUsage, "-except leaves nothing out: %w", err)
+	}
 	if !hasManifest(dir) {
 		t.warnf("%s has no manifest, so nothing shows whether a group is missing.", dir)
 	}
 	if backups = slices.DeleteFunc(backups, func(b raft.GroupBackup) bool { return !t.selects(b.Group) }); len(backups) == 0 {
-		return nil, failf(exitUsage, "-only and -except leave no group")
+		return nil, errNoGroupLeft
 	}
 	return backups, nil
 }

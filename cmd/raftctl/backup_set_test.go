@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,7 +21,7 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		r.found(7, "d")
 		time.Sleep(3 * time.Second)
 		s.run("backup set", 0, `complete, with 4 groups \(1-3,7\) of the cluster "rack" from 2000-.* Each has every acknowledged write`)
-		s.run("backup part -group all -only 1-3 -except 2 -o json", 0, `^{"backups":\[{"group":1,.*{"group":3,.*"current":true}`)
+		s.run("backup part -group all -only 1-3 -except 2 -o json", 0, `^{"backups":\[{"group":1,.*{"group":3,.*"complete":true,"current":true}`)
 		s.run("backup part -only 1", exitFailed, "(?s)the earlier set has group 3, and the new one will not.*not confirmed")
 		s.run("backup part -only 1 -yes", 0, "complete, with group 1")
 		require.FileExists(t, "part/group-3.1.backup")
@@ -28,7 +29,12 @@ func TestAllGroupsAreBackedUpAndRestoredElsewhere(t *testing.T) {
 		s.run("verify set", 0, "^All backups are intact: 4 groups")
 		s.run("inspect set", 0, `\n7 .* group-7.1.backup`)
 		s.run("inspect set/group-2.1.backup", 0, `taken of group 2 of the cluster "rack"`)
-		s.run("replace-state set", exitFailed, "(?s)4 groups.*not confirmed")
+		s.run("replace-state set", exitFailed, "(?s)4 groups.*The hosts are d at pipe:4, .*not confirmed")
+		s.run("replace-state set -except 2,99 -yes", exitUsage, "no group 99 in set; nothing is changed")
+		s.run("replace-state set -group 1 -only 2 -yes", exitUsage, "give one of them")
+		s.run("backup other -except 99", 0, "Warning: -except leaves nothing out")
+		s.run("backup other -except 1-7", exitUsage, "leave no group")
+		s.run("groups -only 99", exitUnhealthy, "there is no group 99")
 		s.run("replace-state set -yes", 0, "The states of the backups are in 4 groups")
 		s.run("replace-state set/group-2.1.backup -group 1 -yes", exitFailed, "of group 2, and not of group 1: accept that with -force")
 		s.run("replace-state set/group-2.1.backup -group 1 -yes -force", 0, "has the state of the backup")
@@ -57,6 +63,60 @@ func TestSetSaysWhatItMayLack(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.run("backup set", exitUnhealthy, "may have groups that no other host has")
 		s.run("backup set -force -o json", 0, `"current":false`)
+	})
+}
+
+func TestSetLosesAGroupOnlyIfTheOperatorInsists(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abc", 2)
+		s.run("backup set", 0, "complete")
+		for _, host := range r.hosts {
+			node, _ := host.Node(2)
+			require.NoError(t, node.Stop(t.Context()))
+			require.NoError(t, host.Delete(t.Context(), 2))
+		}
+		s.run("backup set -yes", exitFailed, "the first is group 2.*-force")
+		s.run("verify set", 0, "2 groups")
+		s.run("backup set -force", 0, "(?s)Those files stay.*complete, with group 1")
+		s.run("backup set", 0, "^The set is complete")
+		s.run("verify set/group-2.1.backup", 0, "intact")
+	})
+}
+
+func TestHostThatLacksAReplicaYieldsNoCompleteSet(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcde", 0)
+		r.found(1, "cde")
+		r.found(2, "abc")
+		time.Sleep(3 * time.Second)
+		r.down("c")
+		require.NoError(t, os.RemoveAll("c"))
+		r.admits, r.refuses = true, 2
+		r.down("de")
+		r.up("dec")
+		time.Sleep(10 * time.Second)
+		for _, ids := range [][]string{{"c"}, {"c", "d", "e"}} {
+			var addresses []string
+			for _, id := range ids {
+				addresses = append(addresses, r.addresses[id])
+			}
+			line := "backup set -addr " + strings.Join(addresses, ",")
+			s.run(line, exitUnhealthy, `the hosts \[c\] may lack replicas`)
+			s.run(line+" -force", 0, "The set may lack groups, and is written, with group 1")
+		}
+		s.run("backup set", 0, `(?s)\[c\] may lack replicas.*The set may lack groups, and is written, with 2 groups`)
+	})
+}
+
+func TestVerifyFailsForAnUnfinishedRestore(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		newRack(s, "abc", 2)
+		s.run("backup set", 0, "complete")
+		info, err := os.Stat("set/group-2.1.backup")
+		require.NoError(t, err)
+		require.NoError(t, os.Truncate("set/group-2.1.backup", info.Size()-1))
+		s.run("restore set x x x:1", exitDamaged, "until the restore is repeated")
+		s.run("verify x", exitFailed, "(?s)unfinished.*Verified: 0 of the 2.*not all replicas of x")
 	})
 }
 

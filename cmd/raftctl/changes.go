@@ -120,8 +120,13 @@ func (t *tool) replace(ctx context.Context, member raft.Member) error {
 	if t.given["learner"] {
 		return failf(exitUsage, "with -replaces the member gets the role of the other one: leave -learner out")
 	}
+	old, s := raft.NodeID(t.replaces), bestInformed(t.nodes).status
+	_, isMember := memberOf(s, old)
+	if now, _ := memberOf(s, member.ID); !isMember && now.Role != raft.Voter && s.Leader != "" { // the handler would take it for a repetition
+		return fmt.Errorf(`%s knows no member %q, and nothing is changed: see "raftctl members"`, s.ID, old)
+	}
 	defer t.showProgress(ctx, member.ID)()
-	return t.change(ctx, memberRequest(member, raft.NodeID(t.replaces)), fmt.Sprintf("%s has replaced %s.", member.ID, t.replaces))
+	return t.change(ctx, memberRequest(member, old), fmt.Sprintf("%s has replaced %s.", member.ID, old))
 }
 
 // isUnreachable reports whether a member is known not to answer. The handler accepts any address for such a

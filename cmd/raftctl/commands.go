@@ -35,8 +35,8 @@ On hosts it shows a whole host, unless -group is given.`,
 	{
 		names: []string{"members", "list-peers", "member list", "members list"}, online: true, run: (*tool).members,
 		summary: "show all members, as each sees itself",
-		details: `Works without a leader. Exits with 4 if no node leads, a member is not ready, or the
-addresses belong to different clusters.`,
+		details: `Works without a leader. Exits with 4 if the cluster accepts no writes, a member is not ready,
+or the addresses belong to different clusters.`,
 		example: "members -addr http://127.0.0.1:8001/raft -o json",
 	},
 	{
@@ -120,12 +120,13 @@ waits until none of that holds. The other commands work on one group with -group
 		example: "groups -wait -except 17",
 	},
 	{
-		names: []string{"retire"}, args: "HOST...", flags: "yes dry-run voters parallel", online: true, scope: wholeHosts, run: (*tool).retire,
+		names: []string{"retire"}, args: "HOST...", flags: "yes force dry-run voters parallel", online: true, scope: wholeHosts, run: (*tool).retire,
 		summary: "move all replicas off a host, which may be dead",
 		details: `Give -addr all hosts. Shows the plan and asks. Each replica is replaced in one change, and
 is deleted once its group has removed it. If no other host can take it, it is only removed, provided
 that 3 voters are left, or -voters. With -voters, groups with fewer get more. Exits with 1 if a
-group cannot move, and says why. If the command is interrupted, repeat it.
+group cannot move, and says why. If the command is interrupted, repeat it. It fails for a HOST that
+neither answers nor is a member. -force accepts one, as when a dead host is retired already.
 A witness is never replaced, only removed. See docs/operations/placement.md.`,
 		example: "retire host2",
 	},

@@ -23,7 +23,7 @@ A damaged log is printed up to the damage, and the exit code is 6.`,
 		summary: "check the log and every snapshot",
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
 checks it as a backup. It checks all groups in the directory of a host, and all backups in a
-set or a folder. What to do about damage:
+set or a folder. It exits with 1 after an unfinished restore or adoption. What to do about damage:
   - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
     set a plain node's data aside, start it with Config.Join and "add" it. On a host,
     keep the directory, delete only that replica with "replica delete", and "add" it.
@@ -42,8 +42,10 @@ For nodes, with the arguments DIR ID:
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
   4. Start other plain nodes with Config.Join and no data, and "add" them.
-For hosts, stop all remaining ones and name all their directories. The plan is shown first. It
-recovers each group without a majority from its newest replica, and deletes the older ones.
+For hosts, stop all remaining ones and name all their directories, without an ID:
+  raftctl recover host1.raft host4.raft
+Any other host counts as lost. The plan is shown first. It recovers each group without a
+majority from its newest replica, and deletes the older ones.
 If the directories are on several machines:
   1. On each, run "raftctl inspect DIR -o json >HOST.json". Copy all these files to each machine.
   2. On each, run "raftctl recover DIR *.json".

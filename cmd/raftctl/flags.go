@@ -74,9 +74,10 @@ func (s *settings) flagSet() *flag.FlagSet {
 	f.BoolVar(&s.force, "force", false, "do it despite the risk described above")
 	f.BoolVar(&s.stale, "stale", false, "accept a state that may lack acknowledged writes")
 	f.BoolVar(&s.diverged, "diverged", false, "accept a state that differs from the majority's, or on which no majority agrees")
+	f.VisitAll(func(one *flag.Flag) { one.Value = &strictValue{Value: one.Value, name: one.Name, all: f} })
 	for alias, name := range flagAliases {
 		if strings.HasSuffix(alias, "json") {
-			f.BoolFunc(alias, "", s.setJSON)
+			f.BoolFunc(alias, "", func(text string) error { return setJSON(f.Lookup(name).Value, text) })
 		} else {
 			f.Var(f.Lookup(name).Value, alias, "")
 		}
@@ -84,10 +85,39 @@ func (s *settings) flagSet() *flag.FlagSet {
 	return f
 }
 
-func (s *settings) setJSON(text string) error {
+// strictValue refuses what an unset variable or a slip makes of a flag: no value, the next flag in its place, or a second value.
+// Each would let a default or the other value apply unseen.
+type strictValue struct {
+	flag.Value
+	name    string
+	all     *flag.FlagSet
+	earlier *string
+}
+
+func (v *strictValue) IsBoolFlag() bool {
+	b, ok := v.Value.(interface{ IsBoolFlag() bool })
+	return ok && b.IsBoolFlag()
+}
+
+func (v *strictValue) Set(text string) error {
+	name, isDashed := strings.CutPrefix(text, "-")
+	name, _, _ = strings.Cut(strings.TrimPrefix(name, "-"), "=")
+	switch {
+	case strings.TrimSpace(text) == "" && v.name != "metadata":
+		return errors.New("it is empty: give it a value, or leave the flag out")
+	case isDashed && v.all.Lookup(name) != nil:
+		return errors.New("that is a flag, so the value is missing")
+	case v.earlier != nil && *v.earlier != text && v.name != "only" && v.name != "except": // those add up
+		return errors.New("it has another value already: give the flag once")
+	}
+	v.earlier = &text
+	return v.Value.Set(text)
+}
+
+func setJSON(output flag.Value, text string) error {
 	on, err := strconv.ParseBool(text)
 	if on {
-		s.output = "json"
+		return output.Set("json")
 	}
 	return err
 }

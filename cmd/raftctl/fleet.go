@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
@@ -77,6 +78,15 @@ func (f fleet) checkDistinct() error {
 		return failf(exitUnhealthy, "different hosts among the addresses have the same ID, and nothing is done: give -addr the hosts of one cluster")
 	}
 	return nil
+}
+
+// describe names the hosts for a question, because two clusters may have hosts with the same IDs.
+func (f fleet) describe() row {
+	var hosts []string
+	for _, o := range f.overviews {
+		hosts = append(hosts, fmt.Sprintf("%s at %s", o.Status.ID, f.nodes[o.Status.ID].host()))
+	}
+	return row{"The hosts are " + strings.Join(hosts, ", ") + "."}
 }
 
 // groups returns those that have a member on one of the hosts, sorted.

@@ -50,6 +50,8 @@ func (l groupList) checkWithin(groups []raft.GroupID, where string) error {
 	return nil
 }
 
+var errNoGroupLeft = failf(exitUsage, "-only and -except leave no group")
+
 // selects reports whether -only and -except leave a group in.
 func (s *settings) selects(group raft.GroupID) bool {
 	return (s.only == nil || s.only.has(group)) && !s.except.has(group)

@@ -101,6 +101,9 @@ func (t *tool) lookAtGroups(ctx context.Context) (look groupsLook, err error) {
 			look.problems = append(look.problems, fmt.Sprintf(`%s is not ready (see "raftctl status %[1]s")`, o.Status.ID))
 		}
 	}
+	if err := t.only.checkWithin(slices.Collect(maps.Keys(f.replicas)), "on these hosts"); err != nil {
+		look.problems = append(look.problems, err.Error())
+	}
 	look.absent = f.absent()
 	look.transfers = health.Distinct(health.TransfersOfHosts(f.overviews...))
 	look.reports = t.groupReports(f, look.transfers)

@@ -85,5 +85,8 @@ func (t *tool) verifyHost(ctx context.Context) error {
 		}
 	}
 	summary := fmt.Sprintf("Verified: %d of the %d replicas of %s have an intact log and intact snapshots.", len(s.Replicas)-len(rows), len(s.Replicas), s.Host)
-	return errors.Join(damagedReplicas(s), t.print(s, append(rows, row{summary})...))
+	if err = damagedReplicas(s); err == nil && len(rows) > 0 {
+		err = fmt.Errorf("not all replicas of %s could be verified", s.Host)
+	}
+	return errors.Join(err, t.print(s, append(rows, row{summary})...))
 }

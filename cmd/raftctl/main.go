@@ -107,7 +107,7 @@ func (t *tool) run(ctx context.Context, args []string) error {
 	if t.isEachGroup {
 		delete(t.given, "group")
 	}
-	if t.version || len(words) == 1 && strings.EqualFold(words[0], "version") {
+	if t.version && len(words) == 0 || len(words) == 1 && strings.EqualFold(words[0], "version") {
 		return t.printVersion()
 	}
 	if len(words) > 0 && strings.EqualFold(words[0], "help") {

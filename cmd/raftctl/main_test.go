@@ -47,6 +47,10 @@ func TestWrongUsage(t *testing.T) {
 	for line, want := range map[string]string{
 		"": "Usage", "stats": "unknown command", "status": "RAFTCTL_ADDR", "status -x": "not defined", "status -yes": "no flag -yes",
 		"add a": "ID ADDRESS", "add a b -priority 256": "255", "log a -o xml": "table or json", "status -addr ://": "malformed",
+		"status -addr=": "it is empty", "status -cacert=": "it is empty", "add a b -replaces=": "it is empty", "recover a b -new-address=": "it is empty",
+		"status -addr a:1 -addr b:1": "another value", "status -group 1 -group all": "another value", "status -json -o table": "another value",
+		"recover a b -yes=false -y": "another value", "add a b -metadata -learner": "value is missing", "status -addr --timeout=1": "value is missing",
+		"backup f -version": "no flag -version", "restore f d a:1 a": "want the ID first",
 	} {
 		s.run(line, exitUsage, want)
 	}
@@ -70,7 +74,7 @@ func TestOrdinaryVariantsOfInput(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.startThree()
 		s.env["RAFTCTL_ADDR"] = " pipe:1/raft/ pipe:2/raft,\r\n"
-		for _, line := range []string{"status -o JSON", "status -ojson", "STATUS --json", "status --output=json -timeout 5"} {
+		for _, line := range []string{"status -o JSON", "status -ojson", "status -json -o json", "STATUS --json", "status --output=json -timeout 5"} {
 			s.run(line, 0, `^{"id":"a"`)
 		}
 		s.run("status c", 0, "Node +c")

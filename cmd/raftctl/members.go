@@ -44,7 +44,7 @@ func (t *tool) members(ctx context.Context) error {
 		return failf(exitUnhealthy, "%s. %s", describeClusters(o.clusters), health.KeepOneCluster)
 	case len(nodes) > 1 && health.HasStopped(nodes[len(nodes)-1].status):
 		return failf(exitUnhealthy, `all these nodes have stopped: start them or, if a majority is lost for good, see "raftctl help recover"`)
-	case !o.report.AllServe:
+	case !o.report.AllServe, o.report.State == health.Down:
 		return failf(exitUnhealthy, "%s: %s. %s", o.report.State, o.report.Headline, o.report.Advice)
 	default:
 		return nil

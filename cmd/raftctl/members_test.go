@@ -10,9 +10,18 @@ import (
 func TestMembersShowsDamage(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, `[{"status":{"id":"a","role":"leader","term":1,"scrub":{"found":"a bad chunk"}}}]`)
+			fmt.Fprint(w, `[{"member":{"id":"a","role":"voter"},"status":{"id":"a","role":"leader","term":1,"scrub":{"found":"a bad chunk"}}}]`)
 		}))
 		s.run("members", 0, "a bad chunk\n")
+	})
+}
+
+func TestMembersFailsWhileTheLeaderTakesNoWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, `[{"member":{"id":"a","role":"voter"},"status":{"id":"a","role":"leader","term":1,"causes":["disk_full"]}}]`)
+		}))
+		s.run("members", exitUnhealthy, "down: 1 of 1 voter.* ready, and disks are full")
 	})
 }
 

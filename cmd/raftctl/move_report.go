@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/raft/raft"
 	"github.com/raft/raft/placement"
 )
 
@@ -68,6 +69,9 @@ func (m *mover) report() error {
 			problems = append(problems, "Failed to move "+line)
 		}
 	}
+	if hidden := m.unseen(); !m.goal.Balance && len(hidden) > 0 {
+		problems = append(problems, fmt.Sprintf("Cannot see the groups that only the hosts %v have: start them, and give them to -addr", hidden))
+	}
 	var rows []row
 	for _, line := range problems {
 		rows = append(rows, row{line + "."})
@@ -82,4 +86,14 @@ func (m *mover) report() error {
 	}
 	outcome := object{"moved": m.moved, "deleted": m.deleted, "done": failure == nil, "problems": append([]string{}, problems...), "left": m.plan}
 	return cmp.Or(m.print(outcome, append(rows, row{fmt.Sprintf("Made %s, and deleted %s. %s", count(m.moved, "move"), count(m.deleted, "removed replica"), verdict)})...), failure)
+}
+
+// unseen returns the hosts that do not answer, if they may have a whole group of which a retiring one is a member.
+func (m *mover) unseen() []raft.NodeID {
+	others := slices.DeleteFunc(m.fleet.absent(), m.retires)
+	silent := slices.DeleteFunc(slices.Clone(m.goal.Retire), func(id raft.NodeID) bool { _, answers := m.fleet.nodes[id]; return answers })
+	if len(silent) == 0 || len(others) == 0 || !m.fleet.mayHideGroup(len(silent)+len(others)) {
+		return nil
+	}
+	return append(others, silent...)
 }

@@ -52,6 +52,9 @@ func (t *tool) retire(ctx context.Context) error {
 	for _, id := range strings.FieldsFunc(strings.Join(t.args, ","), func(r rune) bool { return r == ',' }) {
 		m.goal.Retire = append(m.goal.Retire, raft.NodeID(id))
 	}
+	if len(m.goal.Retire) == 0 {
+		return failf(exitUsage, "the arguments are %q: want raftctl %s", t.args, t.command.usage())
+	}
 	return m.run(ctx)
 }
 
@@ -65,12 +68,17 @@ func (m *mover) run(ctx context.Context) (err error) {
 	}
 	m.warnOfSkipped()
 	m.plan = placement.Plan(m.fleet.overviews, m.goal)
-	m.warnOfUnknownHosts()
+	if absent := slices.DeleteFunc(m.fleet.absent(), m.retires); len(absent) > 0 {
+		m.warnf("the hosts %v do not answer or are not in -addr. They count as down.", absent)
+	}
+	if err := m.checkRetiring(); err != nil {
+		return err
+	}
 	if m.dryRun {
 		return m.print(m.plan, m.describePlan()...)
 	}
 	if len(m.plan.Moves)+len(m.leftovers()) > 0 || m.hasPassingObstacle() {
-		if err := m.confirm(m.describePlan(), "move the replicas"); err != nil {
+		if err := m.confirm(append([]row{m.fleet.describe()}, m.describePlan()...), "move the replicas"); err != nil {
 			return err
 		}
 	}
@@ -88,16 +96,21 @@ func (m *mover) run(ctx context.Context) (err error) {
 	return m.report()
 }
 
-func (m *mover) warnOfUnknownHosts() {
-	if absent := slices.DeleteFunc(m.fleet.absent(), m.retires); len(absent) > 0 {
-		m.warnf("the hosts %v do not answer or are not in -addr. They count as down.", absent)
+// checkRetiring refuses a name that nothing knows, because a script would go on to wipe the host that was meant. Only a recovery
+// explains such a name: it drops the lost hosts from its groups, which then lack voters.
+func (m *mover) checkRetiring() error {
+	const recoveredTerm = 1 << 32 // no election reaches it
+	isRecovered := func(r replica) bool { return r.isMember() && r.Term >= recoveredTerm && len(r.Voters) < m.goal.Voters }
+	if m.force || slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(m.fleet.replicas))...), isRecovered) {
+		return nil
 	}
 	for _, id := range m.goal.Retire {
 		if _, isKnown := m.plan.Replicas[id]; !isKnown {
-			m.warnf("no host answers as %q, and no group has it as a member. It is retired already, or its ID is misspelt. The hosts are %v.",
-				id, slices.Sorted(maps.Keys(m.plan.Replicas)))
+			return fmt.Errorf("no host answers as %q, no group has it as a member, and nothing is changed: the IDs of the hosts are %v. "+
+				"If it is retired already, leave it out, or accept that with -force", id, slices.Sorted(maps.Keys(m.plan.Replicas)))
 		}
 	}
+	return nil
 }
 
 func (m *mover) retires(id raft.NodeID) bool { return slices.Contains(m.goal.Retire, id) }

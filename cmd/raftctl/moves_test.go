@@ -39,10 +39,29 @@ func TestDeadHostIsRetiredAndItsReplicasAreDeletedWhenItReturns(t *testing.T) {
 		s.run("retire c -yes", exitFailed, `Cannot move 3 groups \(1-3\): no other host can take its replica`)
 		r.up("d")
 		s.run("retire c -yes", 0, "Made 3 moves, and deleted 0 removed replicas. No group has c")
-		s.run("retire c", 0, "retired already, or its ID is misspelt")
+		s.run("retire c", exitFailed, "If it is retired already")
+		s.run("retire c -force", 0, "Made 0 moves")
+		for _, names := range []string{"B", "b:1", "b x", "x -voters 4", "x -dry-run"} {
+			s.run("retire -yes "+names, exitFailed, `no group has it as a member, and nothing is changed: .* \[a b d\]`)
+		}
+		s.run("retire , -yes", exitUsage, "want raftctl retire HOST")
 		r.up("c")
 		s.run("retire c -yes", 0, "Made 0 moves, and deleted 3")
 		require.Equal(t, []int{3, 3, 0, 3}, r.replicas("abcd"))
+	})
+}
+
+func TestHostIsNotCalledRetiredWhileAGroupMayBeOutOfSight(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		r := newRack(s, "abcde", 0)
+		r.found(1, "abd")
+		r.found(2, "abe")
+		r.found(3, "cde")
+		time.Sleep(3 * time.Second)
+		r.down("cde")
+		r.up("f")
+		time.Sleep(5 * time.Second)
+		s.run("retire c d -yes -force", exitFailed, `Cannot see the groups that only the hosts \[e c d\] have`)
 	})
 }
 
@@ -94,7 +113,9 @@ func TestAddReplacesAMember(t *testing.T) {
 		s.startThree()
 		s.start("d", true)
 		s.run("add d d:1 -replaces c -learner", exitUsage, "leave -learner out")
+		s.run("add d d:1 -learner", 0, "d is a member")
 		s.run("add d d:1 -replaces x", exitFailed, `"x"`)
+		s.run("add d d:1 -replaces c", 0, "d has replaced c")
 		s.run("add d d:1 -replaces c", 0, "d has replaced c")
 		s.run("status a", 0, `b at b:1, voter\n.*d at d:1, voter`)
 	})

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -21,7 +22,8 @@ type rack struct {
 	addresses map[string]string
 	zones     map[string]string
 	options   admin.Options
-	admits    bool // any host that asks
+	admits    bool         // any host that asks
+	refuses   raft.GroupID // hosts that start from now on cannot open it; 0: none
 
 	moving, mostMoving atomic.Int32 // requests that change members
 }
@@ -51,13 +53,17 @@ func (r *rack) found(group raft.GroupID, ids string) {
 
 func (r *rack) up(ids string) {
 	for id := range strings.SplitSeq(ids, "") {
+		refused := r.refuses
 		config := raft.Config{ID: raft.NodeID(id), Address: id + ":1", Cluster: "rack", DataDir: id, SegmentBytes: 64 << 10}
 		if r.admits {
 			config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 		}
 		host, err := raft.NewHost(raft.HostConfig{
 			Config: config, Zone: r.zones[id],
-			Open: func(_ raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
+			Open: func(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
+				if group != 0 && group == refused {
+					return nil, io.ErrNoProgress
+				}
 				if config.Witness = strings.Contains(r.witnesses, id); config.Witness {
 					return nil, nil
 				}

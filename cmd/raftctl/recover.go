@@ -57,8 +57,8 @@ func (t *tool) recover(ctx context.Context) error {
 }
 
 func (t *tool) confirmRecovery(s raft.Survivor) error {
-	fmt.Fprintf(t.stderr, "This is %s.\n\nAll other members are removed for good. "+
-		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()))
+	fmt.Fprintf(t.stderr, "This is %s, in %s.\n\nAll other members are removed for good. "+
+		"Acknowledged commands that are not in this log are lost.\nType yes to recover: ", printable(s.String()), printable(t.args[0]))
 	return t.readConfirmation()
 }
 

@@ -28,6 +28,9 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if len(dirs) == 0 && t.yes && !t.dryRun {
+		return failf(exitUsage, "files only describe hosts, so there is nothing to recover: name the directory of this machine's host too")
+	}
 	plan, err := raft.PlanRecovery(survivors...)
 	if err != nil {
 		return err
@@ -42,7 +45,7 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 		return fmt.Errorf("no snapshot on %s has the first entries of group %d, and nothing is changed. Bring the snapshots back first, because they do "+
 			"not fit after a recovery. If the state machines keep their own state (DurableStateMachine), pass -force", plan.Groups[i].Survivor, plan.Groups[i].Group)
 	}
-	if err := t.confirm(describeRecovery(plan), "recover"); err != nil {
+	if err := t.confirm(describeRecovery(plan), "recover "+strings.Join(dirs, ", ")); err != nil {
 		return err
 	}
 	ctx, stop := t.untilSignal(ctx)
@@ -71,7 +74,9 @@ func (t *tool) readSurvivors(ctx context.Context) (dirs []string, survivors []ra
 	for _, name := range t.args {
 		info, err := os.Stat(name)
 		switch {
-		case err != nil && len(local) == 1 && len(t.args) == 2 && name == string(local[0].Host): // as for a node
+		case err != nil && slices.ContainsFunc(local, isHost(raft.NodeID(name))):
+			return nil, nil, failf(exitUsage, "%s is the directory of a host, and takes no ID: name the directories of all hosts that are left, "+
+				"because any other counts as lost", t.args[0])
 		case err != nil:
 			return nil, nil, fmt.Errorf("%w: want the directory of a host, or a file that \"raftctl inspect DIR -o json\" has written", err)
 		case info.IsDir():

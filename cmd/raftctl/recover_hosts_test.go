@@ -42,6 +42,10 @@ func TestTwoOfFourHostsAreLost(t *testing.T) {
 				s.run("recover a cut.json -yes", exitFailed, "not the whole description")
 				const plan = `(?s)group 1: a majority is left.*group 2: a has the newest log.*group 3: b has.*lost for good: c,d`
 				s.run("recover a.json b.json", 0, plan)
+				s.run("recover a.json b.json -yes", exitUsage, "nothing to recover")
+				require.NoError(t, os.Rename("a", "data"))
+				s.run("recover data a -yes", exitUsage, "takes no ID")
+				require.NoError(t, os.Rename("data", "a"))
 				s.run(lines[0]+" -dry-run -o json", 0, `{"lost":\["c","d"\],"groups":\[{"group":1,"has_majority":true},{"group":2,"survivor":"a"}`)
 				s.run(lines[0], exitFailed, plan+".*not confirmed")
 				for _, line := range lines {

@@ -14,6 +14,9 @@ import (
 // replaceStates restores each backup of a set into its group.
 func (t *tool) replaceStates(ctx context.Context) error {
 	if group := raft.GroupID(t.group); t.given["group"] {
+		if t.only != nil {
+			return failf(exitUsage, "both -group and -only choose groups: give one of them")
+		}
 		t.only = groupList{{group, group}}
 		delete(t.given, "group")
 	}
@@ -38,7 +41,7 @@ func (t *tool) replaceStates(ctx context.Context) error {
 	if witnessed := slices.DeleteFunc(groupsOf(backups), func(group raft.GroupID) bool { return !f.hasWitness(group) }); len(witnessed) > 0 {
 		return notRestored(fmt.Errorf("there is a witness in %s: leave that out with -except, or %s", describeGroups(witnessed), restoreWithoutWitness))
 	}
-	plan := []row{{"The backups are intact: " + describeSet(backups) + "."},
+	plan := []row{{"The backups are intact: " + describeSet(backups) + "."}, f.describe(),
 		{"The states of these groups are replaced on all members, and their sessions end. Acknowledged commands that are not in the backups are lost."}}
 	if err := t.confirm(plan, "replace the states"); err != nil {
 		return err
@@ -51,12 +54,12 @@ func (t *tool) replaceStates(ctx context.Context) error {
 			err = t.replaceStateOf(ctx, f, backups[i])
 		}
 		if err != nil {
-			return fmt.Errorf("group %d: %w", backups[i].Group, err)
+			return fmt.Errorf("group %d: %w. That concerns only this group", backups[i].Group, err)
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w. That concerns only this group. Others may have the states of their backups: keep the clients away, and repeat the command", err)
+		return fmt.Errorf("%w. Some groups may have the states of their backups: keep the clients away, and repeat the command", err)
 	}
 	return t.printf(object{"groups": groupsOf(backups)}, "The states of the backups are in %s.", describeGroups(groupsOf(backups)))
 }

@@ -68,7 +68,7 @@ func (c replicaCommand) check(t *tool, f fleet, wanted groupList, groups []raft.
 	if c.method != http.MethodDelete {
 		return nil
 	}
-	plan := []row{{fmt.Sprintf("%s deletes its log and its snapshots of %s.", id, describeGroups(groups))}}
+	plan := []row{{fmt.Sprintf("%s at %s deletes its log and its snapshots of %s.", id, f.nodes[id].host(), describeGroups(groups))}}
 	if len(needed) > 0 {
 		plan = append(plan, row{fmt.Sprintf("IT MAY HAVE THE LAST COPY OF ACKNOWLEDGED COMMANDS in %s.", describeGroups(needed))})
 	}

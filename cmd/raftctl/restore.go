@@ -54,9 +54,6 @@ func (t *tool) restoreSet(ctx context.Context) error {
 		return err
 	}
 	dir, member := t.args[1], t.member(t.args[2], t.args[3])
-	if isHostPort(string(member.ID)) && !isHostPort(member.Address) {
-		return failf(exitUsage, "the ID is %q, and the address is %q: want the ID first", member.ID, member.Address)
-	}
 	t.warnOfAddress(member.Address)
 	r := recovery.HostRestore{Member: member, Backups: backups, Draw: rand.Uint64, Progress: t.progress("groups restored")}
 	if err := r.Into(ctx, dir); err != nil {
@@ -67,6 +64,9 @@ func (t *tool) restoreSet(ctx context.Context) error {
 }
 
 func (t *tool) restore(ctx context.Context) error {
+	if id, address := t.args[2], t.args[3]; isHostPort(id) && !isHostPort(address) {
+		return failf(exitUsage, "the ID is %q, and the address is %q: want the ID first", id, address)
+	}
 	if isSetArgument(t.args[0]) {
 		return t.restoreSet(ctx)
 	}

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/raft/raft"
+)
+
+// completeTimeout is how long a set waits for hosts that cannot tell yet whether they have all their replicas, as after a start.
+const completeTimeout = 10 * time.Second
+
+// ofKnownGroups matches why a host is not ready, if the cause is no doubt about which replicas it should have.
+var ofKnownGroups = regexp.MustCompile(`^$|^(\d+ groups, such as )?group \d+: |^it is not a member of any group$`)
+
+// askAllGroups is askFleet for a set of backups. isComplete is false if a host that answers may lack replicas.
+func (t *tool) askAllGroups(ctx context.Context) (f fleet, isComplete bool, err error) {
+	f, err = t.askFleet(ctx)
+	for end := time.Now().Add(completeTimeout); err == nil && t.only == nil && len(f.incomplete()) > 0 && time.Now().Before(end) && pause(ctx, roundPause); {
+		f, err = t.askFleet(ctx)
+	}
+	if err == nil {
+		err = f.checkDistinct()
+	}
+	if err != nil {
+		return f, false, err
+	}
+	absent, incomplete := f.absent(), f.incomplete()
+	isUnexplained := func(id raft.NodeID) bool { return len(absent) == 0 && !f.missesReplica(id) } // so the group is on unknown hosts
+	switch {
+	case t.only != nil:
+		incomplete = nil
+	case t.force:
+	case f.mayHideGroup(len(absent)):
+		return f, false, failf(exitUnhealthy, "the hosts %v do not answer or are not in -addr, and may have groups that no other host has: accept that with -force", absent)
+	case f.mayHideGroup(len(absent)+len(incomplete)) || slices.ContainsFunc(incomplete, isUnexplained):
+		return f, false, failf(exitUnhealthy, `the hosts %v may lack replicas (see "raftctl status"), and so the set may lack groups: `+
+			"give -addr all hosts, or accept that with -force", incomplete)
+	}
+	if len(absent) > 0 {
+		t.warnf("the hosts %v do not answer or are not in -addr. The set lacks any group that only they have.", absent)
+	}
+	if len(incomplete) > 0 {
+		t.warnf("the hosts %v may lack replicas. The set lacks any group that no other host has.", incomplete)
+	}
+	return f, len(incomplete) == 0 && (t.only != nil || !f.mayHideGroup(len(absent))), nil
+}
+
+// incomplete returns the hosts that answer, and may lack replicas on which groups count.
+func (f fleet) incomplete() (ids []raft.NodeID) {
+	doubts := func(c raft.Check) bool { return c.Name == "replicas" && !ofKnownGroups.MatchString(c.Failure) }
+	for _, o := range f.overviews {
+		if slices.ContainsFunc(o.Readiness, doubts) || f.missesReplica(o.Status.ID) {
+			ids = append(ids, o.Status.ID)
+		}
+	}
+	return ids
+}
+
+// missesReplica reports whether a leader has a host as a voter that has no replica of its group.
+func (f fleet) missesReplica(id raft.NodeID) bool {
+	for _, replicas := range f.replicas {
+		if slices.ContainsFunc(replicas, func(r replica) bool { return r.Leader == r.host && slices.Contains(r.Voters, id) }) &&
+			!slices.ContainsFunc(replicas, func(r replica) bool { return r.host == id }) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHideGroup reports whether so many hosts could have all replicas of a group, if that has as few voters as some known one.
+func (f fleet) mayHideGroup(hosts int) bool {
+	for _, replicas := range f.replicas {
+		if slices.ContainsFunc(replicas, func(r replica) bool { return r.isMember() && len(r.Voters) > 0 && len(r.Voters) <= hosts }) {
+			return true
+		}
+	}
+	return false
+}
