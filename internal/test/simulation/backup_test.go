@@ -28,7 +28,7 @@ func (m injector) Backup(i int) {
 	check := func() {
 		defer job.Close()
 		stream := &backupStream{replica: r}
-		switch _, err := r.CopyBackup(context.Background(), stream, job, noOrigin); {
+		switch _, err := r.CopyBackup(context.Background(), stream, job, n.origin(r)); {
 		case isWitness && (err == nil || errors.Is(err, proto.ErrWitness)):
 			n.checkServed(isWitness, "a backup", err)
 			return
@@ -49,6 +49,9 @@ func (m injector) Backup(i int) {
 		n.checkCancelledBackup(r, stream.Bytes())
 		n.world.Count("backups checked")
 		m.planRestores(stream.Bytes())
+		if n.host == nil {
+			n.shelve(stream.Bytes())
+		}
 	}
 	if err := r.BeginBackup(checkedBackup{job, check}); err != nil {
 		n.judge.Failf("backups are consistent", "%s runs, and refuses one: %v", n.id, err)

@@ -52,6 +52,8 @@ type simulation struct {
 	readers    []*reader
 	divergence divergenceState
 	history    historyState
+	copies     copyLedger
+	shelf      *shelf // the groups of a run of hosts share it
 
 	calls      []*procedureCall
 	stepsSeen  map[replica.TaskStep]bool
@@ -95,7 +97,7 @@ func newEmptyCluster(w *sim.World, name string, settings runSettings) *simulatio
 			permitted: map[proto.NodeID]time.Duration{}, permitting: map[proto.NodeID]int{},
 		},
 		stepsSeen: map[replica.TaskStep]bool{}, stepCounts: map[string]int{},
-		random: w.Random(name + "machines"), settings: settings,
+		random: w.Random(name + "machines"), settings: settings, shelf: newShelf(w.Random(name + "shelf")),
 	}
 }
 
@@ -173,6 +175,7 @@ func (s *simulation) run() error {
 		}
 	}
 	for _, c := range clusters {
+		c.audit("some step")
 		if err := cmp.Or(c.judge.Err(), c.oracle.Check()); err != nil {
 			return err
 		}
@@ -197,6 +200,10 @@ func (s *simulation) begin() {
 	startSnapshotOperator(s)
 	startWitnessOperator(s, len(s.plan) > 0)
 	startReaders(s)
+	s.keepAuditing()
+	if len(s.plan) > 0 {
+		s.planMissingVolumes(0)
+	}
 	s.scheduleProxyOutage()
 	if s.settings.volumeBytes > 0 {
 		startFillingDisks(s)

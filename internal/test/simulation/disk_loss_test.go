@@ -135,6 +135,7 @@ func (n *node) foundsAgain() bool {
 
 // eraseDisk gives a machine an empty disk.
 func (n *node) eraseDisk() {
+	n.excuseLoss()
 	if n.replica != nil {
 		n.kill()
 	}

@@ -1,8 +1,11 @@
 package simulation
 
 import (
+	"errors"
+	iofs "io/fs"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -19,19 +22,40 @@ type admissionState struct {
 	formerDisks  []uint64      // the incarnations that have left its host since the state was last discarded
 	refusedUntil time.Duration // until then Admit takes no new disk of it
 	wasAdmitted  bool          // Admit has taken one since its host started without its directory
+
+	inheritsState bool // from another run, see [hostRun.loseAllDirectories]
 }
 
-// openMachine does what HostConfig.Open does. The call for a replica that runs already may fail.
+// openMachine does what HostConfig.Open does. It may find the database busy or missing, and the call for a replica that runs
+// already may fail.
 func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
-	if n.replica != nil && n.random.IntN(16) == 0 { // also after the faults, because most admissions come that late
+	isBusy := (!n.faultsOver || n.host.hasBusyDatabases) && !n.isRecovering && n.random.IntN(12) == 0
+	switch {
+	case n.replica != nil && n.random.IntN(16) == 0: // also after the faults, because most admissions come that late
 		return replica.MachineFuncs{}, errNotOpened
-	}
-	if isNew {
+	case isNew:
 		n.checkDiscard()
 		n.kept, n.formerDisks = nil, nil
+	case isBusy:
+		n.world.Count("databases that were busy")
+		return replica.MachineFuncs{}, errNotOpened
+	case n.kept == nil && n.settings.durable && n.tenant.IsNew() && n.random.IntN(2) == 0:
+		n.world.Count("databases that did not exist")
+		return replica.MachineFuncs{}, iofs.ErrNotExist
 	}
 	n.machine = &stateMachine{node: n, store: sim.NewStore()}
 	return n.machine.resume(), nil
+}
+
+// refusesToBeginAnew reports whether a replica ends because it must keep the state of another run, and counts that.
+func (n *node) refusesToBeginAnew(cause error) bool {
+	refuses := n.inheritsState && errors.Is(cause, proto.ErrOtherDisk) && strings.Contains(cause.Error(), proto.KeepState)
+	if refuses && n.replica == nil {
+		n.world.Count("foundings refused over a state")
+	} else if refuses {
+		n.world.Count("new groups that were refused a state")
+	}
+	return refuses
 }
 
 // noteFormerDisk records that the present incarnation leaves the host, while its state stays.
@@ -124,7 +148,21 @@ func (m *hostMachine) startWithoutDirectory(lasts time.Duration, random *rand.Ra
 	}
 	m.note("hosts started without their directory", "")
 	m.start()
+	if random.IntN(2) == 0 {
+		m.createAll()
+	}
 	m.world.After(lasts, func() { m.returnDirectory(own) })
+}
+
+// createAll is a program that calls Create at each start, with the peers of the first. A sole founder without a state would begin
+// a second group if it were cut off.
+func (m *hostMachine) createAll() {
+	for _, n := range m.replicas {
+		if peers := n.simulation.peers; peers[n.id] != "" && n.moves == 0 && len(peers) > 1 {
+			n.create(peers)
+			m.world.Count("calls of Create at a start")
+		}
+	}
 }
 
 // returnDirectory restarts a host with its own directory, once its groups can spare the other. A replica on which its

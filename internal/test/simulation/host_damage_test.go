@@ -40,6 +40,7 @@ func (m *hostMachine) mayWipe() bool {
 func (n *node) keepsDirectory() bool { return n.host == nil || n.host.olderCopy == nil }
 
 func (m *hostMachine) wipe() {
+	m.excuseLoss()
 	m.crash(vfs.CrashKill, 0)
 	for _, n := range m.replicas {
 		n.giveUp()
@@ -149,6 +150,7 @@ func (m *hostMachine) corruptRecords(random *rand.Rand, atStart bool) {
 		}
 	}
 	m.note("records corrupted", name)
+	m.excuseLoss()
 	if atStart {
 		m.startOnDamagedRecords(flip)
 		return

@@ -58,6 +58,9 @@ func (r *hostRun) checkHostLiveness() error {
 		}
 	}
 	pick(r.random, r.machines...).checkInspection()
+	if r.shelf.random.IntN(4) == 0 && len(r.groups) == r.sizes.groups && !r.hasFailed() {
+		return r.loseAllDirectories()
+	}
 	return nil
 }
 

@@ -36,6 +36,8 @@ type hostMachine struct {
 	refusesOpen bool
 	opensFrom   time.Duration // Open does not return before
 
+	hasBusyDatabases bool // as amid the faults
+
 	lacksDirectory bool              // its own may come back
 	olderCopy      *olderCopy        // nil unless it runs from one, and has not noticed
 	hadBadRecords  bool              // it has been started on damaged records

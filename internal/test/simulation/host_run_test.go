@@ -136,7 +136,7 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 		settings = settings.drawWitness(own)
 	}
 	g := newEmptyCluster(r.world, name, settings)
-	g.seed, g.network, g.faults = r.seed, r.network, hostInjector{r, g}
+	g.seed, g.network, g.faults, g.shelf = r.seed, r.network, hostInjector{r, g}, r.shelf
 	order := random.Perm(len(r.machines))
 	founders := order[:g.settings.nodes]
 	for _, m := range r.machines {
@@ -184,6 +184,12 @@ func (r *hostRun) run() error {
 	r.world.After(heartbeatInterval, r.tend)
 	for _, g := range r.groups {
 		startWitnessOperator(g, len(r.plan) > 0)
+		g.keepAuditing()
+	}
+	if len(r.plan) > 0 {
+		r.planBackups()
+		r.planRecovery()
+		pick(r.shelf.random, r.groups...).planMissingVolumes(foundingTime)
 	}
 	r.world.After(foundingTime-electionTimeout, func() {
 		for i, g := range r.groups {
@@ -203,6 +209,12 @@ func (r *hostRun) run() error {
 			return err
 		}
 	}
+	r.audit("some step")
+	return r.verdict()
+}
+
+// verdict returns the first broken invariant of a run that has ended, or nil.
+func (r *hostRun) verdict() error {
 	for _, g := range r.groups {
 		if err := cmp.Or(g.judge.Err(), g.oracle.Check()); err != nil {
 			return fmt.Errorf("%w, in %s", err, g)

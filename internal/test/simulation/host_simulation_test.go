@@ -25,7 +25,7 @@ func TestHostSimulation(t *testing.T) {
 	for _, kind := range hostFaults {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, requiredRareSharedEvents, wardEvents()))
+	sweep(t, simulateHosts, required, slices.Concat(requiredRareHostEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyHostEvents))
 }
 
 func simulateHosts(t *testing.T, seed uint64, total *totals) {

@@ -89,7 +89,8 @@ func (n *node) runTenant() {
 	}
 	n.process++
 	machine, err := t.OpenMachine(n.openMachine)
-	if errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 { // its Peers miss the survivor
+	missesSurvivor := errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 // in its Peers
+	if missesSurvivor || errors.Is(err, errNotOpened) || n.refusesToBeginAnew(err) {
 		n.refuseTenant(err)
 		return
 	}
@@ -129,6 +130,7 @@ func (n *node) failHosted(cause error) {
 		n.failOverDivergence()
 	case strings.Contains(cause.Error(), errNotOpened.Error()):
 		n.world.Count("old states that Open did not discard")
+	case n.refusesToBeginAnew(cause):
 	case errors.Is(cause, proto.ErrRemoved):
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():

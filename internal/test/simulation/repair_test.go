@@ -80,6 +80,7 @@ func (n *node) newestSnapshot() string {
 
 // flip changes a bit in the last byte of a prefix of a file.
 func (n *node) flip(name string, prefix []byte, bit byte) {
+	n.excuseLoss()
 	n.damage = &bitFlip{name: name, bit: bit, prefix: bytes.Clone(prefix)}
 	n.damage.prefix[len(prefix)-1] ^= bit
 	n.toggle()

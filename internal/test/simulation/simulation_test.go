@@ -47,7 +47,7 @@ func TestSimulation(t *testing.T) {
 	for kind := range sim.FaultKinds {
 		required = append(required, kind.String())
 	}
-	sweep(t, simulate, required, slices.Concat(requiredRareEvents, requiredRareSharedEvents, wardEvents()))
+	sweep(t, simulate, required, slices.Concat(requiredRareEvents, requiredRareSharedEvents, wardEvents(), lastCopyEvents, lastCopyNodeEvents))
 }
 
 // sweep simulates the seeds that the flags select, and requires that the runs have had certain events.

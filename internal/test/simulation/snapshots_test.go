@@ -39,6 +39,7 @@ func (n *node) corruptSnapshot() {
 		return
 	}
 	newest := names[len(names)-1]
+	n.excuseLoss()
 	const header = 64
 	offset := header + n.random.Int64N(int64(len(n.disk.Files()[newest])-header))
 	if err := n.disk.Corrupt(newest, offset, 1<<n.random.IntN(8)); err != nil {

@@ -21,6 +21,7 @@ type stateMachine struct {
 	wrong  bool        // see [injector.Diverge]
 
 	lastSynced  *machineSnapshot // at the last Sync; nil: none since the state was loaded
+	synced      proto.Index      // the last result of Sync, or the index at the start
 	isPartial   bool             // a restore has begun, and has not stored its rows
 	isUnchecked bool             // see [stateMachine.checkLoaded]
 	hasView     bool             // a capture has returned one, which is not written or closed yet
@@ -124,17 +125,22 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 // AppliedIndex and Sync are used only in runs whose machines keep their own state, as a database does.
 func (m *stateMachine) AppliedIndex() (proto.Index, error) { return m.index, nil }
 
-// Sync makes durable what was applied. Amid the faults a sync for a compaction may cover only what the one before it has seen.
+// Sync makes durable what was applied. Amid the faults it may cover only what the one before it has seen, or nothing new, even after
+// a restore.
 func (m *stateMachine) Sync() (proto.Index, error) {
 	n, earlier := m.node, m.lastSynced
 	n.world.Count("state machines synced")
 	m.lastSynced = m.state()
-	n.kept = m.lastSynced
-	if earlier != nil && earlier.Index < m.index && !n.faultsOver && n.running != nil && n.running.Capture != nil && n.random.IntN(3) == 0 {
+	switch lags := !n.faultsOver && !n.isRecovering && n.random.IntN(3) == 0; {
+	case lags && earlier != nil && earlier.Index < m.index:
 		n.world.Count("syncs that lagged")
-		n.kept = earlier
+		n.kept, m.synced = earlier, earlier.Index
+	case lags && earlier == nil && m.synced < m.index:
+		n.world.Count("syncs that covered nothing new")
+	default:
+		n.kept, m.synced = m.lastSynced, m.index
 	}
-	return n.kept.Index, nil
+	return m.synced, nil
 }
 
 // resume returns the functions that the machine has in this run. A durable machine continues with its saved state.
@@ -148,6 +154,7 @@ func (m *stateMachine) resume() replica.MachineFuncs {
 		funcs.AppliedIndex, funcs.Sync = nil, nil
 	} else if n.kept != nil {
 		m.load(n.kept)
+		m.synced = m.index
 		m.countResumed()
 	}
 	return funcs

@@ -1,0 +1,220 @@
+package simulation
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"math"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/raft/raft/internal/host"
+	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
+)
+
+// No step of the library or of a tool destroys the last good copy of an acknowledged write. Only an injected fault may.
+//
+// A good copy is a backup, or what one machine could rebuild after a power cut: its durable state or one of its snapshots, and
+// the entries of its log that follow. An audit reads these from the disks, and believes nothing that a replica says.
+//
+// What is destroyed stays destroyed, so audits need not know which steps are dangerous. They come at intervals and around each
+// fault that destroys data. What the last one has found, the next must find too, unless such a fault lies between them.
+
+const (
+	lastCopyRule  = "the last good copy stays"
+	auditInterval = 4 * electionTimeout
+)
+
+// The faults that put the last copy at stake must occur within a thousand runs: these in either kind, and the others in one.
+var (
+	lastCopyEvents = []string{
+		"audits of the copies", "syncs that covered nothing new", "databases that were rebuilt", "starts refused over a missing database",
+		"backups shelved", "backups that might not replace an earlier one", "earlier backups kept", "jobs for backups cut short",
+	}
+	lastCopyNodeEvents = []string{"starts refused over a state without its directory"}
+	lastCopyHostEvents = []string{
+		"databases that were busy", "databases that did not exist", "calls of Create at a start",
+		"starts of all hosts without their directories", "lone replicas that lost their directory",
+		"foundings refused over a state", "new groups that were refused a state",
+		"recoveries by a plan", "plans that recovered nothing", "plans cut short",
+	}
+)
+
+// copyLedger is what the audits of a cluster know.
+type copyLedger struct {
+	owed      []sim.Applied // the acknowledged writes that had a good copy at the last audit
+	isExcused bool          // a fault has destroyed data since
+	histories int           // how many recoveries and restores there had been, by which an operator gives writes up
+	shunned   []*node       // their wrong states are no copies; any other passes for right, because nothing shows that it is not
+}
+
+// keepAuditing makes audits for as long as the run lasts.
+func (s *simulation) keepAuditing() {
+	s.world.After(auditInterval, func() {
+		s.audit("some step")
+		s.keepAuditing()
+	})
+}
+
+// excuseLoss precedes a fault that destroys data. It covers what happens until the event ends, or the next audit.
+func (s *simulation) excuseLoss() {
+	if s.copies.isExcused {
+		return
+	}
+	s.audit("some step")
+	s.copies.isExcused = true
+	s.world.Poll(func() bool {
+		if s.copies.isExcused {
+			s.audit("a fault")
+		}
+		return true
+	})
+}
+
+// excuseLoss precedes a fault that destroys data of all groups.
+func (m *hostMachine) excuseLoss() {
+	for _, g := range m.groups {
+		g.excuseLoss()
+	}
+}
+
+// audit requires that each write which had a good copy still has one. suspect is what has happened since the last audit.
+func (s *simulation) audit(suspect string) {
+	c, history := &s.copies, s.oracle.Before(math.MaxUint64)
+	isExcused := c.isExcused || c.histories != len(s.members.recovered) || s.members.foundedTwice
+	c.isExcused, c.histories = false, len(s.members.recovered)
+
+	writes := slices.Clone(c.owed)
+	for _, op := range s.oracle.Operations {
+		if op.Outcome == sim.Done && op.Index > 0 {
+			writes = append(writes, sim.Applied{Index: op.Index, Command: op.Command})
+		}
+	}
+	uncopied := map[sim.Applied]bool{}
+	for _, w := range writes {
+		uncopied[w] = true
+	}
+	credit := func(commands []sim.Applied) {
+		for _, w := range commands {
+			delete(uncopied, w)
+		}
+	}
+	for _, backup := range s.shelf.backupsOf(s) {
+		credit(backup)
+	}
+	for _, n := range s.nodes {
+		if len(uncopied) > 0 && n.disk != nil && !n.isWitness {
+			credit(history[:n.rebuilds(history)])
+		}
+	}
+	if i := slices.IndexFunc(c.owed, func(w sim.Applied) bool { return uncopied[w] }); i >= 0 && !isExcused {
+		s.judge.Failf(lastCopyRule, "%s has destroyed that of %q, which was acknowledged at %d", suspect, c.owed[i].Command, c.owed[i].Index)
+	}
+	c.owed = slices.DeleteFunc(writes, func(w sim.Applied) bool {
+		isLeftOut := uncopied[w]
+		uncopied[w] = true // so that it is listed once
+		return isLeftOut
+	})
+	s.world.Count("audits of the copies")
+}
+
+// rebuilds returns how many commands of the history the machine could rebuild by itself, after a power cut.
+func (n *node) rebuilds(history []sim.Applied) (count int) {
+	disk := n.disk.CrashClone(vfs.CrashLose, 0)
+	storage, dir, err := n.openStorageOn(disk, wal.Options{ReadOnly: true})
+	count = n.commandsIn(n.kept)
+	if err == nil {
+		if count = continued(storage, history, count); count == len(history) {
+			return count
+		}
+	}
+	for name, content := range disk.Files() {
+		if strings.HasPrefix(name, dir+"/") && path.Ext(name) == ".snap" { // also one that a repair has set aside
+			count = max(count, n.commandsInSnapshot(content))
+		}
+	}
+	if err != nil {
+		return count
+	}
+	return continued(storage, history, count)
+}
+
+// openStorageOn opens the node's storage on a copy of its disk, and returns the directory of its snapshots.
+func (n *node) openStorageOn(disk *vfs.Memory, options wal.Options) (_ store.Storage, dir string, err error) {
+	if n.host == nil {
+		storage, err := store.OpenDiskStorage(disk, nodeDir, options)
+		return storage, nodeDir, err
+	}
+	o, err := host.OpenOffline(disk, hostDir, n.group, options)
+	if err != nil {
+		return nil, hostDir + "/none", err
+	}
+	return o.Storage(), o.Dir(), o.CheckReplica()
+}
+
+// commandsIn returns how many commands of the history a state has, or 0 if it is not good.
+func (n *node) commandsIn(state *machineSnapshot) int {
+	if state == nil || state.isPartial || state.Foreign != nil || state.Wrong && slices.Contains(n.copies.shunned, n) {
+		return 0
+	}
+	commands := n.oracle.Before(uint64(state.Index) + 1)
+	if len(commands) != state.Applied || n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)) != nil {
+		return 0 // it is of a history that was given up
+	}
+	return state.Applied
+}
+
+// commandsInSnapshot is commandsIn for a file. The snapshot of a restore stands for all that the operator has replaced by it.
+func (n *node) commandsInSnapshot(file []byte) int {
+	state, m, err := stateIn(file)
+	switch {
+	case err != nil:
+		return 0
+	case state.Foreign != nil:
+		return len(n.oracle.Before(uint64(m.Index) + 1))
+	default:
+		return n.commandsIn(state)
+	}
+}
+
+// stateIn reads a snapshot or a backup.
+func stateIn(file []byte) (state *machineSnapshot, m proto.BackupMetadata, err error) {
+	r, m, err := recovery.OpenBackup(bytes.NewReader(file))
+	if err != nil {
+		return nil, m, err
+	}
+	data, err := io.ReadAll(r)
+	if err != nil {
+		return nil, m, err
+	}
+	state = new(machineSnapshot)
+	return state, m, json.Unmarshal(data, state)
+}
+
+// continued returns how many commands of the history a state with count of them has, once it has applied a log.
+func continued(log store.Storage, history []sim.Applied, count int) int {
+	state, err := log.Load()
+	for err == nil && count < len(history) {
+		next := proto.Index(history[count].Index)
+		if next <= state.Compacted.Index || next > state.Last {
+			break
+		}
+		var entries proto.Entries
+		entries, err = log.Entries(next, state.Last, 1<<10)
+		for e := range entries.All() {
+			if count < len(history) && uint64(e.Index) == history[count].Index {
+				if !bytes.Contains(e.Data, []byte(history[count].Command)) {
+					return count
+				}
+				count++
+			}
+		}
+	}
+	return count
+}
