@@ -474,6 +474,7 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 		p.lastError = proto.ErrorText(e.Synced.Err)
 		d.core.Warn("cannot make restored state durable", "", "%s", p.lastError)
 	}
+	d.endSnapshotWaitsUpTo(e.ID.Index)
 	d.withholdIfSuspect(e.ID.Index)
 	d.endReplacedWaits(e.ID.Index) // the log may still have them
 }

@@ -21,8 +21,7 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 	require.Equal(t, proto.Index(1), loaded(r.node("b").storage).Last)
 }
 
-// A leader knows which kinds of entries all members understand. A member that has not reported any runs version
-// 0.1.0.
+// A leader knows which kinds of entries all members understand.
 func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -32,27 +31,19 @@ func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
 	}
 	require.Equal(t, proto.LastKind, r.driver("a").commonKind())
 	r.driver("a").followers[1].lastKind = 0
-	require.Equal(t, proto.EntryCloseSession, r.driver("a").commonKind())
+	require.Equal(t, proto.EntryWideConfiguration, r.driver("a").commonKind())
 }
 
-// An id with a colon is added only once all members understand it. Further ones need no check.
+// An id with a colon needs no word of the members.
 func TestAddressesAsIDs(t *testing.T) {
-	r := withJoiners(t, "a b c", "db1:7000 db2:7000")
-	add := func(id proto.NodeID) *decision { return r.change("a", 0, r.adds(id)) }
+	r := withJoiners(t, "a b c", "db1:7000")
 	r.pass(heartbeatInterval)
-	p := r.driver("a").followers[1]
-	p.lastKind = 0 // version 0.1.0
-	o := add("db1:7000")
-	require.ErrorIs(t, o.err, proto.ErrUnsupported)
-	require.ErrorContains(t, o.err, string(p.ID()))
-	r.pass(2 * heartbeatInterval)
-	require.NoError(t, add("db1:7000").err)
+	r.driver("a").followers[1].lastKind = 0
+	require.NoError(t, r.change("a", 0, r.adds("db1:7000")).err)
 	r.drain()
 	for entry := range r.stored("b", 1).All() {
 		require.Equal(t, entry.Kind == proto.EntryWideConfiguration, strings.Contains(string(entry.Data), "db1:7000"))
 	}
-	p.lastKind = 0
-	require.NoError(t, add("db2:7000").err)
 }
 
 // An entry of an unknown kind that a later release has written to the disk is not skipped either.

@@ -89,7 +89,7 @@ func (d *Driver) checkSupport(now time.Duration) error {
 		case p.Answered() == 0 && now < p.Contact()+c.ElectionTimeout():
 			return core.ErrTooEarly
 		case s.kind < proto.EntryRestorePiece:
-			return fmt.Errorf("%w: member %s has not said that it can restore a backup: update it, start it, or remove it first",
+			return fmt.Errorf("%w: member %s has not said that it can restore a backup: start it, or remove it first",
 				proto.ErrUnsupported, p.ID())
 		case s.version != d.version:
 			return fmt.Errorf("%w: member %s has not said that it runs the leader's ApplicationVersion, so its state machine may refuse the backup: "+
@@ -100,27 +100,23 @@ func (d *Driver) checkSupport(now time.Duration) error {
 }
 
 // commonKind returns the last kind of entries that all members understand. A leader appends no later kind. A
-// member that has not reported its kinds is assumed to run version 0.1.0.
+// member that has not answered is assumed to understand all but the pieces of a restore and witnesses.
 func (d *Driver) commonKind() proto.EntryKind {
 	common := proto.LastKind
 	for _, p := range d.followers {
 		if !p.IsRemoved() && p.Incarnation() != proto.AwaitedIncarnation {
-			common = min(common, max(p.lastKind, proto.EntryCloseSession))
+			common = min(common, max(p.lastKind, proto.EntryWideConfiguration))
 		}
 	}
 	return common
 }
 
-// checkUnderstood returns an error if a change brings in ids or a witness that a member does not understand. A member that
+// checkUnderstood returns an error if a change brings in a witness, which a member does not understand. A member that
 // has not answered this leader yet may still say that it does.
 func (d *Driver) checkUnderstood(now time.Duration, next proto.Configuration) error {
 	c := d.core
 	if next.Kind() <= max(c.Configuration().Kind(), d.commonKind()) {
 		return nil
-	}
-	novelty := "ids with a colon"
-	if next.Kind() == proto.EntryWitnessConfiguration {
-		novelty = "witnesses"
 	}
 	for _, p := range d.followers {
 		switch {
@@ -128,8 +124,8 @@ func (d *Driver) checkUnderstood(now time.Duration, next proto.Configuration) er
 		case p.Answered() == 0 && now < p.Contact()+c.ElectionTimeout():
 			return core.ErrTooEarly
 		default:
-			return fmt.Errorf("%w: %w: member %s has not said that it understands %s: update it, or remove it first",
-				proto.ErrInvalidChange, proto.ErrUnsupported, p.ID(), novelty)
+			return fmt.Errorf("%w: %w: member %s has not said that it understands witnesses: start it, or remove it first",
+				proto.ErrInvalidChange, proto.ErrUnsupported, p.ID())
 		}
 	}
 	return nil

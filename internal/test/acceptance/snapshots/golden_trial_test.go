@@ -68,11 +68,15 @@ func TestGoldenTrialIsUndone(t *testing.T) {
 func TestGoldenTrialIsUndoneUntilASyncCoversThat(t *testing.T) {
 	t.Parallel()
 	const ownIndex = 54
-	for name, kept := range map[string]fixture.DurableState{
-		"the backup":                 triedState(),
-		"a backup of the same index": {Commands: []string{backupCommand}, Applied: ownIndex},
-		"an older backup":            {Commands: []string{backupCommand}, Applied: 3},
-		"nothing":                    {},
+	for name, kept := range map[string]struct {
+		fixture.DurableState
+		synced raft.Index
+	}{
+		"the backup":                     {triedState(), backupIndex},
+		"the backup, and Sync says less": {triedState(), ownIndex - 1},
+		"a backup of the same index":     {fixture.DurableState{Commands: []string{backupCommand}, Applied: ownIndex}, ownIndex},
+		"an older backup":                {fixture.DurableState{Commands: []string{backupCommand}, Applied: 3}, 3},
+		"nothing":                        {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -80,7 +84,12 @@ func TestGoldenTrialIsUndoneUntilASyncCoversThat(t *testing.T) {
 				options.Configure = fixture.FrequentSnapshots
 				c, want := aloneAmidATrial(t, durableKind, options)
 				m := c.durables["a"]
-				m.Durable, m.SyncResult = kept, func(raft.Index) raft.Index { return kept.Applied }
+				m.Durable, m.SyncResult = kept.DurableState, func(current raft.Index) raft.Index {
+					if kept.synced == ownIndex-1 && current != backupIndex {
+						return ownIndex // the disk has got as far as the beginning of the trial
+					}
+					return kept.synced
+				}
 				write := func() {
 					c.Start("a")
 					c.Leader()

@@ -81,3 +81,7 @@ func pipeFrom(t *testing.T, write func(io.Writer) error) io.Reader {
 	go func() { w.CloseWithError(write(w)) }()
 	return r
 }
+
+func (g *generated) CheckBackup(ctx context.Context, r io.Reader) (raft.Index, error) {
+	return 0, (&generated{size: g.size}).RestoreFrom(ctx, r)
+}

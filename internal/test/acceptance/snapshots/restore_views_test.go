@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,19 @@ func TestRestoreHoldsNoCommandBehindASnapshot(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFollowersCompleteARestoreWithoutWaitingForTheirSnapshots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startRestorable(t, 3, streamingKind, fixture.Options{})
+		for _, id := range c.Others("a") {
+			c.streamer(id).Writing = slowView
+			go c.Node(id).TakeSnapshot(t.Context())
+		}
+		c.pauseRestore(committingDecision).crash(c, "a")
+		c.Eventually(10*electionTimeout, "the new state", func() bool { return slices.Equal(c.Applied("b"), []string{backupCommand}) })
+	})
 }
 
 // It may be the last copy of the state that the restore replaces.
