@@ -153,8 +153,8 @@ var ErrCompacted = proto.ErrCompacted
 // so that errors.Is works on the other side.
 var (
 	// ErrUnsupported is returned for a kind of request that this node does not serve, and by Run if the log has an
-	// entry that only a later version of this package understands. [Node.Restore] returns it until all members
-	// support restores and have the same Config.ApplicationVersion.
+	// entry that only a later version of this package understands. [Node.Restore] returns it without a
+	// [BackupChecker], and until all members have the same Config.ApplicationVersion.
 	ErrUnsupported = proto.ErrUnsupported
 
 	// ErrWrongCluster is returned for a request with the fingerprint of another cluster. The two
