@@ -84,8 +84,9 @@ var (
 	ErrCorrupt = proto.ErrCorrupt
 )
 
-// ErrDiverged is returned by Run and Start, with Config.StopOnDivergence, when the state of this node differs from
-// that of a majority. They also return it when the storage records such a divergence from an earlier run.
+// ErrDiverged is returned for reads and commands by a member whose state has differed from the majority's, until it agrees again.
+// Ask another member. The error also matches [ErrNotAccepted], or [ErrOutcomeUnknown] if the command was in the log already.
+// With Config.StopOnDivergence, Run and Start return it too. See [ChecksumStateMachine].
 var ErrDiverged = proto.ErrDiverged
 
 // CorruptError is returned by Run when a file in the data directory is missing or does not hold what was written

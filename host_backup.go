@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/raft/raft/internal/engine"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -34,26 +36,16 @@ type GroupBackup = recovery.GroupBackup
 // An earlier backup is removed only if the new one is proven to continue it. Otherwise it moves into a directory such as
 // dir/kept-1. Those of groups that the host has deleted or left stay in dir, unlisted.
 //
-// Backup waits for a group without a leader. It fails if a replica has stopped, or has diverged.
+// Backup waits for a group without a leader. It waits for 10 s by default (20 election timeouts) while the host may lack a replica,
+// as after its start or the loss of its disk, and then fails with [ErrNotAccepted]. It fails with [ErrStopped] if a replica has
+// stopped, and with [ErrDiverged] if one has diverged, or the states of its group differ and no majority agrees.
 // The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir. If the host
 // has only witnesses, it matches both ErrNoData and [ErrWitness].
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
-	var groups []GroupID
-	hasWitness, isSkipped := false, map[GroupID]bool{}
-	for _, g := range h.Overview(ReadyOptions{}).Groups {
-		switch {
-		case g.State == GroupJoining || g.State == GroupRemoved:
-			isSkipped[g.Group] = true
-		case g.Witness == h.config.ID:
-			hasWitness, isSkipped[g.Group] = true, true
-		default:
-			groups = append(groups, g.Group)
-		}
+	groups, isSkipped, err := h.groupsToBackUp(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if hasWitness && len(groups) == 0 {
-		return nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", ErrWitness, h.config.ID), ErrNoData)
-	}
-	slices.Sort(groups)
 	w := recovery.SetWriter{Groups: groups}
 	w.IsLeftOut = func(group GroupID) bool { return isSkipped[group] || h.engine.Shared().HasDeleted(group) }
 	w.Take = func(ctx context.Context, group GroupID, file *recovery.Draft) error {
@@ -65,7 +57,7 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 			return err
 		}
 		_, err := n.Backup(ctx, file)
-		return err
+		return cmp.Or(err, n.checkSound()) // a comparison may have ended meanwhile
 	}
 	backups, _, err := w.Write(ctx, dir)
 	if errors.As(err, new(recovery.RefusedError)) {
@@ -74,20 +66,55 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 	return backups, err
 }
 
+// completeTimeouts is for how many election timeouts a call on all groups waits until the host has them all.
+const completeTimeouts = 20
+
+// groupsToBackUp returns the groups of which this host has a state, sorted, and its other groups. It waits until
+// the host knows that it lacks none.
+func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isSkipped map[GroupID]bool, err error) {
+	o := h.engine.Overview(proto.ReadyOptions{})
+	for end := time.Now().Add(completeTimeouts * h.config.ElectionTimeout); o.Findings.Bars(finding.Backups); o = h.engine.Overview(proto.ReadyOptions{}) {
+		if err := h.engine.Pause(ctx); err != nil || time.Now().After(end) {
+			return nil, nil, fmt.Errorf("%w: host %s may lack groups: %v", cmp.Or(err, ErrNotAccepted), h.config.ID, o.Findings.Check(finding.Backups))
+		}
+	}
+	hasWitness, isSkipped := false, map[GroupID]bool{}
+	for _, g := range o.Groups {
+		hasWitness, isSkipped[g.Group] = hasWitness || g.Findings.Has(finding.Witness), !g.Findings.Counts(finding.Backups)
+		if !isSkipped[g.Group] {
+			groups = append(groups, g.Group)
+		}
+	}
+	if hasWitness && len(groups) == 0 {
+		return nil, nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", ErrWitness, h.config.ID), ErrNoData)
+	}
+	slices.Sort(groups)
+	return groups, isSkipped, nil
+}
+
 // awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.
 func (n *Node) awaitCurrent(ctx context.Context) error {
 	for {
 		_, err := n.Read(ctx, ReadOptions{Level: ReadConfirmed})
-		switch c := n.Status().Comparison; {
-		case c != nil && (c.Split || slices.Contains(c.Differing, n.config.ID)):
-			return ErrDiverged
-		case err == nil || ctx.Err() != nil || errors.Is(err, ErrStopped) || errors.Is(err, ErrWitness):
-			return err
+		if unsound := n.checkSound(); unsound != nil || err == nil || ctx.Err() != nil || errors.Is(err, ErrWitness) {
+			return cmp.Or(unsound, err)
 		}
 		select {
 		case <-time.After(n.config.HeartbeatInterval):
 		case <-ctx.Done():
 		}
+	}
+}
+
+// checkSound returns an error if a finding bars this node's state from backups.
+func (n *Node) checkSound() error {
+	switch found := n.engine.Status().Findings(proto.ReadyOptions{}); {
+	case !found.Bars(finding.Backups):
+		return nil
+	case found.Has(finding.Stopped):
+		return proto.StoppedError(n.config.ID, n.Err())
+	default:
+		return fmt.Errorf("%w: node %s: %w", ErrDiverged, n.config.ID, found.Check(finding.Backups))
 	}
 }
 

@@ -59,8 +59,8 @@ type RecoveryPlan = recovery.RecoveryPlan
 //
 //	Group       GroupID
 //	HasMajority bool     // the survivors can elect a leader, so its members stay as they are
-//	Survivor    NodeID   // the host with the newest log, witnesses aside, which becomes its only member
-//	Discards    []NodeID // the hosts that delete their replicas, because those are older than the survivor's
+//	Survivor    NodeID   // the host with the newest log among those with a sound state, which becomes its only member
+//	Discards    []NodeID // the hosts that delete their replicas, because the survivor has all that those have
 //	Warning     string   // the words may change between releases
 //
 //	// LacksSnapshot says that the survivor has neither the first entries nor a snapshot of them. That is normal only for a

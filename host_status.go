@@ -141,7 +141,7 @@ type HostOverview struct {
 	// Readiness says whether this host is ready. A rolling update may continue with the next host once all hosts
 	// are ready. The two checks below come first. Those of [Status.Readiness] follow, and each covers all replicas
 	// that are neither joining nor removed. They leave out a poisoned group, in which the application has failed on so
-	// many replicas that no majority was left, until all of those have been started again.
+	// many replicas that no majority is left.
 	//
 	//	host      the host is running
 	//	replicas  the host has at least one replica; no replica that a group depends on is missing or damaged;

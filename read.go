@@ -32,7 +32,7 @@ type ReadOptions struct {
 	MaxStaleness time.Duration
 
 	// Retry makes the read try again if there is no leader, or if the leader changes or does not answer. The read
-	// then fails only once its context has ended or the node has stopped.
+	// then fails only once its context has ended or the node has stopped, or with ErrWitness or ErrDiverged.
 	Retry bool
 }
 
@@ -49,7 +49,8 @@ type ReadOptions struct {
 //
 // All errors except that of ctx match [ErrNotAccepted], and ReadOptions.Retry repeats the read after them. The
 // error is a [*NotLeaderError] if no leader is known or the leader changes meanwhile, and [ErrOverloaded] if
-// 65,536 reads are already waiting. ReadIndex may notice the end of ctx up to 10 ms late.
+// 65,536 reads are already waiting. It is [ErrDiverged] on a member whose state has diverged.
+// ReadIndex may notice the end of ctx up to 10 ms late.
 func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 	return n.Read(ctx, ReadOptions{})
 }

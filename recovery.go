@@ -45,6 +45,10 @@ import (
 //	// Witness says that the node is a witness, which has no state and cannot be recovered. If its log is the most
 //	// up-to-date one, the other survivors may lack acknowledged entries.
 //	Witness bool
+//
+//	// Diverged says that its state has differed from the majority's or may have, and has not agreed since. A recovery
+//	// from it makes that state the cluster's.
+//	Diverged bool
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes

@@ -149,6 +149,8 @@ const (
 	CauseLogBehind      Cause = proto.CauseLogBehind      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = proto.CauseCannotCommit   // it votes, but its disk is full, and the others commit without it
 	CauseOneCopy        Cause = proto.CauseOneCopy        // the cluster has a witness, and only one data member votes and keeps up
+	CauseDiverged       Cause = proto.CauseDiverged       // its own state has differed or may have, and has not agreed since; see ErrDiverged
+	CauseNoCommit       Cause = proto.CauseNoCommit       // its leader has committed no entry of its own term, so reads wait
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.
@@ -256,10 +258,10 @@ func (r Readiness) Err() error {
 //	disk      its disk responds, and has space for the committed entries
 //	snapshot  no snapshot is replacing its state
 //	applied   its state machine makes progress, and is near the leader's commit index
-//	state     its state is not known to differ from the majority's
+//	state     its state has not diverged from the majority's
 //	member    it is a member
 //	voter     it votes, if it is meant to, and has disk space for commands if the others have
-//	leader    it hears from a leader, and can call it, and enough voters to do without it
+//	leader    it hears from a leader that commits, and can call it, and enough voters to do without it
 func (s Status) Readiness(options ReadyOptions) Readiness {
 	return readinessOf(proto.Status(s).Readiness(proto.ReadyOptions(options)))
 }

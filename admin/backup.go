@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // catchUpTimeout is how long a backup waits for its node to catch up with the leader's commit index.
@@ -32,7 +33,7 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Raft-Node", url.PathEscape(string(s.ID)))
 	w.Header().Set("Raft-Has-Leader", fmt.Sprint(isCurrent || s.Leader != ""))
 	w.Header().Set("Raft-Current", fmt.Sprint(isCurrent))
-	w.Header().Set("Raft-Diverged", fmt.Sprint(health.HasDiverged(s) || isSplit(s)))
+	w.Header().Set("Raft-Diverged", fmt.Sprint(health.Findings(s).Bars(finding.Backups)))
 	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", name))
 	w.Header().Set("Content-Type", "application/octet-stream")
 	body := &stream{response: w}
@@ -68,17 +69,13 @@ func (h *handler) prepareBackup(r *http.Request) (s raft.Status, isCurrent bool,
 		err = fmt.Errorf("%w: %s", raft.ErrStopped, s.ID)
 	case s.AppliedIndex == 0: // Backup would wait until the node is added
 		err = errNoState
-	case health.HasDiverged(s) && !mayDiverge:
-		err = fmt.Errorf("no backup of %s, because its state differs from the majority's: ask another member, or %w", s.ID, errDiverged)
-	case isSplit(s) && !mayDiverge:
-		err = fmt.Errorf("no backup of %s, because the members' states differ and no majority agrees: find the cause, or %w", s.ID, errDiverged)
+	case health.Findings(s).Bars(finding.Backups) && !mayDiverge:
+		err = fmt.Errorf("no backup of %s, because %v: ask another member, find the cause, or %w", s.ID, health.Findings(s).Check(finding.Backups), errDiverged)
 	case !isCurrent && !mayBeStale:
 		err = fmt.Errorf("no backup of %s, because %w", s.ID, errStale)
 	}
 	return s, isCurrent, err
 }
-
-func isSplit(s raft.Status) bool { return s.Comparison != nil && s.Comparison.Split }
 
 // catchUp waits until the node has every write that was acknowledged before the call, and reports whether it
 // has. It retries during an election.
@@ -87,6 +84,9 @@ func (h *handler) catchUp(ctx context.Context) bool {
 	defer cancel()
 	for began := time.Now(); ; {
 		_, err := h.node.Read(ctx, raft.ReadOptions{Level: raft.ReadConfirmed})
+		if errors.Is(err, raft.ErrDiverged) { // it has applied them
+			return true
+		}
 		isLeaderless := time.Since(began) >= leaderTimeout && h.node.Leader().Leader == ""
 		if err == nil || errors.Is(err, raft.ErrWitness) || isLeaderless || health.HasStopped(h.node.Status()) || pause(ctx, 50*time.Millisecond) != nil {
 			return err == nil

@@ -49,6 +49,11 @@ func (h *hostHandler) startReplica(r *http.Request, group raft.GroupID) error {
 	return err
 }
 
+// isRemoved reports whether a replica has recorded its removal. It may have stopped for another reason, such as damage.
+func (h *hostHandler) isRemoved(group raft.GroupID) bool {
+	return slices.ContainsFunc(h.host.Overview(raft.ReadyOptions{}).Groups, func(g raft.GroupStatus) bool { return g.Group == group && g.State == raft.GroupRemoved })
+}
+
 // deleteReplica does not stop a replica that it takes for removed. So Delete refuses one that a leader has just started again.
 func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 	ctx := r.Context()
@@ -59,7 +64,7 @@ func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 		return err
 	case h.checkReplica(group) != nil: // so the request may be repeated
 		return nil
-	case ok && errors.Is(node.Err(), raft.ErrRemoved):
+	case ok && errors.Is(node.Err(), raft.ErrRemoved), (!ok || node.Err() != nil) && h.isRemoved(group):
 	case mustBeRemoved:
 		return statusError{errors.New("the replica does not know of a removal"), http.StatusConflict}
 	case !h.options.AllowDelete:

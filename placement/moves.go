@@ -54,11 +54,11 @@ func (g *group) votersAfter(from, to *host) []*host {
 	return voters
 }
 
-// mayGoTo reports whether a host can take a replica of the group. Only an operator starts one that has stopped.
+// mayGoTo reports whether a host can take a replica of the group. Only an operator starts one that has stopped, or deletes one that has diverged.
 // from is nil for a further voter.
 func (g *group) mayGoTo(from, h *host) bool {
 	r := g.replicas[h]
-	return h.accepts && !g.has(h) && g.suits(from, h) && (r == nil || r.State != raft.GroupStopped) &&
+	return h.accepts && !g.has(h) && g.suits(from, h) && (r == nil || barredFromMoves(r) == nil) &&
 		!slices.ContainsFunc(g.moves, func(m Move) bool { return m.From == h.id })
 }
 
@@ -72,6 +72,9 @@ func (g *group) refusal(from, to *host) string {
 		return ""
 	}
 	dead := after[slices.IndexFunc(after, func(h *host) bool { return g.working([]*host{h}) == 0 })]
+	if r := g.replicas[dead]; r != nil && r.State != raft.GroupStopped && dead.isUp {
+		return fmt.Sprintf("its voter %s %v: replace that first", dead.id, barredFromMoves(r))
+	}
 	return fmt.Sprintf("its voter %s does not run: start or retire that first", dead.id)
 }
 

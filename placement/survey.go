@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/health"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // host is one that answers, or is only named as a member.
@@ -160,10 +162,13 @@ func (g *group) isSplit() bool {
 	return false
 }
 
-// working counts the voters that run, or that are yet to be added.
+// barredFromMoves returns why no move may rely on a replica, or nil.
+func barredFromMoves(r *raft.GroupStatus) error { return health.GroupFindings(*r).Check(finding.Moves) }
+
+// working counts the voters that run with a sound state, or that are yet to be added.
 func (g *group) working(voters []*host) (count int) {
 	for _, h := range voters {
-		if r := g.replicas[h]; h.isUp && (!slices.Contains(g.view.Voters, h.id) || r != nil && r.State != raft.GroupStopped) {
+		if r := g.replicas[h]; h.isUp && (!slices.Contains(g.view.Voters, h.id) || r != nil && barredFromMoves(r) == nil) {
 			count++
 		}
 	}

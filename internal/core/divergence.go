@@ -14,17 +14,14 @@ import (
 // Divergence returns the durable record of how this node's state has differed.
 func (c *Core) Divergence() proto.Divergence { return c.learned.Divergence }
 
-// IsDiverged reports whether this node's state is known to differ from the majority's.
+// IsDiverged reports whether this node's state is known to differ from the majority's, under its present version.
 func (c *Core) IsDiverged() bool {
 	v := &c.learned.Divergence
 	return v.At > 0 && !v.IsUncertain
 }
 
 // WithholdsState reports whether this node gives its state to no member, because it differs or may differ.
-func (c *Core) WithholdsState() bool {
-	v := &c.learned.Divergence
-	return v.At > 0 || v.IsUncertain
-}
+func (c *Core) WithholdsState() bool { return c.learned.Divergence.IsOpen() }
 
 // IsSuspect reports whether a snapshot of an entry may be from the time when the state differed.
 func (c *Core) IsSuspect(snapshot proto.Index) bool {
@@ -51,7 +48,7 @@ func (c *Core) RecordDivergence(v proto.Divergence) {
 	})
 }
 
-// AcceptState clears the record of a state that no comparison can verify.
+// AcceptState ends a doubt that no comparison can settle.
 func (c *Core) AcceptState() {
 	v := c.learned.Divergence
 	c.learned.AcceptedAt = c.commitIndex

@@ -70,6 +70,9 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s has node %s as a member, which has lost its data and would bootstrap a second cluster: "+proto.DiscardData+", then "+proto.AddAgain,
 			proto.ErrOtherDisk, h.From, c.settings.ID))
 	}
+	if errors.Is(err, proto.ErrOtherDisk) && isBeat && invalid == nil && h.Fingerprint == c.learned.AskedBy {
+		c.noteInviter(h.From, beat.LeaderAddress) // the one that has asked for this node may be gone
+	}
 	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
 		c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
 	}

@@ -88,11 +88,7 @@ func (d *Driver) advanceComparison(now time.Duration) {
 	if p.source == NoChecksums {
 		return
 	}
-	if c.WithholdsState() { // a comparison may clear it
-		d.recompare = d.recompare || slices.ContainsFunc(d.followers, func(p *follower) bool {
-			return d.lacksCompacted(p) && !p.IsRemoved() && !p.HasOtherIncarnation() && p.Incarnation() != proto.AwaitedIncarnation && now < p.Contact()+c.ElectionTimeout()
-		})
-	}
+	d.recompare = d.recompare || c.Role() == proto.Leader && c.WithholdsState() // a comparison may clear it
 	if p.source != UnknownChecksum && d.isComparisonDue(now) && d.refusalForSpace(now, raftlog.RunOverhead) == nil {
 		d.append(now, markBytes, core.MarkProposed{})
 		p.since, d.recompare, d.hasNewState = now, false, false

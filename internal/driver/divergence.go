@@ -2,13 +2,73 @@ package driver
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // What a node does once a comparison has found that its own state differs. The core keeps the record, and withholds the state.
-// The node leads only until a healthy voter can.
+// The node answers no read and no command, and leads only until a healthy voter can.
+
+// findings returns what bars this node from votes or answers. Its status shows the other findings.
+func (d *Driver) findings() finding.Set {
+	return d.hostFindings | finding.Diverged.If(d.core.WithholdsState()) | finding.Witness.If(d.core.IsWitness())
+}
+
+// refusalOfAnswers returns why this node answers no read and no command, or nil.
+func (d *Driver) refusalOfAnswers() error {
+	if !d.findings().Bars(finding.Answers) {
+		return nil
+	}
+	if err := d.refusalOfWitness(); err != nil {
+		return err
+	}
+	return proto.WithSentinel(d.divergedError(), proto.ErrNotAccepted)
+}
+
+// refusalOfCommands is refusalOfAnswers. On a diverged node it also says whom to ask, as it would on any follower.
+func (d *Driver) refusalOfCommands(b *CommandBatch) error {
+	err := d.refusalOfAnswers()
+	switch {
+	case err == nil || d.core.IsWitness():
+		return err
+	case d.serves() || b.Term != 0:
+		return proto.WithSentinel(err, &proto.NotLeaderError{})
+	default:
+		return proto.WithSentinel(err, d.notLeader())
+	}
+}
+
+func (d *Driver) divergedError() error {
+	return fmt.Errorf("%w: node %s answers no read and no command: %s", proto.ErrDiverged, d.core.ID(), d.describeDivergence())
+}
+
+// describeDivergence says what is known of this node's state, and what ends that. It returns "" if the state is trusted.
+func (d *Driver) describeDivergence() string {
+	c := d.core
+	if !c.WithholdsState() {
+		return ""
+	}
+	fact := "its state may be from before it agreed with the majority's"
+	if at := c.Divergence().At; at > 0 {
+		fact = fmt.Sprintf("its state differed from the majority's at entry %d", at)
+	}
+	switch {
+	case d.isOnlyDataVoter():
+		return fact + ", and no other voter is left to compare it with: replace it from a backup, or accept its state with RecoverCluster"
+	case d.comparison.source == NoChecksums:
+		return fact + ", and it cannot be compared without checksums: replace this member"
+	default:
+		return fact + ", and has not agreed since with a majority of its ApplicationVersion: if that lasts, replace this member"
+	}
+}
+
+func (d *Driver) isOnlyDataVoter() bool {
+	c := d.core
+	return c.IsConfigurationFinal() && c.IsVoterOf(c.Configuration()) && len(c.Configuration().DataVoters()) == 1
+}
 
 // noteDiffering records that this node's state differed from the majority's at an entry.
 func (d *Driver) noteDiffering(now time.Duration, at proto.Index) {
@@ -69,8 +129,8 @@ func (d *Driver) withholdIfSuspect(snapshot proto.Index) {
 	}
 }
 
-// advanceDivergence acts on the record. It stops the node, accepts a state that no comparison can verify, or
-// replaces a suspect snapshot.
+// advanceDivergence acts on the record. It stops the node, ends a mere doubt that no comparison can settle, or
+// replaces a suspect snapshot. A state that was found to differ has to agree again.
 func (d *Driver) advanceDivergence(now time.Duration) {
 	c, p := d.core, &d.comparison
 	d.applyDivergenceReport(now, d.comparison.report.by, d.comparison.report.at)
@@ -80,10 +140,26 @@ func (d *Driver) advanceDivergence(now time.Duration) {
 			_ = c.Fail(c.DivergedError())
 		}
 	case v.IsUncertain:
-		if p.source == NoChecksums || c.IsConfigurationFinal() && c.IsVoterOf(c.Configuration()) && len(c.Configuration().DataVoters()) == 1 {
+		if v.At == 0 && (p.source == NoChecksums || d.isOnlyDataVoter()) {
 			c.AcceptState()
 		}
 	case c.IsSuspect(c.Snapshot().Index) && d.applied >= v.AgreedAt, c.ContradictsState() && d.applied >= c.Learned().AcceptedAt:
 		d.compaction.wanted = true
+	}
+}
+
+// endDivergedWaits fails the callers whose commands are in the log, because their results would come from this node's state.
+func (d *Driver) endDivergedWaits() {
+	if len(d.waiting) > 0 && d.findings().Bars(finding.Answers) {
+		d.failFrom(0, d.divergedError())
+	}
+}
+
+// AbandonIfDiverged does the same for the callers that the applier has not answered yet.
+func (d *Driver) AbandonIfDiverged(claim func() []WaitingRun, w *Work) {
+	if d.applying && d.findings().Bars(finding.Answers) {
+		for _, run := range claim() {
+			w.Failed = append(w.Failed, FailedRun{WaitingRun: run, Err: d.divergedError()})
+		}
 	}
 }

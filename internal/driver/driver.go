@@ -16,6 +16,7 @@ import (
 	"github.com/raft/raft/internal/driver/space"
 	"github.com/raft/raft/internal/driver/witness"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/reach"
 )
 
@@ -42,8 +43,7 @@ type Driver struct {
 	// meanwhile, so that no leader withdraws the consent.
 	asksForRepair bool
 
-	consentWithheldUntil time.Duration // this leader was too unhealthy to consent to a repair; until then it hands over if it can
-	damage               error         // what the last pass over the files has found, if it is to be repaired
+	damage error // what the last pass over the files has found, if it is to be repaired
 
 	unfinished      []batchSize // this leader's batches that are not yet both applied and on its own disk, in order
 	unfinishedBytes int         // their sizes added up
@@ -63,11 +63,12 @@ type Driver struct {
 	staging  staging
 	attempts map[string]time.Duration // when it last gave up leadership, by the name of the reason
 
-	isHosted  bool
-	allowance Allowance // zero without a host
-	host      HostState // likewise
-	slot      electionSlot
-	order     order
+	isHosted     bool
+	allowance    Allowance // zero without a host
+	host         HostState // likewise
+	slot         electionSlot
+	hostFindings finding.Set
+	order        order
 
 	penalty   fitness.Penalty // of this node
 	version   versionDigest   // of this node
@@ -76,6 +77,8 @@ type Driver struct {
 	sleep     sleep.Group
 	isAsleep  bool
 	rollCalls []rollCall
+
+	uncommittedSince time.Duration // see [Driver.awaitsFirstCommit]; 0: it does not
 
 	backlog         fitness.Backlog
 	saves, applies  fitness.Wait
@@ -332,6 +335,7 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 		d.applyingSince = now
 	}
 	d.removeUselessFiles(now)
+	d.endDivergedWaits()
 	d.schedule(now)
 	d.evictNeedless()
 	d.core.Evict(d.cacheBytes(), d.applied)
@@ -343,6 +347,9 @@ func (d *Driver) Advance(now time.Duration, events []core.Event, batches []*Comm
 
 // tick lets the core do what is due by time.
 func (d *Driver) tick(now time.Duration) {
+	if d.findings().Bars(finding.Votes) { // its host passes on no request meanwhile, and so only time could make it campaign
+		return
+	}
 	d.slot.isWanted = false
 	if now >= d.core.HeartbeatDue() {
 		d.limitFollowers(now)
@@ -508,7 +515,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 		return
 	}
 	c := d.core
-	if err := d.refusalOfWitness(); err != nil {
+	if err := d.refusalOfCommands(b); err != nil {
 		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
 		return
 	}

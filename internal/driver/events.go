@@ -5,6 +5,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // AwaitedEvent is an event whose outcome a caller waits for.
@@ -35,10 +36,10 @@ type (
 	ScrubDone struct{ Damage error }
 	// OtherClustersFound lists the hosts that serve another cluster under the number of this node's group, sorted.
 	OtherClustersFound struct{ Hosts []proto.NodeID }
+	// HostFound replaces the findings about its host that hold for this node.
+	HostFound struct{ finding.Set }
 	// RepairAsked sets Driver.asksForRepair.
 	RepairAsked struct{ IsUnderWay bool }
-	// ConsentWithheld reports that a member has asked for a repair while this leader withholds its state.
-	ConsentWithheld struct{}
 	// NodeFailed reports an error of a goroutine that stops the node.
 	NodeFailed struct{ Err error }
 	// SnapshotWritten reports the result of writing a captured state.
@@ -51,7 +52,6 @@ func (StateCaptured) IsEvent()        {}
 func (ChangeCancelled) IsEvent()      {}
 func (ChangeRequested) IsEvent()      {}
 func (ChecksumComputed) IsEvent()     {}
-func (ConsentWithheld) IsEvent()      {}
 func (IncarnationRequested) IsEvent() {}
 func (NodeFailed) IsEvent()           {}
 func (*IntentAwaited) IsEvent()       {}
@@ -69,6 +69,7 @@ func (ResolveRequested) IsEvent()     {}
 func (RestoreFailed) IsEvent()        {}
 func (SnapshotRestored) IsEvent()     {}
 func (OtherClustersFound) IsEvent()   {}
+func (HostFound) IsEvent()            {}
 func (ScrubDone) IsEvent()            {}
 func (SnapshotRequested) IsEvent()    {}
 func (SnapshotWritten) IsEvent()      {}
@@ -164,6 +165,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 	case PartialRemoved:
 	case OtherClustersFound:
 		d.handleOtherClustersFound(e)
+	case HostFound:
+		d.hostFindings = e.Set
 	case ScrubDone:
 		d.handleScrubDone(now, e)
 	case ReadDamaged:
@@ -178,8 +181,6 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.addresses.RecordInitialMembers(e.Members)
 	case RepairAsked:
 		d.asksForRepair = e.IsUnderWay
-	case ConsentWithheld:
-		d.consentWithheldUntil = now + 2*d.core.ElectionTimeout()
 	case TransferRequested:
 		d.handleTransferRequested(now, e)
 	case LeaveRequested:

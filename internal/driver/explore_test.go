@@ -93,7 +93,7 @@ type explorer struct {
 	frontier []world // of the depth before
 	next     []world // of the present depth
 	full     bool    // the limit on states is reached
-	found    *finding
+	found    *discovery
 }
 
 // fault changes the state of a node after each step.
@@ -159,8 +159,8 @@ type trail struct {
 	choice
 }
 
-// finding is a violation, and the way to it.
-type finding struct {
+// discovery is a violation, and the way to it.
+type discovery struct {
 	*violation
 	depth int
 	trail trail // from the last good world
@@ -250,7 +250,7 @@ func (x *explorer) follow(w *world, node int, c choice) {
 	to := trail{w.number, int8(node), c}
 	next, b := x.after(w, node, c)
 	if b != nil {
-		x.found = &finding{violation: b, trail: to}
+		x.found = &discovery{violation: b, trail: to}
 		return
 	}
 	if next.past != nil {
@@ -274,7 +274,7 @@ func (x *explorer) visit(w world, from trail) {
 		return
 	}
 	if b := x.trials.check(&w); b != nil {
-		x.found = &finding{violation: b, trail: from}
+		x.found = &discovery{violation: b, trail: from}
 	}
 }
 
@@ -550,7 +550,7 @@ func (l *envelope) kind() string {
 }
 
 // counterexample describes the steps from the first world to a violation.
-func (x *explorer) counterexample(f *finding) string {
+func (x *explorer) counterexample(f *discovery) string {
 	var steps []trail
 	for l := f.trail; l.from >= 0; l = x.trails[l.from] {
 		steps = append(steps, l)

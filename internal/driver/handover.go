@@ -82,7 +82,7 @@ func (d *Driver) lostVote(time.Duration) string {
 }
 
 func (d *Driver) divergence(time.Duration) string {
-	return factIf(d.core.IsDiverged(), "this node's state differs from the majority's")
+	return factIf(d.core.WithholdsState(), "this node's state differs from the majority's, or may")
 }
 
 func (d *Driver) exhaustedDisk(now time.Duration) string {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // need is what the parts of a driver still wait for. It decides when the driver is advanced next, and whether its group may
@@ -58,7 +59,7 @@ func (d *Driver) Deadline() time.Duration {
 	switch {
 	case d.isAsleep && n.hasWork:
 		return min(n.deadline, n.now+d.core.HeartbeatInterval())
-	case d.isAsleep || d.isUnused():
+	case d.isAsleep || d.isUnused() || d.findings().Bars(finding.Votes):
 		return n.deadline
 	case n.hasWork:
 		return min(n.deadline, d.core.Deadline())

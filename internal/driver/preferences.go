@@ -7,6 +7,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // All that the driver prefers reaches the core through this file.
@@ -16,13 +17,13 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 	c := d.core
 	conditions := core.Conditions{
 		Reluctance:   int(d.electionPenalty()),
-		IsLastResort: c.IsDiverged() || c.IsWitness(),
+		IsLastResort: d.findings().Bars(finding.Answers),
 		IsPostponed:  d.allowance.LacksElectionSlot,
 		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
 
 		// The leader may have chosen before it knew of a divergence.
-		DeclinesHandover: c.IsDiverged() && d.servingLeader() != "",
+		DeclinesHandover: c.WithholdsState() && d.servingLeader() != "",
 
 		AlignsHeartbeats: d.host.Links != nil, // the leaders of a host share their writes to a socket
 		HoldsJointPhase:  d.holdsJointPhase(now),

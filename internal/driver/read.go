@@ -351,7 +351,7 @@ func (d *Driver) awaitApplied(w *ReadWait, index proto.Index) {
 		return
 	}
 	if index <= d.applied && !d.hidesState() {
-		d.endWait(w.Done, d.applied, nil)
+		d.answerRead(w)
 		return
 	}
 	at, _ := slices.BinarySearchFunc(r.applies, index, func(a appliedWait, index proto.Index) int {
@@ -363,13 +363,23 @@ func (d *Driver) awaitApplied(w *ReadWait, index proto.Index) {
 	r.unnotified = true
 }
 
+// answerRead ends a read whose entries are applied. A diverged node refuses it only here, so that the refusal also covers the
+// reads that began before the finding, and tells a start or a backup that the state is current.
+func (d *Driver) answerRead(w *ReadWait) {
+	if err := d.refusalOfAnswers(); err != nil && !w.OfLog {
+		d.endWait(w.Done, 0, err)
+		return
+	}
+	d.endWait(w.Done, d.applied, nil)
+}
+
 // finishAppliedReads ends the reads whose entries are applied.
 func (d *Driver) finishAppliedReads() {
 	r := &d.reads
 	ready := 0
 	for ready < len(r.applies) && r.applies[ready].index <= d.applied && !d.hidesState() {
 		w := r.applies[ready].wait
-		d.endWait(w.Done, d.applied, nil)
+		d.answerRead(w)
 		r.count -= 1 + w.Others
 		ready++
 	}

@@ -14,6 +14,11 @@ func (d *Driver) advanceReadiness(now time.Duration) {
 	position := d.position(now)
 	d.backlog.Update(now, position)
 	d.advanceWaits(now, position)
+	if !d.awaitsFirstCommit() {
+		d.uncommittedSince = 0
+	} else if d.uncommittedSince == 0 {
+		d.uncommittedSince = now
+	}
 	d.advanceDivergence(now)
 	d.updateDiverged()
 	d.penalty = max(d.backlog.Penalty(now, position, d.wasElectedBehind()), d.penaltyForTrouble(now))
@@ -41,13 +46,13 @@ func (d *Driver) penaltyForTrouble(now time.Duration) fitness.Penalty {
 	c := d.core
 	isLeader := c.Role() == proto.Leader
 	switch {
-	case c.IsDiverged():
+	case c.WithholdsState():
 		return fitness.Diverged
 	case !isLeader && (d.diskHangs(now, c.ElectionTimeout()) || d.isRestoring()), // stalledDisk has the limit of a leader
-		d.compaction.restoring > 0, c.WithholdsNeededSnapshot(), now < d.consentWithheldUntil, d.asksForRepair, d.rebuild.retryAt > 0,
+		d.compaction.restoring > 0, d.asksForRepair, d.rebuild.retryAt > 0,
 		d.space.IsExhausted() && d.isLongFull(now) && !d.sharesShortage(now) && !d.hasRestoreCaller():
 		return fitness.Unready
-	case c.WithholdsState(), d.damage != nil, d.isLongFull(now):
+	case d.damage != nil, d.isLongFull(now):
 		return fitness.Slow
 	case d.rescue.upTo > 0 && !isLeader: // so that its leader does not count on this copy
 		return fitness.Slow
@@ -56,6 +61,14 @@ func (d *Driver) penaltyForTrouble(now time.Duration) fitness.Penalty {
 	default:
 		return fitness.None
 	}
+}
+
+// awaitsFirstCommit reports whether the last entry known to be committed is of an earlier term. No leader confirms a read until
+// that ends (§6.4).
+func (d *Driver) awaitsFirstCommit() bool {
+	c := d.core
+	term, isKnown := c.Log().Term(d.backlog.Reachable(fitness.Position{Commit: c.Commit(), HasLeader: true}))
+	return isKnown && term < c.Term()
 }
 
 // wasElectedBehind reports whether this node leads without having been named, and still applies the
@@ -102,6 +115,10 @@ func (d *Driver) explainReadiness(now time.Duration, s *proto.Status) {
 	if d.backlog.IsLogStuck(now, position) && !position.IsRestoring {
 		s.Addf(proto.CauseLogBehind, "its log ends at entry %d, its leader has committed entry %d, and no entries arrive", position.Last, d.backlog.Reachable(position))
 	}
+	if s.Leader != "" && d.awaitsFirstCommit() && now >= d.uncommittedSince+position.ElectionTimeout {
+		s.Addf(proto.CauseNoCommit, "its leader has committed no entry of term %d, so reads wait", s.Term)
+	}
+	s.AddReason(proto.CauseDiverged, d.describeDivergence())
 	s.AddReason(proto.CauseCutOff, d.cutOff())
 	if d.awaitsPromotion() {
 		s.Addf(proto.CauseNotVoting, "it is meant to vote, and is not a voter yet")

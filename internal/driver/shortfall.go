@@ -9,13 +9,13 @@ import (
 
 // Shortfall names members on which a group cannot count, and which cannot tell that themselves. Only a leader has any.
 type Shortfall struct {
-	Vacant   proto.NodeID // it is between two incarnations
-	NewVoter proto.NodeID // it has got its vote before the log, and so takes itself for a newcomer
-	Missing  proto.NodeID // its host answers, and has not shown that it has this voter
-	Awaited  proto.NodeID // it is a learner that gets another role or replaces a member once it has caught up, and its host answers
+	Vacant   proto.NodeID   // it is between two incarnations
+	NewVoter proto.NodeID   // it has got its vote before the log, and so takes itself for a newcomer
+	Missing  []proto.NodeID // their hosts answer, and have not shown that they have these voters
+	Awaited  proto.NodeID   // it is a learner that gets another role or replaces a member once it has caught up, and its host answers
 }
 
-// Shortfall returns one member of each kind, if there is one.
+// Shortfall returns these members. Of those that are not missing it names one of each kind.
 func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 	c := d.core
 	if c.Role() != proto.Leader {
@@ -26,7 +26,7 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 			s.Vacant = q.id
 		}
 		if d.missesVoter(now, q.id) {
-			s.Missing = q.id
+			s.Missing = append(s.Missing, q.id)
 		}
 	}
 	for _, p := range d.followers {
@@ -34,7 +34,7 @@ func (d *Driver) Shortfall(now time.Duration) (s Shortfall) {
 			s.NewVoter = p.ID()
 		}
 		if d.missesVoter(now, p.ID()) {
-			s.Missing = p.ID()
+			s.Missing = append(s.Missing, p.ID())
 		}
 		if slot := c.Configuration().Slot(p.ID()); slot.Role == proto.Learner && slot.Intent.IsPending() && !d.isHostDown(p.ID()) {
 			s.Awaited = p.ID()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // View is what other layers may know of a driver and its core. It shows no leader while a witness leads.
@@ -44,7 +45,7 @@ func (d *Driver) View() View {
 // leaseEnd returns until when readers may rely on the lease and read what is applied, or 0 if they
 // may not.
 func (d *Driver) leaseEnd() time.Duration {
-	if d.core.Settings().Lease == 0 || d.applied < d.core.Commit() || d.hidesState() {
+	if d.core.Settings().Lease == 0 || d.applied < d.core.Commit() || d.hidesState() || d.findings().Bars(finding.Answers) {
 		return 0
 	}
 	return d.core.LeaseEnd()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
@@ -67,6 +68,21 @@ func (h *Host) awaitOpened(ctx context.Context) error {
 		return replica.ContextError(ctx)
 	}
 	return nil
+}
+
+// Pause waits for a heartbeat interval. It returns an error if the host does not run, or ctx ends.
+func (h *Host) Pause(ctx context.Context) error {
+	if err := h.awaitOpened(ctx); err != nil {
+		return err
+	}
+	select {
+	case <-time.After(h.settings.HeartbeatInterval):
+		return nil
+	case <-h.done:
+		return proto.StoppedError(h.settings.ID, h.Err())
+	case <-ctx.Done():
+		return replica.ContextError(ctx)
+	}
 }
 
 // Node is raft.Host.Node.

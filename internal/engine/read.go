@@ -31,7 +31,7 @@ func (n *Node) Read(ctx context.Context, options proto.ReadOptions) (proto.Index
 func (n *Node) readUntilDone(ctx context.Context, options proto.ReadOptions) (proto.Index, error) {
 	for options.Retry = false; ; {
 		index, err := n.Read(ctx, options)
-		if err == nil || errors.Is(err, proto.ErrWitness) {
+		if err == nil || errors.Is(err, proto.ErrWitness) || errors.Is(err, proto.ErrDiverged) {
 			return index, err
 		}
 		if !n.pause(ctx, n.settings.HeartbeatInterval/4) {

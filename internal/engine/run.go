@@ -71,14 +71,15 @@ func (n *Node) awaitStart(ctx context.Context) error {
 		n.pause(ctx, n.settings.HeartbeatInterval)
 		_, err = n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
 	}
-	if errors.Is(err, proto.ErrWitness) { // it serves, and has no state that could lag
+	switch {
+	case errors.Is(err, proto.ErrStopped):
+		<-n.done
+		return cmp.Or(n.Err(), err)
+	case errors.Is(err, proto.ErrWitness), errors.Is(err, proto.ErrDiverged): // it runs, and its state does not lag
 		return nil
-	}
-	if !errors.Is(err, proto.ErrStopped) {
+	default:
 		return err
 	}
-	<-n.done
-	return cmp.Or(n.Err(), err)
 }
 
 // Stop is raft.Node.Stop.

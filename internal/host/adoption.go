@@ -84,7 +84,10 @@ func (o *Offline) checkAdoption(source proto.StorageState) error {
 	switch owner, l := o.log.Owner(), o.label; {
 	case owner != nil && proto.NodeID(owner) != id:
 		return proto.WithSentinel(fmt.Errorf("the data belongs to node %s, and the directory to host %s: want the same ID", id, owner), proto.ErrInvalidChange)
-	case l.state == labelLive:
+	case l.state == labelLive && l.replacesLostDisk && !o.isUnused():
+		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d that its leader has opened: if that is the node's cluster, "+
+			"run the host until the group is healthy, and repeat this", id, o.group), iofs.ErrExist)
+	case l.state == labelLive && !o.isUnused():
 		return proto.WithSentinel(fmt.Errorf("host %s has a replica of group %d: use another group number, or delete that replica", id, o.group), iofs.ErrExist)
 	case l.state == labelAdopting && l.adoption.incarnation != incarnation:
 		return proto.WithSentinel(fmt.Errorf("host %s has begun to adopt another directory as group %d: "+
@@ -98,6 +101,38 @@ func (o *Offline) checkAdoption(source proto.StorageState) error {
 	}
 	return nil
 }
+
+// isUnused reports whether the place has only an empty replica that a leader has opened, because it missed the node. That has
+// never been a member, so nothing counts on it.
+func (o *Offline) isUnused() bool {
+	var s proto.HardState
+	contents := o.log.Contents(uint64(o.group))
+	isIntact := o.Damage() == nil && proto.UnmarshalHardState(&s, contents.State) == nil
+	return o.label.replacesLostDisk && isIntact && contents.Last.Index == 0 && s.VotedFor == "" && s.Fingerprint == [16]byte{}
+}
+
+// Supersede completes an adoption that has nothing left to do, and reports whether this is one. The cluster of the source has then
+// replaced it by a replica in this place, which has all its entries.
+func (o *Offline) Supersede(source proto.StorageState, token uint64) (bool, error) {
+	if o.label.state != labelLive || o.Damage() != nil || o.IsOutdated() {
+		return false, nil
+	}
+	own, err := o.Storage().Load()
+	if err != nil {
+		return false, err
+	}
+	is, was := own.HardState, source.HardState
+	isSuccessor := is.ID == was.ID && is.Fingerprint == was.Fingerprint && is.Incarnation != was.Incarnation && !is.Removed &&
+		proto.IsOfWitness(&is) == proto.IsOfWitness(&was) && foundingOf(is) == foundingOf(was)
+	if !isSuccessor || !o.label.replacesLostDisk || !replica.HasBeenMember(own) || own.Commit < source.Last {
+		return false, nil
+	}
+	next := o.label
+	next.adoption = adoption{token, was.Incarnation}
+	return true, o.writeLabel(next, false)
+}
+
+func foundingOf(s proto.HardState) uint64 { return lastConfiguration(s).Founding }
 
 // Activate ends an adoption. From then on the replica starts with the host.
 func (o *Offline) Activate() error {

@@ -123,3 +123,9 @@ func stateOf(k wal.KeyRemains) (s proto.HardState, isKnown bool) {
 	}
 	return s, true
 }
+
+// isLone reports whether the last configuration of a replica has one member.
+func isLone(s proto.HardState) bool {
+	c := lastConfiguration(s)
+	return len(c.Members)+len(c.Vacancies) == 1
+}

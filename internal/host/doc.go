@@ -7,14 +7,15 @@
 //   - admission.go: when the application discards the state of an earlier replica.
 //   - listening.go: how the host waits for existing groups in place of their initial members.
 //   - stand_in.go: how it tells initial members of its groups, in place of replicas that do not run.
-//   - older_copy.go: how it finds that its log has lost writes, and gives up all replicas.
+//   - findings.go: what it knows about itself and about each replica, for package finding to judge.
+//   - older_copy.go: how it finds that its log has lost writes, and gives up all replicas. state_check.go: how they wait for that.
 //   - damaged_log.go: how it starts on a log whose records are damaged.
 //   - label.go: what the log keeps about each group beside its hard state, tombstones too. label_writes.go: how that changes.
 //   - writer.go: one write and one sync for all replicas. log_share.go: how they divide the log.
 //   - offline.go: a host that does not run. adoption.go, restore.go: how that gets the data of a node, or of backups.
 //   - node_dirs.go: the directories of nodes that lie among the groups by mistake.
 //   - addresses.go: one address for each peer, whatever the groups believe.
-//   - rosters.go: how hosts tell each other of their replicas. findings.go: the second clusters and the poisoned groups that this shows.
+//   - rosters.go: how hosts tell each other of their replicas. roster_findings.go: the second clusters and the poisoned groups that this shows.
 //   - pulses.go: the links on which idle groups sleep. roll.go: how they send heartbeats to a host that has returned.
 //     disk_watch.go: what they miss of the disk. probes.go: which peers this host can call.
 //

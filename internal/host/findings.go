@@ -2,90 +2,117 @@ package host
 
 import (
 	"errors"
-	"slices"
+	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
-// findings is what the rosters say about the group of a tenant.
-type findings struct {
-	otherClusters []proto.NodeID // hosts, sorted
-	isTold        bool           // the replica knows them
-	isPoisoned    bool
-}
-
-// isFailure reports whether a replica has ended for what an update of the application may mend. Lost data is no such thing.
-func isFailure(err error) bool {
-	others := []error{proto.ErrRemoved, proto.ErrCorrupt, proto.ErrOtherDisk, proto.ErrChangeInProgress, proto.ErrStopped}
-	return err != nil && !slices.ContainsFunc(others, func(other error) bool { return errors.Is(err, other) })
-}
-
-// IsPoisoned reports whether the application has stopped so many replicas of the group that no majority was left, and one
-// of them has not been started since. Only an update can mend such a group.
-func (t *Tenant) IsPoisoned() bool {
-	t.host.rosters.mu.Lock()
-	defer t.host.rosters.mu.Unlock()
-	return t.findings.isPoisoned
-}
-
-// compareRosters renews the findings of all tenants, and tells the replicas of other clusters.
-func (h *Host) compareRosters() {
-	r := &h.rosters
-	others, failures := r.compare(h.settings.ID)
-	for _, t := range h.Tenants() {
-		found := findings{otherClusters: others[t.Group], isPoisoned: len(failures[t.Group]) > 0 && t.isPoisonedBy(failures[t.Group])}
-		r.mu.Lock()
-		isNews := !slices.Equal(found.otherClusters, t.findings.otherClusters) || !t.findings.isTold && len(found.otherClusters) > 0
-		found.isTold = true
-		t.findings = found
-		if own := r.own[t.Group]; found.isPoisoned && own.Failure == proto.Failed {
-			own.Failure = proto.Poisoned
-			r.own[t.Group], r.version = own, r.version+2
-		}
-		r.mu.Unlock()
-		if isNews && h.serving(t.Group) == t {
-			t.replica.ReportOtherClusters(found.otherClusters)
+// Findings returns what the host knows about itself.
+func (h *Host) Findings() (r finding.Record) {
+	r.AddError(finding.Unchecked, h.checkStates())
+	r.AddError(finding.Incomplete, h.checkComplete())
+	for _, link := range h.Links() {
+		if link.IsAbsent {
+			r.AddError(finding.Seeking, h.CheckFound(link.Peer))
 		}
 	}
+	return r
 }
 
-// compare returns the hosts that serve another cluster under the number of a group, and the failures of each group's replicas
-// by host.
-func (r *rosters) compare(self proto.NodeID) (others map[proto.GroupID][]proto.NodeID, failures map[proto.GroupID]map[proto.NodeID]proto.Failure) {
-	others, failures = map[proto.GroupID][]proto.NodeID{}, map[proto.GroupID]map[proto.NodeID]proto.Failure{}
-	note := func(id proto.NodeID, e proto.RosterEntry) {
-		if e.Failure != proto.NotFailed {
-			if failures[e.Group] == nil {
-				failures[e.Group] = map[proto.NodeID]proto.Failure{}
-			}
-			failures[e.Group][id] = e.Failure
-		}
+// CheckFound returns an error while a peer may be back without its disk, and without hearing from this host.
+func (h *Host) CheckFound(peer proto.NodeID) error {
+	if !h.IsSought(peer) {
+		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, group := range proto.SortedKeys(r.own) {
-		note(self, r.own[group])
-	}
-	for _, id := range proto.SortedKeys(r.peers) {
-		p := r.peers[id]
-		p.hasFinding = false
-		for _, e := range p.entries {
-			if own := r.own[e.Group]; differ(own.Fingerprint, e.Fingerprint) || differ(own.Founding, e.Founding) {
-				others[e.Group], p.hasFinding = append(others[e.Group], id), true
-			} else {
-				note(id, e)
-			}
-		}
-	}
-	return others, failures
+	return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", peer)
 }
 
-// differ reports whether two numbers are both known, and not the same.
-func differ(a, b uint64) bool { return a != 0 && b != 0 && a != b }
+// Findings returns what the status of the replica shows, and what only its host knows. [Tenant.Poison] is apart, because it
+// may change while the replica sleeps.
+func (t *Tenant) Findings(s *proto.Status, options proto.ReadyOptions) finding.Record {
+	r := s.Findings(options)
+	if r.Has(finding.Starting | finding.Stopped) { // its status shows nothing of its disk
+		r.Merge(t.storedFindings())
+	}
+	switch _, err := t.Ended(); {
+	case errors.Is(err, proto.ErrRemoved), r.Has(finding.Stopped) && t.removedAt() > 0:
+		r.Add(finding.Removed, "its group has removed it")
+	case !r.Has(finding.Stopped) && t.isJoining(s):
+		r.Add(finding.Joining, "it is new to its group")
+	}
+	return r
+}
 
-// isPoisonedBy reports whether the failed members are too many, or one of them remembers that they were.
-func (t *Tenant) isPoisonedBy(failures map[proto.NodeID]proto.Failure) bool {
-	c := t.Configuration()
-	works := func(id proto.NodeID) uint64 { return proto.BoolToUint(failures[id] == proto.NotFailed) }
-	return slices.ContainsFunc(c.Members, func(m proto.Member) bool { return failures[m.ID] == proto.Poisoned }) || len(c.Members) > 0 && c.QuorumValue(works) == 0
+// Poison returns what the rosters add to [Tenant.Findings].
+func (t *Tenant) Poison() (r finding.Record) {
+	if t.inRosters().isPoisoned {
+		r.Add(finding.Poisoned, "the application has failed on a majority of the group")
+	}
+	return r
+}
+
+// storedFindings returns what the log shows about the replica, whether or not that runs.
+func (t *Tenant) storedFindings() (r finding.Record) {
+	r.AddError(finding.OlderCopy, t.checkCurrent())
+	r.AddError(finding.Unreadable, t.Damage())
+	s, _ := t.host.stored(t.Group)
+	if proto.IsOfWitness(&s) {
+		r.Add(finding.Witness, "it is a witness")
+	}
+	if learned(s).Divergence.IsOpen() {
+		r.Add(finding.Diverged, "its state is not known to agree with the majority's")
+	}
+	return r
+}
+
+// learned returns what a replica has learned. It is zero if it cannot be read, which the start of the replica reports.
+func learned(s proto.HardState) (l proto.Learned) {
+	if l.Unmarshal(s.Learned) != nil {
+		return proto.Learned{}
+	}
+	return l
+}
+
+// removedAt returns the entry as of which the replica has recorded that it is no member, or 0. One that has given up its
+// incarnation is marked as removed too, but its id is still a member.
+func (t *Tenant) removedAt() proto.Index {
+	s, _ := t.host.stored(t.Group)
+	if !s.Removed {
+		return 0
+	}
+	at := learned(s).DismissedAt
+	if c := lastConfiguration(s); c.Slot(s.ID).ID == "" {
+		at = max(at, c.Index)
+	}
+	return at
+}
+
+// lastConfiguration is zero if there is none, or it cannot be read.
+func lastConfiguration(s proto.HardState) proto.Configuration {
+	if n := len(s.Configurations); n > 0 {
+		if c, err := proto.DecodeConfiguration(s.Configurations[n-1].Index, s.Configurations[n-1].Data); err == nil {
+			return c
+		}
+	}
+	return proto.Configuration{}
+}
+
+// isJoining reports whether a replica with this status is new to its group, replaces no other, and has not caught up yet.
+func (t *Tenant) isJoining(s *proto.Status) bool {
+	if r := t.running(); r != nil && r.HasLostDisk() || s.Has(proto.CauseApplyStalled) {
+		return false
+	}
+	if t.isAddition || t.isNewcomer() {
+		isBehind := s.Has(proto.CauseNotMember) || s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp)
+		return s.LeaderCommitIndex == 0 || isBehind && s.Leader != "" // without one it may have missed its promotion
+	}
+	return t.mayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
+}
+
+// isNewcomer reports whether a leader that counts on no replica of this host has asked for this one.
+func (t *Tenant) isNewcomer() bool {
+	t.host.mu.RLock()
+	defer t.host.mu.RUnlock()
+	return t.origin == byAddition && t.host.missed[t.Group] == 0
 }

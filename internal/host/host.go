@@ -45,6 +45,7 @@ type Host struct {
 	closed       error                   // why no replica begins any more
 	refusals     map[proto.GroupID]error // why the application has not opened these lately
 	refusedUntil time.Duration
+	check        stateCheck
 	hasPeers     bool
 	listensUntil time.Duration                   // see hasListened
 	missed       map[proto.GroupID]time.Duration // until when a leader is taken to count on a replica that is not here
@@ -130,6 +131,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		return nil, errors.Join(store.DiskError(err), log.Abandon())
 	}
 	h.openedAt = env.Now()
+	h.check = stateCheck{len(h.tenants), h.openedAt + patientTimeouts*settings.ElectionTimeout}
 	if len(settings.Peers) > 0 {
 		h.publishAddresses() // nobody else has the host yet
 	}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"fmt"
-	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -13,8 +12,7 @@ import (
 //
 // A state machine that is ahead of its log counts as proof too. It may only be the wrong one, but after a change of the
 // leader nothing else shows that the log has gone back. A replica that seems alone in its group is not
-// spared, because the lost entries may have added members. Only a host that has no peer in any group goes on, because
-// no repair could bring its replicas back.
+// spared, because the lost entries may have added members.
 
 // identity is a replica as its group knows it. A repair changes the incarnation, and a recovery the fingerprint.
 type identity struct {
@@ -62,12 +60,7 @@ func (t *Tenant) reportOlderCopy(finding error) {
 	s, _ := h.stored(t.Group)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	isNews := h.outdated[t.Group].incarnation != s.Incarnation // even if the replica was recovered since
-	hasPeers := slices.ContainsFunc(proto.SortedKeys(h.tenants), func(group proto.GroupID) bool {
-		s, _ := h.stored(group)
-		return !isLone(s)
-	})
-	if isNews && hasPeers && len(h.tenants) > 1 { // its own mark records that the others have had theirs
+	if h.outdated[t.Group].incarnation != s.Incarnation { // otherwise it is no news, even if the replica was recovered since
 		h.markOutdated(fmt.Sprintf("in group %d %s", t.Group, proto.ErrorText(finding)))
 	}
 }
@@ -83,20 +76,10 @@ func (h *Host) markOutdated(proof string) {
 	h.outdatedBy = proof
 	h.queueMarks(groups)
 	for _, group := range groups {
-		if t := h.tenants[group]; t.state == serving {
+		if t := h.tenants[group]; t.state <= serving && t.replica != nil {
 			t.abortIfOutdated()
 		}
 	}
-}
-
-// isLone reports whether the last configuration of a replica has one member.
-func isLone(s proto.HardState) bool {
-	if len(s.Configurations) == 0 {
-		return false
-	}
-	last := s.Configurations[len(s.Configurations)-1]
-	c, err := proto.DecodeConfiguration(last.Index, last.Data)
-	return err == nil && len(c.Members)+len(c.Vacancies) == 1
 }
 
 // abortIfOutdated has an outdated replica stop, or ask for a repair. The host's mu is held.

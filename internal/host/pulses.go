@@ -52,7 +52,7 @@ func (h *Host) Pulse() (alarm time.Duration) {
 		alarm = p.exchange.Tick(now, h.stall() > 0)
 	})
 	if isRunning {
-		alarm = min(alarm, h.advanceRosters(sharing))
+		alarm = min(alarm, h.advanceRosters(sharing), h.advanceStateCheck())
 	}
 	return alarm
 }

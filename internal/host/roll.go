@@ -144,8 +144,8 @@ func (h *Host) hasRegainedGroupWith(peer proto.NodeID) bool {
 	return false
 }
 
-// CheckComplete returns an error while groups may count on replicas that the host lacks.
-func (h *Host) CheckComplete() error {
+// checkComplete returns an error while groups may count on replicas that the host lacks.
+func (h *Host) checkComplete() error {
 	if missed := h.missedGroups(); len(missed) > 0 {
 		return fmt.Errorf("leaders may expect replicas that it has not opened: %d in all, the first of group %d", len(missed), missed[0])
 	}
@@ -171,22 +171,4 @@ func (h *Host) missedGroups() []proto.GroupID {
 		}
 	}
 	return proto.SortedKeys(h.missed)
-}
-
-// IsJoining reports whether a replica with this status is new to its group, replaces no other, and has not caught up yet.
-func (t *Tenant) IsJoining(s *proto.Status) bool {
-	if t.hasLostDisk() || s.Has(proto.CauseApplyStalled) {
-		return false
-	}
-	if t.isAddition {
-		isBehind := s.Has(proto.CauseNotMember) || s.Has(proto.CauseNotVoting) || s.Has(proto.CauseCatchingUp)
-		return s.LeaderCommitIndex == 0 || isBehind && s.Leader != "" // without one it may have missed its promotion
-	}
-	return t.mayResumeAddition() && s.Has(proto.CauseNotMember) && s.LastIndex == 0
-}
-
-func (t *Tenant) hasLostDisk() bool {
-	t.host.mu.RLock()
-	defer t.host.mu.RUnlock()
-	return t.replica != nil && t.replica.HasLostDisk()
 }

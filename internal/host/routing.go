@@ -81,7 +81,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 		return t, nil
 	case t != nil && t.state == opening:
 		return nil, fmt.Errorf("%w: the replica of group %d on host %s is starting", proto.ErrNotAccepted, group, id)
-	case t != nil && !(isInvited && errors.Is(t.err, proto.ErrRemoved)): // whoever has stopped it must start it
+	case t != nil && !(isInvited && errors.Is(t.err, proto.ErrRemoved) && (call.configuration == 0 || call.configuration > t.removedAt())): // whoever has stopped it must start it
 		return nil, t.stoppedError()
 	case !isInvited:
 		return nil, h.absentError(group)
@@ -116,7 +116,8 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 type invitation struct {
 	from             proto.NodeID
 	address, cluster string
-	isQuestion       bool // the leader asks for the incarnation, in order to add it; false if it only misses the one of a vacancy
+	configuration    proto.Index // the last one of the leader, in a heartbeat. It lists a removed member until it knows that to be committed
+	isQuestion       bool        // the leader asks for the incarnation, in order to add it; false if it only misses the one of a vacancy
 }
 
 // invitationIn returns the invitation for a host in a request. No other request opens a replica.
@@ -127,10 +128,10 @@ func invitationIn(request proto.PeerRequest, id proto.NodeID) (invitation, bool)
 	}
 	switch r := request.(type) {
 	case *proto.VoteRequest:
-		return invitation{h.From, r.Address, r.Cluster, r.Added == 0}, h.Disk == proto.WhichIncarnation
+		return invitation{h.From, r.Address, r.Cluster, 0, r.Added == 0}, h.Disk == proto.WhichIncarnation
 	case *proto.Heartbeat: // it states its members and its cluster once a heartbeat has failed
 		incarnation, isListed := proto.FindIncarnation(r.Members, id)
-		return invitation{h.From, r.LeaderAddress, r.Cluster, false}, isListed && incarnation == h.Disk && r.LeaderAddress != ""
+		return invitation{h.From, r.LeaderAddress, r.Cluster, r.Configuration, false}, isListed && incarnation == h.Disk && r.LeaderAddress != ""
 	default:
 		return invitation{}, false
 	}

@@ -2,13 +2,13 @@ package host
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"sync"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/replica/budget"
 	"github.com/raft/raft/internal/store"
@@ -33,6 +33,7 @@ type Tenant struct {
 	directory  replica.Directory
 	origin     origin
 	invitation *proto.Learned // see replica.Settings
+	hasData    bool           // of an earlier run
 	isAddition bool           // the replica has begun with this run, and [Host.isUnexpected] held for its group then
 
 	label    label    // immutable but for hasOldState, which belongs to whoever opens the state machine
@@ -41,7 +42,7 @@ type Tenant struct {
 
 	// Guarded by the host's mu.
 	state   tenantState
-	replica *replica.Replica // immutable once it serves
+	replica *replica.Replica // immutable once it is set
 	held    heldRequest      // that has opened it
 	err     error            // why it has ended
 	denials int              // other initial members that know nothing of the group
@@ -50,7 +51,7 @@ type Tenant struct {
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state
 	addresses    map[proto.NodeID]string // what the replica wishes; guarded by the book's mu
-	findings     findings                // guarded by the lock of the rosters
+	findings     rosterFindings          // guarded by the lock of the rosters
 	members      []proto.NodeID          // guarded by the lock of the pulses
 
 	mu        sync.Mutex // guards what follows
@@ -74,6 +75,7 @@ type heldRequest struct {
 
 func (h *Host) newTenant(group proto.GroupID, l label, o origin) *Tenant {
 	t := &Tenant{Group: group, host: h, label: l, origin: o, forwarded: budget.Loan{Pool: &h.Budgets.Proposals}}
+	t.hasData = !t.IsNew()
 	t.directory = replica.Directory{
 		FS: vfs.Lazy(h.settings.FS, h.settings.Dir), Path: h.settings.Dir + groupsDir + "/" + dirName(group, l.generation),
 		LastState:  func() []byte { return h.log.Contents(t.key()).State },
@@ -145,6 +147,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	}
 	s.Procedures.MayHaveLostDisk = s.Procedures.Join && len(t.label.peers) == 0 && t.label.generation == 1 // a deleted one does not return unasked
 	s.Core.IsInvited = s.Core.Join && len(t.label.peers) == 0 && t.origin != byCreate
+	s.Core.Repairs = s.Core.Repairs && (t.isAsked() || t.removedAt() == 0) // no leader would agree
 	s.Procedures.IsHosted = true
 	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
 }
@@ -165,7 +168,7 @@ func (t *Tenant) OpenStorage() (storage *store.HostedStorage, returning *proto.T
 		returning, err = replica.ResumeRepair(t.directory, t.host.settings.ID)
 	}
 	if err == nil {
-		err = cmp.Or(t.checkCurrent(), t.Damage())
+		err = t.storedFindings().Check(finding.Votes)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -182,21 +185,32 @@ func (t *Tenant) LogBytes() int64 {
 	return own
 }
 
-// Listen passes the requests of the group to a replica from now on. It may be called again.
+// Listen passes the requests of the group to a replica, as soon as it may vote. It may be called again.
 func (t *Tenant) Listen(r *replica.Replica) {
 	h := t.host
 	h.mu.Lock()
 	held := t.held
 	t.held = (heldRequest{})
-	if t.state == opening {
-		t.state, t.replica = serving, r
+	if t.state == opening && t.replica == nil {
+		t.noteChecked()
+		t.replica = r
 		t.abortIfOutdated() // since OpenStorage
-		t.passOnHolders()
+		t.serveOrWait()
 	}
 	h.mu.Unlock()
 	if held.request != nil {
-		r.Receive(held.request, held.respond)
+		h.Receive(held.request, held.respond)
 	}
+}
+
+// running returns the replica from its start to its end, and otherwise nil.
+func (t *Tenant) running() *replica.Replica {
+	t.host.mu.RLock()
+	defer t.host.mu.RUnlock()
+	if t.state > serving {
+		return nil
+	}
+	return t.replica
 }
 
 // End records that the replica has stopped, or could not begin. err is nil after a clean stop. A tenant that has
@@ -211,11 +225,12 @@ func (t *Tenant) End(err error) {
 	} else {
 		t.standIn()
 	}
-	if isFailure(err) && !t.IsNew() {
+	if errors.Is(err, proto.ErrApplication) && !t.IsNew() {
 		t.editRoster(func(e *proto.RosterEntry) { e.Failure = proto.Failed })
 	}
 	h.mu.Lock()
 	held := t.held
+	t.noteChecked()
 	t.state, t.held, t.err = stopped, heldRequest{}, err
 	refusal := t.stoppedError()
 	if t.IsNew() {

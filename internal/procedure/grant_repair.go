@@ -110,7 +110,6 @@ func (p *grantRepair) slot(m *StepContext) (proto.Slot, error) {
 	case isWitness && !s.Witness && isKindKnown: // the cluster would lose a copy of its state
 		err = fmt.Errorf("%w: %s is a data member: start it without Config.Witness", proto.ErrInvalidChange, id)
 	case m.WithholdsState:
-		m.emit(driver.ConsentWithheld{})
 		err = fmt.Errorf("%w: the leader's own state may differ from the majority's", proto.ErrNotAccepted)
 	case p.state != grantStart && s.Generation != p.generation:
 		err = fmt.Errorf("%w: %s was changed since it was admitted", proto.ErrChangeInProgress, id)

@@ -13,6 +13,9 @@ type Divergence struct {
 	VoidUpTo Index // findings of others up to here are outdated, as after a change of the version
 }
 
+// IsOpen reports whether the state differs or may differ.
+func (v Divergence) IsOpen() bool { return v.At > 0 || v.IsUncertain }
+
 func (v *Divergence) fields(c *codec) {
 	number(c, &v.At)
 	c.text(&v.Version, MaxNameBytes)

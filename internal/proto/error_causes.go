@@ -50,6 +50,9 @@ var ErrNoChecksum = errors.New("the view of the state machine has no checksum")
 // ErrOlderCopy says that a storage lacks data that the node once had. It counts as damage.
 var ErrOlderCopy = errors.New("its storage is an older copy, or has lost data")
 
+// ErrApplication marks a failure of the application's code, which an update of it may mend.
+var ErrApplication = errors.New("the application has failed")
+
 // OrUnknown returns reason, or a placeholder if reason is empty.
 func OrUnknown(reason string) string {
 	if reason == "" {

@@ -6,42 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/raft/raft/internal/proto/finding"
 )
-
-// Condition is the part of readiness that also decides which voter should lead.
-type Condition struct {
-	DiskStalled bool
-	Restoring   bool
-	Lag         uint64 // committed entries that are not applied
-	isUnknown   bool   // there is a leader, and the lag behind it is not known yet
-	CatchingUp  bool
-	Stalled     bool
-	Diverged    bool
-}
-
-// IsBehind reports whether the check "applied" fails. maxLag is raft.ReadyOptions.MaxLag.
-func (c Condition) IsBehind(maxLag uint64) bool {
-	return c.Stalled || c.isUnknown || c.Lag > cmp.Or(maxLag, DefaultMaxLag) || maxLag == 0 && c.CatchingUp
-}
 
 // LagBetween returns how many committed entries are not applied. After a repair the state may be ahead.
 func LagBetween(applied, commit Index) uint64 { return uint64(commit - min(applied, commit)) }
 
-// DefaultMaxLag is the lag, in entries, that IsBehind allows if maxLag is 0.
+// DefaultMaxLag is the lag, in entries, that a ready node may have if ReadyOptions.MaxLag is 0.
 const DefaultMaxLag = 10_000
-
-// Condition derives the node's condition from its status.
-func (s Status) Condition() Condition {
-	return Condition{
-		DiskStalled: s.Has(CauseDiskStalled),
-		Restoring:   s.Receiving != nil || s.Has(CauseRestoring),
-		Lag:         LagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)),
-		isUnknown:   s.Has(CauseCatchingUp) && s.Leader != "" && s.LeaderCommitIndex == 0,
-		CatchingUp:  s.Has(CauseCatchingUp),
-		Stalled:     s.Has(CauseApplyStalled),
-		Diverged:    s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID),
-	}
-}
 
 // ReadyOptions is raft.ReadyOptions.
 type ReadyOptions struct {
@@ -73,33 +46,54 @@ func (r Readiness) Err() error {
 	return errors.New(strings.Join(failures, "; "))
 }
 
-// Readiness judges whether a node can serve. raft.Status.Readiness lists the checks.
-func (s Status) Readiness(options ReadyOptions) Readiness {
-	c := s.Condition()
-	behind := s.Reason
-	if maxLag := cmp.Or(options.MaxLag, DefaultMaxLag); c.Lag > maxLag {
-		behind = fmt.Sprintf("%d committed entries are not applied, want at most %d", c.Lag, maxLag)
+// Findings returns what a status shows about its node. It is all that other processes learn.
+func (s Status) Findings(options ReadyOptions) (r finding.Record) {
+	add := func(f finding.Set, holds bool, because string) {
+		if holds {
+			r.Add(f, OrUnknown(because))
+		}
 	}
-	r := Readiness{
-		newCheck("node", s.Has(CauseStarting) || s.Has(CauseStopped) || s.Has(CauseRepairing), s.Reason),
-		newCheck("disk", c.DiskStalled || s.Has(CauseDiskFull) && s.LeaderCommitIndex > s.LastIndex, s.Reason),
-		newCheck("snapshot", c.Restoring, "a snapshot is replacing the state"),
-		newCheck("applied", c.IsBehind(options.MaxLag) || options.MaxLag == 0 && s.Has(CauseLogBehind), behind),
-		newCheck("state", c.Diverged, "it differs from the majority's"),
+	lag, maxLag := LagBetween(s.AppliedIndex, max(s.CommitIndex, s.LeaderCommitIndex)), cmp.Or(options.MaxLag, DefaultMaxLag)
+	if lag > maxLag {
+		r.Add(finding.Lagging, fmt.Sprintf("%d committed entries are not applied, want at most %d", lag, maxLag))
 	}
-	if options.WithoutLeader {
-		return r
-	}
-	return append(r,
-		newCheck("member", s.Has(CauseNotMember), s.Reason),
-		newCheck("voter", s.Has(CauseNotVoting) || s.Has(CauseCannotCommit), s.Reason),
-		newCheck("leader", s.Leader == "" && s.Role != Leader || s.Has(CauseCutOff), s.Reason),
-	)
+	isLagUnknown := s.Has(CauseCatchingUp) && s.Leader != "" && s.LeaderCommitIndex == 0
+	compared := cmp.Or(s.Comparison, &Comparison{})
+	add(finding.Stopped, s.Has(CauseStopped), s.Reason)
+	add(finding.Starting, s.Has(CauseStarting) || s.Has(CauseRepairing), s.Reason)
+	add(finding.DiskFails, s.Has(CauseDiskStalled) || s.Has(CauseDiskFull) && s.LeaderCommitIndex > s.LastIndex, s.Reason)
+	add(finding.Restoring, s.Receiving != nil || s.Has(CauseRestoring), "a snapshot is replacing the state")
+	add(finding.Lagging, s.Has(CauseApplyStalled) || isLagUnknown || options.MaxLag == 0 && (s.Has(CauseCatchingUp) || s.Has(CauseLogBehind)), s.Reason)
+	add(finding.Diverged, slices.Contains(compared.Differing, s.ID), "its state differs from the majority's")
+	add(finding.Diverged, s.Has(CauseDiverged), "its state is not known to agree with the majority's")
+	add(finding.Split, compared.Split, "the members' states differ and no majority agrees")
+	add(finding.NotMember, s.Has(CauseNotMember), s.Reason)
+	add(finding.NotVoting, s.Has(CauseNotVoting) || s.Has(CauseCannotCommit), s.Reason)
+	add(finding.Leaderless, s.Leader == "" && s.Role != Leader || s.Has(CauseCutOff) || s.Has(CauseNoCommit), s.Reason)
+	add(finding.Witness, s.ID != "" && Configuration{Members: s.Members}.Witness() == s.ID, "it is a witness")
+	return r
 }
 
-func newCheck(name string, fails bool, failure string) Check {
-	if !fails {
-		return Check{Name: name}
+// Checks returns the names of a node's checks. raft.Status.Readiness explains them.
+func (o ReadyOptions) Checks() []string {
+	if o.WithoutLeader {
+		return checks[:slices.Index(checks, "member")]
 	}
-	return Check{Name: name, Failure: OrUnknown(failure)}
+	return checks
+}
+
+var checks = []string{"node", "disk", "snapshot", "applied", "state", "member", "voter", "leader"}
+
+// Readiness judges whether a node can serve.
+func (s Status) Readiness(options ReadyOptions) Readiness {
+	return options.Judge(s.Findings(options))
+}
+
+// Judge returns the checks of a node with these findings.
+func (o ReadyOptions) Judge(found finding.Record) Readiness {
+	r := make(Readiness, len(o.Checks()))
+	for i, name := range o.Checks() {
+		r[i] = Check{name, found.Failure(name)}
+	}
+	return r
 }

@@ -81,6 +81,8 @@ const (
 	CauseLogBehind      Cause = "log_behind"      // its log lacks committed entries, and gets none
 	CauseCannotCommit   Cause = "cannot_commit"   // it votes, but its disk is full, and the others commit without it
 	CauseOneCopy        Cause = "one_copy"        // the cluster has a witness, and only one data member votes and keeps up
+	CauseDiverged       Cause = "diverged"        // its own state has differed or may have, and has not agreed since
+	CauseNoCommit       Cause = "no_commit"       // its leader has committed no entry of its own term, so reads wait
 )
 
 // ScrubStatus is the result of reading and checking the log and the snapshots of a node.

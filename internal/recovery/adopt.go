@@ -24,6 +24,9 @@ import (
 //
 // A repetition begins at step 1 unless the replica is active, because the source may have run since. The notice is
 // written once, and only the place with its token passes step 3. So at most one copy ever becomes active.
+//
+// A host that runs before the adoption may be given a replica by the leader. An empty one is replaced. One that has taken the
+// place of the source, and has all its entries, stays: it gets the token in place of steps 1 and 2.
 
 // AdoptDataDir is AdoptDir for directories of the operating system.
 func AdoptDataDir(hostDir, nodeDir string, group proto.GroupID, draw func() uint64) error {
@@ -172,16 +175,11 @@ func (a *adoption) move(source *openStorage, survivor Survivor, target *host.Off
 	if a.notice != nil {
 		token = a.notice.Token
 	}
-	if err := target.BeginAdoption(state, token); err != nil {
-		return err
+	isSuperseded, err := target.Supersede(state, token)
+	if err == nil && !isSuperseded {
+		err = a.copy(source, state, survivor, target, token)
 	}
-	if err := copyLog(source, state, target, a.group); err != nil {
-		return err
-	}
-	if err := copyFiles(a.fs, a.nodeDir, target.Dir()); err != nil {
-		return err
-	}
-	if err := checkCopy(target.Storage(), survivor); err != nil {
+	if err != nil {
 		return err
 	}
 	if a.notice == nil {
@@ -193,4 +191,18 @@ func (a *adoption) move(source *openStorage, survivor Survivor, target *host.Off
 		return err
 	}
 	return target.Activate()
+}
+
+// copy takes steps 1 and 2.
+func (a *adoption) copy(source *openStorage, state proto.StorageState, survivor Survivor, target *host.Offline, token uint64) error {
+	if err := target.BeginAdoption(state, token); err != nil {
+		return err
+	}
+	if err := copyLog(source, state, target, a.group); err != nil {
+		return err
+	}
+	if err := copyFiles(a.fs, a.nodeDir, target.Dir()); err != nil {
+		return err
+	}
+	return checkCopy(target.Storage(), survivor)
 }

@@ -29,7 +29,7 @@ type Survivor struct {
 	Departing          *proto.Member  `json:"departing,omitempty"`
 	OlderCopy          bool           `json:"older_copy,omitempty"`
 	Witness            bool           `json:"witness,omitempty"`
-	diverged           bool
+	Diverged           bool           `json:"diverged,omitempty"`
 }
 
 // String returns what an operator needs to know before a recovery.
@@ -46,8 +46,8 @@ func (s Survivor) String() string {
 	if s.OlderCopy {
 		snapshot += "; its host has found its directory to be an older copy, so it may lack acknowledged entries"
 	}
-	if s.diverged {
-		snapshot += "; its state differs from the majority's"
+	if s.Diverged {
+		snapshot += "; its state differs from the majority's, or may"
 	}
 	return fmt.Sprintf("node %s of cluster %x: its log ends at entry %d of term %d, and is known to be committed up to entry %d; %s; the members are %s",
 		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, proto.Configuration{Members: s.Members})
@@ -184,7 +184,7 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
-		CheckpointIndex: checkpoint.Index, Witness: c.IsWitness(), diverged: c.IsDiverged(),
+		CheckpointIndex: checkpoint.Index, Witness: c.IsWitness(), Diverged: c.WithholdsState() || c.IsSuspect(v.Snapshot),
 	}, nil
 }
 

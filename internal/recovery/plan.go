@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // The plan of a recovery is a function of the survivors, in any order. So machines that are given the same descriptions agree on
@@ -87,15 +88,33 @@ func candidateOf(host proto.NodeID, r *ReplicaSurvivor) (c candidate, err error)
 	return c, err
 }
 
-// isMember reports whether the replica belongs to its group, as far as it knows.
-func (c candidate) isMember() bool { return c.members.Slot(c.ID).IsMember() || c.Departing != nil }
+// findings returns what the description shows.
+func (c candidate) findings() (r finding.Record) {
+	add := func(f finding.Set, holds bool, because string) {
+		if holds {
+			r.Add(f, because)
+		}
+	}
+	r.Add(finding.Unreadable, c.Problem)
+	add(finding.Removed, c.Problem == "" && !c.members.Slot(c.ID).IsMember() && c.Departing == nil, "it is not a member")
+	add(finding.OlderCopy, c.OlderCopy, "its directory is an older copy")
+	add(finding.Witness, c.Witness, "it is a witness, and has no state")
+	add(finding.Diverged, c.Diverged, "its state is not known to agree with the majority's")
+	return r
+}
+
+func (c candidate) cannotVote() bool { return c.findings().Bars(finding.Votes) }
+
+func (c candidate) cannotSurvive() bool { return c.findings().Bars(finding.Recovery) }
 
 // planGroup also returns the members that the newest replica knows. It returns nothing if no replica is a member.
 func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
-	usable := slices.DeleteFunc(slices.Clone(replicas), func(c candidate) bool { return c.Problem != "" || !c.isMember() })
+	var usable []candidate
 	for _, c := range replicas {
-		if c.Problem != "" {
-			g.Warning = fmt.Sprintf("the replica on %s is left as it is, and may have had more entries: %s", c.ID, c.Problem)
+		if c.Problem != "" { // nothing is known of its log
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, and may have had more entries: %s", c.ID, c.Problem))
+		} else if c.findings().Counts(finding.Recovery) {
+			usable = append(usable, c)
 		}
 	}
 	if len(usable) == 0 {
@@ -116,11 +135,12 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 	}
 	survivor := newest
 	if g.HasMajority = hasMajority(own); !g.HasMajority {
-		if own = slices.DeleteFunc(own, func(c candidate) bool { return c.Witness }); len(own) == 0 {
-			g.addWarning(fmt.Sprintf("the replica on %s is a witness, and no intact one has a state: restore the group from a backup", newest.ID))
+		sound := slices.DeleteFunc(slices.Clone(own), candidate.cannotSurvive)
+		if len(sound) == 0 {
+			g.addWarning(lackOfSurvivor(own))
 			return g, newest.Members
 		}
-		survivor = slices.MaxFunc(own, compareCandidates)
+		survivor = slices.MaxFunc(sound, compareCandidates)
 		g.recoverFrom(survivor, replicas)
 		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == survivor.ID })
 	}
@@ -128,20 +148,33 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 	return g, newest.Members
 }
 
+// lackOfSurvivor says why none of these replicas is recovered, and what an operator can do.
+func lackOfSurvivor(replicas []candidate) string {
+	var reasons []string
+	for _, c := range replicas {
+		reasons = append(reasons, fmt.Sprintf("on %s %v", c.ID, c.findings().Check(finding.Recovery)))
+	}
+	advice := "restore the group from a backup"
+	if slices.ContainsFunc(replicas, func(c candidate) bool { return !c.Witness }) {
+		advice += ", or accept such a state by recovering that replica alone"
+	}
+	return fmt.Sprintf("no intact replica has a sound state (%s): %s", strings.Join(reasons, "; "), advice)
+}
+
 // compareCandidates returns a positive number if a is the better survivor.
 func compareCandidates(a, b candidate) int {
-	return cmp.Or(a.compareLog(b), compareBool(!a.Witness, !b.Witness), compareBool(!a.OlderCopy, !b.OlderCopy),
+	return cmp.Or(a.compareLog(b), compareBool(b.cannotSurvive(), a.cannotSurvive()), compareBool(b.cannotVote(), a.cannotVote()),
 		compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), spread(a, b))
 }
 
-// discard gives up the replicas that have nothing which the survivor lacks. Once a survivor is recovered, its log cannot show
-// that of a witness.
+// discard gives up the replicas that have nothing which the survivor lacks. One that could not be the survivor may have a later
+// log. Once a survivor is recovered, its own log cannot show that.
 func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
 	for _, c := range replicas {
 		switch {
-		case c.Witness && (c.Cluster != survivor.Cluster || c.compareLog(survivor) > 0):
-			g.addWarning(fmt.Sprintf("the witness on %s is left as it is, because it may have acknowledged entries that %s lacks: "+
-				"read its log, and then delete it", c.ID, survivor.ID))
+		case c.cannotSurvive() && (c.Cluster != survivor.Cluster || c.compareLog(survivor) > 0):
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, but it may have acknowledged entries that %s lacks: "+
+				"read its log, and then delete it", c.ID, c.findings().Check(finding.Recovery), survivor.ID))
 		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
 		default:
@@ -157,14 +190,13 @@ func (g *GroupRecovery) addWarning(text string) {
 func (g *GroupRecovery) recoverFrom(survivor candidate, replicas []candidate) {
 	g.Survivor, g.LacksSnapshot = survivor.ID, LacksSnapshot(survivor.Survivor)
 	isLater := func(c candidate) bool {
-		return !c.Witness && c.Cluster == survivor.Cluster && c.compareLog(survivor) > 0
+		return !c.findings().Counts(finding.Recovery) && c.Cluster == survivor.Cluster && c.compareLog(survivor) > 0
 	}
-	switch i := slices.IndexFunc(replicas, isLater); {
-	case g.Warning != "":
-	case i >= 0:
-		g.Warning = fmt.Sprintf("the replica on %s has a later log, but is not a member, and is left as it is", replicas[i].ID)
-	case survivor.OlderCopy:
-		g.Warning = fmt.Sprintf("the directory of %s is an older copy, and may lack acknowledged entries", survivor.ID)
+	if i := slices.IndexFunc(replicas, isLater); i >= 0 {
+		g.addWarning(fmt.Sprintf("the replica on %s has a later log, but is not a member, and is left as it is", replicas[i].ID))
+	}
+	if survivor.OlderCopy {
+		g.addWarning(fmt.Sprintf("the directory of %s is an older copy, and may lack acknowledged entries", survivor.ID))
 	}
 }
 
@@ -183,9 +215,10 @@ func (c candidate) hasLaterHistory(old candidate) bool {
 	return c.members.Founding == old.members.Founding && proto.HistoryOf(c.LastTerm) > proto.HistoryOf(old.Term)
 }
 
-// supersedes reports whether c is the survivor of a recovery that has left old behind. Only a witness may have had a longer log.
+// supersedes reports whether c is the survivor of a recovery that has left old behind. Only a replica that could
+// not be the survivor may have had a longer log.
 func (c candidate) supersedes(old candidate) bool {
-	return c.IsJustRecovered && (c.isRecoveredFrom(old) || old.Witness && c.hasLaterHistory(old))
+	return c.IsJustRecovered && (c.isRecoveredFrom(old) || old.cannotSurvive() && c.hasLaterHistory(old))
 }
 
 // hasMajority reports whether one of the replicas can win an election with the votes of the others (thesis §3.6.1).
@@ -194,9 +227,9 @@ func hasMajority(replicas []candidate) bool {
 		votes := func(id proto.NodeID) uint64 {
 			return proto.BoolToUint(slices.ContainsFunc(replicas, func(voter candidate) bool {
 				isCounted := !proto.IncarnationsDiffer(c.members.Incarnation(id), voter.Incarnation)
-				return voter.ID == id && voter.Cluster == c.Cluster && isCounted && !voter.OlderCopy && voter.compareLog(c) <= 0
+				return voter.ID == id && voter.Cluster == c.Cluster && isCounted && !voter.cannotVote() && voter.compareLog(c) <= 0
 			}))
 		}
-		return !c.OlderCopy && c.members.Slot(c.ID).Role != proto.Learner && c.members.QuorumValue(votes) > 0
+		return !c.cannotVote() && c.members.Slot(c.ID).Role != proto.Learner && c.members.QuorumValue(votes) > 0
 	})
 }

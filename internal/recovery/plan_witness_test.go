@@ -34,8 +34,8 @@ func TestPlanNeverRecoversAWitnessNorDiscardsItsLaterEntries(t *testing.T) {
 		warning string
 	}{
 		"equal logs": {[]HostSurvivor{hostOfFive("a", 10), hostOfFive("w", 10)}, GroupRecovery{Survivor: "a", Discards: []proto.NodeID{"w"}}, "^$"},
-		"later log":  {[]HostSurvivor{hostOfFive("a", 10), hostOfFive("w", 20)}, GroupRecovery{Survivor: "a"}, "^the witness on w is left as it is"},
-		"repeated":   {[]HostSurvivor{recovered, hostOfFive("w", 20)}, GroupRecovery{HasMajority: true}, "^the witness on w is left as it is"},
+		"later log":  {[]HostSurvivor{hostOfFive("a", 10), hostOfFive("w", 20)}, GroupRecovery{Survivor: "a"}, "^the replica on w is left as it is: it is a witness"},
+		"repeated":   {[]HostSurvivor{recovered, hostOfFive("w", 20)}, GroupRecovery{HasMajority: true}, "^the replica on w is left as it is: it is a witness"},
 		"majority":   {[]HostSurvivor{hostOfFive("a", 10), hostOfFive("b", 9), hostOfFive("w", 20)}, GroupRecovery{HasMajority: true}, "^$"},
 		"alone":      {[]HostSurvivor{hostOfFive("w", 20)}, GroupRecovery{}, "restore the group from a backup"},
 	} {

@@ -70,7 +70,7 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 		case g.Survivor != id && !isDiscarded:
 		case isDiscarded && is.ReplicaSurvivor == nil:
 		case is.ReplicaSurvivor != nil && g.Survivor == id && is.isRecoveredFrom(was):
-		case is.ReplicaSurvivor == nil || is.Problem != "" || is.Cluster != was.Cluster || is.Incarnation != was.Incarnation || is.compareLog(was) != 0:
+		case is.ReplicaSurvivor == nil || is.findings().Set != was.findings().Set || is.Cluster != was.Cluster || is.Incarnation != was.Incarnation || is.compareLog(was) != 0:
 			return nil, nil, fmt.Errorf("%w: group %d on %s has changed since it was inspected, and nothing is done: inspect all survivors again",
 				proto.ErrInvalidChange, g.Group, id)
 		case isDiscarded:

@@ -260,12 +260,12 @@ func (a *applier) execute() (err error) {
 	a.lastCommand = a.commands[len(a.commands)-1].Index
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack())
+			err = ofApplication(fmt.Errorf("state machine panicked at entry %d: %v\n%s", at, p, debug.Stack()))
 		}
 	}()
 	if a.machine.ApplyBatch != nil {
 		if err := a.machine.ApplyBatch(a.commands, a.results); err != nil {
-			return fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err)
+			return ofApplication(fmt.Errorf("state machine could not apply entries %d to %d: %w", at, a.lastGathered(), err))
 		}
 		return nil
 	}
@@ -335,7 +335,7 @@ func (a *applier) lastGathered() (last proto.Index) {
 func (a *applier) capture(task *driver.CaptureTask) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack())
+			err = ofApplication(fmt.Errorf("state machine panicked while it was asked for a snapshot of entry %d: %v\n%s", task.Metadata.Index, p, debug.Stack()))
 		}
 	}()
 	captured := driver.StateCaptured{Job: proto.SnapshotJob{Metadata: task.Metadata, Backup: task.Backup, ForChecksum: task.ForChecksum}}

@@ -211,7 +211,7 @@ func (r *Replica) Status(now time.Duration) proto.Status {
 	s.AddReason(proto.CauseNotAdmitted, r.blockedReason)
 	r.hasLostDisk.CompareAndSwap(false, r.ticket != nil || r.driver.HasLostDisk(now))
 	var shortfall *driver.Shortfall
-	if found := r.driver.Shortfall(now); found != (driver.Shortfall{}) {
+	if found := r.driver.Shortfall(now); found.Vacant+found.NewVoter+found.Awaited != "" || found.Missing != nil {
 		shortfall = new(driver.Shortfall)
 		*shortfall = found
 	}

@@ -34,6 +34,8 @@ func (a *Retries) MayRetry(ctx context.Context, err error) bool {
 			a.unanswered++
 		}
 		return ctx.Err() == nil
+	case errors.Is(err, proto.ErrDiverged): // only another member can answer
+		return false
 	case errors.Is(err, proto.ErrNotLeader), errors.Is(err, proto.ErrUnreachable), proto.IsTemporary(err):
 		return ctx.Err() == nil
 	default:

@@ -6,6 +6,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // What a host tells a replica that may be asleep. Any goroutine may call these methods.
@@ -42,6 +43,9 @@ func (r *Replica) GroupSeen(peer proto.NodeID) { r.Post(core.ClusterSeen{Peer: p
 func (r *Replica) ReportOtherClusters(hosts []proto.NodeID) {
 	r.Post(driver.OtherClustersFound{Hosts: hosts})
 }
+
+// ReportHost tells the replica which findings about its host hold for it.
+func (r *Replica) ReportHost(found finding.Set) { r.Post(driver.HostFound{Set: found}) }
 
 // SpaceChanged has the replica measure its disk space.
 func (r *Replica) SpaceChanged() { r.Post(driver.SpaceChanged{}) }

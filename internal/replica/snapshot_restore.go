@@ -25,7 +25,7 @@ func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
 	defer func() {
 		a.restoring.Store(nil)
 		if p := recover(); p != nil {
-			err = fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack())
+			err = ofApplication(fmt.Errorf("state machine panicked while it restored the snapshot of entry %d: %v\n%s", id.Index, p, debug.Stack()))
 		}
 	}()
 	reader, err := store.SnapshotsOf(a.storage).OpenSnapshot(id)
@@ -69,7 +69,7 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 	read := &progress{SnapshotTransfer: proto.SnapshotTransfer{Index: index, Total: uint64(reader.DataSize())}, began: a.now()}
 	a.restoring.Store(read)
 	err := a.machine.Restore(a.ctx, io.TeeReader(reader, read), reader.DataSize())
-	return cmp.Or(reader.Err(), err) // the state machine may have taken a failed read for the end
+	return cmp.Or(reader.Err(), ofApplication(err)) // the state machine may have taken a failed read for the end
 }
 
 func (a *applier) restoreSessions(reader *snapshot.Reader) error {

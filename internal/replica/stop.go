@@ -28,7 +28,15 @@ func (r *Replica) Abort(cause error) { r.Post(driver.NodeFailed{Err: cause}) }
 func (r *Replica) ReportPanic(panicked error) {
 	err := fmt.Errorf("raft: node %s: %w", r.ID(), panicked)
 	r.env.Warn("recover from a panic", err) // the node may have stopped already
-	r.Abort(err)
+	r.Abort(ofApplication(err))
+}
+
+// ofApplication marks an error of the application's code, or returns nil.
+func ofApplication(err error) error {
+	if err == nil {
+		return nil
+	}
+	return proto.WithSentinel(err, proto.ErrApplication)
 }
 
 // Stop ends all waits, and makes all further calls fail. cause is nil if nothing went wrong.

@@ -54,6 +54,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 	}
 	r.receiving.noteEnd(in.events)
 	w := in.advance(d, now)
+	d.AbandonIfDiverged(r.applier.claimAll, &w)
 	v := d.View()
 	r.lease.publish(v.LeaseEnd, v.Applied) // before anything of this step leaves
 	r.turnMeter.observe(now, &in, &w, &v, r.files)
@@ -234,7 +235,7 @@ func (r *Replica) Apply(task driver.ApplyTask) {
 		if p := recover(); p != nil {
 			fault = fmt.Sprintf("panicked: %v\n%s", p, debug.Stack())
 		}
-		r.Abort(fmt.Errorf("raft: node %s: %s %s", r.ID(), callee, fault))
+		r.Abort(ofApplication(fmt.Errorf("raft: node %s: %s %s", r.ID(), callee, fault)))
 	}()
 	err := r.applier.run(&task)
 	returned = true

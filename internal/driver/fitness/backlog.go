@@ -127,12 +127,8 @@ func (b *Backlog) IsLogStuck(now time.Duration, p Position) bool {
 //
 // isElectedBehind says that the node leads, and answers no caller until it has applied the entries of earlier leaders.
 func (b *Backlog) Penalty(now time.Duration, p Position, isElectedBehind bool) Penalty {
-	lag := proto.Condition{
-		Lag:        proto.LagBetween(p.Applied, b.highest(p)),
-		CatchingUp: b.IsCatchingUp(p) && p.Applied < b.highest(p),
-		Stalled:    b.Stall(now, p) > 0,
-	}
-	switch isSlow, isBehind := p.Applied < b.Reachable(p) && now >= b.currentUntil, lag.IsBehind(0); {
+	isBehind := b.Stall(now, p) > 0 || proto.LagBetween(p.Applied, b.highest(p)) > proto.DefaultMaxLag || b.IsCatchingUp(p) && p.Applied < b.highest(p)
+	switch isSlow := p.Applied < b.Reachable(p) && now >= b.currentUntil; {
 	case isSlow && (isBehind || isElectedBehind):
 		return Unready
 	case isSlow, isBehind:

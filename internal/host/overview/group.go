@@ -1,12 +1,12 @@
 package overview
 
 import (
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/reach"
 	"github.com/raft/raft/internal/store"
 )
@@ -44,12 +44,14 @@ type GroupStatus struct {
 	LastRepair time.Time
 
 	Transfers []proto.GroupTransfer
+
+	Findings finding.Record // not in raft.GroupStatus
 }
 
 // LongLogReason is the trouble of a replica for which [host.Tenant.HasUsedLogShare] holds.
 const LongLogReason = "its log exceeds its share of LogBytes, and is not compacted yet"
 
-// poisonedReason precedes the trouble of a replica for which [host.Tenant.IsPoisoned] holds.
+// poisonedReason precedes the trouble of a replica whose group is poisoned.
 const poisonedReason = "the application has failed on a majority of the group, which holds up no update; "
 
 // urgency sorts the groups. What concerns one replica comes before what a lost host does to thousands.
@@ -72,11 +74,8 @@ var stateByUrgency = [...]string{"stopped", "unready", "leaderless", "degraded",
 type groupView struct {
 	GroupStatus
 	urgency urgency
-	failed  proto.Readiness // nil if all checks pass
 	members []proto.NodeID
 	node    *Replica // nil unless it runs
-
-	risk string // why the group may not outlast the loss of a host, although the replica is ready
 }
 
 // counts reports whether a group may count on the replica.
@@ -93,9 +92,9 @@ func (v *groupView) worsen(u urgency, reason string) {
 	}
 }
 
-// addRisk is worsen for a finding that must hold up a rolling update.
-func (v *groupView) addRisk(u urgency, reason string) {
-	v.risk = reason
+// addRisk is worsen for a finding that the status of the replica does not show.
+func (v *groupView) addRisk(f finding.Set, u urgency, reason string) {
+	v.Findings.Add(f, reason)
 	if u < v.urgency { // an earlier reason tells more
 		v.worsen(u, reason)
 	}
@@ -112,20 +111,24 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 		Changing:     s.Joint || s.ConfigurationIndex > s.CommitIndex,
 		WitnessBytes: s.WitnessBytes, OneCopySince: s.OneCopySince, RetainedFrom: s.RetainedFrom, RetentionLost: s.RetentionLost,
 	}}
-	readiness := s.Readiness(options)
-	unready := readiness.Err()
-	if unready != nil {
-		v.failed = readiness
+	v.Findings = t.Findings(&s, options)
+	if v.Findings.Has(finding.Diverged) && !s.Has(proto.CauseDiverged) { // it does not run
+		v.Causes = append(slices.Clip(v.Causes), proto.CauseDiverged)
 	}
 	switch {
-	case s.Has(proto.CauseStopped):
+	case v.Findings.Has(finding.Removed):
+		if v.Causes = slices.DeleteFunc(v.Causes, func(c proto.Cause) bool { return c == proto.CauseStopped }); len(v.Causes) == 0 {
+			v.Causes = nil
+		}
+		v.set(urgencyRemoved, "its group has removed it, so it can be deleted")
+	case v.Findings.Has(finding.Stopped):
 		v.set(urgencyStopped, s.Reason)
-	case t.IsJoining(&s):
+	case v.Findings.Has(finding.Joining):
 		v.set(urgencyJoining, s.Reason)
 	case s.Has(proto.CauseNoLeader):
 		v.set(urgencyLeaderless, s.Reason)
-	case unready != nil:
-		v.set(urgencyUnready, unready.Error())
+	case v.Findings.Bars(finding.Readiness) && options.Judge(v.Findings).Err() != nil:
+		v.set(urgencyUnready, options.Judge(v.Findings).Err().Error())
 	case slices.ContainsFunc(lastingCauses, s.Has):
 		v.set(urgencyOwnTrouble, s.Reason)
 	case s.Has(proto.CauseOneCopy):
@@ -140,7 +143,7 @@ func viewOf(t *host.Tenant, n *Replica, s proto.Status, options proto.ReadyOptio
 		}
 	}
 	if n != nil && s.Role == proto.Leader {
-		v.addShortfall()
+		v.addShortfall(t)
 	}
 	return v
 }
@@ -157,16 +160,19 @@ func (v *groupView) setMembers(members []proto.Member) {
 }
 
 // addShortfall adds what only a leader knows of the other members.
-func (v *groupView) addShortfall() {
+func (v *groupView) addShortfall(t *host.Tenant) {
 	s := v.node.Replica.Shortfall()
 	v.Promoting = s.Awaited
 	if s.Vacant != "" {
 		v.worsen(urgencyPeerTrouble, string(s.Vacant)+" has not returned with the data directory that was admitted")
 	}
-	if s.NewVoter != "" {
-		v.addRisk(urgencyPeerTrouble, "voter "+string(s.NewVoter)+" is not known to have caught up")
-	} else if s.Missing != "" {
-		v.addRisk(urgencyPeerTrouble, "voter "+string(s.Missing)+" does not take part, although its host answers")
+	if s.NewVoter != "" && !t.AwaitsUpdate(s.NewVoter) {
+		v.addRisk(finding.Shortfall, urgencyPeerTrouble, "voter "+string(s.NewVoter)+" is not known to have caught up")
+	}
+	for _, id := range s.Missing {
+		if !t.AwaitsUpdate(id) {
+			v.addRisk(finding.Shortfall, urgencyPeerTrouble, "voter "+string(id)+" does not take part, although its host answers")
+		}
 	}
 }
 
@@ -178,18 +184,15 @@ func viewOfEnded(t *host.Tenant, err error, options proto.ReadyOptions) groupVie
 	}
 	v := viewOf(t, nil, proto.Status{}.Inactive(proto.CauseStopped, reason), options)
 	v.setMembers(t.Configuration().Members)
-	if errors.Is(err, proto.ErrRemoved) {
-		v.Causes = nil
-		v.set(urgencyRemoved, "its group has removed it, so it can be deleted")
-	}
 	return v
 }
 
 // addHostFindings adds what may change while a replica sleeps.
 func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, table reach.Table, now time.Duration) {
 	v.LogBytes = t.LogBytes()
-	if v.urgency < urgencyJoining && t.IsPoisoned() {
-		v.risk, v.failed, v.Reason = "", nil, poisonedReason+v.Reason
+	if poison := t.Poison(); poison.Set != 0 && v.urgency < urgencyJoining {
+		v.Findings.Merge(poison)
+		v.Reason = poisonedReason + v.Reason
 	}
 	if v.node == nil {
 		return
@@ -208,7 +211,7 @@ func (v *groupView) addHostFindings(t *host.Tenant, links *proto.Links, table re
 		v.Damaged = true
 		v.worsen(urgencyOwnTrouble, proto.ErrorText(pass.Err))
 		if store.IsDamage(pass.Err) && !pass.Ended.Before(v.LastRepair) {
-			v.addRisk(urgencyOwnTrouble, "its replica here is damaged")
+			v.addRisk(finding.Damaged, urgencyOwnTrouble, "its replica here is damaged")
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/scrub"
 )
@@ -16,6 +17,7 @@ import (
 // Overview is what raft.HostOverview is made of.
 type Overview struct {
 	Tenants   []*host.Tenant  // that were looked at
+	Findings  finding.Record  // about the host
 	Readiness proto.Readiness // without the check "host"
 	Groups    []GroupStatus   // the most urgent first
 }
@@ -41,25 +43,24 @@ type Viewer struct {
 // Overview looks at all replicas, and wakes none.
 func (h *Viewer) Overview() (o Overview) {
 	var views []groupView
-	incomplete := "it is starting"
-	if h.Host != nil {
-		before := cmp.Or(h.Host.CheckComplete(), h.checkPeersFound()) // first, so that the views include what they have waited for
+	if h.Host == nil {
+		o.Findings.Add(finding.Incomplete, "it is starting")
+	} else {
+		o.Findings = h.Host.Findings() // first, so that the views include what they have waited for
 		o.Tenants = h.Host.Tenants()
-		views, incomplete = h.viewGroups(o.Tenants), ""
-		if err := cmp.Or(before, h.Host.CheckComplete()); err != nil { // a replica may have been deleted meanwhile
-			incomplete = err.Error()
-		}
+		views = h.viewGroups(o.Tenants)
+		o.Findings.Merge(h.Host.Findings()) // a replica may have been deleted meanwhile
 	}
 	if !slices.ContainsFunc(views, groupView.counts) {
-		incomplete = cmp.Or(incomplete, "it is not a member of any group")
-	}
-	if i := slices.IndexFunc(views, func(v groupView) bool { return v.risk != "" }); i >= 0 {
-		incomplete = cmp.Or(incomplete, fmt.Sprintf("group %d: %s", views[i].Group, views[i].risk))
+		o.Findings.Add(finding.Unused, "it is not a member of any group")
 	}
 	if !h.Options.WithoutLeader {
-		o.Readiness = append(o.Readiness, proto.Check{Name: "replicas", Failure: incomplete})
+		failure := cmp.Or(o.Findings.Failure(finding.HostCheck), sumFailures(views, finding.HostCheck))
+		o.Readiness = append(o.Readiness, proto.Check{Name: finding.HostCheck, Failure: failure})
 	}
-	o.Readiness = append(o.Readiness, sumReadiness(views, h.Options)...)
+	for _, name := range h.Options.Checks() {
+		o.Readiness = append(o.Readiness, proto.Check{Name: name, Failure: sumFailures(views, name)})
+	}
 	slices.SortStableFunc(views, func(a, b groupView) int { return cmp.Compare(a.urgency, b.urgency) })
 	o.Groups = make([]GroupStatus, len(views))
 	for i := range views {
@@ -68,37 +69,20 @@ func (h *Viewer) Overview() (o Overview) {
 	return o
 }
 
-// checkPeersFound returns an error while a peer may be back without its disk, and without hearing from this host.
-func (h *Viewer) checkPeersFound() error {
-	for _, link := range h.Host.Links() {
-		if link.IsAbsent && h.Host.IsSought(link.Peer) {
-			return soughtError(link.Peer)
-		}
-	}
-	return nil
-}
-
-func soughtError(peer proto.NodeID) error {
-	return fmt.Errorf("it looks for %s at several addresses, and so cannot tell whether that host is back", peer)
-}
-
-// sumReadiness returns the checks of a node. Each fails if it does for any replica that counts.
-func sumReadiness(views []groupView, options proto.ReadyOptions) proto.Readiness {
-	sum := proto.Status{Role: proto.Leader}.Readiness(options) // it passes all checks
-	for i := range sum {
-		failing := 0
-		for k := range views {
-			if v := &views[k]; v.failed != nil && v.counts() && v.failed[i].Failure != "" {
-				if failing++; failing == 1 {
-					sum[i].Failure = fmt.Sprintf("group %d: %s", v.Group, v.failed[i].Failure)
-				}
+// sumFailures says for which replicas a check fails, or returns "".
+func sumFailures(views []groupView, check string) (first string) {
+	failing := 0
+	for i := range views {
+		if failure := views[i].Findings.Failure(check); failure != "" {
+			if failing++; failing == 1 {
+				first = fmt.Sprintf("group %d: %s", views[i].Group, failure)
 			}
 		}
-		if failing > 1 {
-			sum[i].Failure = fmt.Sprintf("%d groups, such as %s", failing, sum[i].Failure)
-		}
 	}
-	return sum
+	if failing > 1 {
+		return fmt.Sprintf("%d groups, such as %s", failing, first)
+	}
+	return first
 }
 
 // maxViewed is how many replicas are asked for their status at once. Each batch waits behind all turns that are due, which
@@ -147,11 +131,13 @@ func (h *Viewer) beginView(t *host.Tenant, view *groupView) (finish func()) {
 		s := await()
 		*view, n.view = viewOf(t, n, s, options), nil
 		for _, p := range s.Peers {
-			if t.Group == 0 && p.Trouble != "" && slices.Contains(view.members, p.ID) && h.Host.IsSought(p.ID) { // it may get no pulses
-				view.addRisk(urgencyPeerTrouble, soughtError(p.ID).Error())
+			if t.Group == 0 && p.Trouble != "" && slices.Contains(view.members, p.ID) { // it may get no pulses
+				if err := h.Host.CheckFound(p.ID); err != nil {
+					view.addRisk(finding.Shortfall, urgencyPeerTrouble, err.Error())
+				}
 			}
 		}
-		if s.Asleep && len(s.Causes) == 0 && view.risk == "" { // then the options, the time and the links do not matter
+		if s.Asleep && len(s.Causes) == 0 && !view.Findings.Bars(finding.Readiness) { // then the options, the time and the links do not matter
 			kept := *view
 			n.view, n.viewedAt = &kept, turns+1 // valid if the request has caused the only turn since
 		}

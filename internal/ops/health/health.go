@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/proto/quorum"
 )
 
@@ -205,10 +206,22 @@ func Leader(members []raft.MemberStatus) (leader raft.Status) {
 // HasStopped reports whether the status is that of a stopped node.
 func HasStopped(s raft.Status) bool { return slices.Contains(s.Causes, raft.CauseStopped) }
 
-// HasDiverged reports whether the node's state is known to differ from the majority's.
-func HasDiverged(s raft.Status) bool {
-	return s.Comparison != nil && slices.Contains(s.Comparison.Differing, s.ID)
+// Findings returns what a status shows about its node.
+func Findings(s raft.Status) finding.Record { return proto.Status(s).Findings(proto.ReadyOptions{}) }
+
+// GroupFindings returns what the overview of a host shows about a replica, as far as that bars a move.
+func GroupFindings(g raft.GroupStatus) (r finding.Record) {
+	if g.State == raft.GroupStopped {
+		r.Add(finding.Stopped, "does not run")
+	}
+	if slices.Contains(g.Causes, raft.CauseDiverged) {
+		r.Add(finding.Diverged, "has diverged")
+	}
+	return r
 }
+
+// HasDiverged reports whether the node's state differs from the majority's, or may.
+func HasDiverged(s raft.Status) bool { return Findings(s).Has(finding.Diverged) }
 
 // Witness returns the member that a node knows to be a witness, or "".
 func Witness(s raft.Status) raft.NodeID { return proto.Configuration{Members: s.Members}.Witness() }

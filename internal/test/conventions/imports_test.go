@@ -12,19 +12,19 @@ import (
 // mayImport says which packages of this module each package may import, by the last element of their paths.
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
-	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks",
+	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
 	"engine":    "logging workpool guard host overview procedure proto recovery replica store backup scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
-	"overview":  "host proto reach replica store scrub",
-	"host":      "reach replica pulse store proto budget meter vfs wal wire",
+	"overview":  "host proto reach replica store scrub finding",
+	"host":      "reach replica pulse store proto budget meter vfs wal wire finding",
 	"reach":     "proto",
 	"pulse":     "proto",
 	"stepped":   "replica procedure core store proto vfs wal driver",
-	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver feed",
-	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile",
+	"replica":   "procedure core store proto backup budget guard meter prefetch quarantine session snapshot vfs wal wire driver feed finding",
+	"recovery":  "host core store proto backup quarantine snapshot vfs wal crc32c textfile finding",
 	"procedure": "core proto driver fitness",
-	"driver":    "core raftlog prefetch proto quorum crc32c reach addresses compare fitness sleep space witness feed",
+	"driver":    "core raftlog prefetch proto quorum crc32c reach addresses compare fitness sleep space witness feed finding",
 	"feed":      "proto",
 	"witness":   "raftlog proto",
 	"space":     "core raftlog proto",
@@ -35,7 +35,7 @@ var mayImport = map[string]string{
 	"core":      "proto prefetch quorum wire raftlog",
 	"raftlog":   "proto crc32c",
 	"store":     "proto backup guard snapshot vfs wal wire",
-	"proto":     "crc32c guard quorum session wire",
+	"proto":     "crc32c guard quorum session wire finding",
 
 	// These know bytes and integers, and nothing of Raft.
 	"backup":     "crc32c vfs",
@@ -51,10 +51,10 @@ var mayImport = map[string]string{
 	"wire":       "crc32c",
 
 	// These are built on the public package.
-	"admin":     "raft backup health hooks pagestyle recovery",
+	"admin":     "raft backup health hooks pagestyle recovery finding",
 	"raftctl":   "raft backup health placement recovery textfile",
-	"placement": "raft",
-	"health":    "raft proto quorum",
+	"placement": "raft finding health",
+	"health":    "raft proto quorum finding",
 	"rafttest":  "raft stepped proto sim vfs testenv",
 	"mutants":   "testenv",
 	"fixture":   "raft core proto vfs testenv",

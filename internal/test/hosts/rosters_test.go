@@ -91,7 +91,12 @@ func TestPoisonedGroupHoldsUpNoUpdate(t *testing.T) {
 			require.Error(t, err)
 			for _, id := range order {
 				time.Sleep(20 * electionTimeout)
-				f.eventually("all hosts are ready", f.areAllReady)
+				if id == order[2] { // the group serves again, and cannot do without the mended hosts
+					f.awaitReady(order[:2]...)
+					require.ErrorContains(t, f.unready(id), "group 1")
+				} else {
+					f.eventually("all hosts are ready", f.areAllReady)
+				}
 				if id == order[0] {
 					require.Contains(t, f.groupOn(id, 1).Reason, "holds up no update")
 				}

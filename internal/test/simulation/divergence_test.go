@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
@@ -20,17 +21,19 @@ const compareInterval = electionTimeout
 
 // divergenceState is what the checks of comparisons know.
 type divergenceState struct {
-	hasBegun bool
-	isStaged bool                           // see [simulation.leaveToDiverged]
-	wrong    map[proto.Index][]proto.NodeID // by index, the nodes that computed the checksum of a wrong state
-	named    map[proto.NodeID]bool          // the nodes that were ever found to differ
-	nodes    map[*node]*divergenceFinding
+	hasBegun     bool
+	deadEndSince time.Duration                  // see [simulation.watchDeadEnds]; 0: there is none
+	isStaged     bool                           // see [simulation.leaveToDiverged]
+	wrong        map[proto.Index][]proto.NodeID // by index, the nodes that computed the checksum of a wrong state
+	named        map[proto.NodeID]bool          // the nodes that were ever found to differ
+	nodes        map[*node]*divergenceFinding
 }
 
 // divergenceFinding is what a machine has learned about its state, whatever its disk says, and what its operator
 // has done about it.
 type divergenceFinding struct {
 	differs  bool
+	since    time.Duration
 	agreedAt proto.Index
 
 	// The process, disk and state machine that have this knowledge.
@@ -41,9 +44,9 @@ type divergenceFinding struct {
 	fingerprint [16]byte
 	machine     *stateMachine
 
-	stopped   bool // by StopOnDivergence, and the operator has changed nothing since
-	tolerated bool // it runs without StopOnDivergence
-	accepted  bool // it runs under another version, without comparisons
+	stopped      bool // by StopOnDivergence, and the operator has changed nothing since
+	tolerated    bool // it runs without StopOnDivergence
+	isUncompared bool // it runs under another version, without comparisons
 }
 
 func (n *node) finding() *divergenceFinding {
@@ -105,7 +108,7 @@ func (m *stateMachine) sum() uint64 {
 func (n *node) stopsOnDivergence() bool { return n.seed%3 == 0 && !n.finding().tolerated }
 
 func (n *node) checksums() driver.ChecksumSource {
-	if n.finding().accepted || n.isWitness {
+	if n.finding().isUncompared || n.isWitness {
 		return driver.NoChecksums
 	}
 	return (&stateMachine{node: n}).Funcs().ChecksumSource()
@@ -113,8 +116,8 @@ func (n *node) checksums() driver.ChecksumSource {
 
 func (n *node) version() string {
 	switch {
-	case n.finding().accepted:
-		return "accepted"
+	case n.finding().isUncompared:
+		return "uncompared"
 	case n.settings.updates && !n.awaitsUpdate:
 		return "updated"
 	}
@@ -134,30 +137,50 @@ func (n *node) failOverDivergence() {
 	n.world.After(heartbeatInterval, n.start)
 }
 
-// watchDeadEnds has an operator accept the leader's state once the faults are over, if a member needs
-// a snapshot and no voter that works may give one.
+// deadEndTime is how long an operator waits for a leader's state to agree again.
+const deadEndTime = 4 * electionTimeout
+
+// watchDeadEnds has an operator recover the cluster from its leader once the faults are over, if that withholds its state, and
+// no voter that works can take over. Its log has all committed entries.
 func (s *simulation) watchDeadEnds() {
 	s.world.After(heartbeatInterval, s.watchDeadEnds)
-	leader := s.leader()
-	if !s.faultsOver || s.divergence.isStaged || leader == nil || !leader.driver.OwesState() {
-		return
-	}
-	canGive := func(n *node) bool {
+	leader, v := s.leader(), &s.divergence
+	canTakeOver := func(n *node) bool {
 		return n.driver != nil && leader.driver.MayHandOverTo(n.id) && !n.driver.WithholdsState()
 	}
-	if slices.ContainsFunc(s.healthyMembers(), canGive) {
-		return
+	switch {
+	case !s.faultsOver || v.isStaged || leader == nil || !leader.driver.WithholdsState() || slices.ContainsFunc(s.healthyMembers(), canTakeOver):
+		v.deadEndSince = 0
+	case v.deadEndSince == 0:
+		v.deadEndSince = s.world.Now()
+	case s.world.Now() >= v.deadEndSince+deadEndTime:
+		v.deadEndSince = 0
+		leader.acceptState()
 	}
-	leader.acceptState()
 }
 
-// acceptState restarts a node under another version and without comparisons, so that it gives its state to others.
 func (n *node) acceptState() {
+	n.world.Count("wrong states that an operator accepted")
+	n.recoverAlone()
+}
+
+// restartUncompared restarts a node under another version and without comparisons. That must not make its state right.
+func (n *node) restartUncompared() {
 	f := n.finding()
 	n.kill()
-	*f = divergenceFinding{tolerated: true, accepted: true}
-	n.world.Count("wrong states that an operator accepted")
+	f.tolerated, f.isUncompared = true, true
+	n.world.Count("diverged members restarted without comparisons")
 	n.start()
+}
+
+// checkAnswered requires that a node answers no call that has begun since it knows that its state differs.
+func (n *node) checkAnswered(op *sim.Operation, err error) {
+	if f := n.finding(); err == nil && f.differs && f.epoch == n.epoch && op.Call > f.since {
+		n.judge.Failf("a diverged member answers nothing", "%s answers %q", n.id, op.Command)
+	}
+	if errors.Is(err, proto.ErrDiverged) {
+		n.world.Count("calls that a diverged member refused")
+	}
 }
 
 // updateFinding updates the judge's copy of a node's knowledge. A process must know what the previous one had on
@@ -180,7 +203,7 @@ func (n *node) updateFinding() *divergenceFinding {
 	f.disk, f.fingerprint = c.Settings().Incarnation, c.Settings().Fingerprint
 	switch {
 	case c.IsDiverged() && !f.differs:
-		f.differs, f.change = true, lastChange
+		f.differs, f.since, f.change = true, n.world.Now(), lastChange
 	case !c.WithholdsState() && f.differs:
 		f.differs, f.change, f.agreedAt = false, lastChange, n.driver.Comparison().Index
 		if wrong := n.divergence.wrong[f.agreedAt]; n.machine.wrong && slices.Equal(wrong, []proto.NodeID{n.id}) {
@@ -283,7 +306,7 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 	isSound := func(n *node) bool {
 		return !isWrong(n) && !n.lost && !n.keptAway && !s.divergence.named[n.id]
 	}
-	isAccepted := func(n *node) bool { return n.finding().accepted }
+	isUncompared := func(n *node) bool { return n.finding().isUncompared }
 	isOwed := func() bool {
 		leader := s.leader()
 		return leader == nil || slices.ContainsFunc(s.healthyMembers(), isWrong) && s.isQuorum(s.withoutWitness(leader.driver.Configuration()), isSound)
@@ -300,7 +323,7 @@ func (s *simulation) awaitNaming(stop func() bool) error {
 			s.commitsSoon(stop) // a sleeping group compares only after an entry
 		}
 	}
-	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isAccepted) {
+	if !s.divergence.hasBegun || !isOwed() || slices.ContainsFunc(s.nodes, isUncompared) {
 		return nil
 	}
 	for began := s.world.Now(); !stop() && (s.leader() == nil || isWrong(s.leader()) || slices.ContainsFunc(s.healthyDataMembers(), not(namesAll))); {
@@ -361,8 +384,14 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 		n.start()
 	}
 	wait(8 * electionTimeout)
-	if wrong == s.leader() && wrong.driver.OwesState() && s.random.IntN(2) == 0 {
+	if wrong == s.leader() && wrong.driver.OwesState() && s.random.IntN(2) == 0 { // the others do not return
+		s.divergence.isStaged = false
 		wrong.acceptState()
+		wait(8 * electionTimeout)
+		return nil
+	}
+	if wrong == s.leader() && s.random.IntN(2) == 0 {
+		wrong.restartUncompared()
 		wait(8 * electionTimeout)
 	}
 	for _, n := range ahead {

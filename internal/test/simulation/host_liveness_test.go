@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
@@ -80,8 +81,8 @@ func (r *hostRun) checkEnding() error {
 // checkComplete requires that each host finds out that it has all its replicas, and that its sleeping voters count.
 func (r *hostRun) checkComplete() error {
 	for _, m := range r.machines {
-		if !r.within(40, func() bool { return m.shared == nil || m.shared.CheckComplete() == nil }) {
-			return fmt.Errorf("liveness: host %d is not complete: %w", m.number, m.shared.CheckComplete())
+		if !r.within(40, func() bool { return m.shared == nil || m.shared.Findings().Check(finding.Backups) == nil }) {
+			return fmt.Errorf("liveness: host %d is not complete: %w", m.number, m.shared.Findings().Check(finding.Backups))
 		}
 		if i := slices.IndexFunc(m.replicas, (*node).isJoiningInItsSleep); i >= 0 {
 			return fmt.Errorf("the voter on host %d sleeps, and counts as joining: %s", m.number, m.replicas[i].simulation)
@@ -95,7 +96,7 @@ func (n *node) isJoiningInItsSleep() bool {
 		return false
 	}
 	status := n.replica.Status(n.clock.Now())
-	return n.tenant.IsJoining(&status)
+	return n.tenant.Findings(&status, proto.ReadyOptions{}).Has(finding.Joining)
 }
 
 // checkMeters requires that the sum of a host's meters counts an election for each of its leaders.

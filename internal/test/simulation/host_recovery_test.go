@@ -23,6 +23,12 @@ func (h hostInjector) LoseMajority(i int) {
 	if m.mendBit != nil { // a recovery refuses a damaged log
 		return
 	}
+	n.recoverHosted()
+}
+
+// recoverHosted is [node.recoverAlone] on a host.
+func (n *node) recoverHosted() {
+	m := n.host
 	m.crash(vfs.CrashKill, 0)
 	before := m.disk.Files()
 	if !n.recoverDir(host.GroupPath(hostDir, fmt.Sprint(n.group))) {
@@ -30,13 +36,13 @@ func (h hostInjector) LoseMajority(i int) {
 	}
 	isOld := func(name string) bool { return before[name] != nil }
 	m.offlineFiles = append(m.offlineFiles, slices.DeleteFunc(segmentsIn(m.disk.Files()), isOld)...)
-	for _, other := range g.nodes {
+	for _, other := range n.nodes {
 		if other != n {
 			other.discardReplica()
 		}
 		other.lost = false
 	}
-	h.world.Poll(func() bool { // after the callers that these stops have answered, whose results belong to the old history
+	n.world.Poll(func() bool { // after the callers that these stops have answered, whose results belong to the old history
 		n.startRecovered()
 		return true
 	})

@@ -31,6 +31,7 @@ func (n *node) propose(op *sim.Operation, ended func()) {
 func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) {
 	op.Return = n.world.Now()
 	n.checkServed(n.isWitness, "a command", err)
+	n.checkAnswered(op, err)
 	var unknown *proto.OutcomeUnknownError
 	switch {
 	case err == nil:

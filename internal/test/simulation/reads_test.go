@@ -54,6 +54,7 @@ func (n *node) readRegister(client int, command string, options proto.ReadOption
 	isWitness := n.isWitness
 	n.read(options, timeout, func(index proto.Index, err error) {
 		n.checkServed(isWitness, "a read", err)
+		n.checkAnswered(op, err)
 		op.Return, op.Outcome = n.world.Now(), sim.Refused
 		switch {
 		case err == nil:

@@ -70,11 +70,20 @@ func (m injector) LoseMajority(i int) {
 	if m.faultsOver || m.twin != nil || !n.inUse || n.isUnsound() || n.retired || n.last == 0 || n.isWitness {
 		return
 	}
-	for _, other := range m.nodes {
+	n.recoverAlone()
+}
+
+// recoverAlone makes a node the only member of its cluster.
+func (n *node) recoverAlone() {
+	if n.host != nil {
+		n.recoverHosted()
+		return
+	}
+	for _, other := range n.nodes {
 		other.kill()
 	}
 	if n.recoverDir("data") {
-		m.beginHistory(n)
+		n.beginHistory(n)
 	}
 }
 

@@ -32,7 +32,7 @@ var requiredEvents = []string{
 	"logs corrupted", "snapshots corrupted", "scrubs that found nothing", "scrubs that found damage", "damage found at a start",
 	"disks set aside", "state machines that outlived their log", "storage repaired", "backups checked",
 	"backups restored", "comparisons that agreed", "states that diverged", "diverged members named", "diverged members that all had to name",
-	"turns in which a snapshot was withheld",
+	"turns in which a snapshot was withheld", "calls that a diverged member refused",
 	"waits for room", "waits for room given up", "commands given up in the queue", "errors of state machines returned", "commands applied singly",
 	"reads without a turn", "reads that shared a group", "statuses checked", "calls on stopped nodes",
 	"resolutions checked", "resolutions given up", "resolutions that came too late",

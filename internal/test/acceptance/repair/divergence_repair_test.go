@@ -99,26 +99,6 @@ func TestFindingReachesTheNextDisk(t *testing.T) {
 	})
 }
 
-// No comparison can clear c while it alone has its version.
-func TestUnverifiedLeaderHandsOverForARepair(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		versions := map[raft.NodeID]string{}
-		options := fixture.Repairing(t, fixture.Comparing, func(config *raft.Config) { config.ApplicationVersion = versions[config.ID] })
-		options.Machine = fixture.NewSumming
-		c := fixture.StartFilled(t, 3, options)
-		c.InjectFlaw("c")
-		versions["c"] = "2"
-		c.Restart("c")
-		time.Sleep(2 * fixture.CompareEvery)
-		c.MakeLeader("c")
-		c.Stop("b")
-		c.Corrupt("b", fixture.LogFiles, "command 7")
-		c.Start("b")
-		c.Eventually(time.Minute, "a new disk", func() bool { return c.Status("b").Repairs == 1 })
-	})
-}
-
 func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -155,23 +135,16 @@ func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 		c.Corrupt("c", fixture.LogFiles, "command 25")
 		require.NoError(t, os.Remove(filepath.Join(c.ReplicaDir("c"), "cluster")))
 		c.Restart("a", "b") // so no member remembers the divergence
-		var chunks atomic.Int64
-		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			if _, isChunk := message.(*raft.InstallSnapshot); isChunk && from == "c" {
-				chunks.Add(1)
-			}
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
 			call, ok := message.(*raft.ForwardRequest)
 			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
 		})
 		c.Start("c")
 		c.Eventually(time.Minute, "c is repaired", func() bool { return c.Status("c").Repairs > 0 })
-		c.AwaitReady("c")
-		c.TakeSnapshot("c")
-		c.MakeLeader("c")
-		c.Join("d")
-		require.NoError(t, c.Node("c").AddLearner(t.Context(), fixture.Member("d")))
 		time.Sleep(2 * convergeTime)
-		require.Equal(t, c.Applied("a"), c.Applied("d"))
-		require.Zero(t, chunks.Load())
+		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
+		_, err := c.Node("c").ReadIndex(fixture.TimeoutContext(t))
+		require.ErrorIs(t, err, raft.ErrDiverged)
+		require.ErrorIs(t, c.Node(c.Leader()).TransferLeadership(fixture.TimeoutContext(t), "c"), raft.ErrTransferFailed)
 	})
 }

@@ -236,10 +236,10 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 				} else {
 					c.Options.Each = func(_ raft.NodeID, config *raft.Config) { change(config) }
 					c.Start("c")
+					c.Restart("a") // a majority has its version
 				}
-				time.Sleep(2 * convergeTime)
+				time.Sleep(2 * fixture.CompareEvery)
 				require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
-				c.Options.Each = nil
 				c.Stop("c")
 				c.Start("c")
 				time.Sleep(2 * fixture.CompareEvery)
@@ -248,28 +248,6 @@ func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A new version says nothing about the state, so a rolling upgrade must not spread a state that differs.
-func TestUpgradedMemberStillWithholdsItsState(t *testing.T) {
-	testenv.Slow(t)
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		version := "1"
-		c := fixture.StartCompared(t, 3, func(config *raft.Config) { config.ApplicationVersion = version })
-		c.InjectFlaw("c")
-		c.TakeSnapshot("c")
-		c.Stop("c")
-		version = "2"
-		c.Start("c")
-		time.Sleep(2 * fixture.CompareEvery)
-		c.MakeLeader("c")
-		c.Join("d")
-		require.NoError(t, c.Node("c").AddLearner(t.Context(), fixture.Member("d")))
-		time.Sleep(2 * fixture.CompareEvery)
-		require.Equal(t, c.Applied("a"), c.Applied("d"))
-		require.False(t, c.Differs("d"), "c alone is no majority of its version")
-	})
 }
 
 func TestSnapshotFromTheTimeOfDivergenceIsNotUsed(t *testing.T) {
@@ -324,8 +302,9 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 			if restarts { // and so has the flaw again
 				c.Stop("c")
 				c.Start("c")
-				refuses.Store(false)
-				c.AwaitReady("c")
+				time.Sleep(electionTimeout)
+				requireNoAnswers(t, c.Node("c"), "replace this member")
+				return
 			}
 			c.MakeLeader("c")
 			c.Join("d")
@@ -364,38 +343,32 @@ func TestLastSoundMemberIsNotBlamed(t *testing.T) {
 	})
 }
 
-func TestWaysOutForADivergedSoleVoter(t *testing.T) {
+func TestOnlyARecoveryAcceptsTheStateOfADivergedSoleVoter(t *testing.T) {
 	t.Parallel()
-	for name, accept := range fixture.Sample(map[string]func(c *fixture.Cluster, version *string){
-		"another version": func(_ *fixture.Cluster, version *string) { *version = "2" },
-		"a recovery": func(c *fixture.Cluster, _ *string) {
-			survivor, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
-			require.NoError(c.T, err)
-			require.Contains(c.T, survivor.String(), "its state differs")
-		},
-	}, "a recovery") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				version, options := "1", fixture.Directories(t)
-				options.Machine, options.Ended = fixture.NewSumming, fixture.MayBeRemoved
-				options.Configure = func(config *raft.Config) { fixture.Comparing(config); config.ApplicationVersion = version }
-				c := fixture.StartFilled(t, 3, options)
-				c.InjectFlaw("c")
-				c.TakeSnapshot("c")
-				require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
-				require.NoError(t, c.Node("a").RemoveMember(t.Context(), "a"))
-				c.Stop("a", "b")
-				time.Sleep(2 * fixture.CompareEvery)
-				require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
+	synctest.Test(t, func(t *testing.T) {
+		version, options := "1", fixture.Directories(t)
+		options.Machine, options.Ended = fixture.NewSumming, fixture.MayBeRemoved
+		options.Configure = func(config *raft.Config) { fixture.Comparing(config); config.ApplicationVersion = version }
+		c := fixture.StartFilled(t, 3, options)
+		c.InjectFlaw("c")
+		c.TakeSnapshot("c")
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "a"))
+		c.Stop("a", "b")
+		version = "2"
+		c.Restart("c")
+		time.Sleep(2 * fixture.CompareEvery)
+		requireNoAnswers(t, c.Node("c"), "RecoverCluster")
 
-				c.Stop("c")
-				accept(c, &version)
-				c.Start("c")
-				c.AwaitReady("c")
-				c.Join("d")
-				require.NoError(t, c.Node("c").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")))
-				require.Contains(t, c.AwaitEqual(), fixture.Flaw)
-			})
-		})
-	}
+		c.Stop("c")
+		survivor, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
+		require.NoError(t, err)
+		require.True(t, survivor.Diverged)
+		require.Contains(t, survivor.String(), "its state differs")
+		c.Start("c")
+		c.AwaitReady("c")
+		c.Join("d")
+		require.NoError(t, c.Node("c").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")))
+		require.Contains(t, c.AwaitEqual(), fixture.Flaw)
+	})
 }

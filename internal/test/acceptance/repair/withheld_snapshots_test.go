@@ -1,6 +1,7 @@
 package repair_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -91,11 +92,6 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			<-compared
 			return c
 		},
-		"it is unverified": func(t *testing.T) *fixture.Cluster {
-			c := startWithUnverifiedMember(t, 3)
-			c.MakeLeader("a")
-			return c
-		},
 		"its snapshot is damaged": func(t *testing.T) *fixture.Cluster {
 			options := fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = time.Hour, 1 })
 			options.Ended = fixture.MayBeRemovedOrWiped
@@ -105,7 +101,7 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			c.Corrupt("a", fixture.SnapshotFiles, "command 7")
 			return c
 		},
-	}, "it is unverified", "its snapshot is damaged") {
+	}, "it learns that it differs", "its snapshot is damaged") {
 		for _, letters := range fixture.FirstOf(1, []string{"abde", "ade", "def"}) {
 			t.Run(name+"/"+letters, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -177,18 +173,28 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	}
 }
 
-func TestUnverifiedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
+func TestDivergedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startWithUnverifiedMember(t, 3)
-		c.MakeLeader("a")
+		c := fixture.StartCompared(t, 3, nil)
+		c.TakeSnapshot("a")
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, isHandover := message.(*raft.TimeoutNow)
+			return raft.Verdict{Drop: isHandover}
+		})
+		c.InjectFlaw("a")
 		changes := votersBecome(c, "ade")
-		_, err := c.Node("a").ChangeMembers(fixture.TimeoutContext(t), 0, changes...)
+		var err error
+		c.Eventually(time.Minute, "a is between two handovers", func() bool {
+			_, err = c.Node("a").ChangeMembers(fixture.TimeoutContext(t), 0, changes...)
+			return !errors.Is(err, raft.ErrChangeInProgress)
+		})
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
 		require.ErrorContains(t, err, "d needs a snapshot")
 
-		require.NoError(t, c.Node("a").TransferLeadership(fixture.TimeoutContext(t), "b"))
-		_, err = c.Node("b").ChangeMembers(fixture.TimeoutContext(t), 0, changes...)
+		c.Network.Intercept(nil)
+		time.Sleep(convergeTime)
+		_, err = c.Node(c.LeaderOf("b", "c")).ChangeMembers(fixture.TimeoutContext(t), 0, changes...)
 		require.NoError(t, err)
 		awaitNewVoters(c, "ade")
 	})

@@ -207,6 +207,32 @@ func TestFullVoterIsNotReadyBesideOthersWithSpace(t *testing.T) {
 	})
 }
 
+func TestNoMemberIsReadyWhileItsLeaderCannotCommitItsFirstEntry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 2, fixture.Options{})
+		c.putMany("a", 20, 20)
+		c.requireWritten(c.IDs...)
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			_, hasEntries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: hasEntries}
+		})
+		c.Network.Isolate("a")
+		time.Sleep(4 * electionTimeout)
+		c.Network.Heal()
+		time.Sleep(6 * electionTimeout)
+		for range 40 {
+			for _, id := range c.IDs {
+				require.Contains(t, c.FailedChecks(id, raft.ReadyOptions{}), "leader", id)
+			}
+			time.Sleep(electionTimeout / 2)
+		}
+		c.Network.Intercept(nil)
+		c.AwaitReady("a")
+		c.AwaitReady("b")
+	})
+}
+
 func TestFullLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

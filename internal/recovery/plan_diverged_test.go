@@ -1,0 +1,45 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	proto "github.com/raft/raft/internal/proto"
+)
+
+func divergedOfFive(id proto.NodeID, last proto.Index) HostSurvivor {
+	s := hostOfFive(id, last)
+	s.Replicas[0].Diverged, s.Replicas[0].Incarnation = true, 9 // so that it would win a tie
+	return s
+}
+
+func TestPlanNeverRecoversADivergedStateNorDiscardsItsLaterEntries(t *testing.T) {
+	for name, test := range map[string]struct {
+		hosts   []HostSurvivor
+		want    GroupRecovery
+		warning string
+	}{
+		"equal logs": {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b", Discards: []proto.NodeID{"a"}}, "^$"},
+		"later log":  {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b"}, "^the replica on a is left as it is: its state"},
+		"majority":   {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10), hostOfFive("w", 10)}, GroupRecovery{HasMajority: true}, "^$"},
+		"alone":      {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("w", 10)}, GroupRecovery{}, "or accept such a state"},
+	} {
+		plan, err := Plan(test.hosts)
+		require.NoError(t, err, name)
+		require.Regexp(t, test.warning, plan.Groups[0].Warning, name)
+		test.want.Group, test.want.Warning = 1, plan.Groups[0].Warning
+		require.Equal(t, []GroupRecovery{test.want}, plan.Groups, name)
+	}
+}
+
+// The description is from before the finding, or was written by a release that leaves it out.
+func TestRecoveryRefusesADescriptionThatLacksAFinding(t *testing.T) {
+	r := HostRecovery{Survivors: []HostSurvivor{hostOfFive("a", 20), hostOfFive("b", 10)}}
+	plan, err := Plan(r.Survivors)
+	require.NoError(t, err)
+	present := hostOfFive("a", 20)
+	present.Replicas[0].Diverged = true
+	_, _, err = r.partOf(present, plan)
+	require.ErrorIs(t, err, proto.ErrInvalidChange)
+}

@@ -1,0 +1,268 @@
+package hosts_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+// delayOpen makes Open of a group on c take a time.
+func (f *fleet) delayOpen(slow raft.GroupID, by time.Duration) {
+	open := f.options.open
+	f.options.open = func(id raft.NodeID, group raft.GroupID, config *raft.Config, r *recorder) (raft.StateMachine, error) {
+		if id == "c" && group == slow {
+			time.Sleep(by)
+		}
+		if open == nil {
+			return r, nil
+		}
+		return open(id, group, config, r)
+	}
+}
+
+func TestOlderCopyVotesNowhereBeforeItsSlowestStateIsChecked(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 5, firstIsDurable(), func(t *testing.T, f *fleet) {
+		f.rollBack()
+		f.crash("d", "e")
+		f.delayOpen(1, 8*electionTimeout)
+		f.start("b", "c")
+		f.awaitOutdated("c", 2)
+		require.Empty(t, f.leaderNow(2))
+		f.start("a")
+		require.Equal(t, []string{"first", "second"}, f.awaitEqual(2, "a", "b"))
+	})
+}
+
+func TestOlderCopyOfAHostWithoutPeersLeadsNoGroup(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, firstIsDurable(), func(t *testing.T, f *fleet) {
+		for group := range raft.GroupID(2) {
+			f.create("c", group+1, "c")
+			f.propose(group+1, "first")
+		}
+		time.Sleep(electionTimeout)
+		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
+		f.propose(1, "second")
+		f.propose(2, "second")
+		term := f.node("c", 2).Status().Term
+		f.crash("c")
+		f.machines["c"].disk = older
+		f.delayOpen(1, 8*electionTimeout)
+		f.start("c")
+		f.awaitOutdated("c", 2)
+		require.Equal(t, term, f.node("c", 2).Status().Term, "it has not campaigned")
+	})
+}
+
+func TestOpenThatHangsHoldsUpOtherGroupsOnlyForAWhile(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.stop("b", "c")
+		f.delayOpen(1, 60*electionTimeout)
+		f.start("c")
+		time.Sleep(4 * electionTimeout)
+		require.NotEmpty(t, f.leaderNow(2))
+		f.propose(2, "second")
+	})
+}
+
+func TestBackupOfAllGroupsNeedsAHostThatHasThemAll(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		f.makeLeader(2, "a")
+		var isRefused atomic.Bool
+		isRefused.Store(true)
+		f.options.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if id == "c" && group == 2 && isRefused.Load() {
+				return nil, errors.New("its database is locked")
+			}
+			return r, nil
+		}
+		f.wipe("c")
+		dir := testenv.TempDir(t)
+		_, err := f.host("c").Backup(f.context(), dir)
+		require.ErrorIs(t, err, raft.ErrNotAccepted)
+		require.ErrorContains(t, err, "group 2")
+
+		isRefused.Store(false)
+		set, err := f.host("c").Backup(f.context(), dir)
+		require.NoError(t, err)
+		require.Len(t, set, 2)
+	})
+}
+
+func TestStateThatHasDivergedIsNeitherBackedUpNorRecovered(t *testing.T) {
+	t.Parallel()
+	version, hasFlaw := "", map[raft.NodeID]*atomic.Bool{"a": {}, "b": {}, "c": {}}
+	inTempSite(t, options{
+		configure: func(c *raft.HostConfig) { c.CompareInterval, c.ApplicationVersion = 10*electionTimeout, version },
+		open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			return flawed{r, hasFlaw[id]}, nil
+		},
+	}, func(t *testing.T, s *site) {
+		s.start(abc...)
+		s.found(1)
+		hasFlaw["c"].Store(true)
+		s.propose(1, "second")
+		s.eventually("c knows", func() bool { return slices.Contains(s.groupOn("c", 1).Causes, raft.CauseDiverged) })
+		s.stop("c")
+		version = "2"
+		s.start("c")
+		_, err := s.host("c").Backup(s.context(), filepath.Join(s.root, "set"))
+		require.ErrorIs(t, err, raft.ErrDiverged)
+		require.NoError(t, s.node("c", 1).Stop(s.context()))
+		require.Contains(t, s.groupOn("c", 1).Causes, raft.CauseDiverged)
+
+		s.stop(abc...)
+		survivor, err := raft.InspectHost(s.context(), s.hostDir("c"))
+		require.NoError(t, err)
+		plan, err := raft.PlanRecovery(survivor)
+		require.NoError(t, err)
+		require.Empty(t, plan.Groups[0].Survivor)
+	})
+}
+
+// flawed is a recorder whose checksum can be spoiled.
+type flawed struct {
+	*recorder
+	hasFlaw *atomic.Bool
+}
+
+func (m flawed) Checksum() (uint64, error) {
+	if m.hasFlaw.Load() {
+		return 0, nil
+	}
+	return fixture.SumOf(m.Seen()), nil
+}
+
+func TestDatabaseThatIsLostOrCannotBeOpenedPoisonsNoGroup(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*ledgers){
+		"empty":   func(l *ledgers) { l.put("a", 1, nil) },
+		"missing": func(l *ledgers) { l.setOnOpen(func(raft.NodeID, bool, *raft.Config) error { return os.ErrNotExist }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
+				l.begin(1, "a")
+				l.write(1, 10, []byte("more"))
+				time.Sleep(electionTimeout)
+				l.stop("a")
+				lose(l)
+				l.start("a")
+				time.Sleep(20 * electionTimeout)
+				require.ErrorContains(t, l.unready("a"), "group 1")
+			})
+		})
+	}
+}
+
+func TestAdditionThatEndsWithItsLeaderLeavesTheHostReady(t *testing.T) {
+	t.Parallel()
+	for name, isForgotten := range map[string]bool{"the next leader calls its predecessor": false, "nobody calls": true} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+				f.found(2)
+				leader := f.makeLeader(1, "a")
+				require.NoError(t, f.leading(2).AddVoter(f.context(), fixture.Member("d")))
+				require.NoError(t, leader.AddVoter(f.context(), fixture.Member("d")))
+				require.NoError(t, leader.RemoveMember(f.context(), "d"))
+				if isForgotten {
+					require.NoError(t, leader.AddLearner(f.context(), fixture.Member("e")))
+				}
+				time.Sleep(4 * electionTimeout)
+				f.remove("d", 1)
+				f.awaitReady("d")
+
+				f.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
+					_, isAnswer := message.(*raft.VoteResponse)
+					return raft.Verdict{Drop: isAnswer && from == "d"}
+				})
+				ctx, cancel := context.WithTimeout(f.context(), electionTimeout/2)
+				defer cancel()
+				require.Error(t, leader.AddVoter(ctx, fixture.Member("d")))
+				require.True(t, f.has("d", 1))
+				f.crash("a")
+				f.network.Intercept(nil)
+				time.Sleep(30 * electionTimeout)
+				require.NoError(t, f.unready("d"))
+			})
+		})
+	}
+}
+
+func TestDamagedReplicaThatHasRecordedItsRemovalDoesNotCount(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.propose(2, "to be damaged")
+		f.awaitEqual(2, abc...)
+		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "a"))
+		f.eventually("a knows", func() bool { return f.node("a", 2).Err() != nil })
+		f.propose(1, "later")
+		f.awaitEqual(1, abc...)
+		f.stop("a")
+		f.flip("a", ".wal", "to be damaged")
+		f.start("a")
+		f.awaitReady("a")
+		require.Equal(t, "2:removed 1:healthy ", f.states("a"))
+		require.NoError(t, f.host("a").Delete(f.context(), 2))
+	})
+}
+
+// The next leader lists the last one until it has committed an entry itself.
+func TestLeaderThatHasRemovedItselfIsNotOpenedAgain(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(1)
+		leader, sent := f.makeLeader(1, "a"), f.archiveRequestsTo("a")
+		own := leader.Status()
+		require.NoError(t, leader.RemoveMember(f.context(), "a"))
+		<-leader.Done()
+		time.Sleep(4 * electionTimeout)
+		beat := *sent.all()[slices.IndexFunc(sent.all(), listsMembers)].(*raft.Heartbeat)
+		require.Greater(t, beat.Configuration, own.ConfigurationIndex)
+		beat.Members = append(slices.Clone(beat.Members), raft.Contact{ID: "a", Incarnation: beat.Disk})
+		require.ErrorIs(t, f.deliver("a", &beat), raft.ErrStopped)
+		require.Same(t, leader, f.node("a", 1))
+		require.NoError(t, f.host("a").Delete(f.context(), 1))
+	})
+}
+
+func TestHostsThatServeAdoptAStoppedClusterOneAtATime(t *testing.T) {
+	t.Parallel()
+	for name, configure := range map[string]func(*raft.HostConfig){"the last replica stays empty": nil, "it is admitted": admitAll} {
+		t.Run(name, func(t *testing.T) {
+			inTempSite(t, options{configure: configure}, func(t *testing.T, s *site) {
+				commands := s.runPlain(abc...)
+				s.start(abc...)
+				for _, id := range abc {
+					s.stop(id)
+					require.NoError(t, s.adopt(id, 7))
+					require.NoError(t, s.adopt(id, 7), "it may be repeated")
+					s.start(id)
+					time.Sleep(20 * electionTimeout)
+					require.Equal(t, id != "a", s.has("c", 7))
+				}
+				require.Equal(t, commands, s.awaitEqual(7, abc...))
+				s.awaitReady(abc...)
+				require.Error(t, s.startPlain(s.plainConfig("c", abc...), raft.NewMemoryNetwork().Transport("c")))
+			})
+		})
+	}
+}
