@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"reflect"
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -92,11 +93,28 @@ func checkMachine(config *Config, sm StateMachine) error {
 		return fmt.Errorf("%w of node %q: Witness is set: want nil as the state machine", ErrConfig, id)
 	case isDurable && batchOf(sm) == nil:
 		return fmt.Errorf("%w of node %q: the state machine implements DurableStateMachine without BatchStateMachine or TransactionalStateMachine: want one of them, because it gets the indexes of commands", ErrConfig, id)
+	case !isDurable && hasDurableNames(sm):
+		return fmt.Errorf("%w of node %q: the state machine has the methods AppliedIndex and Sync, and yet %T is no DurableStateMachine, so it would get "+
+			"its commands twice: correct their signatures or receivers, or rename one", ErrConfig, id, sm)
 	case isBare && (batchOf(sm) == nil || !streams):
 		return fmt.Errorf("%w of node %q: the state machine embeds Unimplemented: want StreamingStateMachine, and BatchStateMachine or TransactionalStateMachine", ErrConfig, id)
 	default:
 		return nil
 	}
+}
+
+// hasDurableNames reports whether a state machine, or a pointer to it, has methods that are named as those of a durable one.
+func hasDurableNames(sm StateMachine) bool {
+	t := reflect.TypeOf(sm)
+	if t == nil {
+		return false
+	}
+	if t.Kind() != reflect.Pointer {
+		t = reflect.PointerTo(t)
+	}
+	_, hasIndex := t.MethodByName("AppliedIndex")
+	_, hasSync := t.MethodByName("Sync")
+	return hasIndex && hasSync
 }
 
 // batchOf returns the function that applies several commands at once, or nil if there is none.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
+	"github.com/raft/raft/internal/proto/finding"
 )
 
 // fromBestNode takes the backup of the first node that has every acknowledged write. If none has a
@@ -123,13 +124,13 @@ func falseFirst(a, b bool) int {
 
 // divergence says what is wrong with the node's state, if anything.
 func (n node) divergence() string {
-	switch c := n.status.Comparison; {
-	case health.HasDiverged(n.status):
-		return "differs from the majority's"
-	case c != nil && c.Split:
-		return "differs from that of other members, and no majority agrees"
-	default:
+	switch found := health.Findings(n.status); {
+	case !found.Bars(finding.Backups) || found.Has(finding.Stopped):
 		return ""
+	case found.Has(finding.Diverged):
+		return "differs from the majority's"
+	default:
+		return "differs from that of other members, and no majority agrees"
 	}
 }
 

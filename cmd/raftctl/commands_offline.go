@@ -50,6 +50,7 @@ If the directories are on several machines:
   1. On each, run "raftctl inspect DIR -o json >HOST.json". Copy all these files to each machine.
   2. On each, run "raftctl recover DIR *.json".
 If the command is interrupted, repeat it.
+A state that has diverged needs -force, and becomes that of the cluster.
 A directory that lacks its snapshot needs -force. That is right only for a state
 machine that keeps its own state. See docs/operations/lost-majority.md.`,
 		example: "recover node1.raft node1",

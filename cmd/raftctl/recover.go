@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/ops/health"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -32,6 +33,9 @@ func (t *tool) recover(ctx context.Context) error {
 		return fmt.Errorf("%s is the directory of %q, not of %q", dir, s.ID, id)
 	case s.Witness:
 		return fmt.Errorf("%s is the directory of a witness, which has no state, and nothing is changed: recover a data member, or restore a backup", dir)
+	case recovery.FindingsOf(s).Bars(finding.Recovery) && !t.force:
+		return fmt.Errorf("%s is unfit, because %v, and nothing is changed: recover another survivor, restore a backup, or accept that with -force",
+			dir, recovery.FindingsOf(s).Check(finding.Recovery))
 	case recovery.LacksSnapshot(s) && !t.force:
 		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. "+
 			"Bring the snapshots back first, because they do not fit after a recovery. "+

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/ops/health"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -78,13 +80,14 @@ func (c replicaCommand) check(t *tool, f fleet, wanted groupList, groups []raft.
 	return t.confirm(plan, "delete")
 }
 
-// canSpare reports whether a group has a leader, and a majority that runs without a host's replica. That majority may belong to
-// another cluster.
+// canSpare reports whether a group has a leader, and a sound majority that runs without a host's replica. That majority may
+// belong to another cluster.
 func canSpare(replicas []replica, id raft.NodeID) bool {
 	return slices.ContainsFunc(replicas, func(view replica) bool {
 		running := 0
 		for _, r := range replicas {
-			if r.host != id && r.Leader != "" && r.Fingerprint == view.Fingerprint && slices.Contains(view.Voters, r.host) {
+			if r.host != id && r.Leader != "" && r.Fingerprint == view.Fingerprint && slices.Contains(view.Voters, r.host) &&
+				!health.GroupFindings(r.GroupStatus).Bars(finding.Moves) {
 				running++
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/proto/finding"
+	"github.com/raft/raft/internal/recovery"
 )
 
 // candidate is one of several directories that are compared.
@@ -20,6 +22,8 @@ type candidate struct {
 func (c candidate) compareLog(other candidate) int {
 	return cmp.Or(cmp.Compare(c.LastTerm, other.LastTerm), cmp.Compare(c.LastIndex, other.LastIndex))
 }
+
+func (c candidate) findings() finding.Record { return recovery.FindingsOf(c.Survivor) }
 
 // compareSurvivors inspects several directories, and says which to recover.
 func (t *tool) compareSurvivors() error {
@@ -53,6 +57,8 @@ func (t *tool) compareSurvivors() error {
 				t.warnf(`the witness in %s has a later log than %s, and those entries may be acknowledged. If it and the remaining data members `+
 					`are a majority, start them and recover nothing: it passes the entries on. Otherwise "raftctl log %[1]s -from %[3]d" shows what a recovery may lose.`,
 					c.Dir, best.Dir, best.CommitIndex+1)
+			case c.findings().Bars(finding.Recovery):
+				t.warnf(`%s has a later log than %s, but %v. Keep it: "raftctl log" shows what would be lost.`, c.Dir, best.Dir, c.findings().Check(finding.Recovery))
 			default:
 				t.warnf(`%s has a later log than %s, but is not a member and cannot be recovered. "raftctl log" shows what would be lost.`, c.Dir, best.Dir)
 			}
@@ -68,16 +74,20 @@ func (t *tool) compareSurvivors() error {
 	return cmp.Or(t.print(value, rows...), unread, damaged, err)
 }
 
-// bestSurvivor returns the data member with the most recent log.
+// bestSurvivor returns the member with the most recent log, among those that no finding bars.
 func bestSurvivor(all []candidate) (candidate, error) {
 	members := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool {
-		return c.survivorView == nil || c.Departing == nil && !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID })
+		return c.survivorView == nil || !c.findings().Counts(finding.Recovery)
 	})
 	if len(members) == 0 {
 		return candidate{}, errors.New("none of these nodes is a member of a cluster, so none can be recovered")
 	}
-	first := slices.IndexFunc(members, func(c candidate) bool { return !c.Witness })
-	if first < 0 {
+	isSound := func(c candidate) bool { return !c.findings().Bars(finding.Recovery) }
+	first := slices.IndexFunc(members, isSound)
+	if i := slices.IndexFunc(members, func(c candidate) bool { return !c.Witness }); first < 0 && i >= 0 {
+		return candidate{}, fmt.Errorf("no sound state is left, for in %s %v: restore a backup, or accept that state with raftctl recover -force",
+			members[i].Dir, members[i].findings().Check(finding.Recovery))
+	} else if first < 0 {
 		return candidate{}, errors.New("only a witness is left, which has no state and cannot be recovered: restore a backup")
 	}
 	best := members[first]
@@ -85,7 +95,7 @@ func bestSurvivor(all []candidate) (candidate, error) {
 		if c.Cluster != best.Cluster {
 			return candidate{}, fmt.Errorf("%s and %s belong to different clusters, so their logs cannot be compared", best.Dir, c.Dir)
 		}
-		if order := c.compareLog(best); !c.Witness && (order > 0 || order == 0 && best.LacksSnapshot) {
+		if order := c.compareLog(best); isSound(c) && (order > 0 || order == 0 && best.LacksSnapshot) {
 			best = c
 		}
 	}

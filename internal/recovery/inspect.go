@@ -8,6 +8,7 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -51,6 +52,21 @@ func (s Survivor) String() string {
 	}
 	return fmt.Sprintf("node %s of cluster %x: its log ends at entry %d of term %d, and is known to be committed up to entry %d; %s; the members are %s",
 		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, proto.Configuration{Members: s.Members})
+}
+
+// FindingsOf returns what was found about a survivor.
+func FindingsOf(s Survivor) (r finding.Record) {
+	add := func(f finding.Set, holds bool, because string) {
+		if holds {
+			r.Add(f, because)
+		}
+	}
+	_, isMember := proto.Configuration{Members: s.Members}.Member(s.ID)
+	add(finding.Removed, !isMember && s.Departing == nil, "it is not a member")
+	add(finding.OlderCopy, s.OlderCopy, "its directory is an older copy")
+	add(finding.Witness, s.Witness, "it is a witness, and has no state")
+	add(finding.Diverged, s.Diverged, "its state is not known to agree with the majority's")
+	return r
 }
 
 // Inspection is a further check of a storage, beyond what a start reads.

@@ -90,16 +90,9 @@ func candidateOf(host proto.NodeID, r *ReplicaSurvivor) (c candidate, err error)
 
 // findings returns what the description shows.
 func (c candidate) findings() (r finding.Record) {
-	add := func(f finding.Set, holds bool, because string) {
-		if holds {
-			r.Add(f, because)
-		}
+	if r.Add(finding.Unreadable, c.Problem); c.Problem == "" {
+		r = FindingsOf(c.Survivor)
 	}
-	r.Add(finding.Unreadable, c.Problem)
-	add(finding.Removed, c.Problem == "" && !c.members.Slot(c.ID).IsMember() && c.Departing == nil, "it is not a member")
-	add(finding.OlderCopy, c.OlderCopy, "its directory is an older copy")
-	add(finding.Witness, c.Witness, "it is a witness, and has no state")
-	add(finding.Diverged, c.Diverged, "its state is not known to agree with the majority's")
 	return r
 }
 

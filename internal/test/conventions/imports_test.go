@@ -52,7 +52,7 @@ var mayImport = map[string]string{
 
 	// These are built on the public package.
 	"admin":     "raft backup health hooks pagestyle recovery finding",
-	"raftctl":   "raft backup health placement recovery textfile",
+	"raftctl":   "raft backup health placement recovery textfile finding",
 	"placement": "raft finding health",
 	"health":    "raft proto quorum finding",
 	"rafttest":  "raft stepped proto sim vfs testenv",
