@@ -128,7 +128,7 @@ func TestHostsRecoverWithoutTheirWitnesses(t *testing.T) {
 		r.down("abc")
 		s.run("inspect c", 0, "it is a witness")
 		s.run("recover a c", 0, "(?s)a majority is left.*nothing to recover")
-		s.run("recover c", exitUnhealthy, "cannot be recovered(?s).*c is a witness")
+		s.run("recover c", exitUnhealthy, "cannot be recovered(?s).*on c it is a witness")
 		s.run("salvage c/groups/1 x.backup", exitFailed, "a witness has no state")
 		s.run("recover a -yes", 0, "Recovered a")
 		require.NoError(t, os.RemoveAll("b"))
