@@ -14,11 +14,12 @@ import (
 // the same, so a reader can go on with the last index plus 1 on any member. It may keep Data, and must not change it.
 //
 // Commands never skips. If this member lacks the next entry, the error matches [ErrCompacted]. That follows a compaction, a
-// leader's snapshot, or [Node.Restore]. Try another member then, or take the state from [Node.Backup] with [ReadBackup] and go on
+// leader's snapshot, a recovery, or a restore. Try another member then, or take the state from [Node.Backup] with [ReadBackup] and go on
 // after its index. [Node.RetainLog] keeps the entries that a reader needs. Without it, a member that has restarted may
 // also refuse the commands of sessions before its snapshot.
 //
-// After [RecoverCluster] or [RestoreBackup], new commands get the indexes of lost ones. So a reader that resumes first passes the
+// After [RecoverCluster] or [RestoreBackup] the indexes jump, so no new command gets the index of a lost one. But two clusters that
+// continue one log, such as two restores of one backup, use the same indexes. So a reader that resumes first passes the
 // Index and Term of its last command to [Node.Resolve], and starts over unless that returns true.
 //
 // Other errors are that of ctx, [ErrWitness], [ErrCorrupt], [ErrOverloaded] if 4,096 readers are waiting, and those of a
@@ -38,7 +39,7 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 //
 // The error matches [ErrCompacted] if [Node.Commands] cannot begin at from. The earlier request stays in force then.
 //
-// The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot,
+// The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot, a recovery,
 // [Node.Restore], and a snapshot that replaces a damaged log or a differing state take them too. It then logs a warning, sets
 // Status.RetentionLost, and retains nothing until the next call. A member that was wiped or repaired has lost the request as well.
 func (n *Node) RetainLog(ctx context.Context, from Index) error { return n.engine.RetainLog(ctx, from) }

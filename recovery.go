@@ -84,6 +84,10 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 // other with [ErrWrongCluster], and so do two survivors that were both recovered. Sessions that the log holds
 // continue, and other sessions get [ErrSessionExpired].
 //
+// The indexes jump by 2^40, so that no new command gets the index of a lost one. For that the first start applies the whole
+// log, and replaces it by a snapshot. A [DurableStateMachine] only syncs, unless its Sync lags. If that fails, so does the
+// start, and the next one tries again. Readers of [Node.Commands] get [ErrCompacted].
+//
 // member identifies the survivor, as a check that the directory is the right one. If its Address, Metadata or
 // Priority is zero, the value in the log is kept. No other members can be given, because the cluster must not wait
 // for a lost member, and a new member must catch up before it counts.
@@ -106,8 +110,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //   - The log may start after entries that no snapshot covers. That is normal for a [DurableStateMachine]. For any
 //     other state machine it means that the snapshots are lost, which Survivor.String reports. Bring the snapshots
 //     back before the recovery, because afterwards they belong to another cluster. If a durable state machine is
-//     recovered without its snapshots, the sessions in them end. Commands of those sessions that the state machine
-//     had not made durable are then lost.
+//     recovered without its checkpoint and its snapshots, all sessions end. The node then refuses to start while the
+//     state machine lacks a command of a session, because only the sessions tell whether that was executed.
 //
 // After these errors no file was changed:
 //
@@ -117,7 +121,7 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //   - [*CorruptError]: the directory is damaged. If every survivor is damaged, see [SalvageBackup].
 //   - [ErrInvalidChange]: member is not the node of this directory, has a role other than [Voter] or zero, or has
 //     an invalid field. Or the node was never added, knows that its removal is committed, or has not got its log
-//     back after a repair.
+//     back after a repair. Or the log ends beyond entry 3*2^46.
 func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 	return recovery.RecoverDataDir(dataDir, member, engine.RandomOdd)
 }

@@ -1,21 +1,29 @@
 package core
 
 import (
+	"cmp"
+
 	proto "github.com/raft/raft/internal/proto"
 )
 
 // RecoverAs appends a configuration to the log and commits everything up to it. The entry has a new
 // term, in which no other node can lead, because this node votes for itself. The recorded incarnations of
-// other members are dropped, since none of them may return under its old identity. checkpoint is the entry of an intact
-// one, or 0.
+// other members are dropped, since none of them may return under its old identity. The configuration names a gap,
+// which the next start crosses: that takes the state machine, see [Core.Jump]. checkpoint is the entry of an intact one, or 0.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkpoint proto.Index, random uint64) error {
 	c.settings.Fingerprint = fingerprint
 	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Incarnation: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
 	term := proto.NextHistory(c.currentTerm, random)
-	if r := c.configuration.Restore; r.IsDecided() { // it may have been acknowledged, and its snapshot must follow the new term
-		alone.Restore = proto.Restore{From: r.From, To: proto.RestoredID(r.To.Index, term)}
+	switch r, last := c.configuration.Restore, c.log.Last(); {
+	case r.IsDecided(): // it may have been acknowledged, and its snapshot must follow the new term and the lost entries
+		alone.Restore = proto.Restore{From: r.From, To: proto.RestoredID(r.To.Index+proto.GapIndexes, term)}
+	case c.configuration.AwaitsJump(last):
+		alone.Gap = c.configuration.Gap
+	default:
+		alone.Gap = proto.Gap{After: proto.EntryID{Index: last, Term: c.log.LastTerm()}, Since: cmp.Or(c.log.LastTermStart(), last)}
 	}
+	alone.Gap.EndsSessions = c.learned.KeepsSessions && max(c.snapshot.Index, checkpoint) < c.log.Compacted().Index
 	next, err := proto.DecodeConfiguration(c.log.Last()+1, alone.Encode())
 	if err != nil {
 		return err
@@ -24,7 +32,6 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone, c.learned.DismissedAt = false, 0
-	c.learned.KeepsSessions = c.learned.KeepsSessions && max(c.snapshot.Index, checkpoint) >= c.log.Compacted().Index // those that it lacks end
 	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
@@ -32,6 +39,15 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.adopt(next)
 	c.commitIndex = next.Index
 	return nil
+}
+
+// Jump returns the snapshot with which the survivor of a recovery begins its history, without the sessions, and whether that is still
+// to do. It has the state after the whole log, so the node must neither lead nor append before it has installed that.
+func (c *Core) Jump() (to proto.SnapshotMetadata, isDue bool) {
+	end := c.configuration.Gap.End()
+	to.EntryID = proto.EntryID{Index: end, Term: c.log.LastTerm()}
+	to.Configuration = proto.ConfigurationEntry{Index: end, Data: c.configuration.Data}
+	return to, c.configuration.AwaitsJump(c.log.Last()) && c.SoleVoter()
 }
 
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.
@@ -50,9 +66,12 @@ func (c *Core) Departing() *proto.Member {
 	return last
 }
 
-// LastApplicable returns the last entry that a durable state machine can have applied. The entries of recoveries
-// are no commands, and must not hide that the entries at their indexes were lost.
-func (c *Core) LastApplicable() proto.Index {
+// LastApplicable returns the last entry that a durable state machine can have applied, if it says that it has
+// applied a command. The entries and gaps of recoveries are no commands, and must not hide that the entries at their indexes were lost.
+func (c *Core) LastApplicable(command proto.Index) proto.Index {
+	if gap := c.configuration.Gap; gap.Skips(command) {
+		return gap.After.Index
+	}
 	last := c.log.Last()
 	for ; last > c.snapshot.Index; last-- {
 		term, _ := c.log.Term(last)

@@ -29,7 +29,7 @@ type bootstrapCluster struct {
 // NewFound returns the procedure of Node.Found. It takes members over.
 func NewFound(members []proto.Member, hasDeadline bool) Procedure {
 	for i := range members {
-		members[i].Role = cmp.Or(members[i].Role, proto.Voter)
+		members[i].Role, members[i].Witness = cmp.Or(members[i].Role, proto.Voter), false
 	}
 	slices.SortFunc(members, proto.ByID)
 	return &bootstrapCluster{members: members, hasDeadline: hasDeadline}

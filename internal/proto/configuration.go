@@ -37,6 +37,7 @@ type Configuration struct {
 	LastRemoval Index             // the last entry that removed a slot; 0: not known
 	CopiedAt    Index             // the last entry that a copy of a cluster has from the original; 0: it is no copy
 	Restore     Restore
+	Gap         Gap
 }
 
 // IsJoint reports whether decisions need majorities of two configurations (§4.3).
@@ -140,13 +141,15 @@ func (c Configuration) Kind() EntryKind {
 // Encode returns the data of a configuration entry,
 //
 //	[[[id, address, role, priority, metadata, added, incarnation, intent], ...], [outgoing id, ...], Founding, [vacancy, ...],
-//	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term]
+//	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term, Gap.After.Index, Gap.After.Term, Gap.Since, Gap.EndsSessions]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
-// bytes.
+// bytes. A decided restore ends the gap, because the state of a backup may have any index.
 func (c Configuration) Encode() []byte {
 	fields := 1
 	switch {
+	case c.Gap != Gap{} && c.Restore.To == EntryID{}:
+		fields = 13
 	case c.Restore != Restore{}:
 		fields = 9
 	case c.CopiedAt > 0:
@@ -188,6 +191,10 @@ func (c Configuration) Encode() []byte {
 	}
 	if r := c.Restore; fields > 6 {
 		dst = wire.AppendUint(wire.AppendUint(wire.AppendUint(dst, uint64(r.From)), uint64(r.To.Index)), uint64(r.To.Term))
+	}
+	if g := c.Gap; fields > 9 {
+		dst = wire.AppendUint(wire.AppendUint(wire.AppendUint(dst, uint64(g.After.Index)), uint64(g.After.Term)), uint64(g.Since))
+		dst = wire.AppendBool(dst, g.EndsSessions)
 	}
 	return dst
 }
@@ -301,6 +308,9 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	if fields >= 9 {
 		c.Restore, known = Restore{From: Index(r.Uint()), To: EntryID{Index: Index(r.Uint()), Term: Term(r.Uint())}}, 9
 	}
+	if fields >= 13 {
+		c.Gap, known = Gap{After: EntryID{Index: Index(r.Uint()), Term: Term(r.Uint())}, Since: Index(r.Uint()), EndsSessions: r.Bool()}, 13
+	}
 	r.Skip(fields - known)
 	if r.Err() != nil {
 		return Configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
@@ -327,6 +337,8 @@ func (c Configuration) check() error {
 		return errors.New("a voter of the configuration that is left is no member")
 	case c.Index > 0 && c.Restore.From > c.Index || c.Restore.IsDecided() && (c.Restore.To.Index <= c.Index || c.Restore.To.Term > MaxTerm):
 		return errors.New("its restore is out of order")
+	case c.Gap.After.Index > MaxRestoredIndex:
+		return errors.New("its gap ends beyond the last index")
 	default:
 		return nil
 	}

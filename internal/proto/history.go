@@ -38,8 +38,8 @@ func NextHistory(t Term, random uint64) Term {
 	return (HistoryOf(t)+1+Term(random>>32)%choices)*TermsPerHistory + Term(random>>1%firstTerms)
 }
 
-// SessionID returns the name of the session that an entry opens. Names rise along a log. After a recovery,
-// new entries get the indexes of lost ones, while clients of lost sessions still use their names.
+// SessionID returns the name of the session that an entry opens. Names rise along a log. Two histories that
+// continue one log use the same indexes, while clients of one may turn to the other.
 func SessionID(id EntryID) Index {
 	return id.Index + Index(HistoryOf(id.Term))<<historyShift
 }

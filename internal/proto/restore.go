@@ -28,7 +28,7 @@ const (
 	// election appends an entry, and these must not reach it.
 	restoreGap = 1 << 20
 
-	// MaxRestoredIndex bounds the index of a backup that is restored into a running cluster.
+	// MaxRestoredIndex bounds the last index of a backup that is restored, and of a log that is recovered.
 	MaxRestoredIndex = MaxImportedIndex + MaxImportedIndex/2
 )
 

@@ -119,6 +119,9 @@ func (s Survivor) soleMemberConfiguration(member proto.Member) (proto.Configurat
 		return proto.Configuration{}, fmt.Errorf("%w: %s is in term %d: no cluster can be recovered after term %d",
 			proto.ErrInvalidChange, s.ID, s.Term, proto.MaxContinuedTerm)
 	}
+	if err := proto.CheckRoomForGap(s.LastIndex); err != nil {
+		return proto.Configuration{}, err
+	}
 	alone := proto.Member{
 		ID: s.ID, Role: proto.Voter, Address: cmp.Or(member.Address, known.Address),
 		Priority: cmp.Or(member.Priority, known.Priority), Metadata: bytes.Clone(member.Metadata),

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -82,26 +83,28 @@ func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw fu
 	})
 }
 
-// restoredBatch returns the first save of the only member of a new cluster, which begins with a backup.
+// restoredBatch returns the first save of the only member of a new cluster, which begins with a backup, at the end of a gap.
 func restoredBatch(m proto.BackupMetadata, member proto.Member, draw func() uint64) (proto.SaveBatch, error) {
-	member.Role = proto.Voter
+	member.Role, member.Witness = proto.Voter, false
 	incarnation := draw() | 1
 	alone := proto.Configuration{
 		Members: []proto.Member{member}, Incoming: []proto.NodeID{member.ID},
 		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: draw() | 1,
+		Gap: proto.Gap{After: m.EntryID, Since: m.Index},
 	}
-	if err := core.CheckMembers(alone); err != nil {
+	if err := cmp.Or(core.CheckMembers(alone), proto.CheckRoomForGap(m.Index)); err != nil {
 		return proto.SaveBatch{}, err
 	}
-	configuration := proto.ConfigurationEntry{Index: m.Index, Data: alone.Encode()}
+	first := proto.EntryID{Index: alone.Gap.End(), Term: proto.NextHistory(m.Term, draw())}
+	configuration := proto.ConfigurationEntry{Index: first.Index, Data: alone.Encode()}
 	state := &proto.HardState{
-		ID: member.ID, Term: proto.NextHistory(m.Term, draw()), VotedFor: member.ID, VotedDisk: incarnation,
+		ID: member.ID, Term: first.Term, VotedFor: member.ID, VotedDisk: incarnation,
 		Incarnation: incarnation, Fingerprint: drawFingerprint(draw), Configurations: []proto.ConfigurationEntry{configuration},
 	}
 	if proto.HistoryOf(state.Term) > proto.LastHistory {
 		return proto.SaveBatch{}, fmt.Errorf("%w: the backup is of term %d, which is too high for another restore", proto.ErrInvalidChange, m.Term)
 	}
-	return proto.SaveBatch{HardState: state, Compacted: m.EntryID, Commit: m.Index}, nil
+	return proto.SaveBatch{HardState: state, Compacted: first, Commit: first.Index}, nil
 }
 
 // writeSnapshot stores the state of a backup as the snapshot that goes with its restoredBatch.
@@ -109,7 +112,7 @@ func writeSnapshot(storage store.Storage, source io.Reader, m proto.BackupMetada
 	snapshots := store.SnapshotsOf(storage)
 	snapshots.Options.WriteBehind = true // no log waits for this disk
 	return snapshots.CopyFrom(source, batch.HardState.Fingerprint,
-		proto.SnapshotMetadata{EntryID: m.EntryID, Configuration: batch.HardState.Configurations[0], Sessions: m.Sessions})
+		proto.SnapshotMetadata{EntryID: batch.Compacted, Configuration: batch.HardState.Configurations[0], Sessions: m.Sessions})
 }
 
 // writeRestored writes a data directory with the state of a backup.
@@ -142,14 +145,14 @@ func RestoreDataDir(r io.Reader, dataDir string, member proto.Member, draw func(
 }
 
 // StageBackup reads and checks a whole backup, and has stage keep its state.
-func StageBackup(r io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.EntryID, error) {
+func StageBackup(r io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.BackupMetadata, error) {
 	if r == nil {
-		return nil, proto.EntryID{}, errors.New("the reader is nil")
+		return nil, proto.BackupMetadata{}, errors.New("the reader is nil")
 	}
 	source, m, err := OpenBackup(r)
 	var staged *store.StagedState
 	if err == nil {
 		staged, err = stage(source)
 	}
-	return staged, m.EntryID, withBackupSentinel(err)
+	return staged, m, withBackupSentinel(err)
 }

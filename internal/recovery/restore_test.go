@@ -39,7 +39,7 @@ func requireRestored(t *testing.T, disk *vfs.Memory, id proto.NodeID) {
 	s, err := InspectDir(disk.CrashClone(vfs.CrashLose, 0), restoredDir, verifySnapshots)
 	require.NoError(t, err)
 	require.Equal(t, id, s.ID)
-	require.EqualValues(t, 7, s.SnapshotIndex)
+	require.Equal(t, 7+proto.GapIndexes, s.SnapshotIndex)
 }
 
 // restoreTargets returns disks on which a restore may begin.

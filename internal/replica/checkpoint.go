@@ -85,6 +85,9 @@ func resumeCheckpoint(c *core.Core, snapshots *store.Snapshots, found *driver.Re
 		found.CheckpointDamage = err
 		return nil
 	}
+	if to, isDue := c.Jump(); isDue && p.Index == to.Index { // a jump was interrupted
+		p.EntryID = proto.EntryID{Index: c.Log().Last(), Term: c.LastTerm()}
+	}
 	if p.Index == 0 || !c.Log().Matches(p.Index, p.Term) {
 		return err
 	}

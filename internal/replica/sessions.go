@@ -105,6 +105,9 @@ func recoverSessions(storage store.Storage, d *driver.Driver, found driver.Recov
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("raft: node %s cannot load its client sessions: %w", id, err)
+	case table == nil && v.Snapshot <= v.Applied && endsSessions(&v):
+		d.ResumeRepeats(v.Applied, nil)
+		return session.New(), checkSessionsUnneeded(storage, &v, lackOfSessions(snapshots, found))
 	case table == nil && v.Snapshot <= v.Applied:
 		return nil, fmt.Errorf("raft: node %s cannot start at entry %d: %w", id, v.Applied, lackOfSessions(snapshots, found))
 	case table == nil:
@@ -122,6 +125,47 @@ func recoverSessions(storage store.Storage, d *driver.Driver, found driver.Recov
 	}
 	d.ResumeRepeats(at, repeats)
 	return table, nil
+}
+
+// endsSessions reports whether a node may give up sessions that it has lost: it is the survivor of a recovery, and is about to leave
+// its log behind. So no other member or reader will replay that log with other sessions.
+func endsSessions(v *driver.View) bool {
+	c := v.Configuration
+	return len(c.Members) == 1 && c.Index <= v.Commit && (c.AwaitsJump(v.Last) && c.Gap.EndsSessions || c.Restore.IsDecided())
+}
+
+// checkSessionsUnneeded returns an error if only the lost sessions tell what to do with a command that the state machine lacks. It may be
+// acknowledged, so it must not be dropped. It may be refused, or repeat a compacted one, so it must not be executed either.
+func checkSessionsUnneeded(storage store.Storage, v *driver.View, lack error) error {
+	type command struct {
+		session  proto.Index
+		sequence uint64
+	}
+	inDoubt := map[command]bool{}
+	gather := func(isLacked bool) func(proto.Entries) {
+		return func(entries proto.Entries) {
+			for entry := range entries.All() {
+				var c proto.SessionCommand
+				switch {
+				case entry.Kind != proto.EntrySessionCommand || c.Unmarshal(entry.Data) != nil:
+				case isLacked:
+					inDoubt[command{c.Session, c.Sequence}] = true
+				default: // whatever became of this entry, its repeats are not executed
+					delete(inDoubt, command{c.Session, c.Sequence})
+				}
+			}
+		}
+	}
+	err := scanLog(storage, v.Terms, v.Applied+1, v.Last, gather(true))
+	if err == nil && len(inDoubt) > 0 {
+		err = scanLog(storage, v.Terms, v.First, v.Applied, gather(false))
+	}
+	if err != nil || len(inDoubt) == 0 {
+		return err
+	}
+	return fmt.Errorf("raft: node %s has lost its client sessions, and only they tell whether to execute %d commands after entry %d, which its state machine lacks. "+
+		"Put the file back, or read these commands with \"raftctl log\" and give the state machine those that count, with the index of the last one in the log: %w",
+		v.Header.From, len(inDoubt), v.Applied, lack)
 }
 
 // lackOfSessions returns why no table of sessions fits the state machine.

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -29,6 +30,8 @@ type reader struct {
 	random  *rand.Rand
 	node    *node
 	next    proto.Index   // the first entry that it has not got
+	last    proto.EntryID // the last one that it has got
+	owed    proto.Index   // it has got lost entries from here on, and has not started over; 0: it has not
 	pause   time.Duration // between two pieces, at most
 	retains bool
 	call    int    // counts its calls; the result of an earlier one moves it no more
@@ -88,9 +91,9 @@ func (r *reader) resume(call int) func() {
 func (r *reader) mayGoBack(n *node) {
 	switch p := r.random.IntN(16); {
 	case p == 0:
-		r.next = n.compacted + 1
+		r.next, r.owed = n.compacted+1, 0
 	case p < 3 && n.promised() > 0:
-		r.next = n.promised()
+		r.next, r.owed = n.promised(), 0
 	}
 }
 
@@ -106,7 +109,7 @@ func (r *reader) read(n *node) {
 		n.checkServed(isWitness, "a reader", err)
 		next := n.checkPiece(from, piece, err)
 		if call == r.call && next > 0 {
-			r.next = next
+			r.advance(n, piece, next)
 		} else if call == r.call {
 			r.node = pick(r.random, r.nodes...)
 		}
@@ -128,6 +131,21 @@ func (r *reader) read(n *node) {
 		goOn()
 		return true
 	}, goOn)
+}
+
+// advance takes the reader past a piece, which is empty if it starts over after an error. Across all histories, a reader that has met no
+// error has every command.
+func (r *reader) advance(n *node, piece replica.Piece, next proto.Index) {
+	for entry := range piece.Entries.All() {
+		r.last = proto.EntryID{Index: entry.Index, Term: entry.Term}
+	}
+	if r.owed > 0 && piece.Entries.First() > 0 {
+		r.judge.Failf("a feed never skips", "a reader has got the lost entries %d to %d, and %s gives it those after them, without %v",
+			r.owed, r.next-1, n.id, r.oracle.Before(uint64(r.next))[len(r.oracle.Before(uint64(r.owed))):])
+	} else if r.owed > 0 {
+		r.world.Count("readers of lost entries that started over")
+	}
+	r.next, r.owed = next, 0
 }
 
 // moveTo ends the reader's call, and has it go on at a member from an entry on.
@@ -207,10 +225,20 @@ func (n *node) checkGap(from proto.Index, err error) {
 	}
 }
 
-// rewindReaders takes the readers back to what a new history has kept.
-func (s *simulation) rewindReaders(kept proto.Index) {
+// resumeReaders has the readers go on in a new history, where they have stopped. One that comes from another continuation of the
+// same log may be at indexes that the new history uses too. It relies on Resolve, as the guide says.
+func (s *simulation) resumeReaders(n *node, kept proto.Index) {
 	for _, r := range s.readers {
-		r.moveTo(r.node, min(r.next, kept+1))
+		if r.next > kept+1 {
+			r.owed = min(cmp.Or(r.owed, r.next), kept+1)
+		}
+		if r.next > kept+1<<39 {
+			if r.last.Index > kept {
+				n.checkLostEntry(r.last)
+			}
+			r.next, r.last, r.owed = kept+1, proto.EntryID{}, 0
+		}
+		r.moveTo(r.node, r.next)
 	}
 }
 
@@ -226,7 +254,10 @@ func (s *simulation) awaitReaders(stop func() bool) error {
 			}
 			if members := s.healthyDataMembers(); len(members) > 0 {
 				n := pick(r.random, members...)
-				r.moveTo(n, max(r.next, n.promised()))
+				if n.promised() > r.next {
+					r.next, r.owed = n.promised(), 0
+				}
+				r.moveTo(n, r.next)
 				n.retain(target+1, func(err error) { isRetained = isRetained || err == nil || errors.Is(err, proto.ErrCompacted) })
 			}
 			s.world.RunUntil(s.world.Now()+heartbeatInterval, func() bool { return stop() || r.next > target && isRetained })

@@ -31,10 +31,11 @@ func (m *hostMachine) checkOfflineJobs() {
 	alone := proto.Configuration{Members: []proto.Member{{ID: m.id, Address: "restored", Role: proto.Voter}}, Incoming: []proto.NodeID{m.id}}
 	state := &proto.HardState{ID: m.id, Term: proto.NextHistory(last.Term, 1), Incarnation: m.salts.Uint64() | 1,
 		Configurations: []proto.ConfigurationEntry{{Index: last.Index, Data: alone.Encode()}}}
+	first := proto.EntryID{Index: last.Index + proto.GapIndexes, Term: state.Term}
 	var batches []proto.SaveBatch
 	for _, o := range replicas {
 		require(o.CheckRestore(last), iofs.ErrExist, "a restore over a replica")
-		batches = append(batches, proto.SaveBatch{HardState: state, Compacted: last, Commit: last.Index})
+		batches = append(batches, proto.SaveBatch{HardState: state, Compacted: first, Commit: first.Index})
 	}
 	require(h.Delete(replicas), nil, "the deletion")
 	for _, o := range replicas {
@@ -58,7 +59,7 @@ func (m *hostMachine) checkRestored(disk *vfs.Memory, replicas []*host.Offline, 
 			state, err = o.Storage().Load()
 			err = errors.Join(err, o.CheckReplica(), o.CheckRestore(last), o.Abandon())
 		}
-		if err != nil || state.Compacted != last || state.Last != last.Index {
+		if err != nil || state.Compacted.Index != state.Last || state.Last != last.Index+proto.GapIndexes {
 			m.judge.Failf("offline jobs work on any log", "after a restore, group %d on %s has the entries up to %d: %v", was.Number(), m.id, state.Last, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
 
@@ -179,24 +180,54 @@ func (s *simulation) beginHistory(n *node) {
 			other.inUse, other.lost = false, false
 		}
 	}
-	n.failing = failingNone
+	kept := s.recordLoss(n, "data")
+	n.failing, n.isRecovering = failingNone, true
 	n.start()
+	n.isRecovering = false
 	if n.driver != nil {
-		s.recordLoss(n)
+		s.resumeClients(n, kept)
 	}
 }
 
-// recordLoss informs the judge, the oracle and the clients that everything the survivor lacks is lost.
-func (s *simulation) recordLoss(n *node) {
-	log := n.driver
-	n.compacted = log.Compacted().Index // a restored node cannot do without its snapshot, even before its first turn
-	kept := s.judge.Lose(uint64(log.Last()), func(i uint64) uint64 {
-		return uint64(log.TermAt(proto.Index(i)))
+// survivingLog returns the log in a directory that was recovered or restored, and its last configuration.
+func (n *node) survivingLog(dir string) (state proto.StorageState, c proto.Configuration) {
+	_, err := recovery.InspectDir(n.disk.CrashClone(vfs.CrashKeep, 0), dir, func(storage store.Storage) (err error) {
+		if state, err = storage.Load(); err == nil {
+			last := state.HardState.Configurations[len(state.HardState.Configurations)-1]
+			c, err = proto.DecodeConfiguration(last.Index, last.Data)
+		}
+		return err
 	})
+	if err != nil {
+		n.judge.Failf("recovery", "the new history on %s cannot be read: %v", n.id, err)
+	}
+	return state, c
+}
+
+// recordLoss informs the judge and the oracle that everything the survivor lacks is lost, and returns the last entry that is kept. It
+// precedes the start, which applies the log.
+func (s *simulation) recordLoss(n *node, dir string) proto.Index {
+	state, c := n.survivingLog(dir)
+	kept := s.judge.Lose(uint64(state.Last), func(i uint64) uint64 {
+		switch i := proto.Index(i); {
+		case i == c.Gap.After.Index:
+			return uint64(c.Gap.After.Term)
+		case i == state.Compacted.Index && i != c.Gap.End():
+			return uint64(state.Compacted.Term)
+		case i > state.Compacted.Index && i <= state.Last:
+			return uint64(proto.TermStarts(state.Terms).Term(i))
+		default:
+			return 0
+		}
+	})
+	index := c.Index
+	if c.Gap != (proto.Gap{}) {
+		index = c.Gap.End()
+		s.judge.Decide(uint64(index), uint64(state.HardState.Term))
+	}
 	for len(s.commits) > 0 && s.committed() > proto.Index(kept) {
 		s.commits = s.commits[:len(s.commits)-1]
 	}
-	index := n.driver.Configuration().Index
 	s.members.recovered = append(s.members.recovered, index)
 	s.members.committedIndex, s.members.added = index, map[proto.NodeID]proto.Index{}
 	clear(s.members.acked)
@@ -206,11 +237,17 @@ func (s *simulation) recordLoss(n *node) {
 		s.scheduleResolve(op)
 	}
 	maps.DeleteFunc(s.divergence.wrong, func(at proto.Index, _ []proto.NodeID) bool { return at > proto.Index(kept) })
-	s.rewindReaders(proto.Index(kept))
 	s.history.kept = append(s.history.kept, proto.Index(kept))
 	for _, v := range s.history.probes {
 		v.isLost = v.isLost || v.opened.Index > proto.Index(kept)
 	}
+	return proto.Index(kept)
+}
+
+// resumeClients brings the clients to a node that has begun a history.
+func (s *simulation) resumeClients(n *node, kept proto.Index) {
+	n.compacted = n.driver.Compacted().Index // it cannot do without its snapshot, even before its first turn
+	s.resumeReaders(n, kept)
 	s.openProbe(n, len(s.history.kept))
 }
 
@@ -237,15 +274,20 @@ func (s *simulation) openProbe(n *node, history int) {
 	})
 }
 
-// checkLostProbe requires that a lost entry is not confirmed, and that the session it opened has expired.
-func (n *node) checkLostProbe(opened proto.EntryID) {
-	n.askResolve(opened, func(at proto.Index, err error) {
+// checkLostEntry requires that a lost entry is not confirmed.
+func (n *node) checkLostEntry(lost proto.EntryID) {
+	n.askResolve(lost, func(at proto.Index, err error) {
 		if at > 0 {
-			n.judge.Failf("histories are apart", "%s confirms the lost entry %v", n.id, opened)
+			n.judge.Failf("histories are apart", "%s confirms the lost entry %v", n.id, lost)
 		} else if err == nil {
 			n.world.Count("entries of another history found lost")
 		}
 	})
+}
+
+// checkLostProbe also requires that the session which a lost entry has opened has expired.
+func (n *node) checkLostProbe(opened proto.EntryID) {
+	n.checkLostEntry(opened)
 	op := n.oracle.Begin(-1, n.number, n.world.Now(), fmt.Sprintf("visit%d get k0", len(n.oracle.Operations)))
 	place := proto.SessionPlace{Session: proto.SessionID(opened), Sequence: 1, FirstAwaited: 1}
 	command := proto.SessionCommand{SessionPlace: place, Command: []byte(op.Command)}

@@ -93,6 +93,8 @@ func (n *node) checkRetention() {
 		return
 	case isGone(c.Configuration().Restore.To.Index):
 		n.world.Count("retentions lost to a restore")
+	case isGone(c.Configuration().Gap.End()):
+		n.world.Count("retentions lost to a recovery")
 	case slices.ContainsFunc(n.offered, isGone):
 		n.world.Count("retentions lost to a snapshot")
 	case isGone(c.Learned().AcceptedAt): // new members must get that state, and not the log

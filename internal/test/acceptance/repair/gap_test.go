@@ -1,0 +1,201 @@
+package repair_test
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// A new history gives no command an index that the lost members may have used.
+
+const gap = raft.Index(1) << 40
+
+// requireStartsOver requires that a reader which has got an entry is told to start over, and gets the next command after that.
+func requireStartsOver(c *fixture.Cluster, id raft.NodeID, got raft.Result) {
+	c.T.Helper()
+	next := c.Propose(id, "new")
+	require.InDelta(c.T, float64(got.Index+gap), float64(next.Index), 1<<21)
+	late, anew := fixture.StartReader(c.T, c.Node(id), got.Index+1), fixture.StartReader(c.T, c.Node(id), c.Status(id).FirstIndex)
+	synctest.Wait()
+	commands, err := late.Result()
+	require.ErrorIs(c.T, err, raft.ErrCompacted)
+	require.Empty(c.T, commands)
+	require.Equal(c.T, []string{"new"}, anew.Seen())
+}
+
+func requireOutcome(c *fixture.Cluster, id raft.NodeID, of raft.Result, want bool) {
+	c.T.Helper()
+	committed, err := c.Node(id).Resolve(c.T.Context(), of.Index, of.Term)
+	require.NoError(c.T, err)
+	require.Equal(c.T, want, committed, "entry %d on %s", of.Index, id)
+}
+
+func durableDirectories(t *testing.T) fixture.Options {
+	options := fixture.Directories(t)
+	options.Machine = fixture.DurableMachines(nil).Machine
+	return options
+}
+
+func TestRecoveryLeavesAGap(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]func(*testing.T) fixture.Options{"volatile": fixture.Directories, "durable": durableDirectories} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, options(t))
+				survivor := c.Others(c.Leader())[0]
+				kept := c.Propose(c.Leader(), "kept")
+				var lost raft.Result
+				recoverFrom(c, survivor, func(leader raft.NodeID) {
+					c.ProposeMany(leader, 0, 5)
+					lost = c.Propose(leader, "lost")
+				})
+				requireStartsOver(c, survivor, lost)
+				if name == "durable" {
+					c.DurableMachine(survivor).With(func(m *fixture.DurableMachine) { require.Zero(t, m.Taken+m.Restored, "its state is not copied") })
+				}
+				c.Join("d")
+				require.NoError(t, c.Node(survivor).AddVoter(t.Context(), fixture.Member("d")))
+				c.AwaitApplied("kept", "new")
+				for _, id := range c.Running() {
+					requireOutcome(c, id, kept, true)
+					requireOutcome(c, id, lost, false)
+				}
+			})
+		})
+	}
+}
+
+func TestRestoreLeavesAGap(t *testing.T) {
+	t.Parallel()
+	for name, restore := range map[string]func(*testing.T, *bytes.Buffer) *fixture.Cluster{
+		"into a directory": func(t *testing.T, backup *bytes.Buffer) *fixture.Cluster {
+			return fixture.StartFromBackup(t, backup, "a")
+		},
+		"into another cluster that runs": func(t *testing.T, backup *bytes.Buffer) *fixture.Cluster {
+			c := fixture.StartCluster(t, 1, fixture.Options{})
+			_, err := c.Node(c.Leader()).Restore(t.Context(), backup)
+			require.NoError(t, err)
+			return c
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				old := fixture.StartCluster(t, 1, fixture.Options{})
+				old.ProposeMany(old.Leader(), 0, 10)
+				var backup bytes.Buffer
+				_, err := old.Node("a").Backup(t.Context(), &backup)
+				require.NoError(t, err)
+				lost := old.Propose("a", "lost")
+				c := restore(t, &backup)
+				requireStartsOver(c, c.Leader(), lost)
+			})
+		})
+	}
+}
+
+// The index of such a state is below that of the new history, and still the log has never had its last commands.
+func TestStateOfTheLostHistoryIsRefused(t *testing.T) {
+	t.Parallel()
+	options := durableDirectories(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, options)
+		leader := c.Leader()
+		survivor := c.Others(leader)[0]
+		var later fixture.DurableState
+		recoverFrom(c, survivor, func(leader raft.NodeID) {
+			c.ProposeMany(leader, 0, 5)
+			c.DurableMachine(leader).With(func(m *fixture.DurableMachine) { later = m.Current })
+		})
+		machine := c.DurableMachine(survivor)
+		c.Stop(survivor)
+		machine.With(func(m *fixture.DurableMachine) { m.Current = later })
+		_, err := c.FailStart(survivor)
+		require.ErrorContains(t, err, "belongs to another node, or has lost data")
+		require.Equal(t, later.Commands, machine.Seen())
+	})
+}
+
+// A survivor that cannot keep its state does not lead from before the gap, and loses nothing.
+func TestFailedJumpIsRepeated(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	failure := fixture.ErrMachine
+	options.Machine = func(raft.NodeID) raft.StateMachine { return unsnappable{fixture.NewRecorder(), &failure} }
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		kept := c.Propose(c.Leader(), "kept")
+		c.Stop("a")
+		for range 2 {
+			_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
+			require.NoError(t, err)
+			_, err = c.FailStart("a")
+			require.ErrorIs(t, err, fixture.ErrMachine)
+			require.ErrorContains(t, err, "cannot complete its recovery")
+		}
+		failure = nil
+		c.Start("a")
+		requireStartsOver(c, c.Leader(), kept)
+		c.AwaitApplied("kept", "new")
+	})
+}
+
+type unsnappable struct {
+	*fixture.Recorder
+	failure *error
+}
+
+func (m unsnappable) Snapshot() ([]byte, error) {
+	state, err := m.Recorder.Snapshot()
+	return state, errors.Join(err, *m.failure)
+}
+
+// Without its checkpoint a survivor cannot tell whether a command of a session was acknowledged, refused or repeated.
+func TestLostSessionsDecideNoCommand(t *testing.T) {
+	t.Parallel()
+	for name, isSynced := range map[string]bool{"the state has all": true, "the state lacks a command": false} {
+		t.Run(name, func(t *testing.T) {
+			options := durableDirectories(t)
+			options.Configure = fixture.FrequentSnapshots
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 1, options)
+				session := c.Session(c.Leader())
+				c.ProposeMany("a", 0, 60)
+				require.NoError(t, c.Node("a").Tune(func(config *raft.Config) { config.SnapshotEntries = 1000 }))
+				c.Propose("a", "plain")
+				var paid raft.Result
+				for range 2 {
+					var err error
+					paid, err = c.ProposeNth("a", session, 1, "pay")
+					require.NoError(t, err)
+				}
+				machine, had := c.DurableMachine("a"), c.Applied("a")
+				c.Stop("a")
+				if !isSynced {
+					machine.Crash()
+				}
+				checkpoint := filepath.Join(c.ReplicaDir("a"), "snapshots", "checkpoint")
+				require.NoError(t, os.Rename(checkpoint, checkpoint+" aside"))
+				_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
+				require.NoError(t, err)
+				if !isSynced {
+					c.RequireStartFails("a", "only they tell whether to execute")
+					require.NoError(t, os.Rename(checkpoint+" aside", checkpoint))
+				}
+				c.Start("a")
+				paid.Index--
+				requireStartsOver(c, c.Leader(), paid)
+				_, err = c.ProposeNth("a", session, 1, "pay")
+				require.Equal(t, isSynced, errors.Is(err, raft.ErrSessionExpired), "%v", err)
+				c.AwaitApplied(append(had, "new")...)
+			})
+		})
+	}
+}
