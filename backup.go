@@ -69,7 +69,7 @@ func init() {
 
 // WriteBackup writes a backup of any state to w, without a node. state must yield the bytes that the state machine
 // restores from, and is read as a stream. A cluster that is restored from the backup has no sessions, and its
-// indexes continue above last.Index. For [RestoreBackup], the index that a [DurableStateMachine] finds in the
+// indexes continue 2^40 above last.Index. For [RestoreBackup], the index that a [DurableStateMachine] finds in the
 // state must not exceed last.Index.
 //
 // last.Index is 1 to 2^47, and last.Term is 1 to 2^48-2^32-1. For a state that does not come from a log, pass 1
@@ -83,8 +83,9 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 
 // RestoreBackup creates a new cluster in dataDir from a backup that [Node.Backup] has written. member is the
 // cluster's only member, and starts with the state of the backup. The old members are forgotten, so member may
-// have any ID, and the cluster has a new fingerprint. The sessions in the backup continue. Any other session gets
-// [ErrSessionExpired], even one that was opened after another restore of the same backup.
+// have any ID, and the cluster has a new fingerprint. Its indexes continue 2^40 above the backup's, so none is that of a
+// lost command. The sessions in the backup continue. Any other session gets [ErrSessionExpired], even one that was
+// opened after another restore of the same backup.
 //
 // Start the node with this directory, the ID of member, and Peers that list only the node itself. It leads at
 // once. Then add the other nodes, with empty directories and Config.Join.
@@ -105,6 +106,7 @@ func WriteBackup(w io.Writer, last EntryID, state io.Reader) error {
 //   - [ErrUnsupported] if a later version of this library wrote it, if it is compressed or archived in a format
 //     other than gzip, or if it is a text such as base64 or JSON;
 //   - [fs.ErrExist] if dataDir has files or is among the groups of a host;
+//   - [ErrInvalidChange] if member is invalid, or the backup ends beyond entry 3*2^46;
 //   - [ErrDataDirInUse] while another restore uses dataDir.
 func RestoreBackup(r io.Reader, dataDir string, member Member) error {
 	return recovery.RestoreDataDir(r, dataDir, member, engine.RandomOdd)

@@ -52,7 +52,7 @@ func TestLastSurvivorWithADamagedLog(t *testing.T) {
 		s.run("verify file", 0, "is intact")
 		s.run("snapshot inspect "+files[0], 0, "is intact")
 		s.run("restore file z z z:1", 0, "^Restored")
-		require.Equal(t, last-2, s.start("z", false).Status().SnapshotIndex)
+		require.Equal(t, last-2+1<<40, s.start("z", false).Status().SnapshotIndex)
 		whole, err := os.ReadFile("file")
 		require.NoError(t, err)
 		s.stdin = string(whole) + "\x00\x00"

@@ -336,9 +336,12 @@ func (c *Core) EntryOutcome(id proto.EntryID) (committed, decided bool, err erro
 		return false, last > id.Term && !c.configuration.Restore.IsDecided(), nil
 	}
 	term, known := c.log.Term(id.Index)
+	wasKept, gapTells := c.configuration.Gap.Outcome(id)
 	switch {
 	case known:
 		return term == id.Term, true, nil
+	case gapTells && c.configuration.Gap.End() <= c.commitIndex:
+		return wasKept, true, nil
 	case c.log.Compacted().Term < id.Term:
 		return false, true, nil
 	default:

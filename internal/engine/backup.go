@@ -56,13 +56,17 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
-	state, last, err := n.stage(ctx, backup)
+	state, m, err := n.stage(ctx, backup)
 	if err != nil {
 		return 0, proto.NotRestoredError(err)
 	}
 	defer state.Close() // the next start removes what remains
+	last := m.Index
+	if own := n.backupOrigin(); proto.NamesDiffer(m.Origin.Fingerprint, own.Fingerprint) || proto.NamesDiffer(m.Origin.Founding, own.Founding) {
+		last += proto.GapIndexes // that cluster has gone on, and this log does not show how far
+	}
 	ended := newOutcomes()
-	cancel = n.Replica.Restore(state, last.Index, ended.send)
+	cancel = n.Replica.Restore(state, last, ended.send)
 	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
 	outcome := <-ended // only the loop knows whether the restore may still happen
 	return outcome.index, outcome.err
@@ -89,7 +93,7 @@ func (h *Host) warnOfNoChecker(n *Node) {
 	}
 }
 
-func (n *Node) stage(ctx context.Context, backup io.Reader) (*store.StagedState, proto.EntryID, error) {
+func (n *Node) stage(ctx context.Context, backup io.Reader) (*store.StagedState, proto.BackupMetadata, error) {
 	defer n.Replica.BeginStaging()()
 	return recovery.StageBackup(backup, func(state io.Reader) (*store.StagedState, error) { return n.Replica.Stage(ctx, state) })
 }

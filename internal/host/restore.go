@@ -22,7 +22,7 @@ func (o *Offline) CheckRestore(last proto.EntryID) error {
 		return nil
 	}
 	state, err := o.Storage().Load()
-	isUnused := err == nil && state.Compacted == last && state.Last == last.Index && proto.HistoryOf(state.HardState.Term) > proto.HistoryOf(last.Term)
+	isUnused := err == nil && state.Compacted == proto.EntryID{Index: last.Index + proto.GapIndexes, Term: state.HardState.Term} && state.Last == state.Compacted.Index
 	if isUnused && isLone(state.HardState) && o.label.adoption.token == 0 {
 		return nil
 	}

@@ -5,7 +5,7 @@
 // must gain no exported field or method, so helpers are functions. The two packages have the same name
 // so that %T prints these types as users write them, for example raft.Heartbeat.
 //
-//   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go, restore.go.
+//   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go, gap.go, restore.go.
 //   - Messages: messages.go, checked by peer_request.go, and encoded by codec.go, checksum.go and marshalers.go.
 //   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go and divergence.go.
 //   - Members: member.go, duties.go, configuration.go, intent.go, slot.go, witness.go.

@@ -15,7 +15,7 @@
 //     checkpoint.go: how it makes a durable state suffice for a start.
 //   - restore.go, backup_check.go: a backup replaces the state of the running cluster. old_trial.go: what version 0.4.0 has left of that.
 //   - feed.go: the requests and the jobs of readers of the log.
-//   - witness.go: the start of a voter without a state. scan.go: how the log is read back.
+//   - jump.go: the first start after a recovery. witness.go: the start of a voter without a state. scan.go: how the log is read back.
 //   - space.go: the jobs that measure and free disk space.
 //   - share.go: what it borrows from the budgets of a host. sleep.go: what that tells a sleeper.
 //     prefetch.go: how it gets back into the processor's caches there. old_state.go: the state that an earlier replica has left there.

@@ -60,6 +60,12 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err := cmp.Or(r.resumeState(storage, d, found), r.resumeWitness(storage, d)); err != nil {
 		return nil, err
 	}
+	if to, isDue := c.Jump(); isDue {
+		if err := r.jump(ctx, storage, c, d, found, to); err != nil {
+			return nil, fmt.Errorf("raft: node %s cannot complete its recovery, and tries again at its next start: %w", r.ID(), err)
+		}
+		return r.Start(ctx, storage, returning)
+	}
 	r.limitSpace(d, store.MeasureSpace(storage, false))
 	r.diskState = diskState{
 		storage: storage, files: store.FilesOf(storage), snapshots: snapshots, core: c, driver: d,
@@ -224,9 +230,9 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
 		return found, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
 	}
-	if last := c.LastApplicable(); found.LastCommand > last {
+	if last := c.LastApplicable(found.LastCommand); found.LastCommand > last {
 		if settings.ReturnsAs == 0 {
-			return found, aheadOfLog(id, snapshots, found.Applied, last)
+			return found, aheadOfLog(id, snapshots, found.LastCommand, last)
 		}
 		found.Applied, found.Kept = 0, found.Applied
 	}

@@ -52,6 +52,7 @@ func (n *node) recoverHosted() {
 func (n *node) startRecovered() {
 	n.lastWriteUnknown, n.failing, n.isRecovering = true, failingNone, true
 	defer func() { n.isRecovering = false }()
+	kept := n.recordLoss(n, host.GroupPath(hostDir, fmt.Sprint(n.group)))
 	n.host.start()
 	if n.tenant != nil {
 		n.runTenant()
@@ -60,7 +61,7 @@ func (n *node) startRecovered() {
 		n.judge.Failf("recovery", "the recovered replica on %s does not start", n.id)
 		return
 	}
-	n.recordLoss(n)
+	n.resumeClients(n, kept)
 	n.growTo(max(2, n.settings.nodes))
 }
 

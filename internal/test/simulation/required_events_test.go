@@ -56,6 +56,7 @@ var requiredRareEvents = []string{
 	"removed nodes that were added again", "newcomers that could not follow",
 	"members that learned of their other disk", "members with a new id", "changes that left one voter, which restarted at once",
 	"acknowledged commands that were lost", "addresses that led to another cluster",
+	"readers of lost entries that started over",
 	"backups restored again", "backups restored after a recovery", "entries of another history found lost", "sessions of another history expired",
 	"moves of damaged files cut short", "durable states ahead of a new log", "corruption that compaction removed",
 	"large commands done", "transactions that failed", "restores that failed", "captures that failed", "bad starts refused",

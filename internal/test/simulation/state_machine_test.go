@@ -3,6 +3,7 @@ package simulation
 import (
 	"bytes"
 	"encoding/json"
+	"math"
 	"slices"
 	"strings"
 
@@ -99,7 +100,10 @@ func (m *stateMachine) Snapshot() ([]byte, error) {
 // checkCaptured checks that the state has all commands up to the entry after which its snapshot is named.
 func (m *stateMachine) checkCaptured() {
 	n := m.node
-	index, _ := n.driver.CapturedSnapshot()
+	index := proto.Index(math.MaxUint64) // a start captures the state after its whole log
+	if n.driver != nil {
+		index, _ = n.driver.CapturedSnapshot()
+	}
 	if n.running != nil && n.running.Capture != nil {
 		index = n.running.Capture.Metadata.Index
 	}
