@@ -44,7 +44,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	snapshots := store.SnapshotsOf(storage)
-	if snapshots != nil {
+	if snapshots != nil && snapshots.FS != nil { // StartDriver refuses any other
 		if err := r.undoTrial(ctx, snapshots.FS, snapshots.Dir); err != nil {
 			return nil, fmt.Errorf("raft: node %s: %w", r.ID(), err)
 		}

@@ -119,6 +119,7 @@ func TestDurableStateOutlivesAStartWithAnEmptyDirectory(t *testing.T) {
 
 // A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
 func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
+	fixture.PlainOnly(t, "a host gives up all its replicas")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		options := fixture.DurableMachines(fixture.FrequentSnapshots)
