@@ -49,6 +49,8 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	switch kept, err := m.Kept(); {
 	case err != nil:
 		return m, fmt.Errorf("raft: host %s cannot tell whether it has an earlier state of group %d, and keeps it: repair or delete that state: %w", t.host.settings.ID, t.Group, err)
+	case m.IsOfWitness() && t.origin == byCreate && isNew: // it shows nothing about an earlier state, and needs none discarded
+		return m, nil
 	case kept == 0 && isNew && t.origin != byCall: // the caller may keep the state machine that it finds
 		return t.openEmpty(open)
 	case kept > 0 && t.isUnknownToOthers():

@@ -21,6 +21,9 @@ func (m MachineFuncs) Kept() (proto.Index, error) {
 	return guard.Get(theMachine, m.AppliedIndex)
 }
 
+// IsOfWitness reports whether there is no state machine.
+func (m MachineFuncs) IsOfWitness() bool { return m.Restore == nil }
+
 var errOldState = errors.New("the replica has not been admitted, and has no state yet")
 
 // Concealed returns a state machine with the same extensions that shows no state. It must get no task for which

@@ -123,6 +123,24 @@ func TestFoundRefusesAMemberWithAState(t *testing.T) {
 	})
 }
 
+func TestCreateOfAWitnessDiscardsNoState(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.configure = func(c *raft.HostConfig) {
+			c.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
+				_, err := l.open(group, isNew, config)
+				config.Witness = true
+				return nil, err
+			}
+		}
+		l.network.Isolate("c")
+		l.unmount("c")
+		l.create("c", 1, abc...)
+		require.Equal(t, written, l.of("c", 1).Seen())
+	})
+}
+
 func TestRemediesForAStateWithoutItsLog(t *testing.T) {
 	t.Parallel()
 	t.Run("mount the directory", func(t *testing.T) {
