@@ -145,8 +145,8 @@ func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 // node. member is that host, and the only member of these groups. Restore each group on one host only, and add the other hosts
 // to it afterwards. backups are those of [ReadBackupSet], or some of them.
 //
-// hostDir is created if needed. It may have replicas of other groups. A [DurableStateMachine] must have no data of the restored
-// groups, and HostConfig.Open gets isNew false for them.
+// hostDir is created if needed. It may have replicas of other groups. If a [DurableStateMachine] has a state of a restored
+// group, the next start has HostConfig.Open discard that, even if it is newer than the backup.
 //
 // After an error or a crash, repeat the call. It also succeeds if the restore was complete, unless the host has run since. A host
 // that starts during an unfinished restore counts these groups as stopped, and bootstraps none of them.

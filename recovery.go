@@ -132,9 +132,10 @@ func RecoverCluster(dataDir string, member Member) (Survivor, error) {
 // too, so prefer [RecoverCluster] on an undamaged survivor.
 //
 // It changes no data. The error matches [ErrNoData] if there is no snapshot, [ErrCorrupt] if all are
-// damaged, [ErrWitness] for the directory of a witness, and [ErrDataDirInUse] if a node is running on the directory.
+// damaged, [ErrWitness] for the directory of a witness, [ErrDiverged] for that of a diverged member, and [ErrDataDirInUse]
+// if a node is running on the directory.
 func SalvageBackup(dataDir string, w io.Writer) (last EntryID, err error) {
-	return recovery.Salvage(dataDir, w)
+	return recovery.Salvage(dataDir, w, false)
 }
 
 // AdoptDataDir moves the data of a node into the directory of a [Host], where it becomes the host's replica of a

@@ -56,7 +56,7 @@ machine that keeps its own state. See docs/operations/lost-majority.md.`,
 		example: "recover node1.raft node1",
 	},
 	{
-		names: []string{"salvage"}, args: "DIR FILE", flags: "force", run: (*tool).salvage,
+		names: []string{"salvage"}, args: "DIR FILE", flags: "diverged force", run: (*tool).salvage,
 		summary: "make a backup from a directory's newest good snapshot",
 		details: `For the last survivor, if its log is damaged. The backup lacks all commands after the
 snapshot, so prefer to "recover" an undamaged member. Changes nothing in DIR, so FILE

@@ -118,6 +118,8 @@ func readDescriptions(name string) (survivors []raft.HostSurvivor, err error) {
 		switch err := decoder.Decode(&s); {
 		case err == io.EOF && len(survivors) > 0:
 			return survivors, nil
+		case errors.Is(err, raft.ErrInvalidChange):
+			return nil, fmt.Errorf("%s: %w", name, err)
 		case err != nil || s.Host == "" || s.Replicas == nil:
 			return nil, fmt.Errorf(`%s is not the whole description of a host: write it with "raftctl inspect DIR -o json"`, name)
 		}

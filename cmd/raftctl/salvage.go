@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/recovery"
 )
 
 func (t *tool) salvage(ctx context.Context) error {
@@ -19,7 +20,7 @@ func (t *tool) salvage(ctx context.Context) error {
 	write := func(w io.Writer) (err error) {
 		ctx, stop := t.untilSignal(ctx) // to remove the unfinished file
 		defer stop()
-		if last, err = raft.SalvageBackup(dir, interruptible{ctx, w}); err == nil {
+		if last, err = recovery.Salvage(dir, interruptible{ctx, w}, t.diverged); err == nil {
 			t.warnf(`the backup lacks every command after entry %d, acknowledged ones too. `+
 				`"raftctl log %s -from %d" shows those that can still be read.`, last.Index, dir, last.Index+1)
 		}

@@ -475,7 +475,7 @@ func (d *Driver) handleRestored(e SnapshotRestored) {
 		d.core.Warn("cannot make restored state durable", "", "%s", p.lastError)
 	}
 	d.endSnapshotWaitsUpTo(e.ID.Index)
-	d.withholdIfSuspect(e.ID.Index)
+	d.judgeRestored(e.ID)
 	d.endReplacedWaits(e.ID.Index) // the log may still have them
 }
 

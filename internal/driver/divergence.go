@@ -121,9 +121,18 @@ func (d *Driver) noteAgreeing(at proto.Index) {
 	d.comparison.recordedBy = 0
 }
 
-// withholdIfSuspect withholds the state again if it comes from a snapshot that may be wrong.
-func (d *Driver) withholdIfSuspect(snapshot proto.Index) {
-	if c, v := d.core, d.core.Divergence(); c.IsSuspect(snapshot) && !c.WithholdsState() {
+// judgeRestored follows the restore of a snapshot. That of a backup gives all members one state, and so ends all earlier findings.
+// One that may be wrong has the state withheld again.
+func (d *Driver) judgeRestored(snapshot proto.EntryID) {
+	switch c, v := d.core, d.core.Divergence(); {
+	case snapshot == c.Configuration().Restore.To && snapshot.Index > max(v.At, v.AgreedAt):
+		d.comparison.tally.Forget(snapshot.Index)
+		if c.WithholdsState() {
+			c.Info("state agrees", "", "a backup has replaced it at entry %d", snapshot.Index)
+			c.RecordDivergence(proto.Divergence{AgreedAt: snapshot.Index, VoidUpTo: max(v.VoidUpTo, snapshot.Index)})
+			d.comparison.recordedBy = 0
+		}
+	case c.IsSuspect(snapshot.Index) && !c.WithholdsState():
 		v.IsUncertain = true
 		c.RecordDivergence(v)
 	}

@@ -47,7 +47,11 @@ func (n *Node) runJob(ctx context.Context, term proto.Term, job func(context.Con
 		defer n.mu.Unlock()
 		delete(n.jobs, running)
 	}()
-	if _, err := n.Read(ctx, proto.ReadOptions{Retry: true}); err == nil && ctx.Err() == nil {
+	_, err := n.Read(ctx, proto.ReadOptions{Retry: true})
+	for errors.Is(err, proto.ErrDiverged) && n.pause(ctx, n.settings.ElectionTimeout) { // it may agree again within its term
+		_, err = n.Read(ctx, proto.ReadOptions{Retry: true})
+	}
+	if err == nil && ctx.Err() == nil {
 		job(ctx)
 	}
 	<-ctx.Done() // the job may have left goroutines that use it

@@ -30,7 +30,7 @@ type Survivor struct {
 	Departing          *proto.Member  `json:"departing,omitempty"`
 	OlderCopy          bool           `json:"older_copy,omitempty"`
 	Witness            bool           `json:"witness,omitempty"`
-	Diverged           bool           `json:"diverged,omitempty"`
+	Diverged           bool           `json:"diverged"`
 }
 
 // String returns what an operator needs to know before a recovery.

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -31,6 +32,24 @@ type ReplicaSurvivor struct {
 	Incarnation     uint64 `json:"incarnation,string"`
 	Configuration   []byte `json:"configuration"`
 	IsJustRecovered bool   `json:"is_just_recovered,omitempty"`
+}
+
+// UnmarshalJSON refuses a description that leaves findings out, as those of version 0.4.0 do. A plan would take it for sound.
+func (r *ReplicaSurvivor) UnmarshalJSON(data []byte) error {
+	type fields ReplicaSurvivor
+	stated := struct {
+		*fields
+		Diverged *bool `json:"diverged"`
+	}{fields: (*fields)(r)}
+	if err := json.Unmarshal(data, &stated); err != nil {
+		return err
+	}
+	if stated.Diverged == nil {
+		return fmt.Errorf("%w: the description does not say whether group %d has diverged: inspect that host again, with this release",
+			proto.ErrInvalidChange, r.Group)
+	}
+	r.Diverged = *stated.Diverged
+	return nil
 }
 
 // Thorough are the inspections that read every entry and every snapshot.

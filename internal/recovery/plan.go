@@ -127,12 +127,11 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 		return g, newest.Members
 	}
 	survivor := newest
-	if g.HasMajority = hasMajority(own); !g.HasMajority {
-		sound := slices.DeleteFunc(slices.Clone(own), candidate.cannotSurvive)
-		if len(sound) == 0 {
-			g.addWarning(lackOfSurvivor(own))
-			return g, newest.Members
-		}
+	sound := slices.DeleteFunc(slices.Clone(own), candidate.cannotSurvive)
+	if g.HasMajority = hasMajority(own); len(sound) == 0 {
+		g.addWarning(lackOfSurvivor(own))
+		return g, newest.Members
+	} else if !g.HasMajority {
 		survivor = slices.MaxFunc(sound, compareCandidates)
 		g.recoverFrom(survivor, replicas)
 		others = slices.DeleteFunc(usable, func(c candidate) bool { return c.ID == survivor.ID })
@@ -141,7 +140,7 @@ func planGroup(replicas []candidate) (g GroupRecovery, members []proto.Member) {
 	return g, newest.Members
 }
 
-// lackOfSurvivor says why none of these replicas is recovered, and what an operator can do.
+// lackOfSurvivor says why none of these replicas can serve, and what an operator can do.
 func lackOfSurvivor(replicas []candidate) string {
 	var reasons []string
 	for _, c := range replicas {
@@ -168,6 +167,9 @@ func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
 		case c.cannotSurvive() && (c.Cluster != survivor.Cluster || c.compareLog(survivor) > 0):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, but it may have acknowledged entries that %s lacks: "+
 				"read its log, and then delete it", c.ID, c.findings().Check(finding.Recovery), survivor.ID))
+		case c.cannotVote() && !c.Witness:
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, so a durable state there may have writes that %s lacks: "+
+				"save that state, and then delete the replica", c.ID, c.findings().Check(finding.Votes), survivor.ID))
 		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
 		default:

@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,15 +17,19 @@ func divergedOfFive(id proto.NodeID, last proto.Index) HostSurvivor {
 }
 
 func TestPlanNeverRecoversADivergedStateNorDiscardsItsLaterEntries(t *testing.T) {
+	olderCopy := hostOfFive("a", 5)
+	olderCopy.Replicas[0].OlderCopy = true
 	for name, test := range map[string]struct {
 		hosts   []HostSurvivor
 		want    GroupRecovery
 		warning string
 	}{
-		"equal logs": {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b", Discards: []proto.NodeID{"a"}}, "^$"},
-		"later log":  {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b"}, "^the replica on a is left as it is: its state"},
-		"majority":   {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10), hostOfFive("w", 10)}, GroupRecovery{HasMajority: true}, "^$"},
-		"alone":      {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("w", 10)}, GroupRecovery{}, "or accept such a state"},
+		"equal logs":   {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b", Discards: []proto.NodeID{"a"}}, "^$"},
+		"later log":    {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10)}, GroupRecovery{Survivor: "b"}, "^the replica on a is left as it is: its state"},
+		"majority":     {[]HostSurvivor{divergedOfFive("a", 20), hostOfFive("b", 10), hostOfFive("w", 10)}, GroupRecovery{HasMajority: true}, "^$"},
+		"all diverged": {[]HostSurvivor{divergedOfFive("a", 10), divergedOfFive("b", 10), hostOfFive("w", 10)}, GroupRecovery{HasMajority: true}, "^no intact replica has a sound state"},
+		"older copy":   {[]HostSurvivor{olderCopy, hostOfFive("b", 10)}, GroupRecovery{Survivor: "b"}, "^the replica on a is left as it is: its directory is an older copy"},
+		"alone":        {[]HostSurvivor{divergedOfFive("a", 10), hostOfFive("w", 10)}, GroupRecovery{}, "or accept such a state"},
 	} {
 		plan, err := Plan(test.hosts)
 		require.NoError(t, err, name)
@@ -33,7 +39,7 @@ func TestPlanNeverRecoversADivergedStateNorDiscardsItsLaterEntries(t *testing.T)
 	}
 }
 
-// The description is from before the finding, or was written by a release that leaves it out.
+// The description is from before the finding.
 func TestRecoveryRefusesADescriptionThatLacksAFinding(t *testing.T) {
 	r := HostRecovery{Survivors: []HostSurvivor{hostOfFive("a", 20), hostOfFive("b", 10)}}
 	plan, err := Plan(r.Survivors)
@@ -42,4 +48,14 @@ func TestRecoveryRefusesADescriptionThatLacksAFinding(t *testing.T) {
 	present.Replicas[0].Diverged = true
 	_, _, err = r.partOf(present, plan)
 	require.ErrorIs(t, err, proto.ErrInvalidChange)
+}
+
+func TestDescriptionThatIsSilentOnDivergenceIsRefused(t *testing.T) {
+	want := divergedOfFive("a", 20)
+	text, err := json.Marshal(want)
+	require.NoError(t, err)
+	var read HostSurvivor
+	require.NoError(t, json.Unmarshal(text, &read))
+	require.Equal(t, want, read)
+	require.ErrorIs(t, json.Unmarshal([]byte(strings.Replace(string(text), `"diverged":true,`, "", 1)), &read), proto.ErrInvalidChange)
 }

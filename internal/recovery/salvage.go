@@ -12,7 +12,9 @@ import (
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/quarantine"
 	"github.com/raft/raft/internal/store/snapshot"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/store/wal"
@@ -49,20 +51,20 @@ func snapshotPaths(fs vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-func newestGoodSnapshot(fs vfs.FS, dir string) (string, error) {
+func newestGoodSnapshot(fs vfs.FS, dir string) (string, proto.EntryID, error) {
 	names, err := snapshotPaths(fs, dir)
 	if len(names) == 0 {
-		return "", cmp.Or[error](err, proto.WithSentinel(errors.New("it has no snapshot"), proto.ErrNoData))
+		return "", proto.EntryID{}, cmp.Or[error](err, proto.WithSentinel(errors.New("it has no snapshot"), proto.ErrNoData))
 	}
 	var damage error
 	for _, name := range names {
-		_, err := copySnapshot(fs, name, io.Discard)
+		id, err := copySnapshot(fs, name, io.Discard)
 		if !store.IsDamage(store.DiskError(err)) && !errors.Is(err, vfs.ErrIO) {
-			return name, err
+			return name, id, err
 		}
 		damage = errors.Join(damage, err)
 	}
-	return "", damage
+	return "", proto.EntryID{}, damage
 }
 
 // copySnapshot checks the file of a snapshot, and writes it as a backup.
@@ -107,30 +109,45 @@ func (p place) allDamage(known error) error {
 	return errors.Join(all...)
 }
 
-// isWitness reports whether what can be read of a locked place shows that it belongs to a witness.
-func (p place) isWitness() (isWitness bool) {
+// findingsAbout returns what the readable parts of a locked place show about a snapshot in it. dir has the files other than the log.
+func (p place) findingsAbout(dir string, snapshot proto.Index) (r finding.Record) {
+	var learned proto.Learned
+	var record proto.ClusterRecord
+	if data, err := quarantine.Recorded(p.fs, dir); err == nil && record.Unmarshal(data) == nil {
+		learned.Divergence = record.Divergence
+	}
 	_ = p.readUpToDamage(func(storage store.Storage) error { // an unreadable log shows nothing
-		state, err := storage.Load()
-		isWitness = err == nil && proto.IsOfWitness(&state.HardState)
+		if state, err := storage.Load(); err == nil && proto.IsOfWitness(&state.HardState) {
+			r.Add(finding.Witness, "it is a witness")
+		} else if err == nil && !learned.Divergence.IsOpen() {
+			_ = learned.Unmarshal(state.HardState.Learned)
+		}
 		return nil
 	})
-	return isWitness
+	if v := learned.Divergence; v.IsOpen() || snapshot < v.AgreedAt {
+		r.Add(finding.Diverged, "its state is not known to agree with the majority's")
+	}
+	return r
 }
 
-// Salvage writes a backup with the newest undamaged snapshot of a directory. It does not need the log.
-func Salvage(dataDir string, w io.Writer) (last proto.EntryID, err error) {
+// Salvage writes a backup with the newest undamaged snapshot of a directory. It does not need the log. With insists it also takes
+// a state that a finding bars.
+func Salvage(dataDir string, w io.Writer, insists bool) (last proto.EntryID, err error) {
 	err = readLocked(dataDir, func(p place) error {
 		dir, err := p.filesDir()
 		if err != nil {
 			return err
 		}
-		name, err := newestGoodSnapshot(p.fs, dir)
+		name, id, err := newestGoodSnapshot(p.fs, dir)
+		found := p.findingsAbout(dir, id.Index)
 		if errors.Is(err, proto.ErrNoData) && p.isHostDir() {
 			return hostDirError(p.dir)
-		} else if errors.Is(err, proto.ErrNoData) && p.isWitness() {
+		} else if errors.Is(err, proto.ErrNoData) && found.Has(finding.Witness) {
 			return fmt.Errorf("%w: this is the directory of one: salvage that of a data member", proto.ErrWitness)
 		} else if err != nil {
 			return err
+		} else if barred := found.Check(finding.Backups); barred != nil && !insists {
+			return fmt.Errorf("%w: %w: salvage another member, or accept that with raftctl salvage -diverged", proto.ErrDiverged, barred)
 		}
 		last, err = copySnapshot(p.fs, name, w)
 		return err

@@ -126,6 +126,13 @@ func (t *Tally) ForgetReplaced(self proto.NodeID, present proto.Configuration) {
 	}
 }
 
+// Forget drops the result if it is about the states before an entry.
+func (t *Tally) Forget(before proto.Index) {
+	if t.result.Index < before {
+		t.result, t.foundAt = proto.Comparison{}, nil
+	}
+}
+
 // FoundAt returns the last entry at which a member was found to differ.
 func (t *Tally) FoundAt(id proto.NodeID) proto.Index { return t.foundAt[id] }
 

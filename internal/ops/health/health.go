@@ -214,7 +214,8 @@ func GroupFindings(g raft.GroupStatus) (r finding.Record) {
 	if g.State == raft.GroupStopped {
 		r.Add(finding.Stopped, "does not run")
 	}
-	if slices.Contains(g.Causes, raft.CauseDiverged) {
+	mayBeNamed := g.State == raft.GroupUnready && slices.Contains(g.Causes, raft.CauseStatesDiffer) // all that version 0.4.0 shows
+	if slices.Contains(g.Causes, raft.CauseDiverged) || mayBeNamed {
 		r.Add(finding.Diverged, "has diverged")
 	}
 	return r

@@ -3,6 +3,7 @@ package repair_test
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -361,6 +362,8 @@ func TestOnlyARecoveryAcceptsTheStateOfADivergedSoleVoter(t *testing.T) {
 		requireNoAnswers(t, c.Node("c"), "RecoverCluster")
 
 		c.Stop("c")
+		_, err := raft.SalvageBackup(c.OfflineDir("c"), io.Discard)
+		require.ErrorIs(t, err, raft.ErrDiverged)
 		survivor, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
 		require.NoError(t, err)
 		require.True(t, survivor.Diverged)
