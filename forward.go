@@ -3,6 +3,7 @@ package raft
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 
 	"github.com/raft/raft/internal/procedure"
@@ -60,7 +61,11 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 	if err := cmp.Or(err, n.checkForwarded(kind, data)); err != nil {
 		return Result{}, err
 	}
-	return n.propose(ctx, kind, data, attempt{})
+	result, err := n.propose(ctx, kind, data, attempt{})
+	if kind == EntryOpenSession && err == nil { // only the leader knows what its members understand
+		result.Response = binary.BigEndian.AppendUint64(nil, uint64(n.replica.SessionName(EntryID{Index: result.Index, Term: result.Term})))
+	}
+	return result, err
 }
 
 // checkForwarded returns why this node does not propose an entry for another member.

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -27,7 +28,8 @@ import (
 // Config.ForwardProposals they are forwarded to the leader instead, once there is one.
 type Session struct {
 	node   *Node
-	id     Index
+	id     Index // in the log
+	name   Index // for clients, see [proto.SessionNames]
 	client *session.Client
 	_      [0]func() // a Session is not comparable
 }
@@ -49,7 +51,22 @@ func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Session{node: n, id: proto.SessionID(EntryID{Index: result.Index, Term: result.Term}), client: session.NewClient()}, nil
+	opened := EntryID{Index: result.Index, Term: result.Term}
+	name := n.replica.SessionName(opened)
+	if len(result.Response) == 8 { // another node leads, and has named it
+		name = Index(binary.BigEndian.Uint64(result.Response))
+	}
+	return &Session{node: n, id: proto.SessionID(opened), name: name, client: session.NewClient()}, nil
+}
+
+// sessionID returns the ID under which the log knows the session with a name.
+func (n *Node) sessionID(ctx context.Context, name Index) (Index, error) {
+	if n.replica.Header().Founding == 0 && proto.MayBeTagged(name, n.Leader().Term) { // a new member has yet to learn the tag
+		if _, err := n.Read(ctx, ReadOptions{Retry: true}); err != nil {
+			return 0, fmt.Errorf("%w: %w", ErrNotAccepted, err)
+		}
+	}
+	return proto.SessionNamesOf(n.replica.Header().Founding).ID(name, n.Leader().Term), nil
 }
 
 // sessionOpening returns the data of an entry that opens a session, with this node's settings.
@@ -58,10 +75,11 @@ func (n *Node) sessionOpening() ([]byte, error) {
 	return opening.Marshal()
 }
 
-// ID returns the number that identifies the session. The cluster never uses the same ID again. The ID is the index
-// of the entry that opened the session, plus a multiple of 2^48. That multiple rises by a random amount with each
+// ID returns the number that identifies the session. The cluster never uses the same ID again, and another group or cluster
+// answers it with [ErrSessionExpired]. The ID is the index of the entry that opened the session, plus a multiple of 2^48, so it
+// does not fit a float64. Each cluster draws that multiple from 16,384 numbers. It rises by a random amount with each
 // [RecoverCluster] and [RestoreBackup], and by one step with each [Node.Restore].
-func (s *Session) ID() Index { return s.id }
+func (s *Session) ID() Index { return s.name }
 
 // SessionPlace is the position of a command in a session. It is for clients in other processes, which number their
 // own commands. Such a client may repeat a command on any member, with the same position.
@@ -116,7 +134,11 @@ func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []
 	if err := place.Validate(); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrNotAccepted, err)
 	}
-	if err := n.checkCommand(command); err != nil {
+	err := n.checkCommand(command)
+	if err == nil {
+		place.Session, err = n.sessionID(ctx, at.Session)
+	}
+	if err != nil {
 		return Result{}, err
 	}
 	return n.proposeAt(ctx, place, command, session.Pending{})
@@ -137,12 +159,20 @@ func (n *Node) proposeAt(ctx context.Context, place proto.SessionPlace, command 
 var sessionBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Close ends the session, as [Node.CloseSession] does.
-func (s *Session) Close(ctx context.Context) error { return s.node.CloseSession(ctx, s.id) }
+func (s *Session) Close(ctx context.Context) error { return s.node.closeSession(ctx, s.id) }
 
 // CloseSession ends a session: no further command is executed in it. CloseSession retries until ctx ends. If the
 // session does not exist, it does nothing. A session that is never closed, for example because its client crashed,
 // stays until a new session needs its slot, see Config.MaxSessions.
 func (n *Node) CloseSession(ctx context.Context, id Index) error {
+	id, err := n.sessionID(ctx, id)
+	if err != nil {
+		return err
+	}
+	return n.closeSession(ctx, id)
+}
+
+func (n *Node) closeSession(ctx context.Context, id Index) error {
 	data, err := (&proto.SessionClosing{Session: id}).Marshal()
 	if err != nil {
 		return err

@@ -265,6 +265,11 @@ func (c *counterLoad) increment(curl *http.Client, key string) (answer response,
 	err = c.retry(func() (bool, error) {
 		before := c.floor().index
 		r, err := c.send(curl, "POST", "/kv/counter?add=1", withKey(key))
+		if err == nil && r.code == http.StatusGone && *oldProgram != "" { // version 0.4.0 knows a session only by its index
+			id, number, _ := strings.Cut(key, "-")
+			session, _ := strconv.ParseUint(id, 10, 64)
+			r, err = c.send(curl, "POST", "/kv/counter?add=1", withKey(fmt.Sprint(session%(1<<48), "-", number)))
+		}
 		if !isFinal(r, err) {
 			return false, nil
 		}

@@ -114,7 +114,7 @@ func (a *api) openSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id := session.ID()
-	index := id % (1 << 48) // the upper bits number the cluster's history
+	index := id % (1 << 48) // the upper bits tell clusters and their histories apart
 	writeValue(w, http.StatusOK, index, strconv.AppendUint(nil, uint64(id), 10))
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -20,7 +21,9 @@ func openSession(t *testing.T, c *http.Client, address string) (id string) {
 	t.Helper()
 	r := do(t, c, address, "POST", "/sessions", "")
 	require.Equal(t, 200, r.code, "%s", r.body)
-	require.Equal(t, r.body, r.header.Get("Raft-Index"))
+	number, err := strconv.ParseUint(r.body, 10, 64)
+	require.NoError(t, err)
+	require.Equal(t, fmt.Sprint(number%(1<<48)), r.header.Get("Raft-Index"))
 	return r.body
 }
 

@@ -17,6 +17,8 @@ type View struct {
 	CommonKind    proto.EntryKind // the last kind of entries that all members understand
 	LeaseEnd      time.Duration   // 0: there is no lease
 
+	SessionNames proto.SessionNames // that a leader gives to new sessions
+
 	IsAsleep        bool
 	Applied         proto.Index
 	Applying        bool // the applier has a task
@@ -34,7 +36,7 @@ func (d *Driver) View() View {
 		Damage: d.damage, Rescues: d.rescue.count,
 	}
 	if v.Role == proto.Leader {
-		v.SendsIn = v.Term
+		v.SendsIn, v.SessionNames = v.Term, d.sessionNames()
 	}
 	if v.Leader != d.servingLeader() {
 		v.Role, v.Leader, v.WatchedTerm = d.shownRole(), "", 0

@@ -28,7 +28,12 @@ const (
 	// the IDs of an EntryWideConfiguration.
 	EntryWitnessConfiguration EntryKind = 9
 
-	LastKind = EntryWitnessConfiguration // a node stops at an entry of a later kind
+	lastEntryKind = EntryWitnessConfiguration // a node stops at an entry of a later kind
+
+	// KindOfSessionNames is the kind of no entry. A member that understands it knows [SessionNames].
+	KindOfSessionNames EntryKind = 10
+
+	LastKind = KindOfSessionNames // what a member tells its leader
 )
 
 // LogEntry is one entry of the log.
@@ -48,9 +53,9 @@ func IsConfiguration(k EntryKind) bool {
 // CheckKind returns an error for an entry that this version does not understand. Skipping the entry
 // would make equal logs lead to different states.
 func CheckKind(e LogEntry) error {
-	if e.Kind > LastKind {
+	if e.Kind > lastEntryKind {
 		return fmt.Errorf("%w: entry %d is of kind %d, and this node understands kinds up to %d: "+
-			"a later version of this library wrote it, so run that version here", ErrUnsupported, e.Index, e.Kind, LastKind)
+			"a later version of this library wrote it, so run that version here", ErrUnsupported, e.Index, e.Kind, lastEntryKind)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"strconv"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
@@ -45,7 +46,11 @@ func openSnapshotStream(r io.Reader, name string) (io.Reader, proto.BackupMetada
 	if proto.UnmarshalSnapshotMetadata(&m, source.Metadata) != nil || m.Term == 0 || m.Term > proto.MaxTerm {
 		return nil, proto.BackupMetadata{}, vfs.Corruptf(name, 0, "its metadata cannot be read")
 	}
-	return source, proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}, nil
+	covered := proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}
+	if c, err := proto.DecodeConfiguration(m.Configuration.Index, m.Configuration.Data); err == nil && c.Founding != 0 && len(m.Sessions) > 0 {
+		covered.Origin.Founding = fmt.Sprintf("%016x", c.Founding) // the names of the sessions rest on it
+	}
+	return source, covered, nil
 }
 
 // backupError returns the error of an action on a backup, or nil.
@@ -87,15 +92,16 @@ func RestoreDir(fs vfs.FS, r io.Reader, dir string, member proto.Member, draw fu
 func restoredBatch(m proto.BackupMetadata, member proto.Member, draw func() uint64) (proto.SaveBatch, error) {
 	member.Role, member.Witness = proto.Voter, false
 	incarnation := draw() | 1
+	founding, _ := strconv.ParseUint(m.Origin.Founding, 16, 64) // 0 if the backup names none
 	alone := proto.Configuration{
 		Members: []proto.Member{member}, Incoming: []proto.NodeID{member.ID},
-		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: draw() | 1,
+		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: proto.WithNamesOf(founding, draw()|1),
 		Gap: proto.Gap{After: m.EntryID, Since: m.Index},
 	}
 	if err := cmp.Or(core.CheckMembers(alone), proto.CheckRoomForGap(m.Index)); err != nil {
 		return proto.SaveBatch{}, err
 	}
-	first := proto.EntryID{Index: alone.Gap.End(), Term: proto.NextHistory(m.Term, draw())}
+	first := proto.EntryID{Index: alone.Gap.End(), Term: proto.SessionNamesOf(alone.Founding).NextHistory(m.Term, draw())}
 	configuration := proto.ConfigurationEntry{Index: first.Index, Data: alone.Encode()}
 	state := &proto.HardState{
 		ID: member.ID, Term: first.Term, VotedFor: member.ID, VotedDisk: incarnation,

@@ -15,6 +15,11 @@ import (
 // Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
 // [session.Table] that the applier keeps.
 
+// SessionName returns the name of a session that this node has opened. It has no tag if another node leads. Any goroutine may call it.
+func (r *Replica) SessionName(opened proto.EntryID) proto.Index {
+	return proto.SessionNames(r.sessionNames.Load()).Name(proto.SessionID(opened))
+}
+
 // sessionStep is an entry of a session while it passes through the table of sessions.
 type sessionStep struct {
 	proto.EntryID

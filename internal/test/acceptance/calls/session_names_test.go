@@ -1,0 +1,128 @@
+package calls_test
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// The ID of a session means one session, in one cluster.
+
+func TestSessionOfAnotherClusterIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		start := func() *fixture.Cluster {
+			return fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		}
+		here, there := start(), start()
+		if here.Session("a").ID()>>48 == there.Session("a").ID()>>48 { // by chance
+			there = start()
+		}
+		for _, id := range here.IDs {
+			own, foreign := here.Session(id), there.Session(id)
+			for own.ID()%(1<<48) != foreign.ID()%(1<<48) {
+				if own.ID()%(1<<48) < foreign.ID()%(1<<48) {
+					own = here.Session(id)
+				} else {
+					foreign = there.Session(id)
+				}
+			}
+			first, err := own.Propose(t.Context(), []byte("own"))
+			require.NoError(t, err)
+			_, err = here.ProposeNth(id, foreign, 1, "foreign")
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+			fixture.RequireRefused(t, err)
+			require.NoError(t, here.Node(id).CloseSession(t.Context(), foreign.ID()))
+			again, err := here.ProposeNth(here.Others(id)[0], own, 1, "own")
+			require.NoError(t, err)
+			require.Equal(t, first.Index, again.Index)
+			require.NoError(t, here.Node(id).CloseSession(t.Context(), own.ID()))
+			_, err = own.Propose(t.Context(), []byte("closed"))
+			require.ErrorIs(t, err, raft.ErrSessionExpired)
+		}
+		here.AwaitApplied("own", "own", "own")
+	})
+}
+
+// A salvage and a snapshot file have no origin, and still must keep the names.
+func TestSessionContinuesFromASnapshot(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	synctest.Test(t, func(t *testing.T) {
+		old := fixture.StartCluster(t, 1, options)
+		session := old.Session(old.Leader())
+		first, err := old.ProposeNth("a", session, 1, "once")
+		require.NoError(t, err)
+		old.TakeSnapshot("a")
+		old.Stop("a")
+		var backup bytes.Buffer
+		_, err = raft.SalvageBackup(old.OfflineDir("a"), &backup)
+		require.NoError(t, err)
+		again, err := fixture.StartFromBackup(t, &backup, "z").ProposeNth("z", session, 1, "once")
+		require.NoError(t, err)
+		require.Equal(t, first.Index, again.Index)
+	})
+}
+
+// A member that knows its leader and has no entry yet must not take a session for expired.
+func TestSessionThroughAMemberWithoutEntries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.Options{Configure: fixture.Forwarding})
+		session := c.Session(c.Leader())
+		c.Join("b")
+		c.DropEntriesTo("b")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
+		time.AfterFunc(time.Second, func() { c.Network.Intercept(nil) })
+		_, err := c.ProposeNth("b", session, 1, "command")
+		require.NoError(t, err)
+	})
+}
+
+// knowsNoNames answers heartbeats for c as version 0.4.0 does.
+type knowsNoNames struct {
+	raft.Transport
+	isUpdated *atomic.Bool
+}
+
+func (k knowsNoNames) CallHeartbeat(ctx context.Context, peer raft.NodeID, request *raft.Heartbeat) (*raft.HeartbeatResponse, error) {
+	response, err := k.Transport.CallHeartbeat(ctx, peer, request)
+	if response != nil && peer == "c" && !k.isUpdated.Load() {
+		older := *response
+		older.LastKind = raft.EntryWitnessConfiguration
+		response = &older
+	}
+	return response, err
+}
+
+func TestSessionIsNamedByItsIndexUntilTheLastUpdate(t *testing.T) {
+	fixture.PlainOnly(t, "it wraps the transport of a node")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var isUpdated atomic.Bool
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Transport: func(inner raft.Transport) raft.Transport {
+			return knowsNoNames{inner, &isUpdated}
+		}})
+		c.MakeLeader("a")
+		time.Sleep(time.Second)
+		early := c.Session("b")
+		require.Equal(t, c.Status("a").LastIndex, early.ID())
+		c.Stop("c")
+		c.MakeLeader("b")
+		require.Less(t, c.Session("b").ID(), raft.Index(1<<48), "the next leader knows of a member that is down")
+		isUpdated.Store(true)
+		c.Start("c")
+		time.Sleep(time.Second)
+		require.Greater(t, c.Session("c").ID(), raft.Index(1<<48))
+		_, err := c.ProposeNth("c", early, 1, "command")
+		require.NoError(t, err)
+	})
+}
