@@ -129,6 +129,7 @@ func InspectBackup(r io.Reader) (last EntryID, stateBytes int64, err error) {
 //	Checksum   uint32 // the CRC-32C of its state
 //
 //	// The rest is zero for a snapshot file, and for a backup from WriteBackup, SalvageBackup, or a release up to 0.3.0.
+//	// Only Founding is set for a snapshot or a salvage with sessions.
 //	Group       *GroupID  // nil unless it is from a replica on a Host
 //	Cluster     string    // Config.Cluster
 //	Fingerprint string    // as in Status

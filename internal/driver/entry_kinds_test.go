@@ -14,7 +14,7 @@ import (
 func TestUnknownKindStopsTheNode(t *testing.T) {
 	r := newCluster(t, "a b c")
 	entries := proto.MakeEntries(proto.LogEntry{Term: 2, Index: 2, Kind: proto.EntryCommand, Data: []byte("x")},
-		proto.LogEntry{Term: 2, Index: 3, Kind: proto.LastKind + 1, Data: []byte("y")})
+		proto.LogEntry{Term: 2, Index: 3, Kind: proto.KindOfSessionNames, Data: []byte("y")})
 	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
 	require.ErrorIs(t, answer.err, proto.ErrUnsupported)
 	require.ErrorContains(t, r.node("b").failure, "entry 3 is of kind 10")

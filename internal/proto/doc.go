@@ -7,7 +7,7 @@
 //
 //   - Log: ids.go, entry.go, entries.go, term_starts.go, history.go, gap.go, restore.go.
 //   - Messages: messages.go, checked by peer_request.go, and encoded by codec.go, checksum.go and marshalers.go.
-//   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go and divergence.go.
+//   - Forwarded calls: forward.go, and their payloads in member_call.go, join.go, sessions.go, session_names.go and divergence.go.
 //   - Members: member.go, duties.go, configuration.go, intent.go, slot.go, witness.go.
 //   - Records on disk: storage.go, hard_state.go, learned.go, retention.go, directory_copy.go, snapshot.go, checkpoint.go, backup.go,
 //     repair_ticket.go, cluster_record.go. The space for them: disk_space.go. What earlier releases wrote: old_data.go.

@@ -63,6 +63,7 @@ type Replica struct {
 	sleepingTurns atomic.Uint64
 	tuning        atomic.Pointer[Tuning]       // nil: the settings hold
 	identity      atomic.Pointer[proto.Header] // of a request to the leader
+	sessionNames  atomic.Uint64                // see [driver.View]; it stays while no leader is known
 	commonKind    atomic.Uint32                // the last kind of entries that may be proposed
 	repairs       atomic.Uint64                // how often data were set aside
 	repairedAt    atomic.Int64                 // when that last happened

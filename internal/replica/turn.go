@@ -173,6 +173,9 @@ func (r *Replica) publishIdentity(v *driver.View) {
 	if common := uint32(v.CommonKind); common != r.commonKind.Load() {
 		r.commonKind.Store(common)
 	}
+	if names := uint64(v.SessionNames); v.Leader != "" && names != r.sessionNames.Load() {
+		r.sessionNames.Store(names)
+	}
 	if v.Header != r.header {
 		changed := v.Header
 		r.header = changed

@@ -227,7 +227,7 @@ func TestSessionThatARecoveryHasLost(t *testing.T) {
 			require.NoError(t, err)
 		})
 
-		for c.Status(survivor).LastIndex < lost.Session+5 { // the indexes are used again
+		for range 15 { // more than the lost entries
 			next := c.Session(survivor)
 			require.NotEqual(t, lost.Session, next.ID())
 			_, err = c.Node(survivor).ProposeInSession(t.Context(), lost, []byte("lost"))
