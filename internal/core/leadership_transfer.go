@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -66,6 +67,7 @@ func (c *Core) CheckSuccessor(to proto.NodeID, isNamed bool) error {
 
 func (c *Core) startHandover(now time.Duration, e HandoverRequested) {
 	c.handover = &Handover{to: e.To, isNamed: e.IsNamed, hasFailed: e.HasFailed, isUrgent: e.IsUrgent, since: now, deadline: now + c.settings.ElectionTimeout}
+	c.handoverEnd = HandoverEnd{Reason: "this node was elected again"}
 	c.Info("hand over leadership", e.To, "it is the chosen successor")
 }
 
@@ -97,10 +99,16 @@ func (c *Core) HasAskedSuccessor() bool { return c.handover != nil && c.handover
 // WasNamed reports whether this node has campaigned in its term because a caller named it.
 func (c *Core) WasNamed() bool { return c.namedIn == c.currentTerm }
 
+// HandoverEnd says how a handover has ended without another leader.
+type HandoverEnd struct {
+	Reason      string
+	MayCampaign bool // the successor may have got the request, and has not declined
+}
+
 // endHandover gives up a handover, so that this node stays leader.
 func (c *Core) endHandover(reason string) {
 	c.Info("keep leadership", c.handover.to, "%s", reason)
-	c.handover, c.handoverEnd = nil, reason
+	c.handover, c.handoverEnd = nil, HandoverEnd{reason, c.handover.sent}
 }
 
 // handleTimeoutNow campaigns because the leader asks for it (§3.10). There is no pre-vote, because
@@ -137,8 +145,10 @@ func (c *Core) handleTimeoutNowResponse(now time.Duration, e *ResponseReceived) 
 		if p := c.Peer(e.From); p != nil {
 			p.lastError = proto.ErrorText(e.Err)
 		}
+		c.handover.sent = !errors.Is(e.Err, proto.ErrUnreachable)
 		c.endHandover(fmt.Sprintf("%s could not be asked: %s", e.From, proto.ErrorText(e.Err)))
 	case !response.Started:
+		c.handover.sent = false
 		c.endHandover(fmt.Sprintf("%s does not campaign", e.From))
 	}
 }

@@ -122,7 +122,7 @@ func (c *Core) Departure() time.Duration { return c.departure }
 func (c *Core) Handover() *Handover { return c.handover }
 
 // HandoverEnd returns why the last one has failed.
-func (c *Core) HandoverEnd() string { return c.handoverEnd }
+func (c *Core) HandoverEnd() HandoverEnd { return c.handoverEnd }
 
 // To returns the successor.
 func (h *Handover) To() proto.NodeID { return h.to }

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -10,7 +11,8 @@ import (
 
 // catchUp tracks, in rounds, a learner that is meant to vote or has consent for a repair. A round ends when the
 // learner has answered a heartbeat and has all entries that the log held when the round began. A round shorter
-// than an election timeout shows that the learner would not delay the cluster as a voter (thesis §4.2.1). Rounds count only once it has restored its snapshot.
+// than an election timeout shows that the learner would not delay the cluster as a voter (thesis §4.2.1). Rounds count only once it
+// has restored its snapshot and, unless it gets its own vote back, has applied the log.
 type catchUp struct {
 	id         proto.NodeID
 	generation proto.Index
@@ -58,6 +60,13 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 	case isBehind:
 	case d.isGettingState(now, p):
 		u.restart(now, c, 0)
+	case d.awaitsState(now, p) && slices.Contains(d.comparison.diverged, u.id):
+		return fmt.Errorf("%w: the state of %s differs from the majority's", proto.ErrCannotFollow, u.id)
+	case d.awaitsState(now, p):
+		u.isReady = false
+		if took >= timeout { // so that it has to answer again
+			u.restart(now, c, 0)
+		}
 	case took < timeout:
 		u.isReady = true
 	case u.isReady: // its promotion had to wait
@@ -70,6 +79,13 @@ func (d *Driver) checkCatchUp(now time.Duration, u *catchUp) error {
 		u.beginRound(now, c)
 	}
 	return nil
+}
+
+// awaitsState reports whether a learner gets no vote, and replaces no member, because of its backlog.
+func (d *Driver) awaitsState(now time.Duration, p *follower) bool {
+	s := d.core.Configuration().Slot(p.ID())
+	isWanted := s.Intent.Replaces != "" || proto.Votes(s.Intent.Role) && !s.HoldsVote()
+	return isWanted && d.hasBacklog(now, p, min(d.lastCommand(), s.Generation))
 }
 
 // noteProgress records when a learner gets further. The time in which there is no snapshot to send, or in

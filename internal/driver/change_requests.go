@@ -37,6 +37,8 @@ type (
 
 		Intents             map[proto.NodeID]proto.Intent // replace the intents that follow from the changes
 		MayAwaitIncarnation bool                          // a new member that does not answer is added without an incarnation
+
+		command proto.Index // the last one when the leader got the request, see [Driver.checkReplacement]
 	}
 	// ChangeCancelled reports that the caller of the ChangeRequested with this very slice has stopped waiting.
 	ChangeCancelled struct{ Changes []proto.MemberChange }
@@ -53,7 +55,10 @@ func (d *Driver) notLeader() error {
 	return &proto.NotLeaderError{Leader: d.servingLeader(), Address: d.leaderAddress()}
 }
 
-func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) { d.change(now, e, nil) }
+func (d *Driver) handleChangeRequested(now time.Duration, e ChangeRequested) {
+	e.command = cmp.Or(e.command, d.lastCommand())
+	d.change(now, e, nil)
+}
 
 // change appends the configuration that the requested changes lead to. incarnations has the incarnation of each member that they
 // add, or is nil if these are not known yet.
@@ -100,7 +105,7 @@ func (d *Driver) checkedChange(now time.Duration, e ChangeRequested, incarnation
 		err = core.ErrTooEarly
 	}
 	if err == nil && !slices.ContainsFunc(e.Changes, func(change proto.MemberChange) bool { return change.Force }) {
-		err = cmp.Or(c.CheckWorking(now, next), c.CheckSnapshotsAvailable(now, next), d.checkReplacement(now, next))
+		err = cmp.Or(c.CheckWorking(now, next), c.CheckSnapshotsAvailable(now, next), d.checkReplacement(now, next, e.command))
 	}
 	if err == nil {
 		err = d.checkUnderstood(now, next)
@@ -213,9 +218,8 @@ func (d *Driver) endLeadership(err error) {
 // endMembershipWaits ends all these waits of a node that stops.
 func (d *Driver) endMembershipWaits(err error) {
 	d.endLeadership(err)
-	if w := d.reconfiguration.handover; w != nil {
-		d.endWait(w.Done, 0, err)
-		d.reconfiguration.handover = nil
+	if d.reconfiguration.handover != nil {
+		d.endHandoverWait(&proto.OutcomeUnknownError{Cause: err})
 	}
 }
 

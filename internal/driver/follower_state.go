@@ -6,17 +6,20 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A follower acknowledges a snapshot once that is on its disk, and may then need long to restore it. It cannot serve
-// meanwhile, so it takes no voter's place.
+// A follower acknowledges a snapshot or entries once they are on its disk, and may then need long to restore or apply them.
+// It cannot serve meanwhile, so it takes no voter's place.
 
 // followerState is what a leader knows about the state machine of a follower.
 type followerState struct {
 	isKnown   bool   // it has told this leader, or has got a snapshot from it
 	isLacking bool   // it has yet to restore a snapshot
 	round     uint64 // answers to heartbeats up to this round may be from before the last one arrived
+
+	applied fitness.Applied
 }
 
 // noteSnapshotArrived assumes that a follower lacks its state, until it says otherwise.
@@ -24,10 +27,49 @@ func (d *Driver) noteSnapshotArrived(p *follower) {
 	p.state = followerState{isKnown: true, isLacking: true, round: d.core.Round()}
 }
 
-func (s *followerState) read(answer *proto.HeartbeatResponse) {
+func (s *followerState) read(now time.Duration, beat *proto.Heartbeat, answer *proto.HeartbeatResponse) {
 	if answer.Round > s.round {
 		s.isKnown, s.isLacking = true, answer.LacksState
+		s.applied.Read(now, fitness.Report{
+			Commit: beat.LeaderCommit, Penalty: fitness.Penalty(answer.Handicap), Wait: durationOf(answer.ApplyWait), Timeout: durationOf(answer.Timeout),
+		})
 	}
+}
+
+// lastCommand returns the last committed entry that may be a command.
+func (d *Driver) lastCommand() proto.Index {
+	return min(d.core.Commit(), max(d.proposed, d.core.Log().LastTermStart()-1))
+}
+
+// isBehind reports whether a follower has said that it cannot serve, or that its entries wait long for its state machine.
+// A leader asks for no more than it does itself.
+func (d *Driver) isBehind(now time.Duration, p *follower) bool {
+	return d.isWorse(p.ID()) || p.penalty != fitness.None && p.pace.apply.Took > max(d.core.ElectionTimeout(), 2*d.applies.Worst(now))
+}
+
+// hasBacklog reports whether a data member is behind, or has yet to show that it has applied a command. Reports cannot tell yet
+// how long the latest commands will take.
+func (d *Driver) hasBacklog(now time.Duration, p *follower, command proto.Index) bool {
+	keepsUp := d.penalty < fitness.Unready && d.applies.Age(now) < d.core.ElectionTimeout()
+	return !p.IsWitness() && (d.isBehind(now, p) || keepsUp && max(p.state.applied.Index, core.BootstrapIndex) < command)
+}
+
+// differs reports whether the state of a member may differ from the majority's. No wait for a backlog changes that.
+func (d *Driver) differs(id proto.NodeID) bool {
+	p := d.follower(id)
+	return id == d.core.ID() && d.penalty == fitness.Diverged || p != nil && d.knownPenalty(p) == fitness.Diverged
+}
+
+// awaitsBacklog reports whether a change to next must wait for the backlog of a follower. It waits for each new voter, and
+// for a data quorum of all voters, so that the failures which the cluster can bear leave one that serves.
+func (d *Driver) awaitsBacklog(now time.Duration, next proto.Configuration, command proto.Index) bool {
+	hasQuorum := core.HasDataQuorum(next, func(id proto.NodeID) bool {
+		return !d.differs(id) && (id == d.core.ID() || d.mayCatchUp(now, id) && !d.hasBacklog(now, d.follower(id), command))
+	})
+	return slices.ContainsFunc(d.followers, func(p *follower) bool {
+		isNeeded := slices.Contains(next.Incoming, p.ID()) && (!hasQuorum || !d.keepsVote(p.ID()))
+		return isNeeded && d.mayCatchUp(now, p.ID()) && d.hasBacklog(now, p, command) && !d.differs(p.ID())
+	})
 }
 
 // mayReportState reports whether a follower has not told this leader about its state machine, and still has time to. Until then
@@ -62,25 +104,35 @@ func (d *Driver) hasNoState(now time.Duration, p *follower) bool {
 	}
 }
 
-// losesWorkingVoter reports whether a voter that is in contact and has its state is not among the next ones.
+// losesWorkingVoter reports whether a voter that is in contact and can serve is not among the next ones.
 func (d *Driver) losesWorkingVoter(now time.Duration, voters, next []proto.NodeID) bool {
 	c := d.core
 	silent := c.SilentVoters(now, c.ElectionTimeout(), c.Configuration())
 	return slices.ContainsFunc(voters, func(id proto.NodeID) bool {
-		p := d.follower(id)
-		works := p == nil || d.mayReportState(now, p) || !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking
-		return works && !slices.Contains(next, id)
+		switch p := d.follower(id); {
+		case slices.Contains(next, id) || d.differs(id):
+			return false
+		case p == nil || d.mayReportState(now, p):
+			return true
+		default:
+			return !slices.Contains(silent, id) && !d.lacksCompacted(p) && !p.state.isLacking && !d.isBehind(now, p)
+		}
 	})
 }
 
 // checkReplacement delays a change that takes the vote of a member that works, while one that keeps or gets a vote has no
-// state. It refuses the change once that one has been silent for long.
-func (d *Driver) checkReplacement(now time.Duration, next proto.Configuration) error {
+// state, or has yet to apply a command. It refuses the change once the one without a state has been silent for long.
+func (d *Driver) checkReplacement(now time.Duration, next proto.Configuration, command proto.Index) error {
 	i := slices.IndexFunc(d.followers, func(p *follower) bool { return slices.Contains(next.Incoming, p.ID()) && d.hasNoState(now, p) })
 	switch {
-	case i < 0 || !d.losesWorkingVoter(now, d.core.Configuration().Incoming, next.Incoming):
+	case !d.losesWorkingVoter(now, d.core.Configuration().Incoming, next.Incoming):
 		return nil
-	case now < d.followers[i].Contact()+d.stallTime():
+	case !slices.ContainsFunc(next.DataVoters(), func(id proto.NodeID) bool { return !d.differs(id) }):
+		return fmt.Errorf("%w: it gives up a working voter, and leaves only %v, whose state may differ; replace that first, or set Force",
+			proto.ErrInvalidChange, next.DataVoters())
+	case i < 0 && !d.awaitsBacklog(now, next, command):
+		return nil
+	case i < 0, now < d.followers[i].Contact()+d.stallTime():
 		return core.ErrTooEarly
 	default:
 		return fmt.Errorf("%w: it gives up a working voter, and %s has no state and does not answer; remove that one first, or set Force",
@@ -88,7 +140,7 @@ func (d *Driver) checkReplacement(now time.Duration, next proto.Configuration) e
 	}
 }
 
-// holdsJointPhase is checkReplacement for a change that adds the new voter too, which gets its snapshot only in the joint phase.
+// holdsJointPhase is checkReplacement for a change that adds the new voter too, which gets its snapshot and its entries only in the joint phase.
 // That phase must end if the voter stays silent, because no other change can remove it meanwhile.
 func (d *Driver) holdsJointPhase(now time.Duration) bool {
 	c := d.core
@@ -97,7 +149,8 @@ func (d *Driver) holdsJointPhase(now time.Duration) bool {
 	}
 	old, next := c.Configuration().Outgoing, c.Configuration().Incoming
 	lacks := func(p *follower) bool {
-		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && d.hasNoState(now, p) && now < p.Contact()+d.stallTime()
+		cannotServe := d.hasNoState(now, p) || !p.HasOtherIncarnation() && !d.differs(p.ID()) && d.hasBacklog(now, p, min(d.lastCommand(), c.Configuration().Index))
+		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && cannotServe && now < p.Contact()+d.stallTime()
 	}
 	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, old, next)
 }

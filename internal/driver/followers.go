@@ -22,6 +22,8 @@ type tenure struct {
 
 	care witnessCare
 
+	proposed proto.Index // its last command
+
 	recompare   bool // a diverged member may have been healed by a restart, so states are compared early
 	hasNewState bool // a follower may have restarted since the last mark
 }

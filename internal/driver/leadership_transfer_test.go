@@ -97,7 +97,7 @@ func TestTransferAfterOneThatFailed(t *testing.T) {
 	r.elect("a")
 	r.hold("a", "b")
 	first, second := r.transfer("a", "b"), new(decision)
-	r.do("a", timeoutNowAnswered("b", 2, nil, errUnreachableInRig), TransferRequested{To: "c", Done: second.end(t)})
+	r.do("a", timeoutNowAnswered("b", 2, nil, proto.ErrUnreachable), TransferRequested{To: "c", Done: second.end(t)})
 	require.ErrorIs(t, first.err, proto.ErrTransferFailed)
 	r.drain()
 	require.Equal(t, proto.Leader, r.core("c").Role())

@@ -274,8 +274,8 @@ func (d *Driver) receiveResponse(now time.Duration, e *core.ResponseReceived) {
 		if receipt.IsOfMember && r.Timeout > 0 {
 			d.checkTimeouts(e.From, r.Interval, r.Timeout)
 		}
-		if receipt.Counts && p != nil {
-			d.readFollowerReport(now, p, r, answered)
+		if beat, ok := e.Request.(*proto.Heartbeat); ok && receipt.Counts && p != nil {
+			d.readFollowerReport(now, p, beat, r, answered)
 		}
 	case *proto.VoteResponse:
 		if receipt.IsOfMember || e.From == d.core.Inviter().ID && r.Leader != e.From {

@@ -114,7 +114,7 @@ func TestReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
 func TestReplacedMemberWaitsToBeAdded(t *testing.T) {
 	r := newCluster(t, "a b c d")
 	r.elect("a")
-	r.pass(heartbeatInterval)
+	r.pass(2 * electionTimeout)
 	r.wipe("d")
 	r.transfer("a", "b")
 	r.pass(2 * heartbeatInterval)

@@ -57,13 +57,13 @@ func (d *Driver) readLeaderReport(beat *proto.Heartbeat, answer *proto.Heartbeat
 }
 
 // readFollowerReport reads an answer to a heartbeat of this leader. answered is the last round that was answered before it.
-func (d *Driver) readFollowerReport(now time.Duration, p *follower, answer *proto.HeartbeatResponse, answered uint64) {
+func (d *Driver) readFollowerReport(now time.Duration, p *follower, beat *proto.Heartbeat, answer *proto.HeartbeatResponse, answered uint64) {
 	if answer.Round >= answered {
 		d.recordPenalty(p, fitness.Penalty(answer.Handicap), answered == 0)
 		d.recordFullness(now, p, answer.DiskFull)
 		p.space, p.cannotCall = answer.Room, answer.CannotCall
 		p.restoreSpace = answer.RestoreRoom
-		p.state.read(answer)
+		p.state.read(now, beat, answer)
 		if p.IsWitness() && !p.IsRemoved() {
 			d.care.marks.Room = witness.RoomIn(answer)
 		}

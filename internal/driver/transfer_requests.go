@@ -28,6 +28,8 @@ type handoverWaiter struct {
 	Done
 	leaves bool               // this node is about to stop, so it tries the next successor if one is gone
 	wanted *postponedTransfer // to wait again if the successor turns out not to be ready; nil if this node leaves
+	fence  proto.Index        // an entry that a successor lacks if it campaigns unheard; 0: none was needed
+	end    string             // why the handover has ended then
 }
 
 // postponedTransfer is a caller whose successor cannot serve yet. The leader takes commands meanwhile.
@@ -84,7 +86,7 @@ func (d *Driver) resumeTransfer(now time.Duration) {
 
 // unsentTransfer returns the caller whose handover has begun and can still be taken back, or nil.
 func (d *Driver) unsentTransfer() *handoverWaiter {
-	if w, h := d.reconfiguration.handover, d.core.Handover(); w != nil && w.wanted != nil && h != nil && h.To() == w.To && !h.IsSent() {
+	if w, h := d.reconfiguration.handover, d.core.Handover(); w != nil && w.wanted != nil && w.fence == 0 && h != nil && h.To() == w.To && !h.IsSent() {
 		return w
 	}
 	return nil
@@ -131,35 +133,61 @@ func (d *Driver) successorFor(now time.Duration, named proto.NodeID) (proto.Node
 }
 
 func (d *Driver) beginTransfer(now time.Duration, e core.HandoverRequested, done Done) {
+	if w := d.reconfiguration.handover; w != nil {
+		d.endHandoverWait(w.inDoubt("a later transfer has begun"))
+	}
 	d.step(now, e)
 	d.reconfiguration.handover = &handoverWaiter{HandoverRequested: e, until: now + 2*d.core.ElectionTimeout(), Done: done}
 }
 
-// finishHandover ends the wait for another leader once there is one, or once this node continues to
-// lead.
+// finishHandover ends the wait for another leader once there is one, or once this node is known to continue to lead.
+//
+// A successor that was asked and has not answered may be campaigning, or may lead already. So this node appends an entry.
+// Once that is committed, the successor cannot win (§3.6.1).
 func (d *Driver) finishHandover(now time.Duration) {
 	c, w := d.core, d.reconfiguration.handover
 	if w == nil {
 		return
 	}
-	var err error
-	switch {
-	case c.Leader() == w.To, !w.IsNamed && c.Role() != proto.Leader && c.Leader() != "":
-	case c.Role() == proto.Leader && c.Handover() == nil:
-		next := d.follower(d.bestSuccessor(now))
-		if w.leaves && now < w.until && next != nil && next.ID() != w.To && d.penaltyOf(now, next) < fitness.Silent {
-			w.To = next.ID()
-			d.step(now, core.HandoverRequested{To: w.To})
-			return
-		}
-		err = fmt.Errorf("%w: %s", proto.ErrTransferFailed, c.HandoverEnd())
-	case c.Role() != proto.Leader && c.Leader() != "":
-		err = fmt.Errorf("%w: %s leads now, in term %d", proto.ErrTransferFailed, c.Leader(), c.Term())
+	leader, leads := d.servingLeader(), c.Role() == proto.Leader // a witness hands over again
+	switch isOver := leads && c.Handover() == nil && w.fence == 0; {
+	case leader == w.To, !w.IsNamed && !leads && leader != "":
+		d.endHandoverWait(nil)
+	case isOver && w.leaves && d.tryNextSuccessor(now, w):
+	case isOver && c.HandoverEnd().MayCampaign && (w.leaves || c.Configuration().Restore.IsUnderWay()): // it appends nothing
+		d.endHandoverWait(w.inDoubt(c.HandoverEnd().Reason))
+	case isOver && c.HandoverEnd().MayCampaign:
+		fence := proto.AppendEntry(nil, proto.EntryNoop, nil)
+		d.append(now, len(fence), core.CommandsProposed{Count: 1, Body: fence})
+		w.fence, w.end = c.Log().Last(), c.HandoverEnd().Reason
+	case isOver:
+		d.endHandoverWait(fmt.Errorf("%w: %s", proto.ErrTransferFailed, c.HandoverEnd().Reason))
+	case leads && w.fence > 0 && c.Commit() >= w.fence:
+		d.endHandoverWait(fmt.Errorf("%w: %s", proto.ErrTransferFailed, w.end))
+	case !leads && leader != "":
+		d.endHandoverWait(fmt.Errorf("%w: %s leads now, in term %d", proto.ErrTransferFailed, leader, c.Term()))
 	case now >= w.until:
-		err = fmt.Errorf("%w: no leader is known", proto.ErrTransferFailed)
-	default:
-		return
+		d.endHandoverWait(w.inDoubt("no majority has shown who leads"))
 	}
+}
+
+// tryNextSuccessor hands over to another voter if there is one and time is left, and reports whether it does.
+func (d *Driver) tryNextSuccessor(now time.Duration, w *handoverWaiter) bool {
+	next := d.follower(d.bestSuccessor(now))
+	if now >= w.until || next == nil || next.ID() == w.To || d.penaltyOf(now, next) >= fitness.Silent {
+		return false
+	}
+	w.To = next.ID()
+	d.step(now, core.HandoverRequested{To: w.To})
+	return true
+}
+
+func (w *handoverWaiter) inDoubt(because string) error {
+	return &proto.OutcomeUnknownError{Cause: fmt.Errorf("%s may have taken over: %s", w.To, because)}
+}
+
+func (d *Driver) endHandoverWait(err error) {
+	done := d.reconfiguration.handover.Done
 	d.reconfiguration.handover = nil
-	d.endWait(w.Done, 0, err)
+	d.endWait(done, 0, err)
 }

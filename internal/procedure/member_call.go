@@ -46,6 +46,8 @@ func (p *transferLeadership) Step(m *StepContext) Action {
 	case !p.hasBegun:
 		p.hasBegun = true
 		return transfer(driver.TransferRequested{To: p.to})
+	case m.Result.Err != nil && errors.Is(m.Ended, proto.ErrNotAccepted): // this node stops, and may have asked its successor
+		return fail(afterChange(m.Ended))
 	case m.Result.Err != nil && m.Ended != nil:
 		return fail(m.Ended) // the transfer continues
 	default:

@@ -11,7 +11,7 @@ type Wait struct {
 	Index proto.Index // of that entry; 0: none waits
 	Since time.Duration
 
-	longest Past
+	longest, last Past
 }
 
 // Past is a wait that has ended, or that a peer has reported.
@@ -29,8 +29,8 @@ func (p Past) Recent(now time.Duration) time.Duration {
 // whether it begins to follow another entry.
 func (w *Wait) Update(now time.Duration, done, due proto.Index) (isNew bool) {
 	if w.Index > 0 && (done >= w.Index || due < w.Index) {
-		if waited := now - w.Since; waited >= w.longest.Recent(now) {
-			w.longest = Past{waited, now}
+		if w.last = (Past{now - w.Since, now}); w.last.Took >= w.longest.Recent(now) {
+			w.longest = w.last
 		}
 		w.Index = 0
 	}
@@ -49,5 +49,7 @@ func (w *Wait) Age(now time.Duration) time.Duration {
 }
 
 // Worst returns the age, or a longer wait that has ended lately. So a member that is as slow as its leader, and finishes
-// a little earlier, does not seem fast.
-func (w *Wait) Worst(now time.Duration) time.Duration { return max(w.Age(now), w.longest.Recent(now)) }
+// a little earlier, does not seem fast. It is 0 only if no entry waits.
+func (w *Wait) Worst(now time.Duration) time.Duration {
+	return max(w.Age(now), w.longest.Recent(now), w.last.Recent(now), time.Duration(min(w.Index, 1)))
+}

@@ -299,7 +299,8 @@ func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
 		release = make(chan struct{})
 		defer close(release)
 		f.found(1)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+		_, err := f.leading(1).ChangeMembers(f.context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: fixture.UpdateTo("d", raft.Voter).Member})
+		require.NoError(t, err)
 		time.Sleep(42 * electionTimeout) // a state machine counts as stalled after 40
 		require.Equal(t, "1:unready ", f.states("d"))
 	})

@@ -73,7 +73,7 @@ func TestAddVoterEndsWithItsContextAtAnyStage(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{fixture.ThreeVoters, fixture.ThreeVoters + " d:learner"} {
 		outcomes := map[bool]int{}
-		for limit := 5 * time.Millisecond; limit < 140*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
+		for limit := 5 * time.Millisecond; limit < 220*time.Millisecond; limit += testenv.Size(40*time.Millisecond, 10*time.Millisecond) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
 				c.MakeLeader("a")

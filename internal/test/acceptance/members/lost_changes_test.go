@@ -95,6 +95,7 @@ func TestJointChangeIsResolvedByItsFirstEntry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartFilled(t, 5, fixture.Options{})
+		time.Sleep(2 * heartbeat) // until the leader knows that the commands are applied
 		a, joint := c.Node("a"), c.Status("a").LastIndex+1
 		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
 			r, ok := message.(*raft.AppendEntries)

@@ -354,7 +354,9 @@ func TestOnlyARecoveryAcceptsTheStateOfADivergedSoleVoter(t *testing.T) {
 		c.InjectFlaw("c")
 		c.TakeSnapshot("c")
 		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "a"))
+		require.ErrorIs(t, c.Node("a").RemoveMember(t.Context(), "a"), raft.ErrInvalidChange, "it has the last sound state")
+		_, err := c.Node("a").ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "a"}, Force: true})
+		require.NoError(t, err)
 		c.Stop("a", "b")
 		version = "2"
 		c.Restart("c")

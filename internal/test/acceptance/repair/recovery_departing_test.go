@@ -29,6 +29,7 @@ func TestSurvivorWithAnUncommittedDepartureIsRecovered(t *testing.T) {
 				c := fixture.StartCluster(t, 3, options)
 				survivor := c.Leader()
 				last := c.Propose(survivor, "acknowledged")
+				time.Sleep(2 * heartbeat) // until it knows that the others have applied that
 				c.Kill(c.Others(survivor)...)
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()

@@ -156,6 +156,7 @@ func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 					}
 					c.Start("c")
 					time.Sleep(time.Second)
+					change.Force = true // although neither of the others can serve
 					_, err := c.Node("b").ChangeMembers(fixture.TimeoutContext(t), 0, change)
 					require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 					c.Stop("b")

@@ -292,3 +292,14 @@ func TestEachOfTwoLostDataMembersOfFourIsRemoved(t *testing.T) {
 		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "d"))
 	})
 }
+
+// Otherwise the failure of the other data member would end the service.
+func TestDataMemberStaysUntilTheOthersHaveAppliedTheLog(t *testing.T) {
+	const commands = 100
+	options := fixture.Options{Machine: fixture.SlowOn("c", 100*time.Millisecond), Ended: fixture.MayBeRemoved}
+	inCluster(t, 3, options, func(t *testing.T, c *cluster) {
+		c.ProposeMany("a", 0, commands)
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
+		require.Len(t, c.Applied("c"), commands)
+	})
+}
