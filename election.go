@@ -98,6 +98,9 @@ func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) erro
 // handover is under way, and if to is a learner, has diverged or has returned with another incarnation. If no
 // member has the ID to, the error is [ErrUnknownMember].
 //
+// The error is an [*OutcomeUnknownError] if this node stops, or hears from no majority, once it has asked the
+// successor. That may lead by then.
+//
 // If ctx ends, the call returns the error of ctx, and the transfer continues. If ctx belongs to a job of
 // [Node.WhileLeading] on this node, the end of that job does not cancel the call.
 func (n *Node) TransferLeadership(ctx context.Context, to NodeID) error {

@@ -96,7 +96,7 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 // AddVoter adds a member that takes part in elections and commits. Call it on the leader. A node with the ID of
 // member must be running with Config.Join. The leader asks that node for its incarnation, and records the answer
 // in the log. The new member starts as a learner, is brought up to date in rounds, and is promoted once it keeps
-// up (thesis §4.2.1) and has restored its snapshot, so it never delays the others. AddVoter waits for all of this.
+// up (thesis §4.2.1) and has applied the log, so it never delays the others. AddVoter waits for all of this.
 // It ignores the Role of member.
 //
 // If a learner with this ID and address exists, AddVoter promotes it. The learner keeps its Priority and Metadata,
@@ -209,8 +209,8 @@ func (n *Node) wasRemovedDuring(err error) bool {
 // Nodes that are added must be running with Config.Join. The leader first asks them for their incarnations, for up
 // to 5 s by default (10 election timeouts). [ErrCannotFollow] means that one of them did not answer.
 //
-// A voter that works keeps its vote until no remaining voter is restoring a snapshot, or is getting its first one. The
-// call waits for that.
+// A voter that works keeps its vote until no remaining voter is restoring a snapshot, or is getting its first one, and
+// until each new voter, and at least half of all voters, have applied the log. The call waits for that.
 //
 // expected is the index of the configuration that the changes are based on, as Status.ConfigurationIndex shows it,
 // or 0 for any configuration.

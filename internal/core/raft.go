@@ -94,7 +94,7 @@ type leadership struct {
 	hedgeAt      time.Duration // when to ask the remaining voters; 0 if there is no need
 	lease        lease         // the right to answer reads by the clock
 	handover     *Handover     // nil if none is under way
-	handoverEnd  string        // why the last handover failed
+	handoverEnd  HandoverEnd   // why the last handover failed
 	departure    time.Duration // when a leader that is not a voter steps down, unless it is handing over; 0 if it stays
 }
 

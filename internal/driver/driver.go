@@ -539,7 +539,7 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	}
 	first := c.Log().Last() + 1
 	d.append(now, len(b.Body), core.CommandsProposed{Count: len(b.Proposals), Body: b.Body})
-	b.Appended = proto.EntryID{Index: first, Term: c.Term()}
+	b.Appended, d.proposed = proto.EntryID{Index: first, Term: c.Term()}, c.Log().Last()
 	d.waiting = core.Enqueue(d.waiting, WaitingRun{first, c.Term(), b.Proposals})
 	d.unfinished = core.Enqueue(d.unfinished, batchSize{c.Log().Last(), b.Size()})
 	d.unfinishedBytes += b.Size()
