@@ -72,6 +72,8 @@ func (r *hostRun) checkEnding() error {
 		return r.checkWard(r.groups, r.hasFailed)
 	case ending == 2:
 		return r.foundByCalls()
+	case ending == 3:
+		return r.recoverBesideDiverged()
 	default:
 		r.loseSoleFounder()
 		return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -37,7 +38,6 @@ func (s *simulation) recoverByPlan(survivors []*node) bool {
 	}
 	s.auditPlan(plan.Groups[0])
 	s.world.Count("recoveries by a plan")
-	s.excuseLoss() // the operator also deletes what the plan has left
 	s.nodes[survivors[0].numberOf(plan.Groups[0].Survivor)].succeedOthers()
 	return true
 }
@@ -127,21 +127,44 @@ func (r *hostRun) planRecovery() {
 	r.world.After(foundingTime+time.Duration(random.Int64N(int64(r.settings.faultPhase-foundingTime))), lose)
 }
 
-func (m *hostMachine) noteOfflineFiles(before map[string][]byte) {
-	isOld := func(name string) bool { return before[name] != nil }
-	m.offlineFiles = append(m.offlineFiles, slices.DeleteFunc(segmentsIn(m.disk.Files()), isOld)...)
+// recoverBesideDiverged ends some runs. A group grows to all hosts, and finds that the state of one member differs. Then only
+// that member and one other survive. The recovered group must commit, and take the hosts of the others.
+func (r *hostRun) recoverBesideDiverged() error {
+	at := slices.IndexFunc(r.groups[1:], func(g *simulation) bool { return g.settings.checksums != driver.NoChecksums }) // group 0 may have plain nodes
+	if at < 0 || len(r.machines) < 4 {
+		return nil
+	}
+	g := r.groups[1+at]
+	g.addAll(r)
+	members := g.healthyDataMembers()
+	if len(members) < 4 || r.hasFailed() {
+		return nil
+	}
+	pick(r.random, members...).diverge()
+	g.commitsSoon(r.hasFailed) // a sleeping group compares only after an entry
+	knows := func(n *node) bool { return n.driver != nil && n.finding().differs && n.finding().isDurable }
+	if !r.within(6, func() bool { return slices.ContainsFunc(members, knows) }) || r.hasFailed() {
+		return nil
+	}
+	at = slices.IndexFunc(members, knows)
+	if !g.recoverByPlan([]*node{members[at], members[(at+1)%len(members)]}) {
+		return nil
+	}
+	r.within(1, func() bool { return false })
+	if _, err := g.awaitFreshCommand(r.hasFailed); err != nil {
+		return err
+	}
+	g.addAll(r)
+	return g.awaitHealth(r.hasFailed)
 }
 
-// succeedOthers deletes the other replicas, and starts this one, which was recovered.
-func (n *node) succeedOthers() {
-	for _, other := range n.nodes {
-		if other != n {
-			other.discardReplica()
+// addAll makes voters of the hosts that are no members, one after another.
+func (s *simulation) addAll(r *hostRun) {
+	for range s.nodes {
+		isAdded := false
+		if leader := s.leader(); leader == nil || s.changing() || !(operator{s, leader, s.random}).addReplica(func() { isAdded = true }) {
+			return
 		}
-		other.lost = false
+		r.within(6, func() bool { return isAdded })
 	}
-	n.world.Poll(func() bool { // after the callers that these stops have answered, whose results belong to the old history
-		n.startRecovered()
-		return true
-	})
 }

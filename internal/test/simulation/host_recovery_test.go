@@ -34,8 +34,19 @@ func (n *node) recoverHosted() {
 	if !n.recoverDir(host.GroupPath(hostDir, fmt.Sprint(n.group))) {
 		return
 	}
+	m.noteOfflineFiles(before)
+	n.succeedOthers()
+}
+
+// noteOfflineFiles records the files of the log that a tool has added to these.
+func (m *hostMachine) noteOfflineFiles(before map[string][]byte) {
 	isOld := func(name string) bool { return before[name] != nil }
 	m.offlineFiles = append(m.offlineFiles, slices.DeleteFunc(segmentsIn(m.disk.Files()), isOld)...)
+}
+
+// succeedOthers has the operator delete the other replicas, and start this one, which was recovered.
+func (n *node) succeedOthers() {
+	n.excuseLoss()
 	for _, other := range n.nodes {
 		if other != n {
 			other.discardReplica()

@@ -42,7 +42,7 @@ var (
 		"databases that were busy", "databases that did not exist", "calls of Create at a start",
 		"starts of all hosts without their directories", "lone replicas that lost their directory",
 		"foundings refused over a state", "new groups that were refused a state",
-		"recoveries by a plan", "plans that recovered nothing", "plans cut short",
+		"recoveries by a plan", "plans that recovered nothing", "plans cut short", "replicas that a plan deleted", "diverged replicas among the survivors",
 	}
 )
 
