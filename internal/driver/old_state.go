@@ -17,6 +17,16 @@ import (
 //
 // A group that was recovered or restored needs no proof, because an operator has chosen its state.
 
+func (d *Driver) holdsOldState() bool {
+	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
+}
+
+// AwaitsState reports whether the state machine holds the state of an earlier replica, and only a leader can end that.
+func (d *Driver) AwaitsState() bool {
+	c := d.core
+	return d.holdsOldState() && (c.Commit() <= core.BootstrapIndex || d.needsProof() && c.Commit() < c.Settings().OldState)
+}
+
 // needsProof reports whether the state machine holds commands of an earlier replica that the group must be shown to have.
 func (d *Driver) needsProof() bool {
 	c := d.core

@@ -66,9 +66,9 @@ type pooledRunner struct {
 	ended     func()
 }
 
-func newPooledRunner(l *loop, pool *workpool.Pool, apply func(replica.ApplyTask)) *pooledRunner {
+func newPooledRunner(l *loop, pool *workpool.Pool) *pooledRunner {
 	r := &pooledRunner{loop: l}
-	r.turns.Pool, r.applier.runs.Pool, r.applier.loop, r.applier.apply = pool, pool, l, apply
+	r.turns.Pool, r.applier.runs.Pool, r.applier.loop = pool, pool, l
 	r.applier.runs.Start(&r.applier)
 	return r
 }
@@ -112,10 +112,9 @@ func (r *pooledRunner) endApplying()   {}
 
 // pooledApplier holds the one task that may be under way.
 type pooledApplier struct {
-	loop  *loop
-	apply func(replica.ApplyTask)
-	runs  workpool.Task
-	task  replica.ApplyTask
+	loop *loop
+	runs workpool.Task
+	task replica.ApplyTask
 }
 
 // Run carries out the task.
@@ -128,6 +127,6 @@ func (a *pooledApplier) Run() (goesOn bool) {
 	}()
 	task := a.task
 	a.task = replica.ApplyTask{} // first, because the next one may come before Apply returns
-	a.apply(task)
+	a.loop.replica.Apply(task)
 	return true
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // OpenMachine has the application open the state machine, and returns what the replica is to start with. It may block,
-// and may call open twice. [Tenant.Apply] may call it once more.
+// and may call open twice. Or the replica makes the second call later.
 func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	if err := t.checkNotEnded(); err != nil {
 		return replica.MachineFuncs{}, err
@@ -56,9 +56,18 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	case kept > 0 && t.isUnknownToOthers():
 		return m, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, t.host.settings.ID, t.Group, proto.StateWithoutLog(kept))
 	default:
-		t.label.hasOldState, t.reopen = true, open
-		return m.Concealed(kept), nil
+		t.label.hasOldState = true
+		return m.Concealed(kept, func() (replica.MachineFuncs, error) { return t.discardOldState(open) }), nil
 	}
+}
+
+// discardOldState is openEmpty for a replica whose label is on the disk.
+func (t *Tenant) discardOldState(open OpenFunc) (replica.MachineFuncs, error) {
+	m, err := t.openEmpty(open)
+	if err != nil {
+		return m, err
+	}
+	return m, t.writeLabel(t.label, false)
 }
 
 // openEmpty has the application discard the state. One that stays would later pass for the replica's own, or for the
@@ -157,29 +166,4 @@ func (h *Host) answerQuestion(group proto.GroupID) error {
 	default:
 		return h.absentError(group)
 	}
-}
-
-// Apply is [replica.Replica.Apply]. Before the first task that needs the state, it has the old one discarded.
-func (t *Tenant) Apply(task replica.ApplyTask) {
-	if t.reopen == nil || !replica.NeedsState(&task) || t.discardOldState() {
-		t.replica.Apply(task)
-	}
-}
-
-// discardOldState gives the replica an empty state machine. If that fails, it stops the replica and reports false.
-func (t *Tenant) discardOldState() bool {
-	err := errors.New("HostConfig.Open ended the goroutine that it was called from")
-	defer func() {
-		if err != nil { // as text, because a repair would not help
-			t.replica.Abort(fmt.Errorf("raft: host %s cannot discard the old state of group %d: %s", t.host.settings.ID, t.Group, err.Error()))
-		}
-	}()
-	var m replica.MachineFuncs
-	if m, err = t.openEmpty(t.reopen); err != nil {
-		return false
-	}
-	if err = t.writeLabel(t.label, false); err == nil {
-		t.reopen, err = nil, t.replica.ReplaceMachine(m)
-	}
-	return err == nil
 }

@@ -24,7 +24,6 @@ import (
 //	Configure     to make the replica
 //	OpenStorage   for each of its disks
 //	Listen        once the replica takes requests
-//	Apply         for each task of the applier
 //	End           once all its work has ended, or if it cannot begin
 type Tenant struct {
 	// Immutable.
@@ -36,9 +35,8 @@ type Tenant struct {
 	hasData    bool           // of an earlier run
 	isAddition bool           // the replica has begun with this run, and [Host.isUnexpected] held for its group then
 
-	label    label    // immutable but for hasOldState, which belongs to whoever opens the state machine
-	reopen   OpenFunc // nil unless the replica runs with an old state
-	replaced *Tenant  // the stopped one of its group, until the start
+	label    label   // immutable but for hasOldState, which belongs to whoever opens the state machine
+	replaced *Tenant // the stopped one of its group, until the start
 
 	// Guarded by the host's mu.
 	state   tenantState

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
@@ -10,7 +11,7 @@ import (
 )
 
 // A new replica on a host may have to wait for its admission while the state machine still holds the state of an
-// earlier one. Package host has that discarded before the first task that needs the state.
+// earlier one. The driver decides when that may go, by the first task that needs the state.
 
 // Kept returns the last command in the state that a new replica finds, or 0 if that state is empty. Only a
 // DurableStateMachine keeps one.
@@ -26,10 +27,11 @@ func (m MachineFuncs) IsOfWitness() bool { return m.Restore == nil }
 
 var errOldState = errors.New("the replica has not been admitted, and has no state yet")
 
-// Concealed returns a state machine with the same extensions that shows no state. It must get no task for which
-// [NeedsState] holds. The application reads a durable state directly, so reads wait for such a task. kept is
-// the result of [MachineFuncs.Kept].
-func (m MachineFuncs) Concealed(kept proto.Index) MachineFuncs {
+// Concealed returns a state machine with the same extensions that shows no state. Before the replica first needs the state, it
+// replaces the machine by the empty one that discard returns. The application reads a durable state directly, so reads wait
+// until then. kept is the result of [MachineFuncs.Kept].
+func (m MachineFuncs) Concealed(kept proto.Index, discard func() (MachineFuncs, error)) MachineFuncs {
+	m.discard = discard
 	m.Capture = func() (proto.SnapshotView, error) { return nil, errOldState }
 	if m.Checksum != nil {
 		m.Checksum = func() (uint64, error) { return 0, errOldState }
@@ -44,14 +46,48 @@ func (m MachineFuncs) Concealed(kept proto.Index) MachineFuncs {
 // AwaitsState is [driver.Driver.AwaitsState]. Reads wait meanwhile, but there is nothing to catch up with.
 func (r *Replica) AwaitsState() bool { return r.driver.AwaitsState() }
 
-// NeedsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
+// needsState reports whether a task changes the state, or lets callers read it as that of the group. A replica gets
 // such a task only as a member of a group that has elected a leader. An initial member writes entry 1 by itself.
-func NeedsState(task *driver.ApplyTask) bool {
+func needsState(task *driver.ApplyTask) bool {
 	return task.Last > core.BootstrapIndex || task.Restore != proto.EntryID{}
 }
 
-// ReplaceMachine replaces the state machine by one with the same extensions. It may be called before Start, or in
-// place of [Replica.Apply] while no task has needed the state.
+// discardOldState gives the replica an empty state machine, if it has a concealed one. The error has its cause only as text,
+// because a repair would not help.
+func (r *Replica) discardOldState() error {
+	if r.machine.discard == nil {
+		return nil
+	}
+	m, err := r.machine.discard()
+	if err == nil {
+		err = r.ReplaceMachine(m)
+	}
+	if err != nil {
+		return r.discardError(err.Error())
+	}
+	return nil
+}
+
+func (r *Replica) discardError(cause string) error {
+	return fmt.Errorf("raft: host %s cannot discard the old state of group %d: %s", r.ID(), r.settings.Core.Group, cause)
+}
+
+// prepareState discards an old state if a task needs the state. If that fails, it stops the replica and reports false.
+func (r *Replica) prepareState(task *driver.ApplyTask) bool {
+	if r.machine.discard == nil || !needsState(task) {
+		return true
+	}
+	err := r.discardError("HostConfig.Open ended the goroutine that it was called from")
+	defer func() {
+		if err != nil {
+			r.Abort(err)
+		}
+	}()
+	err = r.discardOldState()
+	return err == nil
+}
+
+// ReplaceMachine replaces the state machine by one with the same extensions, before anything has needed the state.
 func (r *Replica) ReplaceMachine(m MachineFuncs) error {
 	if m.isDurable() != r.machine.isDurable() || m.ChecksumSource() != r.machine.ChecksumSource() {
 		return errors.New("its state machines differ in their extensions")

@@ -61,6 +61,9 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	if to, isDue := c.Jump(); isDue {
+		if err := r.discardOldState(); err != nil {
+			return nil, err
+		}
 		if err := r.jump(ctx, storage, c, d, found, to); err != nil {
 			return nil, fmt.Errorf("raft: node %s cannot complete its recovery, and tries again at its next start: %w", r.ID(), err)
 		}

@@ -43,6 +43,7 @@ type MachineFuncs struct {
 	// See [MachineFuncs.Concealed].
 	holdsOldState bool
 	oldState      proto.Index
+	discard       func() (MachineFuncs, error)
 }
 
 // theMachine is the callee in the errors of package guard.

@@ -224,6 +224,9 @@ func (r *Replica) readEntries(read core.LogRead) {
 // a failing assertion of a test does, the node stops, because nothing would apply the entries that
 // follow.
 func (r *Replica) Apply(task driver.ApplyTask) {
+	if !r.prepareState(&task) {
+		return
+	}
 	returned := false
 	defer func() {
 		if returned {

@@ -253,6 +253,28 @@ func TestStateOutlivesAFailureToOpenIt(t *testing.T) {
 	}
 }
 
+// The first start after a recovery applies the log by itself.
+func TestRecoveredReplicaReplacesTheOldStateThatItHasKept(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.put("c", 1, foreignLedger())
+		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+			if isNew {
+				return errors.New("interrupted")
+			}
+			return nil
+		})
+		l.wipe("c")
+		l.eventually("the replica has stopped", func() bool { return l.has("c", 1) && l.node("c", 1).Err() != nil })
+		l.stop(abc...)
+		l.setOnOpen(nil)
+		require.NoError(t, l.recoverHost("c", l.describe("c")))
+		l.start("c")
+		l.requireGoesOn("c")
+	})
+}
+
 func TestRestoredGroupReplacesItsOldStateAndStopsNoOther(t *testing.T) {
 	t.Parallel()
 	dir := testenv.TempDir(t)

@@ -189,14 +189,6 @@ func (n *node) callPeer(call *proto.ForwardRequest, timeout time.Duration, done 
 	})
 }
 
-// applyFunc returns the function that carries out the tasks of the process.
-func (n *node) applyFunc() func(driver.ApplyTask) {
-	if n.host != nil {
-		return n.tenant.Apply
-	}
-	return n.replica.Apply
-}
-
 // runTask runs the applier's task until it ends or pauses.
 func (n *node) runTask() {
 	defer n.beginWork()()
@@ -205,7 +197,7 @@ func (n *node) runTask() {
 		n.stepTask()
 	} else {
 		n.task = nil
-		n.applyFunc()(*n.running)
+		n.replica.Apply(*n.running)
 	}
 	n.running = nil
 }

@@ -31,7 +31,7 @@ type admissionState struct {
 func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
 	isBusy := (!n.faultsOver || n.host.hasBusyDatabases) && !n.isRecovering && n.random.IntN(12) == 0
 	switch {
-	case n.replica != nil && n.random.IntN(16) == 0: // also after the faults, because most admissions come that late
+	case n.replica != nil && !n.isRecovering && n.random.IntN(16) == 0: // also after the faults, because most admissions come that late
 		return replica.MachineFuncs{}, errNotOpened
 	case isNew:
 		n.checkDiscard()

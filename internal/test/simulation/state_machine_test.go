@@ -3,10 +3,12 @@ package simulation
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
@@ -124,6 +126,20 @@ func (m *stateMachine) Restore(snapshot []byte) error {
 	m.checkLoaded()
 	m.node.world.Count("snapshots restored")
 	return nil
+}
+
+// restoredIndex returns the entry of the snapshot that the state machine is restoring. The first start after a recovery has no task for
+// that, and begins where the log does.
+func (n *node) restoredIndex() proto.Index {
+	if n.running != nil {
+		return n.running.Restore.Index
+	}
+	dir := nodeDir
+	if n.host != nil {
+		dir = host.GroupPath(hostDir, fmt.Sprint(n.group))
+	}
+	state, _ := n.survivingLog(dir)
+	return state.Compacted.Index
 }
 
 // AppliedIndex and Sync are used only in runs whose machines keep their own state, as a database does.
