@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -122,15 +121,6 @@ func (d *Driver) hidesState() bool {
 // lacksState reports whether the state machine has yet to restore a snapshot, or is doing so.
 func (d *Driver) lacksState() bool {
 	return d.compaction.isPartial || d.compaction.restoring > 0 || d.needsRestore()
-}
-
-func (d *Driver) holdsOldState() bool {
-	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
-}
-
-// AwaitsState reports whether the state machine holds the state of an earlier replica, and only a leader can end that.
-func (d *Driver) AwaitsState() bool {
-	return d.holdsOldState() && d.core.Commit() <= core.BootstrapIndex
 }
 
 // awaitSnapshot stops a node with a partial state and no snapshot, once a leader has sent it entries instead.

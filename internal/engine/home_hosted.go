@@ -157,7 +157,7 @@ func (h *hostedHome) awaitCatchingUp() {
 }
 
 func (h *hostedHome) newRunner(l *loop) runner {
-	return newPooledRunner(l, &h.host.pool, h.tenant.Apply)
+	return newPooledRunner(l, &h.host.pool)
 }
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
 

@@ -38,7 +38,7 @@ func (n *node) takesSteps(task *driver.ApplyTask) bool {
 // stepTask runs the applier's task up to its next pause.
 func (n *node) stepTask() {
 	if n.stepped == nil {
-		t, apply, task := new(steppedTask), n.applyFunc(), *n.task
+		t, apply, task := new(steppedTask), n.replica.Apply, *n.task
 		t.resume, t.abandon = iter.Pull(func(pause func(struct{}) bool) {
 			t.pause = pause
 			apply(task)

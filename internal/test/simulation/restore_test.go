@@ -253,7 +253,7 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	if foreign.IsRefused {
 		n.judge.Failf("a refused backup reaches no state", "%s restores %q", n.id, foreign.Command)
 	}
-	at := uint64(n.running.Restore.Index)
+	at := uint64(n.restoredIndex())
 	before := n.oracle.Before(at)
 	m.n, m.recent = len(before)+1, nil
 	for _, a := range before {
@@ -262,8 +262,8 @@ func (m *stateMachine) restoreForeign(state machineSnapshot) error {
 	if err := n.oracle.Apply(n.number, len(before), sim.Applied{Index: at, Command: foreign.Command}); err != nil {
 		n.judge.Failf("the clients' view", "%v", err)
 	}
-	if id := n.driver.Configuration().Witness(); id != "" && n.driver.Configuration().Index == proto.Index(at) {
-		n.judge.Failf("no restore beside a witness", "%s restores entry %d, and %s is a member", n.id, at, id)
+	if c := n.driver; c != nil && c.Configuration().Witness() != "" && c.Configuration().Index == proto.Index(at) {
+		n.judge.Failf("no restore beside a witness", "%s restores entry %d, and %s is a member", n.id, at, c.Configuration().Witness())
 	}
 	n.history.isRewritten = true
 	n.world.Count("backups that replaced a state")
