@@ -12,8 +12,9 @@ import (
 // last copy of its commands, and being admitted does not prove that it is not: the group may have begun anew elsewhere. So the
 // task waits until the group has committed as far as the old state reaches.
 //
-// The entry that admits this incarnation is written after the old state was. If it is committed with an index that the
-// old state covers, the group has another history, and never gets these commands.
+// An index alone is no proof either, because a new group soon passes any. The group must have counted on an earlier replica of
+// this host, or the host must have deleted one. And the entry that admits this incarnation is written after the old state was. If
+// it is committed with an index that the old state covers, the group has another history, and never gets these commands.
 //
 // A group that was recovered or restored needs no proof, because an operator has chosen its state.
 
@@ -39,7 +40,15 @@ func (d *Driver) keepsOldState(now time.Duration) bool {
 		return false
 	}
 	c, old := d.core, d.core.Settings().OldState
-	if committed := c.ConfigurationAt(c.Commit()); c.Counts(committed) && committed.Index <= old {
+	committed := c.ConfigurationAt(c.Commit())
+	switch {
+	case !d.settings.FollowsReplica && !d.HasLostDisk(now):
+		if c.Counts(committed) {
+			_ = c.Fail(fmt.Errorf("%w: group %d knows of no earlier replica on host %s, so it may have begun anew, and %s",
+				proto.ErrOtherDisk, c.Settings().Group, c.ID(), proto.StateWithoutLog(old)))
+		}
+		return true
+	case c.Counts(committed) && committed.Index <= old:
 		_ = c.Fail(fmt.Errorf("%w: group %d has begun anew, and lacks the state that host %s has kept: it has the host as a member since entry %d, and %s",
 			proto.ErrOtherDisk, c.Settings().Group, c.ID(), committed.Index, proto.StateWithoutLog(old)))
 		return true

@@ -188,18 +188,21 @@ func TestRemediesForAStateWithoutItsLog(t *testing.T) {
 // The program bootstraps the group on one host and adds the others, at each start. That host has lost everything.
 func TestGroupThatHasBegunAnewDiscardsNoState(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, "a")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
-		l.await(1, written, "b")
-		l.put("a", 1, nil)
-		l.unmount("a", "b")
-		l.create("a", 1, "a")
-		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
-		require.ErrorIs(t, l.node("b", 1).Err(), raft.ErrOtherDisk)
-		require.ErrorContains(t, l.node("b", 1).Err(), remedy)
-		require.Equal(t, written, l.of("b", 1).Seen())
-	})
+	for _, commands := range []int{0, 50} { // with these the new group has passed the index of the state
+		withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
+			l.begin(1, "a")
+			require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+			l.await(1, written, "b")
+			l.put("a", 1, nil)
+			l.unmount("a", "b")
+			l.create("a", 1, "a")
+			l.write(1, commands, []byte("new"))
+			require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+			require.ErrorIs(t, l.node("b", 1).Err(), raft.ErrOtherDisk)
+			require.ErrorContains(t, l.node("b", 1).Err(), remedy)
+			require.Equal(t, written, l.of("b", 1).Seen())
+		})
+	}
 }
 
 // unreadable is a ledger that cannot tell its index.
