@@ -133,9 +133,13 @@ func (n *node) foundsAgain() bool {
 	return 2*voters > n.settings.nodes && lost > 0
 }
 
-// eraseDisk gives a machine an empty disk.
+// eraseDisk gives a machine an empty disk. On a host, whose other groups go on, it deletes the replica.
 func (n *node) eraseDisk() {
 	n.excuseLoss()
+	if n.host != nil {
+		n.discardReplica()
+		return
+	}
 	if n.replica != nil {
 		n.kill()
 	}

@@ -46,10 +46,10 @@ func (m *hostMachine) noteOfflineFiles(before map[string][]byte) {
 
 // succeedOthers has the operator delete the other replicas, and start this one, which was recovered.
 func (n *node) succeedOthers() {
-	n.excuseLoss()
 	for _, other := range n.nodes {
 		if other != n {
-			other.discardReplica()
+			other.eraseDisk()
+			other.inUse = other.host != nil
 		}
 		other.lost = false
 	}

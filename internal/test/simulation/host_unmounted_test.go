@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -15,9 +16,6 @@ import (
 //
 // To the library that is a first start, and groups without any state do begin anew. So it is a run of its own, with its own
 // judges, which shares nothing with this one but the databases and the shelf.
-
-// outgrownBy is more entries than a group gets in that run. One that has outgrown an old state passes for its group.
-const outgrownBy proto.Index = 16
 
 // loseAllDirectories ends a run whose hosts have stopped.
 func (r *hostRun) loseAllDirectories() error {
@@ -33,7 +31,7 @@ func (r *hostRun) loseAllDirectories() error {
 		lacksDatabases := random.IntN(3) == 0
 		for _, n := range m.replicas {
 			heir := again.groups[slices.Index(r.groups, n.simulation)].nodes[i]
-			if n.kept == nil || lacksDatabases || n.kept.Index < outgrownBy || heir.host == nil || heir.isWitness {
+			if n.kept == nil || lacksDatabases || heir.host == nil || heir.isWitness {
 				n.kept = nil
 				continue
 			}
@@ -42,6 +40,9 @@ func (r *hostRun) loseAllDirectories() error {
 				r.world.Count("lone replicas that lost their directory")
 			}
 		}
+	}
+	for _, g := range again.groups {
+		g.mayFoundElsewhere(random)
 	}
 	r.audit("a fault")
 
@@ -60,6 +61,16 @@ func (r *hostRun) loseAllDirectories() error {
 	return nil
 }
 
+// mayFoundElsewhere may make a host without a state the only initial member, so that the group begins anew.
+func (s *simulation) mayFoundElsewhere(random *rand.Rand) {
+	isPlain := func(n *node) bool { return n.host == nil }
+	at := slices.IndexFunc(s.nodes, func(n *node) bool { return n.kept == nil && !n.isWitness })
+	if s.settings.durable && at >= 0 && !slices.ContainsFunc(s.nodes, isPlain) && random.IntN(2) == 0 {
+		n := s.nodes[at]
+		s.peers, s.settings.nodes = map[proto.NodeID]string{n.id: n.address}, 1
+	}
+}
+
 // runPrograms starts the hosts. Their programs call Create at once, or when the hosts have listened for their groups.
 func (r *hostRun) runPrograms() {
 	wait := func(timeouts time.Duration) { r.within(timeouts, func() bool { return false }) }
@@ -67,15 +78,16 @@ func (r *hostRun) runPrograms() {
 	wait(pick[time.Duration](r.shelf.random, 0, 0, 5))
 	r.tend()
 	wait(8)
-	for range 2 {
-		for _, g := range r.groups {
-			if leader := g.leader(); leader != nil && g.settings.durable && !g.changing() {
-				operator{g, leader, r.random}.addReplica(func() {})
-			}
+	for _, g := range r.groups {
+		for commands := r.random.IntN(40); commands > 0 && g.leader() != nil && g.settings.durable; commands-- { // so that it may outgrow the old states
+			g.commitsSoon(r.hasFailed)
 		}
-		r.backUp()
-		wait(2)
+		if leader := g.leader(); leader != nil && g.settings.durable && !g.changing() {
+			operator{g, leader, r.random}.addReplica(func() {})
+		}
 	}
+	r.backUp()
+	wait(3)
 	for _, m := range r.machines {
 		m.crash(vfs.CrashKill, 0)
 	}
