@@ -36,7 +36,10 @@ func openMachine(open opener, dir string, isPartial bool) (*machine, error) {
 	}
 	m := &machine{user: user, dir: dir}
 	if d := m.durable(); d != nil { // a node asks first, so a machine may load its state then
-		if m.opened, err = d.AppliedIndex(); err != nil && !isPartial {
+		switch m.opened, err = d.AppliedIndex(); {
+		case err != nil && isPartial:
+			m.opened = raft.PartialState
+		case err != nil:
 			return nil, errors.Join(fmt.Errorf("AppliedIndex: %w", err), m.close())
 		}
 	}

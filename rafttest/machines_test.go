@@ -246,7 +246,9 @@ func streamed(m *table) (raft.StateMachine, error) {
 func (m streamTable) scratch() string { return filepath.Join(m.dir, "scratch") }
 
 func (m streamTable) AppliedIndex() (raft.Index, error) {
-	if _, err := os.Stat(m.scratch()); err == nil {
+	if _, err := os.Stat(m.scratch()); err == nil && m.bug == "has no index meanwhile" {
+		return 0, nil
+	} else if err == nil {
 		return 0, errors.New("a restore is unfinished")
 	}
 	return m.Index, nil

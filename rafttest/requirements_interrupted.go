@@ -40,6 +40,31 @@ func checkInterrupted(r *trial) {
 	}
 }
 
+// checkPartialIndex finds a durable machine that holds a part of a snapshot, and reports the index of a whole state.
+func checkPartialIndex(r *trial) {
+	source := r.fresh()
+	if _, streams := source.user.(raft.StreamingStateMachine); !streams || source.durable() == nil {
+		return
+	}
+	snapshot, err := source.advance(r.after).snapshot()
+	if err != nil {
+		return
+	}
+	for i, length := range []int{len(snapshot) / 2, max(0, len(snapshot)-1), len(snapshot)} {
+		s := r.fresh().advance(r.between)
+		synced := s.sync()
+		s.restorePart(snapshot, length)
+		switch s = s.afterInterruption(i == 1); {
+		case s.opened == raft.PartialState:
+		case s.opened == indexAfter(r.after), s.opened >= synced && s.opened <= indexAfter(r.between):
+			s.next = positionAfter(s.opened)
+			s.finish()
+		default:
+			failf("AppliedIndex returns %d: want raft.PartialState, or the whole state of index %d or %d", s.opened, indexAfter(r.between), indexAfter(r.after))
+		}
+	}
+}
+
 // afterInterruption opens a durable machine again that holds a part of a snapshot.
 func (s *subject) afterInterruption(crashes bool) *subject {
 	dir := s.dir

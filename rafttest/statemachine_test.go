@@ -125,6 +125,7 @@ func TestWrongMachinesAreCaught(t *testing.T) {
 		{onFile, "writes in Close", "the index of a durable", 1},
 		{onFile, "loses effects", "the index of a durable", 2},
 		{streamed, "keeps its scratch file", "an interrupted restore", 1},
+		{streamed, "has no index meanwhile", "a partial state says", 1},
 	} {
 		if covered[c.requirement] && !testenv.Full() {
 			continue

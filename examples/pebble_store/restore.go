@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,8 +18,8 @@ import (
 // restoreBatchBytes bounds the memory of a restore. One atomic batch would hold the whole state.
 const restoreBatchBytes = 1 << 20
 
-// RestoreFrom deletes the header first and writes it last. A crash loses only the newest batches, so a partial state
-// never has an index.
+// RestoreFrom marks the state as partial with its first batch, and stores the header with its last. A crash loses only
+// the newest batches, so a partial state always has that mark.
 func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	in := bufio.NewReader(r)
 	h, err := readPreamble(in)
@@ -26,7 +27,10 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	m.gate.close() // it stays closed after a failure
-	if err := m.clear(pebble.NoSync); err != nil {
+	err = update(m.db, pebble.NoSync, func(b *pebble.Batch) error {
+		return errors.Join(clearGroup(b, m.group), b.Set(groupKey(kindHeader, m.group), header{applied: raft.PartialState}.encode(), nil))
+	})
+	if err != nil {
 		return err
 	}
 	if err := m.load(ctx, in, h); err != nil {

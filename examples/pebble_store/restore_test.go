@@ -31,7 +31,7 @@ func TestRestoreStoresKeysAsTheyArrive(t *testing.T) {
 	require.True(t, bytes.Equal(snapshot, snapshotOf(t, target)))
 }
 
-func TestPartialStateHasNoIndex(t *testing.T) {
+func TestPartialStateSaysSo(t *testing.T) {
 	t.Parallel()
 	s := newMemoryStore(t)
 	source, target := s.replica(1), s.replica(2)
@@ -48,7 +48,7 @@ func TestPartialStateHasNoIndex(t *testing.T) {
 	target = after.replica(2)
 	require.NotEmpty(t, contents(t, after.db, 2))
 	require.NotContains(t, contents(t, after.db, 2), "old")
-	require.Zero(t, appliedIndex(t, target))
+	require.Equal(t, raft.PartialState, appliedIndex(t, target))
 
 	require.NoError(t, target.RestoreFrom(t.Context(), bytes.NewReader(snapshot)))
 	require.True(t, bytes.Equal(snapshot, snapshotOf(t, target)))
@@ -62,7 +62,7 @@ func TestRestoreStopsWithItsContext(t *testing.T) {
 	defer cancel()
 	err := m.RestoreFrom(ctx, halfway(snapshotOf(t, m), func() error { cancel(); return nil }))
 	require.ErrorIs(t, err, context.Canceled)
-	require.Zero(t, appliedIndex(t, m))
+	require.Equal(t, raft.PartialState, appliedIndex(t, m))
 }
 
 func TestBadSnapshotsAreRefused(t *testing.T) {
@@ -87,7 +87,7 @@ func TestBadSnapshotsAreRefused(t *testing.T) {
 	require.ErrorContains(t, restore(bytes.Replace(snapshot, []byte("333"), []byte("334"), 1)), "checksum")
 	for length := range snapshot {
 		require.Error(t, restore(snapshot[:length]), "the first %d bytes", length)
-		require.Zero(t, appliedIndex(t, m))
+		require.Equal(t, raft.PartialState, appliedIndex(t, m))
 	}
 }
 

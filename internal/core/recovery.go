@@ -31,7 +31,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.currentTerm = term
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
-	c.learned.IsAlone, c.learned.DismissedAt = false, 0
+	c.learned.IsAlone, c.learned.DismissedAt, c.learned.HasSyncedCommands = false, 0, false
 	if c.WithholdsState() {
 		c.learned.AcceptedAt = next.Index
 	}
@@ -48,6 +48,15 @@ func (c *Core) Jump() (to proto.SnapshotMetadata, isDue bool) {
 	to.EntryID = proto.EntryID{Index: end, Term: c.log.LastTerm()}
 	to.Configuration = proto.ConfigurationEntry{Index: end, Data: c.configuration.Data}
 	return to, c.configuration.AwaitsJump(c.log.Last()) && c.SoleVoter()
+}
+
+// NoteSyncedCommands records that a durable state machine has made a command durable. Only a recovery forgets that, so that an
+// operator can have the log applied to an empty state again.
+func (c *Core) NoteSyncedCommands() {
+	if !c.learned.HasSyncedCommands {
+		c.learned.HasSyncedCommands = true
+		c.NoteChange()
+	}
 }
 
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.

@@ -1,5 +1,8 @@
 package raft
 
+// PartialState mirrors the constant of that name in package raft, which documents it.
+const PartialState Index = 1<<64 - 1
+
 // Checkpoint is what a node needs beside the durable state of a DurableStateMachine, to do without the log up to an entry.
 type Checkpoint struct {
 	EntryID

@@ -45,6 +45,8 @@ type Learned struct {
 
 	Retention Retention
 
+	HasSyncedCommands bool // a durable state machine has made a command durable, so its index is never 0 again
+
 	IsWitness bool // this incarnation is; see [witnessMark]
 }
 
@@ -59,7 +61,7 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasRetention := c.reading || l.Retention.From > 0
+	hasRetention := c.reading || l.HasSyncedCommands || l.Retention.From > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
 	hasConsent := hasName || l.Consent != Consent{}
@@ -80,6 +82,9 @@ func (l *Learned) fields(c *codec) {
 	}
 	if hasRetention {
 		l.Retention.fields(c)
+	}
+	if c.reading || l.HasSyncedCommands {
+		c.flag(&l.HasSyncedCommands)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // start then needs neither the log nor a snapshot. Without sessions that takes no checkpoint, unless it must be exact.
 func (a *applier) persist(at proto.EntryID, isExact bool) driver.StateSynced {
 	index, err := a.sync()
-	synced := driver.StateSynced{IsComplete: index >= a.lastCommand, Err: err}
+	synced := driver.StateSynced{IsComplete: index >= a.lastCommand, HasCommands: err == nil && index > 0 && a.unsynced == nil, Err: err}
 	if err != nil || a.unsynced != nil {
 		return synced
 	}

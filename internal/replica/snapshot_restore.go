@@ -7,6 +7,7 @@ import (
 	"io"
 	"runtime/debug"
 
+	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	"github.com/raft/raft/internal/guard"
 	proto "github.com/raft/raft/internal/proto"
@@ -16,9 +17,10 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-// How the applier restores a snapshot. A DurableStateMachine keeps whatever part it has restored, and its index says
-// nothing about that. So a file records the restore from before its first byte until a Sync has covered it. A start
-// that finds the file takes the state for unusable, and restores again.
+// How the applier restores a snapshot. A DurableStateMachine keeps whatever part it has restored, and a crash may take it back
+// to the state before. So a file records the restore from before its first byte until a Sync has covered it. A start that finds
+// the file takes the state for unusable, and restores again. The file is lost with its directory, so a partial state also
+// says itself what it is.
 
 // restore has the state machine restore a snapshot.
 func (a *applier) restore(id proto.EntryID, replaces proto.Index) (err error) {
@@ -95,16 +97,25 @@ type unsyncedRestore struct {
 }
 
 // syncFirstCommands ends the record of a restore that has not raised the index, once commands have. Otherwise the
-// record stays until a Sync succeeds before a compaction or a snapshot.
+// record stays until a Sync succeeds before a compaction or a snapshot. It also syncs the first commands of a state that
+// began empty, see [checkEmptyState].
 func (a *applier) syncFirstCommands(applied proto.Entries) {
-	if u := a.unsynced; u != nil && !u.hasCommands && a.lastCommand > 0 {
-		u.hasCommands = true
-		var last proto.EntryID
-		for entry := range applied.All() {
-			last = proto.EntryID{Index: entry.Index, Term: entry.Term}
-		}
-		a.replica.Post(driver.RestoreSynced{StateSynced: a.persistRestore(u, last)}) // the next sync reports a lasting error
+	u := a.unsynced
+	if a.lastCommand == 0 || u == nil && !a.awaitsFirstSync || u != nil && u.hasCommands {
+		return
 	}
+	var last proto.EntryID
+	for entry := range applied.All() {
+		last = proto.EntryID{Index: entry.Index, Term: entry.Term}
+	}
+	var synced driver.StateSynced // the next sync reports a lasting error
+	a.awaitsFirstSync = false
+	if u == nil {
+		synced.HasCommands = a.persist(last, false).HasCommands // no compaction may rest on it, see [applier.persistRestore]
+	} else {
+		u.hasCommands, synced = true, a.persistRestore(u, last)
+	}
+	a.replica.Post(driver.RestoreSynced{StateSynced: synced})
 }
 
 // sync has the state machine make its state durable, and removes the record of a restore which that covers.
@@ -120,13 +131,28 @@ func (a *applier) sync() (proto.Index, error) {
 	return index, nil
 }
 
+// checkEmptyState keeps the log from a state machine that has gone back to index 0. Nothing shows that it is empty: it may hold a
+// part of a snapshot, from a time that the directory does not know. So it restores a snapshot first, and without one the start fails.
+func checkEmptyState(c *core.Core, found *driver.RecoveredState) error {
+	switch v := c.View(); {
+	case !c.Settings().DurableMachine || !c.Learned().HasSyncedCommands || found.IsPartial || found.LastCommand > 0 || v.First > 1:
+		return nil
+	case v.Snapshot > 0:
+		found.IsPartial = true
+		return nil
+	}
+	return fmt.Errorf("raft: the state machine of node %s has lost data, or holds a part of a snapshot: it has made commands durable, and now reports "+
+		"none. Give it its data back, or replace this member: "+proto.DiscardData+" and its state, and add it again. If no other member "+
+		"has the data, empty the state machine and recover the cluster from this node, whose log has all commands", c.ID())
+}
+
 // keptState returns what a DurableStateMachine has kept from an earlier process or disk. dir holds the snapshots.
 func (m MachineFuncs) keptState(fs vfs.FS, dir string) (applied proto.Index, isPartial bool, err error) {
 	if isPartial, err = snapshot.IsRestoring(fs, dir); err != nil {
 		return 0, false, err
 	}
 	applied, err = guard.Get(theMachine, m.AppliedIndex) // even of a partial state, because a state machine may open its files here
-	if isPartial {
+	if isPartial || err == nil && applied == proto.PartialState {
 		return 0, true, nil
 	}
 	return applied, false, err

@@ -120,7 +120,7 @@ func (m *stateMachine) inSteps(f replica.MachineFuncs) replica.MachineFuncs {
 	return f
 }
 
-// beginRestore drops the rows, reads a state and stores its index. Until then the index is 0, or the old one.
+// beginRestore drops the rows, reads a state and stores its index. Until then the index is PartialState, or as in programs for version 0.4.0.
 func (m *stateMachine) beginRestore(ctx context.Context, r io.Reader) ([]byte, error) {
 	n := m.node
 	endStep := func() error {
@@ -129,7 +129,7 @@ func (m *stateMachine) beginRestore(ctx context.Context, r io.Reader) ([]byte, e
 		}
 		return ctx.Err()
 	}
-	m.store, m.index, m.isPartial = sim.NewStore(), pick(n.random, 0, m.index), true
+	m.store, m.index, m.isPartial = sim.NewStore(), pick(n.random, 0, m.index, proto.PartialState), true
 	if err := endStep(); err != nil {
 		return nil, err
 	}

@@ -389,6 +389,8 @@ func TestDurableStateMachineExecutesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.DurableMachines(nil))
 		leader := c.Leader()
+		c.Propose(leader, "synced") // as the first command is
+		c.AwaitApplied("synced")
 		s := c.Session(leader)
 		first, err := s.Propose(t.Context(), []byte("once"))
 		require.NoError(t, err)
@@ -408,7 +410,7 @@ func TestDurableStateMachineExecutesOnce(t *testing.T) {
 		retry(nil) // all of them were given it again
 		crashAll(c, true)
 		retry(raft.ErrReplyDropped) // they have it, and the reply is nowhere
-		require.Equal(t, []string{"once"}, c.AwaitEqual())
+		require.Equal(t, []string{"synced", "once"}, c.AwaitEqual())
 	})
 }
 
