@@ -236,16 +236,16 @@ type ChecksumView interface {
 //
 // The state machine must make the effect of a command durable together with the command's index. To learn the
 // index, it must implement [BatchStateMachine] or [TransactionalStateMachine]. The index must be part of its
-// snapshots. A restore need not be atomic, because the node repeats any restore that it has not seen become
-// durable.
+// snapshots. A restore need not be atomic, if the index is [PartialState] until it is complete. The node repeats
+// any restore that it has not seen become durable.
 //
 // The node keeps no second copy of the state. A follower that needs the state gets it straight from a view, which
 // stays open for the whole transfer, while commands are applied and Sync may be called. Only [Node.TakeSnapshot] writes
 // a snapshot, which is removed once the log has left it behind. Sessions are saved after each Sync. After a restart,
 // the replies to the session commands between that Sync and the restart are unknown.
 type DurableStateMachine interface {
-	// AppliedIndex returns the index of the last command whose effect the state contains, or 0 if there is none.
-	// Run calls it once, and again after each repair, see Config.Repair. A [Host] calls it to check that a new
+	// AppliedIndex returns the index of the last command whose effect the state contains, or 0 if it is empty.
+	// Run calls it at its start, and again after each repair, see Config.Repair. A [Host] calls it to check that a new
 	// state is empty. The result is ignored after an interrupted restore.
 	AppliedIndex() (Index, error)
 
@@ -253,6 +253,13 @@ type DurableStateMachine interface {
 	// durable. The log is compacted up to that index.
 	Sync() (Index, error)
 }
+
+// PartialState is the AppliedIndex of a [DurableStateMachine] that holds a part of a snapshot. A restore that takes several
+// writes stores it as the index with its first write, and the snapshot's index with its last.
+//
+// The node restores such a state again, or stops. It never applies a command to it, even if its data directory is older than the
+// restore, or new.
+const PartialState Index = proto.PartialState
 
 // BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] needs it, and asks
 // it about a backup before the cluster commits to that. Package rafttest tests it.

@@ -47,6 +47,9 @@ var requirements = []requirement{
 	{"an interrupted restore can be repeated", checkInterrupted,
 		"The restore of a snapshot of Before was interrupted, and a durable machine was reopened. " +
 			"It restored that snapshot again, or one that includes Between, and applied the rest."},
+	{"a partial state says that it is one", checkPartialIndex,
+		"The machine applied Before and synced. Its restore of a snapshot that includes Between was interrupted, and it was reopened. " +
+			"It did not report raft.PartialState, so it continued after its AppliedIndex."},
 	{"a check of a backup is exact and changes nothing", checkBackups,
 		"The machine applied Between, checked another's snapshot of Before, whole and cut off, and applied After."},
 }

@@ -34,6 +34,7 @@ const (
 //   - restore replaces everything
 //   - the index of a durable machine survives crashes
 //   - an interrupted restore can be repeated
+//   - a partial state says that it is one
 //   - a check of a backup is exact and changes nothing
 //
 // A failure names the requirement, and prints the shortest failing sequence that was found, as a test that you can

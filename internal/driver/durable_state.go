@@ -28,10 +28,11 @@ type StateSynced struct {
 	Index        proto.Index // the log may be compacted up to here
 	SessionBytes uint64      // of the checkpoint that this rests on; 0 if there never was a session
 	IsComplete   bool        // the state machine has made all commands durable
+	HasCommands  bool        // it has made some durable
 	Err          error
 }
 
-// RestoreSynced reports a sync after the first commands that follow a restore, if the one before could not cover that.
+// RestoreSynced reports a sync after the first commands of an empty state, or of a restore that the sync before could not cover.
 type RestoreSynced struct{ StateSynced }
 
 // UselessFiles names the files that end before some entries.
@@ -56,6 +57,9 @@ func (d *Driver) handleSynced(now time.Duration, e StateSynced) {
 }
 
 func (d *Driver) noteDurable(e StateSynced) {
+	if e.HasCommands {
+		d.core.NoteSyncedCommands()
+	}
 	if e.Index > 0 && e.Index >= d.durable.index {
 		d.durable.index, d.durable.sessionBytes = e.Index, e.SessionBytes
 		d.core.NoteSessionsIn(e.SessionBytes > 0)

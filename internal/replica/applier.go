@@ -37,6 +37,8 @@ type applier struct {
 	lastCommand    proto.Index // that the state machine has; 0 after a restore
 	midChange      bool        // a change of the state has begun and not ended
 
+	awaitsFirstSync bool // the node does not know of a command that the state machine has made durable
+
 	unsynced   *unsyncedRestore  // nil: none
 	checkpoint *proto.Checkpoint // that no Sync has covered yet; nil: none
 

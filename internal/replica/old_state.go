@@ -19,7 +19,11 @@ func (m MachineFuncs) Kept() (proto.Index, error) {
 	if !m.isDurable() {
 		return 0, nil
 	}
-	return guard.Get(theMachine, m.AppliedIndex)
+	kept, err := guard.Get(theMachine, m.AppliedIndex)
+	if kept == proto.PartialState { // it shows that the group has existed, and is no copy of any command
+		kept = core.BootstrapIndex
+	}
+	return kept, err
 }
 
 // IsOfWitness reports whether there is no state machine.

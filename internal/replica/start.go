@@ -81,6 +81,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	}
 	r.applier.values, r.applier.lastCommand = &r.values, found.LastCommand
 	r.applier.alreadyApplied, r.applier.reached = d.Progress()
+	r.applier.awaitsFirstSync = r.machine.isDurable() && !c.Learned().HasSyncedCommands && c.Log().FirstKept() == 1
 	return d.UpdateAddresses(), nil
 }
 
@@ -232,6 +233,9 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	}
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
 		return found, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
+	}
+	if err := checkEmptyState(c, &found); err != nil {
+		return found, err
 	}
 	if last := c.LastApplicable(found.LastCommand); found.LastCommand > last {
 		if settings.ReturnsAs == 0 {
