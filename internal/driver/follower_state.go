@@ -149,7 +149,8 @@ func (d *Driver) holdsJointPhase(now time.Duration) bool {
 	}
 	old, next := c.Configuration().Outgoing, c.Configuration().Incoming
 	lacks := func(p *follower) bool {
-		cannotServe := d.hasNoState(now, p) || !p.HasOtherIncarnation() && !d.differs(p.ID()) && d.hasBacklog(now, p, min(d.lastCommand(), c.Configuration().Index))
+		mayAnswer := !p.HasOtherIncarnation() && (p.state.isKnown || now < p.Contact()+10*c.ElectionTimeout()) // as any new member must
+		cannotServe := d.hasNoState(now, p) || mayAnswer && !d.differs(p.ID()) && d.hasBacklog(now, p, min(d.lastCommand(), c.Configuration().Index))
 		return slices.Contains(next, p.ID()) && !slices.Contains(old, p.ID()) && cannotServe && now < p.Contact()+d.stallTime()
 	}
 	return slices.ContainsFunc(d.followers, lacks) && d.losesWorkingVoter(now, old, next)
