@@ -28,8 +28,7 @@ func (c Configuration) DataVoters() (ids []NodeID) {
 	return ids
 }
 
-// witnessMark precedes the hard state of a witness, and the Learned in it. Releases up to 0.3.0 refuse to start with it, in a
-// data directory or in any other Storage. They would take the node for one that has lost its snapshots.
+// witnessMark precedes the hard state of a witness, and the Learned in it.
 const witnessMark = "\xc3" // true in MessagePack
 
 // IsOfWitness reports whether a hard state is that of a witness.
