@@ -21,7 +21,8 @@ import (
 // No step of the library or of a tool destroys the last good copy of an acknowledged write. Only an injected fault may.
 //
 // A good copy is a backup, or what one machine could rebuild after a power cut: its durable state or one of its snapshots, and
-// the entries of its log that follow. An audit reads these from the disks, and believes nothing that a replica says.
+// the entries of its log that follow. The log of a witness may continue that. An audit reads these from the disks, and believes
+// nothing that a replica says.
 //
 // What is destroyed stays destroyed, so audits need not know which steps are dangerous. They come at intervals and around each
 // fault that destroys data. What the last one has found, the next must find too, unless such a fault lies between them.
@@ -108,13 +109,17 @@ func (s *simulation) audit(suspect string) {
 	for _, backup := range s.shelf.backupsOf(s) {
 		credit(backup)
 	}
-	for _, n := range s.nodes {
-		if len(uncopied) > 0 && n.disk != nil && !n.isWitness {
-			credit(history[:n.rebuilds(history)])
+	count := 0
+	for _, isWitness := range []bool{false, true} {
+		for _, n := range s.nodes {
+			if len(uncopied) > 0 && n.disk != nil && n.isWitness == isWitness {
+				count = max(count, n.rebuilds(history, count))
+				credit(history[:count])
+			}
 		}
 	}
 	if i := slices.IndexFunc(c.owed, func(w sim.Applied) bool { return uncopied[w] }); i >= 0 && !isExcused {
-		s.judge.Failf(lastCopyRule, "%s has destroyed that of %q, which was acknowledged at %d", suspect, c.owed[i].Command, c.owed[i].Index)
+		s.judge.Failf(lastCopyRule, "by %v, %s has destroyed that of %q, which was acknowledged as entry %d", s.world.Now(), suspect, c.owed[i].Command, c.owed[i].Index)
 	}
 	c.owed = slices.DeleteFunc(writes, func(w sim.Applied) bool {
 		isLeftOut := uncopied[w]
@@ -124,11 +129,15 @@ func (s *simulation) audit(suspect string) {
 	s.world.Count("audits of the copies")
 }
 
-// rebuilds returns how many commands of the history the machine could rebuild by itself, after a power cut.
-func (n *node) rebuilds(history []sim.Applied) (count int) {
+// rebuilds returns how many commands of the history the machine could rebuild after a power cut. Only a witness gets help: a state
+// with that many from a data member.
+func (n *node) rebuilds(history []sim.Applied, help int) (count int) {
 	disk := n.disk.CrashClone(vfs.CrashLose, 0)
 	storage, dir, err := n.openStorageOn(disk, wal.Options{ReadOnly: true})
 	count = n.commandsIn(n.kept)
+	if n.isWitness {
+		count = help
+	}
 	if err == nil {
 		if count = continued(storage, history, count); count == len(history) {
 			return count
