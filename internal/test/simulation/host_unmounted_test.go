@@ -76,8 +76,15 @@ func (r *hostRun) runPrograms() {
 	wait := func(timeouts time.Duration) { r.within(timeouts, func() bool { return false }) }
 	r.endFaults()
 	wait(pick[time.Duration](r.shelf.random, 0, 0, 5))
+	last := r.groups[len(r.groups)-1]
+	peers := last.peers
+	if r.random.IntN(2) == 0 { // it is created later, so that its initial members invite each other
+		last.peers = nil
+	}
 	r.tend()
-	wait(8)
+	wait(10)
+	last.peers = peers
+	wait(4)
 	for _, g := range r.groups {
 		for commands := r.random.IntN(40); commands > 0 && g.leader() != nil && g.settings.durable; commands-- { // so that it may outgrow the old states
 			g.commitsSoon(r.hasFailed)

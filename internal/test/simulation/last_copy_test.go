@@ -21,8 +21,7 @@ import (
 // No step of the library or of a tool destroys the last good copy of an acknowledged write. Only an injected fault may.
 //
 // A good copy is a backup, or what one machine could rebuild after a power cut: its durable state or one of its snapshots, and
-// the entries of its log that follow. The log of a witness may continue that. An audit reads these from the disks, and believes
-// nothing that a replica says.
+// the entries of its log that follow. An audit reads these from the disks, and believes nothing that a replica says.
 //
 // What is destroyed stays destroyed, so audits need not know which steps are dangerous. They come at intervals and around each
 // fault that destroys data. What the last one has found, the next must find too, unless such a fault lies between them.
@@ -51,8 +50,18 @@ var (
 type copyLedger struct {
 	owed      []sim.Applied // the acknowledged writes that had a good copy at the last audit
 	isExcused bool          // a fault has destroyed data since
-	histories int           // how many recoveries and restores there had been, by which an operator gives writes up
 	shunned   []*node       // their wrong states are no copies; any other passes for right, because nothing shows that it is not
+
+	// What operators have given up.
+	histories  int         // how many recoveries and restores into a new cluster there had been at the last audit
+	replacedAt proto.Index // a backup replaces all before this entry
+}
+
+// noteReplacement records the decision to restore a backup into the running cluster.
+func (s *simulation) noteReplacement() {
+	if r := s.members.committed.Restore; r.IsDecided() && s.members.committed.Index == s.members.committedIndex {
+		s.copies.replacedAt = r.To.Index
+	}
 }
 
 // keepAuditing makes audits for as long as the run lasts.
@@ -88,16 +97,31 @@ func (m *hostMachine) excuseLoss() {
 // audit requires that each write which had a good copy still has one. suspect is what has happened since the last audit.
 func (s *simulation) audit(suspect string) {
 	c, history := &s.copies, s.oracle.Before(math.MaxUint64)
-	isExcused := c.isExcused || c.histories != len(s.members.recovered) || s.members.foundedTwice
-	c.isExcused, c.histories = false, len(s.members.recovered)
-
-	writes := slices.Clone(c.owed)
+	if c.histories != len(s.members.recovered) {
+		c.isExcused, c.histories, c.replacedAt = true, len(s.members.recovered), 0
+	}
+	owed := slices.DeleteFunc(c.owed, func(w sim.Applied) bool { return w.Index < uint64(c.replacedAt) })
+	writes := slices.Clone(owed)
 	for _, op := range s.oracle.Operations {
-		if op.Outcome == sim.Done && op.Index > 0 {
+		if op.Outcome == sim.Done && op.Index > 0 && op.Index >= uint64(c.replacedAt) {
 			writes = append(writes, sim.Applied{Index: op.Index, Command: op.Command})
 		}
 	}
-	uncopied := map[sim.Applied]bool{}
+	uncopied, count := s.withoutCopies(writes, history)
+	if i := slices.IndexFunc(owed, func(w sim.Applied) bool { return uncopied[w] && !s.isWitnessed(w, history, count) }); i >= 0 && !c.isExcused && !s.members.foundedTwice {
+		s.judge.Failf(lastCopyRule, "by %v, %s has destroyed that of %q, which was acknowledged as entry %d", s.world.Now(), suspect, owed[i].Command, owed[i].Index)
+	}
+	c.isExcused, c.owed = false, slices.DeleteFunc(writes, func(w sim.Applied) bool {
+		isLeftOut := uncopied[w]
+		uncopied[w] = true // so that it is listed once
+		return isLeftOut
+	})
+	s.world.Count("audits of the copies")
+}
+
+// withoutCopies returns the writes that no backup and no data member has, and how many commands of the history the best member has.
+func (s *simulation) withoutCopies(writes, history []sim.Applied) (uncopied map[sim.Applied]bool, count int) {
+	uncopied = map[sim.Applied]bool{}
 	for _, w := range writes {
 		uncopied[w] = true
 	}
@@ -109,35 +133,32 @@ func (s *simulation) audit(suspect string) {
 	for _, backup := range s.shelf.backupsOf(s) {
 		credit(backup)
 	}
-	count := 0
-	for _, isWitness := range []bool{false, true} {
-		for _, n := range s.nodes {
-			if len(uncopied) > 0 && n.disk != nil && n.isWitness == isWitness {
-				count = max(count, n.rebuilds(history, count))
-				credit(history[:count])
-			}
+	for _, n := range s.nodes {
+		if len(uncopied) > 0 && n.disk != nil && !n.isWitness {
+			count = max(count, n.rebuilds(history))
+			credit(history[:count])
 		}
 	}
-	if i := slices.IndexFunc(c.owed, func(w sim.Applied) bool { return uncopied[w] }); i >= 0 && !isExcused {
-		s.judge.Failf(lastCopyRule, "by %v, %s has destroyed that of %q, which was acknowledged as entry %d", s.world.Now(), suspect, c.owed[i].Command, c.owed[i].Index)
-	}
-	c.owed = slices.DeleteFunc(writes, func(w sim.Applied) bool {
-		isLeftOut := uncopied[w]
-		uncopied[w] = true // so that it is listed once
-		return isLeftOut
-	})
-	s.world.Count("audits of the copies")
+	return uncopied, count
 }
 
-// rebuilds returns how many commands of the history the machine could rebuild after a power cut. Only a witness gets help: a state
-// with that many from a data member.
-func (n *node) rebuilds(history []sim.Applied, help int) (count int) {
+// isWitnessed reports whether the log of a witness leads to a write from a state with count commands. That excuses a loss, and is
+// not owed: a witness forgets what the data members have acknowledged, and cannot know of their damage.
+func (s *simulation) isWitnessed(w sim.Applied, history []sim.Applied, count int) bool {
+	return slices.ContainsFunc(s.nodes, func(n *node) bool {
+		if !n.isWitness {
+			return false
+		}
+		log, _, err := n.openStorageOn(n.disk.CrashClone(vfs.CrashLose, 0), wal.Options{ReadOnly: true})
+		return err == nil && slices.Contains(history[:continued(log, history, count)], w)
+	})
+}
+
+// rebuilds returns how many commands of the history the machine could rebuild by itself, after a power cut.
+func (n *node) rebuilds(history []sim.Applied) int {
 	disk := n.disk.CrashClone(vfs.CrashLose, 0)
 	storage, dir, err := n.openStorageOn(disk, wal.Options{ReadOnly: true})
-	count = n.commandsIn(n.kept)
-	if n.isWitness {
-		count = help
-	}
+	count := n.commandsIn(n.kept)
 	if err == nil {
 		if count = continued(storage, history, count); count == len(history) {
 			return count
@@ -172,8 +193,13 @@ func (n *node) commandsIn(state *machineSnapshot) int {
 	if state == nil || state.isPartial || state.Foreign != nil || state.Wrong && slices.Contains(n.copies.shunned, n) {
 		return 0
 	}
-	commands := n.oracle.Before(uint64(state.Index) + 1)
-	if len(commands) != state.Applied || n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)) != nil {
+	history := n.oracle.Before(math.MaxUint64)
+	if state.Applied == 0 || state.Applied > len(history) {
+		return 0
+	}
+	last := history[state.Applied-1]
+	isRestore := func(op *sim.Operation) bool { return op.IsRestore && op.Command == last.Command } // its state has the index of the backup
+	if last.Index != uint64(state.Index) && !slices.ContainsFunc(n.oracle.Operations, isRestore) || n.oracle.Restored(n.number, state.Applied, sim.StoreOf(state.Values)) != nil {
 		return 0 // it is of a history that was given up
 	}
 	return state.Applied

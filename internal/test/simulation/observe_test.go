@@ -34,6 +34,7 @@ func (n *node) observe() {
 	c := n.driver
 	n.compacted = c.Compacted().Index
 	n.recordMembers()
+	n.noteReplacement()
 	n.judge.Observe(sim.Observation{
 		Node: n.number, Epoch: n.epoch, Term: uint64(c.Term()), Vote: voteNumber(c.VotedFor()), Leads: c.Role() == proto.Leader,
 		OnDisk: n.ballot(), Survived: uint64(n.replica.Probe().Survived()),
