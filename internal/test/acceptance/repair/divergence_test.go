@@ -364,7 +364,7 @@ func TestOnlyARecoveryAcceptsTheStateOfADivergedSoleVoter(t *testing.T) {
 		requireNoAnswers(t, c.Node("c"), "RecoverCluster")
 
 		c.Stop("c")
-		_, err := raft.SalvageBackup(c.OfflineDir("c"), io.Discard)
+		_, err = raft.SalvageBackup(c.OfflineDir("c"), io.Discard)
 		require.ErrorIs(t, err, raft.ErrDiverged)
 		survivor, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
 		require.NoError(t, err)
