@@ -70,6 +70,7 @@ func (s *simulation) pendingIntent() *node {
 		case slot.Incarnation == proto.AwaitedIncarnation && !n.driver.IsLoneInitialMember(), slot.IsVacant && slot.Intent.Incarnation == disk && slot.Address == n.address:
 			return n
 		case slot.Intent.Stage == proto.StageMayRepair && n.driver.IsDiverged(): // it cannot say that it keeps its disk
+		case slot.Role == proto.Learner && slot.Incarnation == disk && n.driver.IsDiverged(): // it could not serve, so it gets no vote
 		case slot.Incarnation == disk && slot.Intent.IsPending() && s.mayVote(n):
 			return n
 		case s.settings.allJoin && slot.Incarnation != disk && n.driver.IsNew(): // it heals by itself
