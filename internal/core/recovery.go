@@ -32,10 +32,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone, c.learned.DismissedAt, c.learned.HasSyncedCommands = false, 0, false
-	if c.WithholdsState() {
-		c.learned.AcceptedAt = next.Index
-	}
-	c.learned.Divergence.At, c.learned.Divergence.IsUncertain = 0, false // its state is the cluster's from here on
+	c.learned.Divergence.At, c.learned.Divergence.IsUncertain = 0, false // its state is the cluster's from here on, and replaces its log
 	c.adopt(next)
 	c.commitIndex = next.Index
 	return nil
@@ -81,7 +78,7 @@ func (c *Core) LastApplicable(command proto.Index) proto.Index {
 	if gap := c.configuration.Gap; gap.Skips(command) {
 		return gap.After.Index
 	}
-	last := c.log.Last()
+	last := c.log.Last() // a recovery by version 0.4.0 names no gap
 	for ; last > c.snapshot.Index; last-- {
 		term, _ := c.log.Term(last)
 		if before, ok := c.log.Term(last - 1); !ok || proto.HistoryOf(before) == proto.HistoryOf(term) {
