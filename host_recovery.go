@@ -31,6 +31,10 @@ type HostSurvivor = recovery.HostSurvivor
 //	Incarnation     uint64
 //	Configuration   []byte
 //	IsJustRecovered bool // it has not run since a recovery
+//
+// Its methods are:
+//
+//	UnmarshalJSON(data []byte) error // refuses a description of version 0.4.0, which is silent on Diverged
 type ReplicaSurvivor = recovery.ReplicaSurvivor
 
 // InspectHost is [InspectSurvivor] for all replicas of a host. Damage that is confined to one of them is no error, and shows

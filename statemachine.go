@@ -258,7 +258,7 @@ type DurableStateMachine interface {
 // writes stores it as the index with its first write, and the snapshot's index with its last.
 //
 // The node restores such a state again, or stops. It never applies a command to it, even if its data directory is older than the
-// restore, or new.
+// restore, or new. From a Sync that lags it means that nothing is durable.
 const PartialState Index = proto.PartialState
 
 // BackupChecker is an optional extension of [StateMachine], found by type assertion. [Node.Restore] needs it, and asks

@@ -47,11 +47,10 @@ func (d *Driver) isBehind(now time.Duration, p *follower) bool {
 	return d.isWorse(p.ID()) || p.penalty != fitness.None && p.pace.apply.Took > max(d.core.ElectionTimeout(), 2*d.applies.Worst(now))
 }
 
-// hasBacklog reports whether a data member is behind, or has yet to show that it has applied a command. Reports cannot tell yet
-// how long the latest commands will take.
+// hasBacklog reports whether a data member is behind, or has yet to show that it has applied a command that this leader has.
+// Reports cannot tell yet how long the latest commands will take.
 func (d *Driver) hasBacklog(now time.Duration, p *follower, command proto.Index) bool {
-	keepsUp := d.penalty < fitness.Unready && d.applies.Age(now) < d.core.ElectionTimeout()
-	return !p.IsWitness() && (d.isBehind(now, p) || keepsUp && max(p.state.applied.Index, core.BootstrapIndex) < command)
+	return !p.IsWitness() && (d.isBehind(now, p) || max(p.state.applied.Index, core.BootstrapIndex) < min(command, d.applied))
 }
 
 // differs reports whether the state of a member may differ from the majority's. No wait for a backlog changes that.

@@ -84,9 +84,8 @@ func (d *Driver) wasElectedBehind() bool {
 func (d *Driver) awaitsPromotion() bool {
 	c, asks := d.core, d.settings.AsksToVote || proto.Votes(d.settings.ReturnsAs)
 	committed, own := c.ConfigurationAt(c.Commit()), c.Configuration().Origins[c.ID()]
-	isUnnamed := own.Incarnation == 0 && own.Added > 0 && c.Configuration().Index >= d.reconfiguration.announced // by a leader of version 0.1.0
 	switch s := committed.Slot(c.ID()); {
-	case !c.Counts(c.Configuration()) && !isUnnamed:
+	case !c.Counts(c.Configuration()):
 		return asks
 	case !s.IsMember(), s.Added != own.Added: // its addition is not committed yet
 		latest := c.Configuration().Slot(c.ID())

@@ -56,6 +56,15 @@ func (m MachineFuncs) isDurable() bool { return m.Sync != nil }
 func (m MachineFuncs) guarded() MachineFuncs {
 	g := m
 	g.Capture, g.Checksum, g.AppliedIndex, g.Sync = guardError(m.Capture), guardError(m.Checksum), guardError(m.AppliedIndex), guardError(m.Sync)
+	if sync := g.Sync; sync != nil {
+		g.Sync = func() (proto.Index, error) {
+			index, err := sync()
+			if index == proto.PartialState { // one that lags may have got only into the middle of a restore
+				index = 0
+			}
+			return index, err
+		}
+	}
 	g.Restore = func(ctx context.Context, state io.Reader, size int64) error {
 		return guard.Error(m.Restore(ctx, state, size))
 	}

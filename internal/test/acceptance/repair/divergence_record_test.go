@@ -181,19 +181,16 @@ func startWithFlaw(t *testing.T, version *string) *fixture.Cluster {
 
 func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
 	t.Parallel()
-	for _, later := range fixture.FirstOf(1, []string{"1", "2"}) {
-		synctest.Test(t, func(t *testing.T) {
-			version := "1"
-			c := startWithFlaw(t, &version)
-			c.Stop("c")
-			time.Sleep(electionTimeout)
-			version = later
-			c.Start("c")
-			time.Sleep(3 * convergeTime)
-			require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}), later)
-			require.NoError(t, c.Node("a").TransferLeadership(t.Context(), "c"), later)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		version := "1"
+		c := startWithFlaw(t, &version)
+		c.Stop("c")
+		time.Sleep(electionTimeout)
+		c.Start("c")
+		time.Sleep(3 * convergeTime)
+		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
+		require.NoError(t, c.Node("a").TransferLeadership(t.Context(), "c"))
+	})
 }
 
 func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {

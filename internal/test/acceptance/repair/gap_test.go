@@ -103,6 +103,7 @@ func TestRestoreLeavesAGap(t *testing.T) {
 
 // The index of such a state is below that of the new history, and still the log has never had its last commands.
 func TestStateOfTheLostHistoryIsRefused(t *testing.T) {
+	fixture.PlainOnly(t, "a host gives up all its replicas")
 	t.Parallel()
 	options := durableDirectories(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -438,6 +438,7 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 
 // The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
 func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
+	fixture.PlainOnly(t, "a host gives up all its replicas")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		options := fixture.Directories(t)

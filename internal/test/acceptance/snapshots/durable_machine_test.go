@@ -304,3 +304,16 @@ func TestDurableStateMachineIsNotAheadOfTheLog(t *testing.T) {
 		require.Equal(t, c.Applied(leader), c.Applied(slow), "each once")
 	})
 }
+
+// The database has flushed amid a restore, and not since.
+func TestSyncThatReportsAPartialStateCoversNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, fixture.DurableMachines(fixture.FrequentSnapshots))
+		c.DurableMachine("a").With(func(a *fixture.DurableMachine) {
+			a.SyncResult = func(raft.Index) raft.Index { return raft.PartialState }
+		})
+		c.ProposeMany("a", 0, 50)
+		require.EqualValues(t, 1, c.Status("a").FirstIndex)
+	})
+}
