@@ -106,7 +106,9 @@ func TestMemberIsReplacedByOneThatIsAsSlow(t *testing.T) {
 				}()
 			}
 			time.Sleep(convergeTime)
-			require.NoError(t, a.ReplaceMember(fixture.TimeoutContext(t), "a", fixture.Member("b")), "%d clients", clients)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // it takes several waits to show how far b is
+			defer cancel()
+			require.NoError(t, a.ReplaceMember(ctx, "a", fixture.Member("b")), "%d clients", clients)
 		})
 	}
 }
@@ -121,5 +123,34 @@ func TestDivergedLearnerReplacesNoVoter(t *testing.T) {
 		c.InjectFlaw("d")
 		require.ErrorIs(t, c.Node("a").ReplaceMember(fixture.TimeoutContext(t), "c", fixture.Member("d")), raft.ErrCannotFollow)
 		c.RequireStableRoles(fixture.ThreeVoters + " d:learner")
+	})
+}
+
+func TestLeaderThatIsSlowForAMomentStillWaitsForItsSuccessor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := withSlow("b")
+		machine := options.Machine
+		options.Machine = func(id raft.NodeID) raft.StateMachine {
+			if id == "b" {
+				return machine(id)
+			}
+			return fixture.Recorders(func(command string) error {
+				if command == "slow" {
+					time.Sleep(8 * electionTimeout)
+				}
+				return nil
+			})(id)
+		}
+		c := fixture.StartCluster(t, 1, options)
+		c.Join("b")
+		a := c.Node(c.LeaderOf("a"))
+		c.ProposeMany("a", 0, backlog)
+		go a.Propose(t.Context(), []byte("slow"))
+		time.Sleep(2 * electionTimeout)
+		_, err := a.ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: fixture.UpdateTo("b", raft.Voter).Member},
+			raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "a"}})
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, len(c.Applied("b")), backlog)
 	})
 }
