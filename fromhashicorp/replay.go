@@ -13,6 +13,9 @@ import (
 // batchBytes bounds the entries that a replay holds in memory.
 const batchBytes = 4 << 20
 
+// partialState is the index of a durable FSM whose restore was interrupted. Version 0.4.0 of package raft has no name for it.
+const partialState = ^raft.Index(0)
+
 // replay brings fsm to the end of the history. No stored commit index is reliable, so every entry is applied.
 func (h *history) replay(ctx context.Context, fsm hashicorp.FSM) error {
 	var applied uint64
@@ -44,6 +47,9 @@ func (h *history) prepare(ctx context.Context, fsm hashicorp.FSM) (uint64, error
 		switch applied, err := durable.AppliedIndex(); {
 		case err != nil:
 			return 0, fmt.Errorf("the FSM cannot tell its index: %w", err)
+		case applied == partialState && h.base.index == 0:
+			return 0, fmt.Errorf("the FSM holds a part of a snapshot, and source %s has none to replace it: import into an empty FSM", h.ID)
+		case applied == partialState:
 		case uint64(applied) > h.last.index:
 			return 0, fmt.Errorf("the FSM has applied entry %d, but the sources end at %s: add the server that it comes from", applied, h.last)
 		case applied > 0 && uint64(applied) >= h.base.index:

@@ -3,6 +3,7 @@ package fromhashicorp_test
 import (
 	"fmt"
 	"io"
+	"math"
 	"testing"
 	"time"
 
@@ -81,7 +82,7 @@ func TestDurableFSMContinuesAfterItsIndex(t *testing.T) {
 	at := func(index uint64) *durableLedger {
 		return &durableLedger{ledger: ledger{records: []record{{Index: index, Data: "own"}}}}
 	}
-	for applied, want := range map[uint64]string{0: "snapshot x y", 3: "snapshot x y", 4: "own x y", 5: "own y", 6: "own"} {
+	for applied, want := range map[uint64]string{0: "snapshot x y", 3: "snapshot x y", 4: "own x y", 5: "own y", 6: "own", math.MaxUint64: "snapshot x y"} {
 		fsm := at(applied)
 		_, report := mustImport(t, fsm, all...)
 		require.Equal(t, want, fsm.String(), "at %d", applied)
@@ -89,6 +90,8 @@ func TestDurableFSMContinuesAfterItsIndex(t *testing.T) {
 	}
 	_, err := fromhashicorp.Import(t.Context(), io.Discard, at(7), all, fromhashicorp.Options{})
 	require.ErrorContains(t, err, "the FSM has applied entry 7, but the sources end at entry 6")
+	_, err = fromhashicorp.Import(t.Context(), io.Discard, at(math.MaxUint64), sources(t, "a: 1/1{a} 2/1=x"), fromhashicorp.Options{})
+	require.ErrorContains(t, err, "holds a part of a snapshot")
 	_, err = fromhashicorp.Import(t.Context(), io.Discard, &durableLedger{err: errRefused}, all, fromhashicorp.Options{})
 	require.ErrorIs(t, err, errRefused)
 }
