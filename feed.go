@@ -42,4 +42,5 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 // The member gives the entries up before it would refuse commands for lack of disk space. A leader's snapshot, a recovery,
 // [Node.Restore], and a snapshot that replaces a damaged log or a differing state take them too. It then logs a warning, sets
 // Status.RetentionLost, and retains nothing until the next call. A member that was wiped or repaired has lost the request as well.
+// A recovery first copies the entries into a file, which [InspectLog] reads.
 func (n *Node) RetainLog(ctx context.Context, from Index) error { return n.engine.RetainLog(ctx, from) }

@@ -92,6 +92,8 @@ func ParseEntries(first Index, raw []byte) (Entries, error) { return proto.Parse
 // InspectLog calls visit for each entry that a data directory still holds, starting at the index first, until
 // visit returns false. The last entries may be uncommitted. In a damaged directory InspectLog visits the entries
 // before the damage, and then returns the error. Otherwise it behaves like [InspectSurvivor].
+//
+// The entries that a recovery has set aside for [Node.RetainLog] come first. dataDir may also name their file, even while the node runs.
 func InspectLog(dataDir string, first Index, visit func(LogEntry) bool) error {
 	return recovery.ReadLog(dataDir, first, visit)
 }

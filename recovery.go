@@ -86,7 +86,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //
 // The indexes jump by 2^40, so that no new command gets the index of a lost one. For that the first start applies the whole
 // log, and replaces it by a snapshot. A [DurableStateMachine] only syncs, unless its Sync lags. If that fails, so does the
-// start, and the next one tries again. Readers of [Node.Commands] get [ErrCompacted].
+// start, and the next one tries again. Readers of [Node.Commands] get [ErrCompacted]. The entries that [Node.RetainLog] has kept
+// for them are copied into a file, which [InspectLog] reads.
 //
 // member identifies the survivor, as a check that the directory is the right one. If its Address, Metadata or
 // Priority is zero, the value in the log is kept. No other members can be given, because the cluster must not wait

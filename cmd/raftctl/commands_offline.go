@@ -15,7 +15,8 @@ or in a set of backups. It never chooses a witness, but warns if that has the la
 		summary: "print the entries of the log",
 		details: `The table shows 48 bytes of each command. -o json prints an object per line, with
 all data in base64. The last entries may be uncommitted. Changes nothing.
-A damaged log is printed up to the damage, and the exit code is 6.`,
+A damaged log is printed up to the damage, and the exit code is 6. Retained entries
+that a recovery has set aside come first. DIR may also be their file, even while the node runs.`,
 		example: "log node1.raft -from 100 -n 20",
 	},
 	{

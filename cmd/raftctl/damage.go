@@ -51,7 +51,7 @@ func (t *tool) reportDamage(err error) error {
 // withSalvageHint suggests "raftctl salvage" if the error names a damaged log.
 func withSalvageHint(err error) error {
 	var damage *raft.CorruptError
-	if !errors.As(err, &damage) || filepath.Ext(damage.File) == ".snap" {
+	if !errors.As(err, &damage) || filepath.Ext(damage.File) == ".snap" || filepath.Ext(damage.File) == ".retained" {
 		return err
 	}
 	return fmt.Errorf(`%w. If no other member has the data, "raftctl salvage" makes a backup from the newest good snapshot`, err)

@@ -214,12 +214,16 @@ func VerifyDir(dataDir string) (Survivor, error) {
 	return survivor, err
 }
 
-// ReadLog calls visit for each entry from first on. In a damaged directory it visits those before the damage.
+// ReadLog calls visit for each entry from first on, in a directory or a file of retained entries. In a damaged directory it visits
+// those before the damage.
 func ReadLog(dataDir string, first proto.Index, visit func(proto.LogEntry) bool) error {
+	if isRetainedFile(dataDir) {
+		return readRetainedFile(dataDir, first, visit)
+	}
 	opened := false
 	_, err := InspectDataDir(dataDir, func(storage store.Storage) error {
 		opened = true
-		return visitLog(first, visit)(storage)
+		return visitRetainedAndLog(storage, first, visit)
 	})
 	if opened || !store.IsDamage(err) {
 		return err

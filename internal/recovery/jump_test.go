@@ -3,6 +3,8 @@ package recovery_test
 import (
 	"bytes"
 	"encoding/json"
+	"path"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -85,7 +87,7 @@ func (k machineKind) run(t *testing.T, disk *vfs.Memory, synced *rows, use func(
 }
 
 // The power fails at each operation of the first start after a recovery, and the operator may recover again. The
-// commands and the sessions outlast that, and the indexes jump.
+// commands, the sessions and the retained entries outlast that, and the indexes jump.
 func TestCrashInJump(t *testing.T) {
 	t.Parallel()
 	for name, kind := range map[string]machineKind{"volatile": {}, "durable": {isDurable: true}, "lagging": {isDurable: true, lags: true}} {
@@ -98,8 +100,11 @@ func TestCrashInJump(t *testing.T) {
 				require.NoError(t, err)
 				for i, command := range "abcdefg" {
 					last = raft.SessionPlace{Session: session.ID(), Sequence: uint64(i + 1), FirstAwaited: 1}
-					_, err := node.ProposeInSession(t.Context(), last, []byte{byte(command)})
+					result, err := node.ProposeInSession(t.Context(), last, []byte{byte(command)})
 					require.NoError(t, err)
+					if command == 'f' {
+						require.NoError(t, node.RetainLog(t.Context(), result.Index))
+					}
 					synctest.Wait()
 				}
 				require.Greater(t, node.Status().FirstIndex, raft.Index(3), "only a file has the session")
@@ -129,9 +134,70 @@ func TestCrashInJump(t *testing.T) {
 						require.Equal(t, before, result.Index)
 						require.Equal(t, "abcdefg", l.Text)
 					}), "crash at operation %d", at)
+					require.Equal(t, []raft.Index{before - 1, before}, setAside(t, disk), "crash at operation %d", at)
 				}
 			}
 		})
+	}
+}
+
+// setAside returns the indexes in the files of retained entries.
+func setAside(t *testing.T, disk *vfs.Memory) (indexes []raft.Index) {
+	for _, name := range proto.SortedKeys(disk.Files()) {
+		if path.Dir(name) == survivorDir+store.SnapshotsDir && path.Ext(name) == ".retained" {
+			require.NoError(t, store.ReadRetained(disk, name, func(e raft.LogEntry) bool {
+				indexes = append(indexes, e.Index)
+				return true
+			}))
+		}
+	}
+	return indexes
+}
+
+// However little room the first start has, it either completes the jump or leaves all to a later one.
+func TestJumpOnAFullVolume(t *testing.T) {
+	t.Parallel()
+	const commandBytes = 40 << 10
+	disk, kind := vfs.NewMemory(), machineKind{}
+	var text string
+	var last raft.Index
+	require.NoError(t, kind.run(t, disk, &rows{}, func(t *testing.T, node *raft.Node, l *ledger) {
+		for range 10 {
+			result, err := node.Propose(t.Context(), bytes.Repeat([]byte("x"), commandBytes))
+			require.NoError(t, err)
+			require.NoError(t, node.RetainLog(t.Context(), result.Index-2))
+			synctest.Wait()
+			text, last = l.Text, result.Index
+		}
+	}))
+	disk = disk.CrashClone(vfs.CrashKeep, 0)
+	_, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
+	require.NoError(t, err)
+	requireWhole := func(t *testing.T, node *raft.Node, l *ledger) {
+		require.Greater(t, node.Status().LastIndex, proto.GapIndexes)
+		require.Equal(t, text, l.Text)
+	}
+	used, _ := disk.Used()
+	var failures []string
+	for free := int64(commandBytes / 2); ; free += commandBytes {
+		disk := disk.CrashClone(vfs.CrashKeep, 0)
+		disk.SetCapacity(used + free)
+		refusal := kind.run(t, disk, &rows{}, requireWhole)
+		if refusal != nil {
+			require.ErrorIs(t, refusal, raft.ErrDiskFull)
+			failures = append(failures, refusal.Error())
+			disk = disk.CrashClone(vfs.CrashKeep, 0)
+			disk.SetCapacity(0)
+			require.NoError(t, kind.run(t, disk, &rows{}, requireWhole))
+		}
+		require.Equal(t, []raft.Index{last - 2, last - 1, last}, setAside(t, disk))
+		if refusal == nil {
+			require.Less(t, free, int64(len(text)+3*commandBytes), "the older snapshot makes room")
+			break
+		}
+	}
+	for _, lack := range []string{"a copy of the retained entries", "a snapshot"} {
+		require.Regexp(t, "it needs "+lack+".*free some space", strings.Join(failures, "\n"))
 	}
 }
 

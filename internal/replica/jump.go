@@ -21,6 +21,9 @@ const jumpEntries = 4096
 
 // jump takes a node to the end of the gap. After an error or a crash the next start repeats it.
 func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core, d *driver.Driver, found driver.RecoveredState, to proto.SnapshotMetadata) error {
+	if err := withRoom(ctx, storage, c, func() error { return r.setRetainedAside(ctx, storage, c) }); err != nil {
+		return err
+	}
 	var events eventList
 	a := newApplier(r.machine, r.sessions, storage, r.settings.Driver.MaxApplyBytes, r.env.Now, &events)
 	r.applier = a
@@ -52,13 +55,48 @@ func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core,
 		}
 	}
 	to.Sessions = a.sessions.Encode()
-	if err := guard.Call(theMachine, func() error { return a.keepAs(to) }); err != nil {
+	keep := func() error { return guard.Call(theMachine, func() error { return a.keepAs(to) }) }
+	if err := withRoom(ctx, storage, c, keep); err != nil {
 		return err
 	}
 	if err := c.Install(0, to); err != nil {
 		return err
 	}
 	return c.SaveAll(storage.Save)
+}
+
+// setRetainedAside copies the entries that the log keeps for a reader into a file. No other member is left to have them.
+func (r *Replica) setRetainedAside(ctx context.Context, storage store.Storage, c *core.Core) error {
+	first, last := c.RetainedFrom(), c.Configuration().Gap.After.Index
+	if first <= c.Log().Compacted().Index || first > last {
+		return nil
+	}
+	name, err := store.SnapshotsOf(storage).SetAside(first, last, func(next proto.Index) (proto.Entries, error) {
+		entries, err := readLog(storage, c.Log().Terms(), next, last, r.settings.Driver.MaxApplyBytes)
+		return entries, cmp.Or(err, ctx.Err())
+	})
+	if err != nil {
+		return fmt.Errorf("it needs a copy of the retained entries %d to %d: %w", first, last, store.WithDiskFull(err))
+	}
+	r.env.Warn("set retained entries aside", fmt.Errorf(
+		`the feed begins anew after a recovery: read entries %d to %d with "raftctl log %s", and then delete that file`, first, last, name))
+	return nil
+}
+
+// withRoom writes a file. If the volume is full, it gives up what a running node would, and tries once more.
+func withRoom(ctx context.Context, storage store.Storage, c *core.Core, write func() error) error {
+	err := write()
+	if !errors.Is(err, proto.ErrDiskFull) {
+		return err
+	}
+	store.MeasureSpace(storage, true)
+	if newest := c.Snapshot(); newest.Index > 0 {
+		_ = store.SnapshotsOf(storage).Files.DropOlder(ctx, store.FileID(newest)) // the write tells whether there is room
+	}
+	if err = write(); errors.Is(err, proto.ErrDiskFull) {
+		return fmt.Errorf("%w. Nothing is lost: free some space on the volume, or enlarge it", err)
+	}
+	return err
 }
 
 // keepAs makes the present state durable as that of an entry. A durable state machine needs only a checkpoint, unless its Sync lags or fails.
@@ -73,8 +111,11 @@ func (a *applier) keepAs(m proto.SnapshotMetadata) error {
 	if err == nil {
 		err = store.SnapshotsOf(a.storage).Write(a.ctx, proto.SnapshotJob{Metadata: m, View: view}).Err
 	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("it needs a snapshot: %w", store.WithDiskFull(err)), synced.Err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if err = store.WithDiskFull(errors.Join(err, synced.Err)); errors.Is(err, proto.ErrDiskFull) || a.ctx.Err() != nil {
+		return fmt.Errorf("it needs a snapshot: %w", err)
+	}
+	return fmt.Errorf("it needs a snapshot: %w. Nothing is lost: mend what keeps the state machine or the disk from writing one", err)
 }

@@ -114,7 +114,7 @@ func moveFiles(fs vfs.FS, dir string, discardLog func() error) error {
 			return err
 		}
 		err := forEachFile(fs, from, func(name string) error {
-			if from == dir && !wal.Owns(name) || name == snapshot.RestoringName || name == snapshot.BeforeTrialName {
+			if from == dir && !wal.Owns(name) || name == snapshot.RestoringName || name == snapshot.BeforeTrialName || snapshot.LastRetained(name) > 0 {
 				return nil
 			}
 			if err := fs.Rename(from+"/"+name, to+"/"+name); err != nil {

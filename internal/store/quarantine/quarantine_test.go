@@ -50,6 +50,15 @@ func TestMoveIsAllOrNothing(t *testing.T) {
 	require.Len(t, outcomes, 2)
 }
 
+// The next move would delete them among the damaged files.
+func TestRetainedEntriesStay(t *testing.T) {
+	const name = "d/snapshots/0000000000000005-0000000000000009.retained"
+	disk := newDataDir(t)
+	require.NoError(t, disk.Put(name, []byte("entries")))
+	require.NoError(t, Move(disk, "d", []byte("ticket"), "corrupt", nil))
+	require.Contains(t, disk.Files(), name)
+}
+
 func TestTicketIsCheckedAndRemoved(t *testing.T) {
 	disk := newDataDir(t)
 	require.NoError(t, Move(disk, "d", []byte("ticket"), "corrupt", nil))

@@ -16,22 +16,33 @@ const checkpointName = "checkpoint"
 func (s *Store) WriteCheckpoint(id ID, metadata []byte) error {
 	s.checkpointing.Lock()
 	defer s.checkpointing.Unlock()
+	if err := s.replace(s.path(checkpointName), id, metadata, func(io.Writer) error { return nil }); err != nil {
+		return err
+	}
+	s.checkpoint = id
+	return s.fs.SyncDir(s.dir)
+}
+
+// replace writes a file in the format of a snapshot, and then gives it its name, which is not durable yet.
+func (s *Store) replace(path string, id ID, metadata []byte, data func(io.Writer) error) error {
 	temp := tempName(ID{}, s.options.Random())
 	err := vfs.WriteFile(s.fs, s.path(temp), func(file io.Writer) error {
 		e := s.NewEncoder(id, file)
 		if err := e.Begin(metadata); err != nil {
 			return err
 		}
+		if err := data(e); err != nil {
+			return err
+		}
 		return e.End()
 	})
 	if err == nil {
-		err = s.fs.Rename(s.path(temp), s.path(checkpointName))
+		err = s.fs.Rename(s.path(temp), path)
 	}
 	if err != nil {
 		return errors.Join(err, s.remove(temp))
 	}
-	s.checkpoint = id
-	return s.fs.SyncDir(s.dir)
+	return nil
 }
 
 // ReadCheckpoint returns the checkpoint, or zeros if there is none. Damage is a *vfs.CorruptError. It ignores the

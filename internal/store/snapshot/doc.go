@@ -44,7 +44,8 @@
 // [Store.Clean] removes it.
 //
 // The file "checkpoint" has the format of a snapshot, with metadata and no data. It describes a state that a durable
-// state machine keeps itself. A rename replaces it.
+// state machine keeps itself. A rename replaces it. A .retained has that format too. It is named after the first and the
+// last of the entries in its data, which package store encodes.
 //
 // All numbers are big endian. Each part of the file has a CRC-32C that covers the rest
 // of that part. Except in the header, it is seeded with the file's identity and the

@@ -173,10 +173,10 @@ func IsWritten(name string) bool {
 }
 
 // IsComplete reports whether a name is that of a snapshot, of its copy for another fingerprint, of the checkpoint,
-// of the file of a trial, or of the record of a restore. A start needs no other file.
+// of the file of a trial, of the record of a restore, or of retained entries. No other file is worth keeping.
 func IsComplete(name string) bool {
 	_, isCopy := parseCopy(name)
-	return isWhole(name) || isCopy || name == checkpointName || name == BeforeTrialName || name == RestoringName
+	return isWhole(name) || isCopy || name == checkpointName || name == BeforeTrialName || name == RestoringName || LastRetained(name) > 0
 }
 
 // Clean removes the leftovers of an interrupted process. Call it before anything is

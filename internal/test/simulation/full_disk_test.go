@@ -82,14 +82,14 @@ func (n *node) exhaustDisk(free int64) {
 	}
 }
 
-// freeDisk gives the node its whole volume. What repairs have set aside does not count, as if an operator had moved it.
+// freeDisk gives the node its whole volume. What repairs and recoveries have set aside does not count, as if an operator had moved it.
 func (n *node) freeDisk() {
 	if n.settings.volumeBytes == 0 || n.disk == nil {
 		return
 	}
 	capacity := n.settings.volumeBytes
 	for name, content := range n.disk.Files() {
-		if strings.Contains(name, "/damaged/") {
+		if strings.Contains(name, "/damaged/") || strings.HasSuffix(name, ".retained") {
 			capacity += int64(len(content))
 		}
 	}

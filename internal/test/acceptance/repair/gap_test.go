@@ -101,6 +101,57 @@ func TestRestoreLeavesAGap(t *testing.T) {
 	}
 }
 
+// commandsIn returns the commands that InspectLog finds.
+func commandsIn(t *testing.T, path string, first raft.Index) (commands []string) {
+	t.Helper()
+	require.NoError(t, raft.InspectLog(path, first, func(e raft.LogEntry) bool {
+		if e.Kind == raft.EntryCommand {
+			commands = append(commands, string(e.Data))
+		}
+		return true
+	}))
+	return commands
+}
+
+// The survivor has the last copy of the commands that a reader has yet to get.
+func TestRecoverySetsRetainedEntriesAside(t *testing.T) {
+	t.Parallel()
+	for name, options := range map[string]func(*testing.T) fixture.Options{"volatile": fixture.Directories, "durable": durableDirectories} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 1, options(t))
+				var unread raft.Result
+				for _, round := range []string{"1", "2"} {
+					read := c.Propose(c.Leader(), "read")
+					require.NoError(t, c.Node("a").RetainLog(t.Context(), read.Index+1))
+					c.Propose("a", "first"+round)
+					unread = c.Propose("a", "last"+round)
+					c.Stop("a")
+					_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
+					require.NoError(t, err)
+					c.Start("a")
+				}
+				c.Propose(c.Leader(), "new")
+				files, err := filepath.Glob(filepath.Join(c.ReplicaDir("a"), "snapshots", "*.retained"))
+				require.NoError(t, err)
+				require.Len(t, files, 2)
+				require.Equal(t, []string{"first1", "last1"}, commandsIn(t, files[0], 0))
+				require.Equal(t, []string{"last2"}, commandsIn(t, files[1], unread.Index))
+				c.Stop("a")
+				dir := c.OfflineDir("a")
+				require.Equal(t, []string{"first1", "last1", "first2", "last2", "new"}, commandsIn(t, dir, 0))
+				visits := 0
+				require.NoError(t, raft.InspectLog(dir, 0, func(raft.LogEntry) bool { visits++; return false }))
+				require.Equal(t, 1, visits)
+
+				require.NoError(t, os.Truncate(files[0], 100))
+				require.ErrorIs(t, raft.InspectLog(dir, 0, func(raft.LogEntry) bool { return true }), raft.ErrCorrupt)
+				require.Equal(t, []string{"last2", "new"}, commandsIn(t, dir, unread.Index))
+			})
+		})
+	}
+}
+
 // The index of such a state is below that of the new history, and still the log has never had its last commands.
 func TestStateOfTheLostHistoryIsRefused(t *testing.T) {
 	fixture.PlainOnly(t, "a host gives up all its replicas")
@@ -140,6 +191,7 @@ func TestFailedJumpIsRepeated(t *testing.T) {
 			_, err = c.FailStart("a")
 			require.ErrorIs(t, err, fixture.ErrMachine)
 			require.ErrorContains(t, err, "cannot complete its recovery")
+			require.ErrorContains(t, err, "Nothing is lost: mend")
 		}
 		failure = nil
 		c.Start("a")
