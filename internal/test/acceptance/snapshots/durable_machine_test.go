@@ -172,7 +172,9 @@ func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
 		a := c.DurableMachine("a")
 		a.With(func(a *fixture.DurableMachine) { a.SyncErr = fixture.ErrMachine })
 		c.ProposeMany("a", 0, 100)
-		a.With(func(a *fixture.DurableMachine) { require.Equal(t, 2, a.Syncs, "after the first command, and for a compaction") })
+		a.With(func(a *fixture.DurableMachine) {
+			require.Equal(t, 2, a.Syncs, "after the first command, and for a compaction")
+		})
 		require.EqualValues(t, 1, c.Status("a").FirstIndex)
 		require.Contains(t, c.Status("a").Reason, fixture.ErrMachine.Error())
 		_, err := c.Node("a").TakeSnapshot(t.Context())
