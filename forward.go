@@ -62,7 +62,7 @@ func (n *Node) proposeFor(ctx context.Context, request *ForwardRequest) (Result,
 		return Result{}, err
 	}
 	result, err := n.propose(ctx, kind, data, attempt{})
-	if kind == EntryOpenSession && err == nil { // only the leader knows what its members understand
+	if kind == EntryOpenSession && err == nil { // that member may not have the entry yet
 		result.Response = binary.BigEndian.AppendUint64(nil, uint64(n.replica.SessionName(EntryID{Index: result.Index, Term: result.Term})))
 	}
 	return result, err

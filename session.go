@@ -61,12 +61,14 @@ func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 
 // sessionID returns the ID under which the log knows the session with a name.
 func (n *Node) sessionID(ctx context.Context, name Index) (Index, error) {
-	if n.replica.Header().Founding == 0 && proto.MayBeTagged(name, n.Leader().Term) { // a new member has yet to learn the tag
+	names, commit := n.replica.SessionNames()
+	if names.MayMisread(name, n.Leader().Term, commit) {
 		if _, err := n.Read(ctx, ReadOptions{Retry: true}); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrNotAccepted, err)
 		}
+		names, _ = n.replica.SessionNames()
 	}
-	return proto.SessionNamesOf(n.replica.Header().Founding).ID(name, n.Leader().Term), nil
+	return names.ID(name, n.Leader().Term), nil
 }
 
 // sessionOpening returns the data of an entry that opens a session, with this node's settings.

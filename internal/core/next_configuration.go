@@ -184,7 +184,7 @@ func nextConfiguration(c proto.Configuration, after map[proto.NodeID]proto.Membe
 			differ++
 		}
 	}
-	next := proto.Configuration{Origins: c.Origins, Founding: c.Founding, LastRemoval: c.LastRemoval, CopiedAt: c.CopiedAt, Gap: c.Gap}
+	next := proto.Configuration{Origins: c.Origins, Founding: c.Founding, LastRemoval: c.LastRemoval, CopiedAt: c.CopiedAt, Gap: c.Gap, TaggedFrom: c.TaggedFrom}
 	for _, id := range proto.SortedKeys(after) {
 		m := after[id]
 		next.Members = append(next.Members, m)

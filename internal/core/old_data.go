@@ -90,6 +90,13 @@ func awaitUnnamedLearners(next proto.Configuration) {
 // hasFirstMembers stands in for Learned.IsAlone: only the first leader's own entry has changed the configuration.
 func (c *Core) hasFirstMembers() bool { return c.configuration.Index <= BootstrapIndex+1 }
 
+// keepAlone records what hasFirstMembers shows, before a later leader's first entry hides it.
+func (c *Core) keepAlone() {
+	if len(c.configuration.Members) == 1 && c.configuration.Index == BootstrapIndex+1 && proto.HistoryOf(c.currentTerm) == 0 {
+		c.learned.IsAlone = true
+	}
+}
+
 // isUnnamedCopy reports whether a directory whose last name is unknown is started as a copy. It is if mayBeCopy holds
 // and Peers has a majority at other addresses than the log. Fewer copies elect no leader, and the original refuses
 // them by their name.

@@ -414,6 +414,7 @@ func (c *Core) becomeLeader(now time.Duration) {
 	c.failover.end()
 	c.updatePeers(now)
 	if first, isNew := c.firstConfiguration(); isNew {
+		c.keepAlone()
 		c.appendConfiguration(now, first)
 	} else {
 		c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: c.log.Last() + 1, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)})

@@ -14,7 +14,8 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.settings.Fingerprint = fingerprint
 	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Incarnation: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
-	term := proto.SessionNamesOf(alone.Founding).NextHistory(c.currentTerm, random)
+	alone.TaggedFrom = c.configuration.TaggedFrom
+	term := alone.SessionNames().NextHistory(c.currentTerm, random)
 	switch r, last := c.configuration.Restore, c.log.Last(); {
 	case r.IsDecided(): // it may have been acknowledged, and its snapshot must follow the new term and the lost entries
 		alone.Restore = proto.Restore{From: r.From, To: proto.RestoredID(r.To.Index+proto.GapIndexes, term)}

@@ -85,6 +85,10 @@ func (c *Core) firstConfiguration() (first proto.Configuration, isNew bool) {
 	if first = c.markedIfCopy(c.namedByVoters()); first.Restore.IsUnderWay() {
 		first.Restore = proto.Restore{}
 	}
+	isNewOrAlone := c.log.Last() == BootstrapIndex || len(first.Members) == 1 // otherwise the driver waits for the word of each member
+	if first.TaggedFrom == 0 && isNewOrAlone && first.SessionNames().CanTag(c.currentTerm) {
+		first.TaggedFrom = c.log.Last() + 1
+	}
 	return first, string(first.Encode()) != string(c.configuration.Data)
 }
 

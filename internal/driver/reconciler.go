@@ -41,6 +41,7 @@ func (d *Driver) reconcile(now time.Duration) {
 		d.advanceCatchUp(now, &r.catchUps[i])
 	}
 	d.removeDeadLearner(now)
+	d.reconcileSessionNames(now)
 }
 
 // loadIntents lists what a new configuration leaves to do. What is known about a member holds for one generation.

@@ -1,20 +1,31 @@
 package driver
 
 import (
-	"slices"
+	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// sessionNames returns the names that this leader gives to new sessions. They have no tag while a member is known not to understand
-// one. A member that has never said so is not waited for: at worst it takes such a session for expired, and executes nothing.
-func (d *Driver) sessionNames() proto.SessionNames {
-	knowsNoNames := func(p *follower) bool {
-		kind := d.reportedSupport(p).kind
-		return !p.IsRemoved() && kind > 0 && kind < proto.KindOfSessionNames
+// reconcileSessionNames begins the tags of sessions once every member has told this leader that it understands them, and ends them
+// once one says that it does not. A silent member changes nothing.
+func (d *Driver) reconcileSessionNames(now time.Duration) {
+	c := d.core
+	allKnow, oneLacks := true, false
+	for _, p := range d.followers {
+		if !p.IsRemoved() && p.lastKind < proto.KindOfSessionNames {
+			allKnow, oneLacks = false, oneLacks || p.lastKind > 0
+		}
 	}
-	if slices.ContainsFunc(d.followers, knowsNoNames) {
-		return 0
+	next := c.Configuration()
+	switch {
+	case next.TaggedFrom == 0 && allKnow:
+		next.TaggedFrom = c.Log().Last() + 1
+	case next.TaggedFrom > 0 && oneLacks:
+		next.TaggedFrom = 0
+	default:
+		return
 	}
-	return proto.SessionNamesOf(d.core.Configuration().Founding)
+	if next.SessionNames().CanTag(c.Term()) && c.CheckMayChange(0) == nil {
+		d.proposeConfiguration(now, next)
+	}
 }

@@ -17,7 +17,7 @@ type View struct {
 	CommonKind    proto.EntryKind // the last kind of entries that all members understand
 	LeaseEnd      time.Duration   // 0: there is no lease
 
-	SessionNames proto.SessionNames // that a leader gives to new sessions
+	SessionNames proto.SessionNames // of the committed configuration
 
 	IsAsleep        bool
 	Applied         proto.Index
@@ -33,10 +33,10 @@ func (d *Driver) View() View {
 		View: d.core.View(), LeaderAddress: d.leaderAddress(),
 		WatchedTerm: d.core.WatchedTerm(), CommonKind: d.commonKind(), LeaseEnd: d.leaseEnd(),
 		IsAsleep: d.isAsleep, Applied: d.applied, Applying: d.applying, WritingSnapshot: d.compaction.writing,
-		Damage: d.damage, Rescues: d.rescue.count,
+		Damage: d.damage, Rescues: d.rescue.count, SessionNames: d.core.ConfigurationAt(d.core.Commit()).SessionNames(),
 	}
 	if v.Role == proto.Leader {
-		v.SendsIn, v.SessionNames = v.Term, d.sessionNames()
+		v.SendsIn = v.Term
 	}
 	if v.Leader != d.servingLeader() {
 		v.Role, v.Leader, v.WatchedTerm = d.shownRole(), "", 0

@@ -37,7 +37,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (proto.Index, error) {
 
 func (n *Node) backupOrigin() proto.BackupOrigin {
 	s := n.Status()
-	o := proto.BackupOrigin{Cluster: n.settings.Cluster, Fingerprint: s.Fingerprint, Founding: s.Founding, Time: time.Now()}
+	names, _ := n.Replica.SessionNames()
+	o := proto.BackupOrigin{Cluster: n.settings.Cluster, Fingerprint: s.Fingerprint, Founding: s.Founding, TaggedFrom: names.From, Time: time.Now()}
 	if home, isHosted := n.home.(*hostedHome); isHosted {
 		o.IsHosted, o.Group = true, home.tenant.Group
 	}

@@ -23,12 +23,13 @@ type BackupOrigin struct {
 	Fingerprint string    // as in Status
 	Time        time.Time // only for people; zero: not known
 	Founding    string    // as in Status; version 0.4.0 writes none
+	TaggedFrom  Index     // as in Configuration
 }
 
 // maxOriginText bounds each text of an origin.
 const maxOriginText = 64 << 10
 
-// Marshal encodes it as [index, term, sessions, details of refusals, [is hosted, group, cluster, fingerprint, time, founding]].
+// Marshal encodes it as [index, term, sessions, details of refusals, [is hosted, group, cluster, fingerprint, time, founding, tagged from]].
 // The last two fields are left out as far as they are empty.
 func (m BackupMetadata) Marshal() []byte {
 	table, details := session.Split(m.Sessions)
@@ -39,9 +40,9 @@ func (m BackupMetadata) Marshal() []byte {
 		b = wire.AppendBytes(b, details)
 	}
 	if o := m.Origin; fields > 4 {
-		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 6), o.IsHosted), uint64(o.Group))
+		b = wire.AppendUint(wire.AppendBool(wire.AppendArrayLen(b, 7), o.IsHosted), uint64(o.Group))
 		b = wire.AppendTime(wire.AppendString(wire.AppendString(b, wire.Clip(o.Cluster, maxOriginText)), o.Fingerprint), o.Time)
-		b = wire.AppendString(b, o.Founding)
+		b = wire.AppendUint(wire.AppendString(b, o.Founding), uint64(o.TaggedFrom))
 	}
 	return b
 }
@@ -56,9 +57,12 @@ func (m *BackupMetadata) Unmarshal(data []byte) error {
 	}
 	if fields > 3 {
 		parts := r.ArrayLen()
-		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), r.Time(), ""}, fields-1
+		m.Origin, fields = BackupOrigin{r.Bool(), GroupID(r.Uint()), r.String(2 * maxOriginText), r.String(maxOriginText), r.Time(), "", 0}, fields-1
 		if parts > 5 {
 			m.Origin.Founding, parts = r.String(maxOriginText), parts-1
+		}
+		if parts > 5 {
+			m.Origin.TaggedFrom, parts = Index(r.Uint()), parts-1
 		}
 		r.Skip(parts - 5)
 	}

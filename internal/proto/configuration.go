@@ -38,6 +38,7 @@ type Configuration struct {
 	CopiedAt    Index             // the last entry that a copy of a cluster has from the original; 0: it is no copy
 	Restore     Restore
 	Gap         Gap
+	TaggedFrom  Index // the sessions that are opened after this entry have tagged names, see [SessionNames]; 0: none
 }
 
 // IsJoint reports whether decisions need majorities of two configurations (§4.3).
@@ -141,14 +142,20 @@ func (c Configuration) Kind() EntryKind {
 // Encode returns the data of a configuration entry,
 //
 //	[[[id, address, role, priority, metadata, added, incarnation, intent], ...], [outgoing id, ...], Founding, [vacancy, ...],
-//	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term, Gap.After.Index, Gap.After.Term, Gap.Since, Gap.EndsSessions]
+//	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term, Gap.After.Index, Gap.After.Term, Gap.Since, Gap.EndsSessions,
+//	 TaggedFrom]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes. A decided restore ends the gap, because the state of a backup may have any index.
 func (c Configuration) Encode() []byte {
+	if c.Restore.To != (EntryID{}) {
+		c.Gap = Gap{}
+	}
 	fields := 1
 	switch {
-	case c.Gap != Gap{} && c.Restore.To == EntryID{}:
+	case c.TaggedFrom > 0:
+		fields = 14
+	case c.Gap != Gap{}:
 		fields = 13
 	case c.Restore != Restore{}:
 		fields = 9
@@ -195,6 +202,9 @@ func (c Configuration) Encode() []byte {
 	if g := c.Gap; fields > 9 {
 		dst = wire.AppendUint(wire.AppendUint(wire.AppendUint(dst, uint64(g.After.Index)), uint64(g.After.Term)), uint64(g.Since))
 		dst = wire.AppendBool(dst, g.EndsSessions)
+	}
+	if fields > 13 {
+		dst = wire.AppendUint(dst, uint64(c.TaggedFrom))
 	}
 	return dst
 }
@@ -310,6 +320,9 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	}
 	if fields >= 13 {
 		c.Gap, known = Gap{After: EntryID{Index: Index(r.Uint()), Term: Term(r.Uint())}, Since: Index(r.Uint()), EndsSessions: r.Bool()}, 13
+	}
+	if fields >= 14 {
+		c.TaggedFrom, known = Index(r.Uint()), 14
 	}
 	r.Skip(fields - known)
 	if r.Err() != nil {

@@ -2,12 +2,18 @@ package raft
 
 import "math"
 
-// SessionNames gives the sessions of one cluster other names than those of another. Its value is a tag that is drawn with the Founding number.
+// SessionNames gives the sessions of one cluster other names than those of another.
 //
 // The log knows a session by its [SessionID], which is the same in all clusters that have not drawn their history. Clients get
-// that ID with the tag added to its history, and a member takes the tag off again before it proposes. So a name from elsewhere leads
+// that ID with a tag added to its history, and a member takes the tag off again before it proposes. So a name from elsewhere leads
 // to no session, while entries and snapshots stay as version 0.4.0 reads them. The zero value changes no ID.
-type SessionNames Term
+//
+// The log says which sessions get the tag. Configuration.TaggedFrom only ever rises or is cleared, so a name that was handed out
+// without the tag stays valid. A leader of version 0.4.0, which adds no tag, clears the field with its first entry.
+type SessionNames struct {
+	tag  Term  // drawn with the Founding number
+	From Index // Configuration.TaggedFrom
+}
 
 const (
 	// taggedHistories is how many histories get the tag. Only restores into the running cluster count up to there.
@@ -15,15 +21,21 @@ const (
 
 	// A tag is one of 2^tagBits numbers from firstTag on. That is above the history that a copy draws, and keeps names below 2^63.
 	firstTag, tagBits = 1 << 13, 14
+
+	// noSession is the ID of no session, because a log begins with a configuration.
+	noSession Index = 1
 )
 
-// SessionNamesOf returns those of the cluster with a Founding number.
-func SessionNamesOf(founding uint64) SessionNames {
-	if founding == 0 {
-		return 0
+// SessionNames returns those that hold once the configuration is committed.
+func (c Configuration) SessionNames() SessionNames {
+	if c.Founding == 0 {
+		return SessionNames{}
 	}
-	return SessionNames(firstTag + founding>>(64-tagBits))
+	return SessionNames{tag: Term(firstTag + c.Founding>>(64-tagBits)), From: c.TaggedFrom}
 }
+
+// CanTag reports whether the sessions that are opened in a term can get a tag.
+func (n SessionNames) CanTag(t Term) bool { return n.tag != 0 && HistoryOf(t) < taggedHistories }
 
 // WithNamesOf returns a Founding number that has the names of another one, unless that is 0. Sessions continue in a restored cluster.
 func WithNamesOf(other, founding uint64) uint64 {
@@ -36,16 +48,19 @@ func WithNamesOf(other, founding uint64) uint64 {
 
 // Name returns the name of a session for its client.
 func (n SessionNames) Name(id Index) Index {
-	if id>>historyShift >= taggedHistories {
+	if id>>historyShift >= taggedHistories || n.From == 0 || id%(1<<historyShift) <= n.From {
 		return id
 	}
-	return id + Index(n)<<historyShift
+	return id + Index(n.tag)<<historyShift
 }
 
-// ID returns the session that a name stands for, in a term. A name without the tag stands for itself, because it may be from before
-// all members knew names.
+// ID returns the session that a name stands for, in a term. A name without the tag stands for itself, unless that session
+// has got the tag.
 func (n SessionNames) ID(name Index, t Term) Index {
-	id := name - Index(n)<<historyShift
+	if n.Name(name) != name {
+		return noSession
+	}
+	id := name - Index(n.tag)<<historyShift
 	if id == 0 || !n.covers(Term(name>>historyShift)) || n.covers(HistoryOf(t)) { // version 0.4.0 may have drawn such a history
 		return name
 	}
@@ -53,13 +68,20 @@ func (n SessionNames) ID(name Index, t Term) Index {
 }
 
 func (n SessionNames) covers(history Term) bool {
-	return history >= Term(n) && history < Term(n)+taggedHistories
+	return history >= n.tag && history < n.tag+taggedHistories
 }
 
-// MayBeTagged reports whether a name needs the tag of its cluster to be understood, in a term.
-func MayBeTagged(name Index, t Term) bool { return Term(name>>historyShift) > HistoryOf(t) }
+// MayMisread reports whether a member that has these names at its commit index must catch up before it asks for the ID of a name.
+// It may lack the tag, or the entry that began or ended the tags.
+func (n SessionNames) MayMisread(name Index, t Term, commit Index) bool {
+	history := Term(name >> historyShift)
+	if history < taggedHistories {
+		return name%(1<<historyShift) > commit || n.Name(name) != name
+	}
+	return n.tag == 0 && history > HistoryOf(t)
+}
 
 // NextHistory is [NextHistory] above the tagged names, so that no name has two meanings, and names rise.
 func (n SessionNames) NextHistory(t Term, random uint64) Term {
-	return NextHistory(max(t, (Term(n)+taggedHistories)*TermsPerHistory), random)
+	return NextHistory(max(t, (n.tag+taggedHistories)*TermsPerHistory), random)
 }

@@ -48,7 +48,7 @@ func openSnapshotStream(r io.Reader, name string) (io.Reader, proto.BackupMetada
 	}
 	covered := proto.BackupMetadata{EntryID: m.EntryID, Sessions: m.Sessions}
 	if c, err := proto.DecodeConfiguration(m.Configuration.Index, m.Configuration.Data); err == nil && c.Founding != 0 && len(m.Sessions) > 0 {
-		covered.Origin.Founding = fmt.Sprintf("%016x", c.Founding) // the names of the sessions rest on it
+		covered.Origin.Founding, covered.Origin.TaggedFrom = fmt.Sprintf("%016x", c.Founding), c.TaggedFrom // the names of the sessions rest on them
 	}
 	return source, covered, nil
 }
@@ -96,12 +96,12 @@ func restoredBatch(m proto.BackupMetadata, member proto.Member, draw func() uint
 	alone := proto.Configuration{
 		Members: []proto.Member{member}, Incoming: []proto.NodeID{member.ID},
 		Origins: map[proto.NodeID]proto.Origin{member.ID: {Incarnation: incarnation}}, Founding: proto.WithNamesOf(founding, draw()|1),
-		Gap: proto.Gap{After: m.EntryID, Since: m.Index},
+		Gap: proto.Gap{After: m.EntryID, Since: m.Index}, TaggedFrom: m.Origin.TaggedFrom,
 	}
 	if err := cmp.Or(core.CheckMembers(alone), proto.CheckRoomForGap(m.Index)); err != nil {
 		return proto.SaveBatch{}, err
 	}
-	first := proto.EntryID{Index: alone.Gap.End(), Term: proto.SessionNamesOf(alone.Founding).NextHistory(m.Term, draw())}
+	first := proto.EntryID{Index: alone.Gap.End(), Term: alone.SessionNames().NextHistory(m.Term, draw())}
 	configuration := proto.ConfigurationEntry{Index: first.Index, Data: alone.Encode()}
 	state := &proto.HardState{
 		ID: member.ID, Term: first.Term, VotedFor: member.ID, VotedDisk: incarnation,

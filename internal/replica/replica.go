@@ -63,11 +63,12 @@ type Replica struct {
 	sleepingTurns atomic.Uint64
 	tuning        atomic.Pointer[Tuning]       // nil: the settings hold
 	identity      atomic.Pointer[proto.Header] // of a request to the leader
-	sessionNames  atomic.Uint64                // see [driver.View]; it stays while no leader is known
-	commonKind    atomic.Uint32                // the last kind of entries that may be proposed
-	repairs       atomic.Uint64                // how often data were set aside
-	repairedAt    atomic.Int64                 // when that last happened
-	backup        atomic.Pointer[progress]     // the last one that was begun, until it ends
+	sessionNames  atomic.Pointer[proto.SessionNames]
+	namedUpTo     atomic.Uint64            // the commit index; it is stored after sessionNames
+	commonKind    atomic.Uint32            // the last kind of entries that may be proposed
+	repairs       atomic.Uint64            // how often data were set aside
+	repairedAt    atomic.Int64             // when that last happened
+	backup        atomic.Pointer[progress] // the last one that was begun, until it ends
 
 	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served
 
@@ -169,6 +170,7 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r.lease.clock, r.tasks.alarm = env, NoAlarm
 	r.commonKind.Store(uint32(proto.LastKind))
 	r.identity.Store(new(proto.Header))
+	r.sessionNames.Store(new(proto.SessionNames))
 	return r
 }
 

@@ -15,9 +15,15 @@ import (
 // Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
 // [session.Table] that the applier keeps.
 
-// SessionName returns the name of a session that this node has opened. It has no tag if another node leads. Any goroutine may call it.
+// SessionName returns the name of a session whose entry this node has applied. Any goroutine may call it.
 func (r *Replica) SessionName(opened proto.EntryID) proto.Index {
-	return proto.SessionNames(r.sessionNames.Load()).Name(proto.SessionID(opened))
+	return r.sessionNames.Load().Name(proto.SessionID(opened))
+}
+
+// SessionNames returns the names of sessions as of a committed entry, or a later one. Any goroutine may call it.
+func (r *Replica) SessionNames() (names proto.SessionNames, commit proto.Index) {
+	commit = proto.Index(r.namedUpTo.Load())
+	return *r.sessionNames.Load(), commit
 }
 
 // sessionStep is an entry of a session while it passes through the table of sessions.

@@ -163,8 +163,8 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 	return nil
 }
 
-// publishIdentity publishes to other goroutines which cluster the node belongs to, which node leads, and which
-// kinds of entries all members understand.
+// publishIdentity publishes to other goroutines which cluster the node belongs to, which node leads, how sessions are named,
+// and which kinds of entries all members understand.
 func (r *Replica) publishIdentity(v *driver.View) {
 	if v.Header.Fingerprint != r.fingerprint {
 		r.fingerprint = v.Header.Fingerprint
@@ -173,9 +173,11 @@ func (r *Replica) publishIdentity(v *driver.View) {
 	if common := uint32(v.CommonKind); common != r.commonKind.Load() {
 		r.commonKind.Store(common)
 	}
-	if names := uint64(v.SessionNames); v.Leader != "" && names != r.sessionNames.Load() {
-		r.sessionNames.Store(names)
+	if known := r.sessionNames.Load(); known == nil || *known != v.SessionNames {
+		changed := v.SessionNames
+		r.sessionNames.Store(&changed)
 	}
+	r.namedUpTo.Store(uint64(v.Commit))
 	if v.Header != r.header {
 		changed := v.Header
 		r.header = changed

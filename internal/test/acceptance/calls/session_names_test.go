@@ -52,6 +52,54 @@ func TestSessionOfAnotherClusterIsRefused(t *testing.T) {
 	})
 }
 
+// requireNeedsTag uses the ID that a cluster of version 0.4.0 gives to the session which it opens at the same index.
+func requireNeedsTag(t *testing.T, n *raft.Node, s *raft.Session) {
+	t.Helper()
+	foreign := s.ID() % (1 << 48)
+	_, err := n.ProposeInSession(t.Context(), raft.SessionPlace{Session: foreign, Sequence: 1, FirstAwaited: 1}, []byte("foreign"))
+	require.ErrorIs(t, err, raft.ErrSessionExpired)
+	fixture.RequireRefused(t, err)
+	require.NoError(t, n.CloseSession(t.Context(), foreign))
+}
+
+func TestSessionWithATagIsNotReachedWithoutIt(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Configure = fixture.Forwarding
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		session := c.Session(c.Leader())
+		first, err := c.ProposeNth("a", session, 1, "own")
+		require.NoError(t, err)
+		check := func(c *fixture.Cluster, id raft.NodeID) {
+			t.Helper()
+			requireNeedsTag(t, c.Node(id), session)
+			again, err := c.ProposeNth(id, session, 1, "own")
+			require.NoError(t, err)
+			require.Equal(t, first.Index, again.Index)
+		}
+		check(c, "a")
+
+		c.Join("b") // it has to catch up before it can tell
+		c.DropEntriesTo("b")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
+		time.AfterFunc(time.Second, func() { c.Network.Intercept(nil) })
+		check(c, "b")
+
+		var backup bytes.Buffer
+		_, err = c.Node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		check(fixture.StartFromBackup(t, &backup, "z"), "z")
+
+		c.Stop("b")
+		c.Stop("a")
+		_, err = raft.RecoverCluster(c.OfflineDir("a"), fixture.Member("a"))
+		require.NoError(t, err)
+		c.Start("a")
+		check(c, "a")
+	})
+}
+
 // A salvage and a snapshot file have no origin, and still must keep the names.
 func TestSessionContinuesFromASnapshot(t *testing.T) {
 	t.Parallel()
@@ -66,7 +114,9 @@ func TestSessionContinuesFromASnapshot(t *testing.T) {
 		var backup bytes.Buffer
 		_, err = raft.SalvageBackup(old.OfflineDir("a"), &backup)
 		require.NoError(t, err)
-		again, err := fixture.StartFromBackup(t, &backup, "z").ProposeNth("z", session, 1, "once")
+		restored := fixture.StartFromBackup(t, &backup, "z")
+		requireNeedsTag(t, restored.Node("z"), session)
+		again, err := restored.ProposeNth("z", session, 1, "once")
 		require.NoError(t, err)
 		require.Equal(t, first.Index, again.Index)
 	})
@@ -118,11 +168,30 @@ func TestSessionIsNamedByItsIndexUntilTheLastUpdate(t *testing.T) {
 		c.Stop("c")
 		c.MakeLeader("b")
 		require.Less(t, c.Session("b").ID(), raft.Index(1<<48), "the next leader knows of a member that is down")
+		c.Restart("a", "b")
+		c.Leader()
+		time.Sleep(time.Second)
+		require.Less(t, c.Session("b").ID(), raft.Index(1<<48), "no member that runs has heard from c")
 		isUpdated.Store(true)
 		c.Start("c")
 		time.Sleep(time.Second)
-		require.Greater(t, c.Session("c").ID(), raft.Index(1<<48))
+		late := c.Session("c")
+		require.Greater(t, late.ID(), raft.Index(1<<48))
+		requireNeedsTag(t, c.Node("c"), late)
 		_, err := c.ProposeNth("c", early, 1, "command")
 		require.NoError(t, err)
+
+		c.Stop("c")
+		c.Restart("a", "b")
+		require.Greater(t, c.Session("b").ID(), raft.Index(1<<48), "the log says that the tags have begun")
+
+		isUpdated.Store(false)
+		c.Start("c")
+		time.Sleep(time.Second)
+		for _, s := range []*raft.Session{early, late, c.Session("b")} {
+			_, err = c.ProposeNth("a", s, 2, "command")
+			require.NoError(t, err)
+		}
+		require.Less(t, c.Session("b").ID(), raft.Index(1<<48), "c has gone back")
 	})
 }
