@@ -154,9 +154,13 @@ func (s *simulation) isWitnessed(w sim.Applied, history []sim.Applied, count int
 	})
 }
 
-// rebuilds returns how many commands of the history the machine could rebuild by itself, after a power cut.
+// rebuilds returns how many commands of the history the machine could rebuild by itself, after a power cut. That may lose or
+// keep the changes that are not durable, so a file is a copy once it is synced, and only until it is deleted.
 func (n *node) rebuilds(history []sim.Applied) int {
-	disk := n.disk.CrashClone(vfs.CrashLose, 0)
+	return min(n.rebuildsFrom(n.disk.CrashClone(vfs.CrashLose, 0), history), n.rebuildsFrom(n.disk.CrashClone(vfs.CrashKeep, 0), history))
+}
+
+func (n *node) rebuildsFrom(disk *vfs.Memory, history []sim.Applied) int {
 	storage, dir, err := n.openStorageOn(disk, wal.Options{ReadOnly: true})
 	count := n.commandsIn(n.kept)
 	if err == nil {
