@@ -453,6 +453,7 @@ func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
 }
 
 func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
+	fixture.PlainOnly(t, "a host gives up all its replicas")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		options := fixture.Directories(t)
