@@ -259,7 +259,10 @@ func TestStateOutlivesAFailureToOpenIt(t *testing.T) {
 // The first start after a recovery applies the log by itself.
 func TestRecoveredReplicaReplacesTheOldStateThatItHasKept(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+	withLedgers(t, 3, func(c *raft.HostConfig) {
+		admitAll(c)
+		c.SnapshotEntries, c.TrailingEntries = 0, 0 // c would stop at a snapshot, which may be older than its admission
+	}, func(t *testing.T, l *ledgers) {
 		l.begin(1, abc...)
 		l.put("c", 1, foreignLedger())
 		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
