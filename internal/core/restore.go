@@ -11,7 +11,7 @@ import (
 //	configuration      pieces of       configuration      no-ops of        snapshot of      the log
 //	with Restore.From  the state       with Restore.To    later leaders    entry To         goes on
 //	-------------------+---------------+------------------+------------    ================+---------
-//	the leader tries                   committed: it                       in the next
+//	the leader checks                  committed: it                       in the next
 //	the state                          will happen                         history
 //
 // From the first configuration on the log takes no command and no change of the members, and no snapshot covers a

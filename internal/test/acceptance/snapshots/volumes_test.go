@@ -292,6 +292,7 @@ func (m *durableTable) Restore(state []byte) error {
 }
 
 func (*table) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	time.Sleep(heartbeat) // otherwise goroutines decide whether followers measure a shrunken volume before the first pieces
 	return fixture.CheckWith(&table{rows: map[string]string{}}, r)
 }
 
