@@ -446,7 +446,7 @@ func TestProposalsToALeaderThatIsRemoved(t *testing.T) {
 		for range each {
 			go func() { outcomes <- fixture.Propose(context.Background(), node) }()
 			go func() { outcomes <- fixture.ProposeAsync(context.Background(), node) }()
-			time.Sleep(time.Millisecond)
+			time.Sleep(5 * heartbeat / time.Duration(each)) // heartbeats first show that the others have applied the log
 		}
 		require.NoError(t, fixture.Receive(t, removed, "the end of the change"))
 		c.AwaitEnd(leader)
