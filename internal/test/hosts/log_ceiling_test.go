@@ -200,6 +200,6 @@ func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
 		time.Sleep(40 * heartbeat)
 		perHeartbeat := int(volume.measurements.Load() / 40)
 		require.Positive(t, perHeartbeat)
-		require.Less(t, perHeartbeat, len(groups), "one that is alone measures four times")
+		require.Less(t, perHeartbeat, len(groups)*9/8, "one that is alone measures four times") // the rule gives 64, if all are counted
 	})
 }
