@@ -117,6 +117,7 @@ func TestUndecidedIsNotPassed(t *testing.T) {
 	var history strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&history, `{"call":1,"command":"1.%d put k %d","outcome":"unknown"}`+"\n", i, i)
+		fmt.Fprintf(&history, `{"call":3,"return":4,"command":"3.%d get k","outcome":"done","response":"%d"}`+"\n", i, i)
 	}
 	history.WriteString(`{"call":1,"return":2,"command":"2.1 get k","outcome":"done","response":"none of these"}`)
 	out, err := check(checker{timeout: time.Millisecond}, writeHistory(t, history.String()))
@@ -213,4 +214,17 @@ func linearizable(left []operation, value string) bool {
 		}
 	}
 	return over
+}
+
+func TestWritesThatNobodyHasSeenNeedNoSearch(t *testing.T) {
+	for answer, isLegal := range map[string]bool{"-": true, "7": true, "none of these": false} {
+		var history strings.Builder
+		for i := range 40 {
+			fmt.Fprintf(&history, `{"call":1,"command":"1.%d put k %d","outcome":"unknown"}`+"\n", i, i)
+		}
+		fmt.Fprintf(&history, `{"call":2,"return":3,"command":"2.1 get k","outcome":"done","response":%q}`, answer)
+		out, err := check(checker{timeout: time.Minute}, writeHistory(t, history.String()))
+		require.Equal(t, isLegal, err == nil, out)
+		require.NotContains(t, out, "undecided")
+	}
 }

@@ -43,9 +43,21 @@ func registersOf(operations []operation) []register {
 	}
 	var registers []register
 	for _, key := range slices.Sorted(maps.Keys(calls)) {
-		registers = append(registers, register{key, withoutImpliedReads(calls[key])})
+		registers = append(registers, register{key, withoutImpliedReads(withoutUnseenWrites(calls[key]))})
 	}
 	return registers
+}
+
+// withoutUnseenWrites leaves out each write of unknown outcome whose value no answer shows and no command compares with. It may
+// never have happened, so it decides nothing, and the search would try each subset of such writes.
+func withoutUnseenWrites(calls []porcupine.Operation) []porcupine.Operation {
+	isSeen := map[string]bool{}
+	for _, call := range calls {
+		isSeen[call.Output.(string)], isSeen[call.Input.(command).old] = true, true
+	}
+	return slices.DeleteFunc(calls, func(call porcupine.Operation) bool {
+		return call.Return == never && !isSeen[call.Input.(command).value]
+	})
 }
 
 // withoutImpliedReads leaves out each read during which another one begins and ends with the same answer. It can happen right
