@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -48,7 +49,21 @@ func changeProgram(t *testing.T, from, to string) {
 	}
 	awaitSettled(t, web)
 	keys := writeToEachGroup(t, web[0], "first")
-	founded := configurationsAt(t, web[0])
+	awaitMetadata(t, web[0])
+	incarnations := map[string]uint64{}
+	stop := func(host int, signal os.Signal) {
+		if err := end[host](signal); signal != os.Kill {
+			require.NoError(t, err)
+		}
+		stopped, err := raft.InspectHost(t.Context(), filepath.Join(dir, ids[host]))
+		require.NoError(t, err)
+		require.Len(t, stopped.Replicas, defaultGroups)
+		for _, r := range stopped.Replicas {
+			name := fmt.Sprintf("group %d on %s", r.Group, r.ID)
+			incarnations[name] = cmp.Or(incarnations[name], r.Incarnation)
+			require.Equal(t, incarnations[name], r.Incarnation, "%s has not found its data, and was added again", name)
+		}
+	}
 	writers := startLoad(t.Context(), web)
 	defer writers.stop()
 	for i, step := range []struct {
@@ -62,18 +77,18 @@ func changeProgram(t *testing.T, from, to string) {
 			a := send(t.Context(), web[step.host], request{method: http.MethodPost, path: fmt.Sprintf("/raft/groups/%d/snapshot", group)})
 			require.Equal(t, http.StatusOK, a.status, "%s", a.body)
 		}
-		if err := end[step.host](step.signal); step.signal != os.Kill {
-			require.NoError(t, err)
-		}
+		stop(step.host, step.signal)
 		keys = append(keys, writeToEachGroup(t, web[(step.host+1)%replicas], fmt.Sprint("step", i))...)
 		start(step.host, step.program)
 		awaitSettled(t, web)
-		require.Equal(t, founded, configurationsAt(t, web[step.host]), "step %d: a replica has not found its data, and was added again", i)
 	}
 	written := writers.stop()
 	require.NotEmpty(t, written)
 	for _, address := range web {
 		require.NoError(t, verify(t.Context(), address, append(written, keys...)))
+	}
+	for host := range ids {
+		stop(host, os.Kill)
 	}
 	t.Logf("each host has all %d acknowledged writes", len(written)+len(keys))
 }
@@ -95,10 +110,10 @@ func writeToEachGroup(t *testing.T, address, prefix string) (keys []string) {
 	return keys
 }
 
-// configurationsAt returns the index of each group's configuration, once the founders have added their metadata.
-func configurationsAt(t *testing.T, address string) (indexes [defaultGroups]raft.Index) {
+// awaitMetadata waits until the founders have added their metadata to each group.
+func awaitMetadata(t *testing.T, address string) {
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		for i := range indexes {
+		for i := range defaultGroups {
 			a := send(t.Context(), address, request{method: http.MethodGet, path: fmt.Sprintf("/raft/groups/%d/status", i+1)})
 			var status raft.Status
 			require.NoError(c, json.Unmarshal(a.body, &status), "%s", a.body)
@@ -107,8 +122,6 @@ func configurationsAt(t *testing.T, address string) (indexes [defaultGroups]raft
 				require.NotEmpty(c, m.Metadata)
 			}
 			require.GreaterOrEqual(c, status.CommitIndex, status.ConfigurationIndex)
-			indexes[i] = status.ConfigurationIndex
 		}
 	}, settleTimeout, 100*time.Millisecond)
-	return indexes
 }
