@@ -136,3 +136,23 @@ func contents(t *testing.T, dir string) map[string]string {
 	}
 	return files
 }
+
+// Scenario V1.
+func TestGoldenRetainedEntries(t *testing.T) {
+	const golden = "testdata/golden/retained-1"
+	pieces := map[proto.Index]proto.Entries{7: commands(2, 7, 3, 10), 10: commands(4, 10, 2, 300)}
+	dir := t.TempDir()
+	s := &NewSnapshotStore(dir).snapshots
+	s.Options.Random = func() uint64 { return 1 }
+	require.NoError(t, s.Open([16]byte{1}))
+	name, err := s.SetAside(7, 11, func(next proto.Index) (proto.Entries, error) { return pieces[next], nil })
+	require.NoError(t, err)
+	compareGolden(t, golden, dir)
+
+	var got []proto.LogEntry
+	require.NoError(t, ReadRetained(vfs.OS(), golden+"/"+filepath.Base(name), func(e proto.LogEntry) bool {
+		got = append(got, e)
+		return true
+	}))
+	require.Equal(t, slices.AppendSeq(slices.Collect(pieces[7].All()), pieces[10].All()), got)
+}
