@@ -324,6 +324,9 @@ type HeartbeatResponse = proto.HeartbeatResponse
 //
 //	// HasFailed says that the leader hands over because it serves badly, so it should not get the leadership back soon.
 //	HasFailed bool
+//
+//	// LeaderLast is where the leader's log ends. A receiver that has later entries ignores the request, which the leader has given up.
+//	LeaderLast Index
 type TimeoutNow = proto.TimeoutNow
 
 // TimeoutNowResponse answers a TimeoutNow.

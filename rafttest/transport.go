@@ -185,7 +185,7 @@ func testTransportCalls(t *testing.T, a, b *transportNode) {
 		noError(t, err)
 		equal(t, chunkResponse, gotChunk)
 
-		timeoutNow := &raft.TimeoutNow{Header: header, Term: 5}
+		timeoutNow := &raft.TimeoutNow{Header: header, Term: 5, LeaderLast: 9}
 		timeoutNowResponse := &raft.TimeoutNowResponse{Term: 6, Started: true, Incarnation: 3}
 		to.handler.timeoutNow = checked(t, timeoutNow, timeoutNowResponse)
 		gotTimeoutNow, err := from.CallTimeoutNow(ctx, to.id, timeoutNow)

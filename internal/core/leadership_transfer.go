@@ -88,7 +88,8 @@ func (c *Core) advanceHandover(now time.Duration) {
 	case c.conditions.HoldsHandover:
 	case !h.sent && (p.match == c.log.Last() || h.isUrgent && max(p.Waited(now), now-h.since) >= c.settings.HeartbeatInterval):
 		h.sent, c.lease.void = true, true
-		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed, HasFailed: h.hasFailed}, promise{})
+		c.send(h.to, &proto.TimeoutNow{Header: c.Header(h.to, p.incarnation), Term: c.currentTerm, Named: h.isNamed, HasFailed: h.hasFailed,
+			LeaderLast: c.log.Last()}, promise{})
 	}
 }
 
@@ -113,10 +114,11 @@ func (c *Core) endHandover(reason string) {
 
 // handleTimeoutNow campaigns because the leader asks for it (§3.10). There is no pre-vote, because
 // the voters are still in contact with the leader. The vote requests are sent once the whole log is
-// durable, as always.
+// durable, as always. A leader appends again only once it has given up, so a later entry of its term makes the request void.
 func (c *Core) handleTimeoutNow(now time.Duration, r *proto.TimeoutNow, respond proto.Responder) {
 	isAsked := r.Term == c.currentTerm && c.role == proto.Follower && r.From == c.leader
-	starts := isAsked && c.MayLead() && c.obstacle() == "" && !c.conditions.DeclinesHandover
+	isVoid := r.LeaderLast > 0 && c.log.Last() > r.LeaderLast && c.log.LastTerm() == r.Term
+	starts := isAsked && !isVoid && c.MayLead() && c.obstacle() == "" && !c.conditions.DeclinesHandover
 	if starts {
 		c.Info("start election", r.From, "it hands leadership over")
 		c.becomeCandidate(now)

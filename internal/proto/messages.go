@@ -487,7 +487,8 @@ type TimeoutNow struct {
 	Term  Term
 	Named bool // a caller has named the receiver, so it keeps leadership although it has entries to apply
 
-	HasFailed bool // the leader hands over because it serves badly
+	HasFailed  bool  // the leader hands over because it serves badly
+	LeaderLast Index // where the leader's log ends; version 0.4.0 sends none
 }
 
 func (m *TimeoutNow) fields(c *codec) {
@@ -497,6 +498,7 @@ func (m *TimeoutNow) fields(c *codec) {
 	c.flag(&m.Named)
 	c.optionalFields()
 	c.flag(&m.HasFailed)
+	number(c, &m.LeaderLast)
 }
 
 // AppendBinary appends the encoded message to dst. The error matches [ErrInvalidMessage].

@@ -237,7 +237,7 @@ var afterHeader = []string{"VoteRequest.Early", "VoteRequest.Members", "Heartbea
 // optional are the fields at the end that a message may lack.
 var optional = []string{"Interval", "Timeout", "CommonKind", "CommonVersion", "Wrapped", "DiskFull", "Room", "Version", "Stamp",
 	"Dismissal", "Reach", "SaveWait", "ApplyWait", "CannotCall", "TakesStreams", "LacksState", "RestoreRoom", "HasFailed", "OthersHaveSpace",
-	"KnowsWitnesses", "Witness", "WitnessLast", "WitnessRoom", "WitnessWindow"}
+	"KnowsWitnesses", "Witness", "WitnessLast", "WitnessRoom", "WitnessWindow", "LeaderLast"}
 
 // wireFields returns the fields of a message in the order of its encoding. That is the order of declaration,
 // except that the header's last fields and those in afterHeader come at the end. Those in optional follow them.
@@ -292,7 +292,7 @@ func goldenMessages() []anyMessage {
 		&AppendResponse{Term: 5, PrevLogIndex: 999, ConflictIndex: 900, ConflictTerm: 2, Incarnation: 255},
 		&InstallSnapshot{Header: header, Term: 5, LastIndex: 100000, LastTerm: 4, Transfer: 7, Size: 1 << 32, Offset: 1 << 20, Data: []byte("chunk")},
 		&SnapshotResponse{Term: 5, Next: 1<<20 + 5, Match: 100000, Incarnation: 256},
-		&TimeoutNow{Header: header, Term: 5, Named: true},
+		&TimeoutNow{Header: header, Term: 5, Named: true, LeaderLast: 1000},
 		&TimeoutNowResponse{Term: 5, Started: true, Incarnation: 65536},
 		&ForwardRequest{Header: header, Kind: ForwardPropose, Payload: []byte("set x 1")},
 		&ForwardResponse{Code: CodeNotLeader, Term: 5, Leader: "node-3", Address: "10.0.0.3:7000",
@@ -550,9 +550,9 @@ func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 // Scenario W4.
 func TestFingerprintsHaveSixteenBytes(t *testing.T) {
 	data := testenv.Encode(t, &TimeoutNow{Header: Header{From: "a", To: "b"}})
-	require.Equal(t, []byte{0x9a, 0xc4, 16}, data[:3])
+	require.Equal(t, []byte{0x9b, 0xc4, 16}, data[:3])
 	for _, n := range []int{0, 15, 17} {
-		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x9a}, make([]byte, n)), data[19:]...))
+		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x9b}, make([]byte, n)), data[19:]...))
 	}
 }
 

@@ -53,6 +53,28 @@ func TestSuccessorCannotWinAfterItsTransferHasFailed(t *testing.T) {
 	})
 }
 
+// Scenario T1.
+func TestRequestThatArrivesAfterItsTransferHasFailedIsIgnored(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		var request *raft.TimeoutNow
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			r, isAsked := message.(*raft.TimeoutNow)
+			if isAsked {
+				request = r
+			}
+			return raft.Verdict{Drop: isAsked}
+		})
+		require.ErrorIs(t, c.Node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+		c.AwaitStored()
+		response, err := c.Node("b").HandleTimeoutNow(t.Context(), request)
+		require.NoError(t, err)
+		require.False(t, response.Started)
+		c.RequireStableLeader("a", convergeTime, "after the late request")
+	})
+}
+
 func TestLeaderThatStopsDoesNotKnowHowItsTransferEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
