@@ -63,8 +63,8 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	}
 	defer state.Close() // the next start removes what remains
 	last := m.Index
-	if own := n.backupOrigin(); proto.NamesDiffer(m.Origin.Fingerprint, own.Fingerprint) || proto.NamesDiffer(m.Origin.Founding, own.Founding) {
-		last += proto.GapIndexes // that cluster has gone on, and this log does not show how far
+	if own := n.backupOrigin(); m.Origin.Fingerprint != own.Fingerprint || m.Origin.Founding != own.Founding {
+		last += proto.GapIndexes // it may be of another cluster that has gone on, and this log does not show how far
 	}
 	ended := newOutcomes()
 	cancel = n.Replica.Restore(state, last, ended.send)
