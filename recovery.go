@@ -49,6 +49,9 @@ import (
 //	// Diverged says that its state has differed from the majority's or may have, and has not agreed since. A recovery
 //	// from it makes that state the cluster's.
 //	Diverged bool
+//
+//	// Split says that the members' states have differed, and that no majority has agreed since.
+//	Split bool
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes
@@ -109,8 +112,8 @@ func VerifyDataDir(dataDir string) (Survivor, error) {
 //   - The survivor's state becomes the cluster's, even if a comparison has found that it differs from the
 //     majority's. Survivor.String reports such a divergence.
 //   - The log may start after entries that no snapshot covers. That is normal for a [DurableStateMachine]. For any
-//     other state machine it means that the snapshots are lost, which Survivor.String reports. Bring the snapshots
-//     back before the recovery, because afterwards they belong to another cluster. If a durable state machine is
+//     other state machine it means that the snapshots are lost, which Survivor.String reports. The node starts
+//     only once they are back. If a durable state machine is
 //     recovered without its checkpoint and its snapshots, all sessions end. The node then refuses to start while the
 //     state machine lacks a command of a session, because only the sessions tell whether that was executed.
 //

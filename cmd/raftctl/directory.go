@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
 )
 
@@ -92,8 +93,8 @@ func (t *tool) printSurvivor(s raft.Survivor, more ...row) error {
 	if s.Witness {
 		rows = append(rows, row{"Witness", "it has no state, and cannot be recovered"})
 	}
-	if s.OlderCopy {
-		t.warnf("its host has found its directory to be an older copy. The log may lack acknowledged entries.")
+	if found := recovery.FindingsOf(s); found.Has(^finding.Witness) {
+		t.warnf("%s.", found)
 	}
 	if value.LacksSnapshot {
 		t.warnf("no snapshot has the entries before %d. Only a state machine that keeps its own state can start.", s.FirstIndex)

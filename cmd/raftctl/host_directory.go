@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/recovery"
@@ -33,7 +32,7 @@ func (t *tool) inspectHosts(ctx context.Context) (damage error) {
 			for _, m := range r.Members {
 				ids = append(ids, m.ID)
 			}
-			rows = append(rows, row{s.Host, r.Group, fmt.Sprintf("%.8s", r.Cluster), r.LastTerm, r.LastIndex, r.CommitIndex, r.SnapshotIndex, joinIDs(ids), noteOn(r, ids)})
+			rows = append(rows, row{s.Host, r.Group, fmt.Sprintf("%.8s", r.Cluster), r.LastTerm, r.LastIndex, r.CommitIndex, r.SnapshotIndex, joinIDs(ids), noteOn(r)})
 		}
 		if err := t.print(s, append(rows, row{fmt.Sprintf("%s has %d replicas.", s.Host, len(s.Replicas))})...); err != nil {
 			return err
@@ -43,16 +42,12 @@ func (t *tool) inspectHosts(ctx context.Context) (damage error) {
 	return damage
 }
 
-func noteOn(r raft.ReplicaSurvivor, members []raft.NodeID) string {
-	switch {
+func noteOn(r raft.ReplicaSurvivor) string {
+	switch found := recovery.FindingsOf(r.Survivor); {
 	case r.Problem != "":
 		return r.Problem
-	case r.OlderCopy:
-		return "it is an older copy"
-	case !slices.Contains(members, r.ID):
-		return "it is not a member"
-	case r.Witness:
-		return "it is a witness"
+	case found.Set != 0:
+		return found.String()
 	case recovery.LacksSnapshot(r.Survivor):
 		return fmt.Sprintf("no snapshot has the entries before %d", r.FirstIndex)
 	default:

@@ -38,7 +38,7 @@ func (t *tool) recover(ctx context.Context) error {
 			dir, recovery.FindingsOf(s).Check(finding.Recovery))
 	case recovery.LacksSnapshot(s) && !t.force:
 		return fmt.Errorf("no snapshot in %s has the entries before %d, and nothing is changed. "+
-			"Bring the snapshots back first, because they do not fit after a recovery. "+
+			"Bring the snapshots back first, or recover another survivor. "+
 			"If the state machine keeps its own state (DurableStateMachine), pass -force", dir, s.FirstIndex)
 	}
 	if witness := health.Witness(raft.Status{Members: s.Members}); witness != "" {

@@ -42,8 +42,8 @@ func (t *tool) recoverHosts(ctx context.Context) error {
 		return errors.Join(t.print(plan, append(describeRecovery(plan), row{"There is nothing to recover."})...), unrecovered(plan))
 	}
 	if i := slices.IndexFunc(plan.Groups, func(g raft.GroupRecovery) bool { return g.LacksSnapshot }); i >= 0 && !t.force {
-		return fmt.Errorf("no snapshot on %s has the first entries of group %d, and nothing is changed. Bring the snapshots back first, because they do "+
-			"not fit after a recovery. If the state machines keep their own state (DurableStateMachine), pass -force", plan.Groups[i].Survivor, plan.Groups[i].Group)
+		return fmt.Errorf("no snapshot on %s has the first entries of group %d, and nothing is changed. Bring the snapshots back first. "+
+			"If the state machines keep their own state (DurableStateMachine), pass -force", plan.Groups[i].Survivor, plan.Groups[i].Group)
 	}
 	if err := t.confirm(describeRecovery(plan), "recover "+strings.Join(dirs, ", ")); err != nil {
 		return err

@@ -48,6 +48,17 @@ func (c *Core) RecordDivergence(v proto.Divergence) {
 	})
 }
 
+// SplitAt returns [proto.Learned.SplitAt].
+func (c *Core) SplitAt() proto.Index { return c.learned.SplitAt }
+
+// RecordSplit records that the states are split at an entry, or with 0 that they are not.
+func (c *Core) RecordSplit(at proto.Index) {
+	if (at > 0) != (c.learned.SplitAt > 0) {
+		c.learned.SplitAt = at
+		c.NoteChange()
+	}
+}
+
 // AcceptState ends a doubt that no comparison can settle.
 func (c *Core) AcceptState() {
 	v := c.learned.Divergence

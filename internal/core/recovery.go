@@ -11,6 +11,11 @@ import (
 // other members are dropped, since none of them may return under its old identity. The configuration names a gap,
 // which the next start crosses: that takes the state machine, see [Core.Jump]. checkpoint is the entry of an intact one, or 0.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkpoint proto.Index, random uint64) error {
+	if c.snapshot.Index > 0 || c.log.Compacted().Index == 0 {
+		c.learned.RecoveredFrom = [16]byte{}
+	} else if c.learned.RecoveredFrom == [16]byte{} || !c.configuration.AwaitsJump(c.log.Last()) {
+		c.learned.RecoveredFrom = c.settings.Fingerprint
+	}
 	c.settings.Fingerprint = fingerprint
 	alone.Origins = map[proto.NodeID]proto.Origin{c.settings.ID: {Incarnation: c.settings.Incarnation}}
 	alone.Founding = c.configuration.Founding // new members learn it from the log, and the fingerprint keeps others away
@@ -33,7 +38,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 	c.log.AppendRun(proto.EntryRun{Term: c.currentTerm, First: next.Index, Count: 1, Body: proto.AppendEntry(nil, next.Kind(), next.Data)})
 	c.learned.IsAlone, c.learned.DismissedAt, c.learned.HasSyncedCommands = false, 0, false
-	c.learned.Divergence.At, c.learned.Divergence.IsUncertain = 0, false // its state is the cluster's from here on, and replaces its log
+	c.learned.Divergence.At, c.learned.Divergence.IsUncertain, c.learned.SplitAt = 0, false, 0 // its state is the cluster's from here on, and replaces its log
 	c.adopt(next)
 	c.commitIndex = next.Index
 	return nil

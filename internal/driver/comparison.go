@@ -59,8 +59,12 @@ func (d *Driver) isComparisonDue(now time.Duration) bool {
 	if d.isAsleep && !d.owesComparison() {
 		return false
 	}
-	return c.Role() == proto.Leader && now >= d.nextComparison() && len(c.Configuration().Members) > 1+int(proto.BoolToUint(d.currentOrder().witness != "")) &&
+	return c.Role() == proto.Leader && now >= d.nextComparison() && d.hasStatesToCompare() &&
 		c.Handover() == nil && !c.Configuration().Restore.IsUnderWay() && !p.viewing && (c.Marked() <= d.applied || c.Marked() > c.Log().Last())
+}
+
+func (d *Driver) hasStatesToCompare() bool {
+	return len(d.core.Configuration().Members) > 1+int(proto.BoolToUint(d.currentOrder().witness != ""))
 }
 
 func (d *Driver) nextComparison() time.Duration {
@@ -85,6 +89,9 @@ func (d *Driver) owesComparison() bool {
 // advanceComparison does what is due by time.
 func (d *Driver) advanceComparison(now time.Duration) {
 	c, p := d.core, &d.comparison
+	if c.SplitAt() > 0 && (p.source == NoChecksums || !d.hasStatesToCompare()) { // no comparison would end it
+		c.RecordSplit(0)
+	}
 	if p.source == NoChecksums {
 		return
 	}
@@ -223,6 +230,11 @@ func (d *Driver) evaluateChecksums(now time.Duration) {
 			c.Warn("state differs", "", "%s", finding)
 		}
 	}
+	if v.Split {
+		c.RecordSplit(v.Index)
+	} else if v.IsOutvoted || v.IsConfirmed {
+		c.RecordSplit(0)
+	}
 	if v.IsOutvoted {
 		d.noteDiffering(now, v.Index)
 	} else if v.IsConfirmed {
@@ -233,7 +245,7 @@ func (d *Driver) evaluateChecksums(now time.Duration) {
 }
 
 func (d *Driver) asCompared() compare.Self {
-	self := compare.Self{ID: d.core.ID()}
+	self := compare.Self{ID: d.core.ID(), SplitAt: d.core.SplitAt()}
 	if d.core.IsDiverged() {
 		self.DiffersAt = d.core.Divergence().At
 	}

@@ -127,6 +127,9 @@ func (d *Driver) judgeRestored(snapshot proto.EntryID) {
 	switch c, v := d.core, d.core.Divergence(); {
 	case snapshot == c.Configuration().Restore.To && snapshot.Index > max(v.At, v.AgreedAt):
 		d.comparison.tally.Forget(snapshot.Index)
+		if c.SplitAt() < snapshot.Index {
+			c.RecordSplit(0)
+		}
 		if c.WithholdsState() {
 			c.Info("state agrees", "", "a backup has replaced it at entry %d", snapshot.Index)
 			c.RecordDivergence(proto.Divergence{AgreedAt: snapshot.Index, VoidUpTo: max(v.VoidUpTo, snapshot.Index)})

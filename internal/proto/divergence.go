@@ -13,6 +13,9 @@ type Divergence struct {
 	VoidUpTo Index // findings of others up to here are outdated, as after a change of the version
 }
 
+// StatesAreSplit is the reason for finding.Split.
+const StatesAreSplit = "the members' states differ and no majority agrees"
+
 // IsOpen reports whether the state differs or may differ.
 func (v Divergence) IsOpen() bool { return v.At > 0 || v.IsUncertain }
 

@@ -47,6 +47,12 @@ type Learned struct {
 
 	HasSyncedCommands bool // a durable state machine has made a command durable, so its index is never 0 again
 
+	// SplitAt is an entry at which the states differed and no majority agreed; 0 once one has.
+	SplitAt Index
+
+	// RecoveredFrom is the fingerprint of the snapshots that were missing at the last recovery. They may still be brought back.
+	RecoveredFrom [16]byte
+
 	IsWitness bool // this incarnation is; see [witnessMark]
 }
 
@@ -61,7 +67,8 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasRetention := c.reading || l.HasSyncedCommands || l.Retention.From > 0
+	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{}
+	hasRetention := hasAll || l.Retention.From > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
 	hasConsent := hasName || l.Consent != Consent{}
@@ -83,8 +90,10 @@ func (l *Learned) fields(c *codec) {
 	if hasRetention {
 		l.Retention.fields(c)
 	}
-	if c.reading || l.HasSyncedCommands {
+	if hasAll {
 		c.flag(&l.HasSyncedCommands)
+		number(c, &l.SplitAt)
+		c.fingerprint(&l.RecoveredFrom)
 	}
 }
 

@@ -66,7 +66,7 @@ func (s Status) Findings(options ReadyOptions) (r finding.Record) {
 	add(finding.Lagging, s.Has(CauseApplyStalled) || isLagUnknown || options.MaxLag == 0 && (s.Has(CauseCatchingUp) || s.Has(CauseLogBehind)), s.Reason)
 	add(finding.Diverged, slices.Contains(compared.Differing, s.ID), "its state differs from the majority's")
 	add(finding.Diverged, s.Has(CauseDiverged), "its state is not known to agree with the majority's")
-	add(finding.Split, compared.Split, "the members' states differ and no majority agrees")
+	add(finding.Split, compared.Split, StatesAreSplit)
 	add(finding.NotMember, s.Has(CauseNotMember), s.Reason)
 	add(finding.NotVoting, s.Has(CauseNotVoting) || s.Has(CauseCannotCommit), s.Reason)
 	add(finding.Leaderless, s.Leader == "" && s.Role != Leader || s.Has(CauseCutOff) || s.Has(CauseNoCommit), s.Reason)

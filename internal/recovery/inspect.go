@@ -31,24 +31,20 @@ type Survivor struct {
 	OlderCopy          bool           `json:"older_copy,omitempty"`
 	Witness            bool           `json:"witness,omitempty"`
 	Diverged           bool           `json:"diverged"`
+	Split              bool           `json:"split,omitempty"`
 }
 
 // String returns what an operator needs to know before a recovery.
 func (s Survivor) String() string {
 	snapshot := fmt.Sprintf("its newest snapshot covers entry %d", s.SnapshotIndex)
-	if s.Witness {
-		snapshot = "it is a witness, and has no state"
-	} else if s.SnapshotIndex+1 < s.FirstIndex {
+	if !s.Witness && s.SnapshotIndex+1 < s.FirstIndex {
 		snapshot = fmt.Sprintf("there is no snapshot of the entries before %d: only a state machine that keeps its own state has them", s.FirstIndex)
 	}
 	if s.Departing != nil {
 		snapshot += "; its own removal is not known to be committed"
 	}
-	if s.OlderCopy {
-		snapshot += "; its host has found its directory to be an older copy, so it may lack acknowledged entries"
-	}
-	if s.Diverged {
-		snapshot += "; its state differs from the majority's, or may"
+	if found := FindingsOf(s); found.Set != 0 {
+		snapshot += "; " + found.String()
 	}
 	return fmt.Sprintf("node %s of cluster %x: its log ends at entry %d of term %d, and is known to be committed up to entry %d; %s; the members are %s",
 		s.ID, s.Fingerprint, s.LastIndex, s.LastTerm, s.CommitIndex, snapshot, proto.Configuration{Members: s.Members})
@@ -63,9 +59,10 @@ func FindingsOf(s Survivor) (r finding.Record) {
 	}
 	_, isMember := proto.Configuration{Members: s.Members}.Member(s.ID)
 	add(finding.Removed, !isMember && s.Departing == nil, "it is not a member")
-	add(finding.OlderCopy, s.OlderCopy, "its directory is an older copy")
+	add(finding.OlderCopy, s.OlderCopy, "its directory is an older copy, and may lack acknowledged entries")
 	add(finding.Witness, s.Witness, "it is a witness, and has no state")
 	add(finding.Diverged, s.Diverged, "its state is not known to agree with the majority's")
+	add(finding.Split, s.Split, proto.StatesAreSplit)
 	return r
 }
 
@@ -201,6 +198,7 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
 		CheckpointIndex: checkpoint.Index, Witness: c.IsWitness(), Diverged: c.WithholdsState() || c.IsSuspect(v.Snapshot),
+		Split: c.SplitAt() > 0,
 	}, nil
 }
 

@@ -167,9 +167,9 @@ func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
 		case c.cannotSurvive() && (c.Cluster != survivor.Cluster || c.compareLog(survivor) > 0):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, but it may have acknowledged entries that %s lacks: "+
 				"read its log, and then delete it", c.ID, c.findings().Check(finding.Recovery), survivor.ID))
-		case c.cannotVote() && !c.Witness:
-			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, so a durable state there may have writes that %s lacks: "+
-				"save that state, and then delete the replica", c.ID, c.findings().Check(finding.Votes), survivor.ID))
+		case c.findings().Bars(finding.Deletion):
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: %v, so its state may be better than that on %s: "+
+				"save that state, and then delete the replica", c.ID, c.findings().Check(finding.Deletion), survivor.ID))
 		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
 		default:

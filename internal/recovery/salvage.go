@@ -127,6 +127,9 @@ func (p place) findingsAbout(dir string, snapshot proto.Index) (r finding.Record
 	if v := learned.Divergence; v.IsOpen() || snapshot < v.AgreedAt {
 		r.Add(finding.Diverged, "its state is not known to agree with the majority's")
 	}
+	if learned.SplitAt > 0 {
+		r.Add(finding.Split, proto.StatesAreSplit)
+	}
 	return r
 }
 

@@ -65,6 +65,22 @@ func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core,
 	return c.SaveAll(storage.Save)
 }
 
+// openSnapshots also takes over a snapshot of this log that was missing at a recovery, and has been brought back since.
+func openSnapshots(ctx context.Context, c *core.Core, snapshots *store.Snapshots) error {
+	own, former := c.Settings().Fingerprint, c.Learned().RecoveredFrom
+	if err := snapshots.Open(own); err != nil || former == [16]byte{} {
+		return err
+	}
+	files := snapshots.Files.List()
+	if len(files) == 0 || !files[0].Foreign {
+		return nil
+	}
+	if term, isKnown := c.Log().Term(proto.Index(files[0].Index)); !isKnown || term != proto.Term(files[0].Term) {
+		return nil
+	}
+	return errors.Join(snapshots.CopyNewest(ctx, former, own, c.Log().Compacted().Index), snapshots.Open(own))
+}
+
 // setRetainedAside copies the entries that the log keeps for a reader into a file. No other member is left to have them.
 func (r *Replica) setRetainedAside(ctx context.Context, storage store.Storage, c *core.Core) error {
 	first, last := c.RetainedFrom(), c.Configuration().Gap.After.Index

@@ -204,12 +204,11 @@ func StartDriver(ctx context.Context, c *core.Core, snapshots *store.Snapshots, 
 }
 
 func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots, machine MachineFuncs, settings driver.Settings) (found driver.RecoveredState, err error) {
-	own := c.View().Header
-	id := own.From
+	id := c.ID()
 	if snapshots == nil {
 		return found, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
 	}
-	if err := snapshots.Open(own.Fingerprint); err != nil {
+	if err := openSnapshots(ctx, c, snapshots); err != nil {
 		return found, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
 	}
 	if c.IsWitness() {

@@ -78,6 +78,8 @@ func majoritySum(votes, sound map[uint64]int, majority int) (sum uint64, ok bool
 // Describe says in words what is wrong, if anything.
 func Describe(r proto.Comparison) string {
 	switch {
+	case r.Split && len(r.Compared) < 2:
+		return "the states have differed, and no majority has agreed since"
 	case r.Split:
 		return fmt.Sprintf("the states of %v differ at entry %d, and no majority agrees: the state machine may not be deterministic",
 			r.Compared, r.Index)

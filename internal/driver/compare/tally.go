@@ -26,6 +26,7 @@ type Tally struct {
 type Self struct {
 	ID        proto.NodeID
 	DiffersAt proto.Index // 0 unless its state is known to differ
+	SplitAt   proto.Index // 0 unless the states have differed, and no majority has agreed since
 }
 
 // Begin starts the wait for the other checksums of a mark that this node has reached.
@@ -101,6 +102,9 @@ func (t *Tally) Evaluate(self Self) Verdict {
 // since, or lack the checksums of others.
 func (t *Tally) Result(self Self) proto.Comparison {
 	r := t.result
+	if r.Split = self.SplitAt > 0; r.Split {
+		r.Index = cmp.Or(r.Index, self.SplitAt)
+	}
 	switch isListed := slices.Contains(r.Differing, self.ID); {
 	case self.DiffersAt > 0 && !isListed:
 		r.Index, r.Split = cmp.Or(r.Index, self.DiffersAt), false

@@ -5,6 +5,7 @@ package finding
 import (
 	"errors"
 	"slices"
+	"strings"
 )
 
 // Set is a set of findings.
@@ -49,6 +50,7 @@ const (
 	Readiness                 // to let a rolling update go on
 	Backups                   // to give its state to a backup, unless the operator insists
 	Recovery                  // to be chosen as the survivor by a plan
+	Deletion                  // to be deleted by a plan that has chosen another survivor
 	Moves                     // to take the place of another replica, or to be counted on when another goes
 )
 
@@ -71,12 +73,12 @@ var table = []row{
 	{finding: NotMember, bars: Readiness, check: "member"},
 	{finding: NotVoting, bars: Readiness, check: "voter"},
 	{finding: Leaderless, bars: Readiness, check: "leader"},
-	{finding: Split, bars: Backups},
+	{finding: Split, bars: Backups | Deletion},
 	{finding: Damaged, bars: Readiness, check: HostCheck},
 	{finding: Unreadable, bars: Votes | Recovery},
-	{finding: OlderCopy, bars: Votes},
+	{finding: OlderCopy, bars: Votes | Deletion},
 	{finding: Shortfall, bars: Readiness, check: HostCheck},
-	{finding: Witness, bars: Answers | Recovery, waives: Backups},
+	{finding: Witness, bars: Answers | Recovery, waives: Backups | Deletion},
 	{finding: Joining, waives: Readiness | Backups},
 	{finding: Removed, waives: Readiness | Backups | Recovery},
 	{finding: Poisoned, waives: Readiness},
@@ -148,6 +150,15 @@ func (r *Record) Add(finding Set, because string) {
 // Merge adds the findings of another record.
 func (r *Record) Merge(other Record) {
 	r.Set, r.reasons = r.Set|other.Set, append(slices.Clip(r.reasons), other.reasons...)
+}
+
+// String returns all reasons.
+func (r Record) String() string {
+	texts := make([]string, len(r.reasons))
+	for i, reason := range r.reasons {
+		texts[i] = reason.err.Error()
+	}
+	return strings.Join(texts, "; ")
 }
 
 // Check returns the first reason that bars a use, or nil if none does.

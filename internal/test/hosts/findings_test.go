@@ -138,6 +138,57 @@ func TestStateThatHasDivergedIsNeitherBackedUpNorRecovered(t *testing.T) {
 	})
 }
 
+// Either of two states may be the right one, also after a restart and while the other is away.
+func TestSplitStatesAreNeitherBackedUpNorDeleted(t *testing.T) {
+	t.Parallel()
+	hasFlaw := map[raft.NodeID]*atomic.Bool{"a": {}, "b": {}, "c": {}, "d": {}}
+	all := []raft.NodeID{"a", "b", "c", "d"}
+	inTempSite(t, options{
+		configure: func(c *raft.HostConfig) { c.CompareInterval = 10 * electionTimeout },
+		open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			return flawed{r, hasFlaw[id]}, nil
+		},
+	}, func(t *testing.T, s *site) {
+		isSplit := func(id raft.NodeID) bool {
+			found := s.node(id, 1).Status().Comparison
+			return found != nil && found.Split
+		}
+		s.machines["d"] = newMachine("d")
+		s.start(all...)
+		for _, id := range all {
+			s.create(id, 1, all...)
+		}
+		s.leader(1)
+		hasFlaw["b"].Store(true)
+		hasFlaw["d"].Store(true)
+		s.propose(1, "second")
+		s.eventually("a and b know", func() bool { return isSplit("a") && isSplit("b") })
+		s.stop(all...)
+
+		var survivors []raft.HostSurvivor
+		for _, id := range all[:2] {
+			survivor, err := raft.InspectHost(s.context(), s.hostDir(id))
+			require.NoError(t, err)
+			survivors = append(survivors, survivor)
+		}
+		plan, err := raft.PlanRecovery(survivors...)
+		require.NoError(t, err)
+		require.NotEmpty(t, plan.Groups[0].Survivor)
+		require.Empty(t, plan.Groups[0].Discards)
+		require.Contains(t, plan.Groups[0].Warning, "no majority agrees")
+
+		s.start(all...)
+		_, err = s.host("a").Backup(s.context(), filepath.Join(s.root, "set"))
+		require.ErrorContains(t, err, "no majority agrees")
+
+		hasFlaw["b"].Store(false)
+		s.propose(1, "third")
+		s.eventually("a majority agrees", func() bool { return !isSplit("a") })
+		_, err = s.host("a").Backup(s.context(), filepath.Join(s.root, "set"))
+		require.NoError(t, err)
+	})
+}
+
 // flawed is a recorder whose checksum can be spoiled.
 type flawed struct {
 	*recorder

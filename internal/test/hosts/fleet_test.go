@@ -58,6 +58,10 @@ type machine struct {
 	opened    []opening
 }
 
+func newMachine(id raft.NodeID) *machine {
+	return &machine{address: fixture.AddressOf(id), disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
+}
+
 // opening is a call of HostConfig.Open.
 type opening struct {
 	group raft.GroupID
@@ -86,7 +90,7 @@ func newFleet(t *testing.T, hosts int, o options) *fleet {
 	f := &fleet{t: t, network: raft.NewMemoryNetwork(), machines: map[raft.NodeID]*machine{}, options: o}
 	for i := range hosts {
 		id := raft.NodeID('a' + rune(i))
-		f.ids, f.machines[id] = append(f.ids, id), &machine{address: fixture.AddressOf(id), disk: vfs.NewMemory(), recorders: map[raft.GroupID]*recorder{}}
+		f.ids, f.machines[id] = append(f.ids, id), newMachine(id)
 	}
 	t.Cleanup(func() {
 		for _, m := range f.machines {

@@ -369,7 +369,7 @@ func TestOnlyARecoveryAcceptsTheStateOfADivergedSoleVoter(t *testing.T) {
 		survivor, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
 		require.NoError(t, err)
 		require.True(t, survivor.Diverged)
-		require.Contains(t, survivor.String(), "its state differs")
+		require.Contains(t, survivor.String(), "its state is not known to agree")
 		c.Start("c")
 		c.AwaitReady("c")
 		c.Join("d")

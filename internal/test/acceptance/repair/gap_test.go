@@ -85,6 +85,16 @@ func TestRestoreLeavesAGap(t *testing.T) {
 			require.NoError(t, err)
 			return c
 		},
+		"without an origin, into a cluster that runs": func(t *testing.T, _ *bytes.Buffer) *fixture.Cluster {
+			state, err := fixture.NewRecorder().Snapshot()
+			require.NoError(t, err)
+			var backup bytes.Buffer
+			require.NoError(t, raft.WriteBackup(&backup, raft.EntryID{Index: 12, Term: 2}, bytes.NewReader(state)))
+			c := fixture.StartCluster(t, 1, fixture.Options{})
+			_, err = c.Node(c.Leader()).Restore(t.Context(), &backup)
+			require.NoError(t, err)
+			return c
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -197,6 +207,31 @@ func TestFailedJumpIsRepeated(t *testing.T) {
 		c.Start("a")
 		requireStartsOver(c, c.Leader(), kept)
 		c.AwaitApplied("kept", "new")
+	})
+}
+
+func TestSnapshotsMayComeBackAfterARecovery(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Configure = fixture.FrequentSnapshots
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		c.ProposeMany(c.Leader(), 0, 100)
+		last := c.Propose("a", "last")
+		had := c.Applied("a")
+		c.Stop("a")
+		snapshots, away := filepath.Join(c.ReplicaDir("a"), "snapshots"), t.TempDir()
+		require.NoError(t, errors.Join(os.CopyFS(away, os.DirFS(snapshots)), os.RemoveAll(snapshots)))
+		for range 2 {
+			_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
+			require.NoError(t, err)
+			c.RequireStartFails("a", "a snapshot is missing")
+		}
+		require.NoError(t, os.CopyFS(snapshots, os.DirFS(away)))
+		c.Start("a")
+		requireStartsOver(c, c.Leader(), last)
+		c.Restart("a")
+		c.AwaitApplied(append(had, "new")...)
 	})
 }
 
