@@ -32,6 +32,8 @@ func Adapt(fsm hashicorp.FSM, encode func(response any) []byte) raft.StateMachin
 	s, isSumming := fsm.(summing)
 	c, isChecking := fsm.(checking)
 	switch { // a node finds the extensions by type assertion, so each combination needs a type
+	case !isDurable && hasDurableNames(fsm):
+		return nearlyDurableFSM{m}
 	case isDurable && isSumming && isChecking:
 		return struct {
 			*machine
@@ -82,6 +84,26 @@ type (
 	summing  = raft.ChecksumStateMachine
 	checking = raft.BackupChecker
 )
+
+// nearlyDurableFSM shows a node the names that are wrong in the FSM, so that NewNode refuses it.
+type nearlyDurableFSM struct{ *machine }
+
+func (nearlyDurableFSM) AppliedIndex() {}
+func (nearlyDurableFSM) Sync()         {}
+
+// hasDurableNames reports whether an FSM, or a pointer to it, has methods that are named as those of a durable state machine.
+func hasDurableNames(fsm hashicorp.FSM) bool {
+	t := reflect.TypeOf(fsm)
+	if t == nil {
+		return false
+	}
+	if t.Kind() != reflect.Pointer {
+		t = reflect.PointerTo(t)
+	}
+	_, hasIndex := t.MethodByName("AppliedIndex")
+	_, hasSync := t.MethodByName("Sync")
+	return hasIndex && hasSync
+}
 
 type machine struct {
 	raft.Unimplemented

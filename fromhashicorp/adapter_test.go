@@ -154,6 +154,18 @@ func (*checkingLedger) CheckBackup(_ context.Context, r io.Reader) (raft.Index, 
 	return 0, new(ledger).Restore(io.NopCloser(r))
 }
 
+type wrongSignatures struct{ *ledger }
+
+func (wrongSignatures) AppliedIndex() (uint64, error) { return 0, nil }
+func (wrongSignatures) Sync() (uint64, error)         { return 0, nil }
+
+func TestFSMThatIsNearlyDurableIsRefused(t *testing.T) {
+	config := raft.Config{ID: "a", Address: "a", Peers: map[raft.NodeID]string{"a": "a"}, Storage: raft.NewMemoryStorage()}
+	_, err := raft.NewNode(config, fromhashicorp.Adapt(wrongSignatures{}, nil), raft.NewMemoryNetwork().Transport("a"))
+	require.ErrorIs(t, err, raft.ErrConfig)
+	require.ErrorContains(t, err, "is no DurableStateMachine")
+}
+
 func TestFSMChecksABackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rafttest.NewCluster(t, 1, opener(func() hashicorp.FSM { return new(checkingLedger) }))
