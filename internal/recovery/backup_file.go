@@ -7,8 +7,10 @@ import (
 	iofs "io/fs"
 	"math"
 	"path/filepath"
+	"slices"
 	"syscall"
 
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -65,6 +67,10 @@ func (w FileWriter) Write(name string) (kept string, err error) {
 
 // WriteOn gives the backup its name once it is complete. kept is the new name of the file that had it, if that was moved.
 func (w FileWriter) WriteOn(fs vfs.FS, name string) (kept string, err error) {
+	set, _ := readManifest(fs, filepath.Dir(name)) // without one that can be read, the file belongs to no set
+	if slices.ContainsFunc(set, func(b GroupBackup) bool { return filepath.Base(b.File) == filepath.Base(name) }) {
+		return "", proto.WithSentinel(fmt.Errorf("%s belongs to a set of backups, which a new file would break: name another file", name), iofs.ErrExist)
+	}
 	if _, _, err := w.examine(fs, name); err != nil { // before the work
 		return "", err
 	}

@@ -208,6 +208,16 @@ func TestFailedRunHidesNoCompressedBackup(t *testing.T) {
 	require.Empty(t, copiesOf(disk, monday.name))
 }
 
+func TestSingleBackupReplacesNoFileOfASet(t *testing.T) {
+	t.Parallel()
+	disk := newNAS(t)
+	require.NoError(t, monday.toSet(disk, false))
+	files := copiesOf(disk, monday.name)
+	_, err := FileWriter{Insists: true}.WriteOn(disk, files[0])
+	require.ErrorContains(t, err, "belongs to a set of backups")
+	require.Equal(t, files, copiesOf(disk, monday.name))
+}
+
 func TestNoBackupIsWrittenIntoADataDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	require.NoError(t, os.MkdirAll("data/snapshots", 0o700))
