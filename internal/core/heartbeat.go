@@ -84,6 +84,7 @@ func (c *Core) handleHeartbeat(now time.Duration, r *proto.Heartbeat, respond pr
 	}
 	if c.followLeader(now, r.Term, &r.Header, r.LeaderAddress) {
 		c.failover.noteHeartbeat(r)
+		c.recordQuiet(now, response.Quiet)
 		if c.removed { // a heartbeat has made its host start it again
 			c.noteInviter(r.From, r.LeaderAddress)
 		}

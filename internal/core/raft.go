@@ -161,6 +161,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 	c.beginQuietPeriod(now)
 	c.noteBeginning()
 	if c.SoleVoter() && c.hasLedAlone() {
+		c.learned.Quiet = 0
 		c.restartTimer(now, noWait)
 	}
 	c.postponeStop(now)
@@ -170,7 +171,7 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 // beginQuietPeriod begins the time after a start in which the node neither campaigns nor grants votes.
 func (c *Core) beginQuietPeriod(now time.Duration) {
 	c.restartTimer(now, usualWait)
-	c.quietUntil = now + c.settings.ElectionTimeout
+	c.quietUntil = now + max(c.settings.ElectionTimeout, time.Duration(c.learned.Quiet))
 	if c.currentTerm <= BootstrapTerm {
 		c.quietUntil = now + 3*c.settings.HeartbeatInterval
 	}
@@ -277,6 +278,8 @@ func (c *Core) tick(now time.Duration) {
 	switch {
 	case c.role == proto.Leader:
 		c.tickAsLeader(now)
+	case now >= c.timer.deadline && c.keepsLongerPromise(now):
+		c.timer.deadline = c.quietUntil + c.drawElectionWait()
 	case now >= c.timer.deadline:
 		c.campaign(now)
 	}

@@ -84,7 +84,7 @@ func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 	r.stall("b")
 	first := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
 	second := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2})
-	require.True(t, r.ask("a", "b", &proto.Heartbeat{Term: 2}).done, "which waits for no disk")
+	require.True(t, r.ask("a", "b", &proto.Heartbeat{Term: 2, NoLease: true}).done, "which waits for no disk")
 	require.False(t, first.done)
 	require.False(t, second.done, "though it promises nothing that is not durable")
 	r.resume("b")

@@ -450,7 +450,7 @@ func parseMessage(r *rig, text string) (any, error) {
 		return parseVoteResponse(kind == "PreVoteAnswer", body)
 	case "Heartbeat":
 		f, err := parseFields(body, "term", "commit")
-		return &proto.Heartbeat{Term: f.term(&err), Commit: f.index("commit", &err)}, err
+		return &proto.Heartbeat{Term: f.term(&err), Commit: f.index("commit", &err), NoLease: true}, err
 	case "HeartbeatAnswer":
 		f, err := parseFields(body, "term")
 		return &proto.HeartbeatResponse{Term: f.term(&err)}, err

@@ -224,6 +224,32 @@ func TestLeaseReadsOfAnIsolatedLeader(t *testing.T) {
 	})
 }
 
+// Scenario LS2.
+func TestLeaseOutlastsARestartWithAShorterTimeout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const long = 4 * electionTimeout
+		timeout := long
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
+			config.LeaseReads, config.ElectionTimeout = true, timeout
+		}})
+		time.Sleep(3 * long)
+		leader := c.Leader()
+		c.Wake(leader)
+		time.Sleep(2 * heartbeat)
+		c.Network.Isolate(leader)
+		timeout = electionTimeout
+		others := c.Others(leader)
+		c.Restart(others...)
+		time.Sleep(long * 5 / 8)
+		require.NoError(t, fixture.Receive(t, c.ReadLater(t.Context(), leader, raft.ReadOptions{}), "the answer").Err)
+		for _, id := range others {
+			require.Equal(t, raft.Follower, c.Status(id).Role)
+		}
+		c.Propose(c.LeaderOf(others...), "next")
+	})
+}
+
 // T3: the lease ends when TimeoutNow is sent, because the successor may commit at once.
 //
 // Scenario T3.
