@@ -14,7 +14,8 @@ import (
 // [RestoreBackup] makes a new cluster from a backup, and [Node.Restore] loads one into a running cluster.
 //
 // Backup works on any member, even without a leader, and reads only from this node. If the node has applied
-// nothing yet, or is streaming a [DurableStateMachine] to a follower, Backup waits. Status shows the progress.
+// nothing yet, or is streaming a [DurableStateMachine] to a follower, Backup waits. Status shows the progress. A member
+// that has diverged gives its state too, so that you can examine it. To rule that out, call [Node.ReadIndex] first.
 //
 // A slow w blocks neither snapshots nor the node. Up to 16 MiB that w has not accepted yet are kept in memory. The
 // rest goes to a temporary file beside the snapshots, which is at most as large as the state. Backup fails if that
