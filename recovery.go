@@ -52,6 +52,9 @@ import (
 //
 //	// Split says that the members' states have differed, and that no majority has agreed since.
 //	Split bool
+//
+//	// RetainedFrom is the first entry that the log keeps for Node.RetainLog; 0 if there is none.
+//	RetainedFrom Index
 type Survivor = recovery.Survivor
 
 // InspectSurvivor reads and checks the data directory of a node that is not running. It changes

@@ -32,6 +32,7 @@ type Survivor struct {
 	Witness            bool           `json:"witness,omitempty"`
 	Diverged           bool           `json:"diverged"`
 	Split              bool           `json:"split,omitempty"`
+	RetainedFrom       proto.Index    `json:"retained_from,omitempty"`
 }
 
 // String returns what an operator needs to know before a recovery.
@@ -192,13 +193,16 @@ func survivorOf(c *core.Core, storage store.Storage) (Survivor, error) {
 	if err != nil && !errors.Is(err, proto.ErrCorrupt) { // a damaged one is as good as none
 		return Survivor{}, err
 	}
-	v := c.View()
+	v, retained := c.View(), c.RetainedFrom()
+	if retained < v.First || retained > v.Last {
+		retained = 0
+	}
 	return Survivor{
 		ID: v.Header.From, Fingerprint: v.Header.Fingerprint, Term: v.Term,
 		FirstIndex: v.First, LastIndex: v.Last, LastTerm: c.LastTerm(), CommitIndex: v.Commit, SnapshotIndex: v.Snapshot,
 		ConfigurationIndex: v.Configuration.Index, Members: v.Configuration.Members, Departing: c.Departing(),
 		CheckpointIndex: checkpoint.Index, Witness: c.IsWitness(), Diverged: c.WithholdsState() || c.IsSuspect(v.Snapshot),
-		Split: c.SplitAt() > 0,
+		Split: c.SplitAt() > 0, RetainedFrom: retained,
 	}, nil
 }
 

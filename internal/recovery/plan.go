@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -156,7 +157,20 @@ func lackOfSurvivor(replicas []candidate) string {
 // compareCandidates returns a positive number if a is the better survivor.
 func compareCandidates(a, b candidate) int {
 	return cmp.Or(a.compareLog(b), compareBool(b.cannotSurvive(), a.cannotSurvive()), compareBool(b.cannotVote(), a.cannotVote()),
-		compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), spread(a, b))
+		compareBool(!LacksSnapshot(a.Survivor), !LacksSnapshot(b.Survivor)), cmp.Compare(b.firstRetained(), a.firstRetained()),
+		cmp.Compare(b.firstNeeded(), a.firstNeeded()), spread(a, b))
+}
+
+// firstRetained is above all entries if none is retained.
+func (c candidate) firstRetained() proto.Index { return cmp.Or(c.RetainedFrom, math.MaxUint64) }
+
+// firstNeeded returns up to where the replica relies on a state that no plan can see. If that state is lost, the longest log
+// continues that of any other survivor.
+func (c candidate) firstNeeded() proto.Index {
+	if c.SnapshotIndex+1 >= c.FirstIndex {
+		return 0
+	}
+	return c.FirstIndex
 }
 
 // discard gives up the replicas that have nothing which the survivor lacks. One that could not be the survivor may have a later
@@ -172,6 +186,9 @@ func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
 				"save that state, and then delete the replica", c.ID, c.findings().Check(finding.Deletion), survivor.ID))
 		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
+		case c.firstRetained() < survivor.firstRetained():
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: it retains the entries from %d for a reader, and %s does not: "+
+				"read its log, and then delete it", c.ID, c.RetainedFrom, survivor.ID))
 		default:
 			g.Discards = append(g.Discards, c.ID)
 		}

@@ -39,6 +39,32 @@ func TestPlanNeverRecoversADivergedStateNorDiscardsItsLaterEntries(t *testing.T)
 	}
 }
 
+// Of equal logs the survivor is the one that makes the others needless.
+func TestPlanDeletesNoEntriesThatOnlyTheEndOfALogCovers(t *testing.T) {
+	with := func(id proto.NodeID, last, first, retained proto.Index) HostSurvivor {
+		s := hostOfFive(id, last)
+		s.Replicas[0].FirstIndex, s.Replicas[0].RetainedFrom, s.Replicas[0].Incarnation = first, retained, uint64(id[0]) // b wins a tie
+		return s
+	}
+	for name, test := range map[string]struct {
+		a, b     HostSurvivor
+		survivor proto.NodeID
+		discards []proto.NodeID
+	}{
+		"tie":                     {with("a", 20, 5, 0), with("b", 20, 5, 0), "b", []proto.NodeID{"a"}},
+		"longer log":              {with("a", 20, 5, 0), with("b", 20, 9, 0), "a", []proto.NodeID{"b"}},
+		"retains":                 {with("a", 20, 5, 7), with("b", 20, 5, 0), "a", []proto.NodeID{"b"}},
+		"retains, and is behind":  {with("a", 19, 5, 7), with("b", 20, 5, 8), "b", nil},
+		"survivor retains it too": {with("a", 19, 5, 7), with("b", 20, 5, 7), "b", []proto.NodeID{"a"}},
+	} {
+		plan, err := Plan([]HostSurvivor{test.a, test.b})
+		require.NoError(t, err, name)
+		require.Equal(t, test.survivor, plan.Groups[0].Survivor, name)
+		require.Equal(t, test.discards, plan.Groups[0].Discards, name)
+		require.Equal(t, test.discards == nil, strings.Contains(plan.Groups[0].Warning, "retains the entries from 7"), name)
+	}
+}
+
 // The description is from before the finding.
 func TestRecoveryRefusesADescriptionThatLacksAFinding(t *testing.T) {
 	r := HostRecovery{Survivors: []HostSurvivor{hostOfFive("a", 20), hostOfFive("b", 10)}}
