@@ -124,6 +124,7 @@ type Settings struct {
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
 	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
 	FollowsReplica    bool                    // its host knows that the group has had an earlier replica there
+	HasDeletedReplica bool                    // that replica was deleted, and not lost
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration

@@ -16,7 +16,8 @@ import (
 // this host, or the host must have deleted one. And the entry that admits this incarnation is written after the old state was. If
 // it is committed with an index that the old state covers, the group has another history, and never gets these commands.
 //
-// A group that was recovered or restored needs no proof, because an operator has chosen its state.
+// A group that was recovered or restored has what precedes its gap, and lacks what lies in it. An operator who has deleted the
+// replica has chosen that group's state over either.
 
 func (d *Driver) holdsOldState() bool {
 	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
@@ -31,7 +32,22 @@ func (d *Driver) AwaitsState() bool {
 // needsProof reports whether the state machine holds commands of an earlier replica that the group must be shown to have.
 func (d *Driver) needsProof() bool {
 	c := d.core
-	return d.holdsOldState() && c.Settings().OldState > 0 && c.Commit() > core.BootstrapIndex && proto.HistoryOf(c.Term()) == 0
+	return d.holdsOldState() && c.Settings().OldState > 0 && c.Commit() > core.BootstrapIndex && !d.isOldStateSuperseded()
+}
+
+func (d *Driver) isOldStateSuperseded() bool {
+	c := d.core
+	return d.settings.HasDeletedReplica && proto.HistoryOf(c.Term()) > 0 || c.Configuration().Gap.Follows(c.Settings().OldState)
+}
+
+// CheckOldState returns an error if the old state has commands that a recovery or a restore has left behind.
+func (d *Driver) CheckOldState() error {
+	c, old := d.core, d.core.Settings().OldState
+	if gap := c.Configuration().Gap; gap.Skips(old) && !d.isOldStateSuperseded() {
+		return fmt.Errorf("%w: group %d was recovered or restored from entry %d, and host %s keeps a newer state: %s",
+			proto.ErrOtherDisk, c.Settings().Group, gap.After.Index, c.ID(), proto.StateWithoutLog(old))
+	}
+	return nil
 }
 
 // keepsOldState reports whether the applier must get no task. It stops a node whose group lacks the old state.
@@ -41,7 +57,10 @@ func (d *Driver) keepsOldState(now time.Duration) bool {
 	}
 	c, old := d.core, d.core.Settings().OldState
 	committed := c.ConfigurationAt(c.Commit())
-	switch {
+	switch err := d.CheckOldState(); {
+	case err != nil:
+		_ = c.Fail(err)
+		return true
 	case !d.settings.FollowsReplica && !d.HasLostDisk(now):
 		if c.Counts(committed) {
 			_ = c.Fail(fmt.Errorf("%w: group %d knows of no earlier replica on host %s, so it may have begun anew, and %s",

@@ -22,6 +22,11 @@ func (g Gap) End() Index { return g.After.Index + GapIndexes }
 // Skips reports whether an index is in the gap, or is its end. No command has such an index.
 func (g Gap) Skips(index Index) bool { return g != Gap{} && index > g.After.Index && index <= g.End() }
 
+// Follows reports whether an index precedes the gap, and no earlier gap lies between them.
+func (g Gap) Follows(index Index) bool {
+	return index <= g.After.Index && g.After.Index-index < GapIndexes/2
+}
+
 // Outcome returns whether an entry before the end of the gap is committed, and whether the gap tells.
 func (g Gap) Outcome(id EntryID) (committed, isKnown bool) {
 	switch {

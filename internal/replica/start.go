@@ -61,6 +61,9 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		return nil, err
 	}
 	if to, isDue := c.Jump(); isDue {
+		if err := d.CheckOldState(); err != nil {
+			return nil, err
+		}
 		if err := r.discardOldState(); err != nil {
 			return nil, err
 		}

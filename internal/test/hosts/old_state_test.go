@@ -300,3 +300,59 @@ func TestRestoredGroupReplacesItsOldStateAndStopsNoOther(t *testing.T) {
 		l.await(2, append(slices.Clip(written), "6"), "a", "b")
 	})
 }
+
+// Nobody has deleted a replica, so the databases are the last copies of the writes since the backup.
+func TestRestoredGroupKeepsNewerStates(t *testing.T) {
+	t.Parallel()
+	dir := testenv.TempDir(t)
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		backups, err := l.host("a").Backup(l.context(), dir)
+		require.NoError(t, err)
+		l.stop("c")
+		l.requireGoesOn("a", "b")
+		newer := l.of("a", 1).Seen()
+		l.stop("a", "b")
+		for _, id := range abc {
+			l.machines[id].disk = vfs.NewMemory()
+		}
+		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
+		l.start(abc...)
+		requireKept := func(id raft.NodeID) {
+			l.eventually("the replica has stopped", func() bool { return l.has(id, 1) && l.node(id, 1).Err() != nil })
+			require.ErrorIs(t, l.node(id, 1).Err(), raft.ErrOtherDisk)
+			require.ErrorContains(t, l.node(id, 1).Err(), "keeps a newer state")
+			require.Equal(t, newer, l.of(id, 1).Seen())
+		}
+		requireKept("a")
+
+		l.stop("a")
+		l.put("a", 1, nil)
+		l.start("a")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), "the backup has all that c had")
+		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+		requireKept("b")
+	})
+}
+
+func TestRecoveredGroupKeepsANewerState(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.stop("a")
+		l.write(1, 5, []byte("a lacks this"))
+		time.Sleep(electionTimeout)
+		newer := l.of("c", 1).Seen()
+		l.stop("b", "c")
+		l.machines["c"].disk = vfs.NewMemory()
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		l.start("a", "c")
+		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		require.ErrorContains(t, l.node("c", 1).Err(), "keeps a newer state")
+		require.Equal(t, newer, l.of("c", 1).Seen())
+
+		l.remove("c", 1)
+		require.NoError(t, l.leading(1).EnsureMember(l.context(), fixture.Member("c")))
+		l.requireGoesOn("a", "c")
+	})
+}
