@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/engine"
@@ -42,12 +41,11 @@ type GroupBackup = recovery.GroupBackup
 // The error matches [ErrNoData] if there is no group, and [ErrDataDirInUse] while another backup writes to dir. If the host
 // has only witnesses, it matches both ErrNoData and [ErrWitness].
 func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
-	groups, isSkipped, err := h.groupsToBackUp(ctx)
+	groups, isLeftOut, err := h.groupsToBackUp(ctx)
 	if err != nil {
 		return nil, err
 	}
-	w := recovery.SetWriter{Groups: groups}
-	w.IsLeftOut = func(group GroupID) bool { return isSkipped[group] || h.engine.Shared().HasDeleted(group) }
+	w := recovery.SetWriter{Groups: groups, IsLeftOut: isLeftOut}
 	w.Take = func(ctx context.Context, group GroupID, file *recovery.Draft) error {
 		n, ok := h.Node(group)
 		if !ok {
@@ -69,27 +67,18 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 // completeTimeouts is for how many election timeouts a call on all groups waits until the host has them all.
 const completeTimeouts = 20
 
-// groupsToBackUp returns the groups of which this host has a state, sorted, and its other groups. It waits until
-// the host knows that it lacks none.
-func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isSkipped map[GroupID]bool, err error) {
-	o := h.engine.Overview(proto.ReadyOptions{})
-	for end := time.Now().Add(completeTimeouts * h.config.ElectionTimeout); o.Findings.Bars(finding.Backups); o = h.engine.Overview(proto.ReadyOptions{}) {
-		if err := h.engine.Pause(ctx); err != nil || time.Now().After(end) {
-			return nil, nil, fmt.Errorf("%w: host %s may lack groups: %v", cmp.Or(err, ErrNotAccepted), h.config.ID, o.Findings.Check(finding.Backups))
+// groupsToBackUp waits until the host knows that it lacks no group.
+func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isLeftOut func(GroupID) bool, err error) {
+	for end := time.Now().Add(completeTimeouts * h.config.ElectionTimeout); ; {
+		o := h.engine.Overview(proto.ReadyOptions{})
+		groups, isLeftOut, err = o.GroupsToBackUp(h.config.ID, h.engine.Shared())
+		if !errors.Is(err, ErrNotAccepted) || errors.Is(err, ErrNoData) || time.Now().After(end) {
+			return groups, isLeftOut, err
+		}
+		if err := h.engine.Pause(ctx); err != nil {
+			return nil, nil, fmt.Errorf("%w: host %s may lack groups: %v", err, h.config.ID, o.Findings.Check(finding.Backups))
 		}
 	}
-	hasWitness, isSkipped := false, map[GroupID]bool{}
-	for _, g := range o.Groups {
-		hasWitness, isSkipped[g.Group] = hasWitness || g.Findings.Has(finding.Witness), !g.Findings.Counts(finding.Backups)
-		if !isSkipped[g.Group] {
-			groups = append(groups, g.Group)
-		}
-	}
-	if hasWitness && len(groups) == 0 {
-		return nil, nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", ErrWitness, h.config.ID), ErrNoData)
-	}
-	slices.Sort(groups)
-	return groups, isSkipped, nil
 }
 
 // awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.
