@@ -14,10 +14,8 @@ import (
 // group that misbehaves. In the end all hosts stop, and must have got back all that they have lent.
 func (r *hostRun) checkHostLiveness() error {
 	r.endFaults()
-	for _, g := range r.groups {
-		if err := g.awaitHealth(r.hasFailed); err != nil {
-			return err
-		}
+	if err := r.awaitAllHealth(); err != nil {
+		return err
 	}
 	if r.random.IntN(5) == 0 {
 		if err := r.checkNeighbours(pick(r.random, r.groups...)); err != nil {
@@ -67,17 +65,23 @@ func (r *hostRun) checkHostLiveness() error {
 
 // checkEnding makes one of the checks after which no other can follow.
 func (r *hostRun) checkEnding() error {
-	switch ending := r.random.IntN(8); {
-	case ending < 2 || r.wardCheck != nil:
+	switch ending := r.random.IntN(16); {
+	case ending < 4 || r.wardCheck != nil:
 		return r.checkWard(r.groups, r.hasFailed)
-	case ending == 2:
+	case ending < 6:
 		return r.foundByCalls()
-	case ending == 3:
+	case ending < 8:
 		return r.recoverBesideDiverged()
+	case ending < 10:
+		return r.restoreFromSet()
+	case ending == 10:
+		return r.recoverLaggard()
+	case ending == 11:
+		r.backUpWipedHost()
 	default:
 		r.loseSoleFounder()
-		return nil
 	}
+	return nil
 }
 
 // checkComplete requires that each host finds out that it has all its replicas, and that its sleeping voters count.
@@ -146,6 +150,15 @@ func (r *hostRun) endFaults() {
 			m.shared.SetDraining(false)
 		}
 	}
+}
+
+func (r *hostRun) awaitAllHealth() error {
+	for _, g := range r.groups {
+		if err := g.awaitHealth(r.hasFailed); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitHealth requires that a group commits, and that all its members count again and catch up.

@@ -70,27 +70,12 @@ func (s *simulation) loseAllBut(survivors []*node) {
 	s.audit("a fault")
 }
 
-// followPlan does the part of the node's host, and repeats it if the machine crashes meanwhile.
+// followPlan does the part of the node's host.
 func (n *node) followPlan(descriptions []recovery.HostSurvivor, isDiscarded bool) {
-	m, before := n.host, n.disk.Files()
-	attempt := func() error {
-		return recovery.HostRecovery{Survivors: descriptions, Draw: n.history.draw(n)}.InDir(context.Background(), m.disk, hostDir)
-	}
-	if n.random.IntN(3) == 0 {
-		m.disk.FailAfter(m.disk.Operations() + 1 + n.random.IntN(30))
-	}
-	err := attempt()
-	isCutShort := m.disk.Crashed()
-	m.setDisk(m.disk.CrashClone(n.drawCrashMode(), n.random.Uint64()))
-	if isCutShort {
-		n.world.Count("plans cut short")
-		err = attempt()
-		m.setDisk(m.disk.CrashClone(vfs.CrashKeep, 0)) // as in [node.recoverDir]
-	}
-	if err != nil {
+	plan := recovery.HostRecovery{Survivors: descriptions, Draw: n.history.draw(n)}
+	if err := n.host.runTool("plans cut short", func() error { return plan.InDir(context.Background(), n.disk, hostDir) }); err != nil {
 		n.judge.Failf("recovery", "%s cannot follow the plan: %v", n.id, err)
 	}
-	m.noteOfflineFiles(before)
 	n.isDeleting, n.wasCounted, n.lastWriteUnknown = isDiscarded, false, true
 }
 

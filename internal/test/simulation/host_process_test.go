@@ -34,6 +34,7 @@ type hostMachine struct {
 	slowDisk    float64
 	inWrite     func() // a fault that waits for the next write, or nil
 	refusesOpen bool
+	unopened    *node         // Open refuses it, also after the faults; nil: none
 	opensFrom   time.Duration // Open does not return before
 
 	hasBusyDatabases bool // as amid the faults
@@ -242,7 +243,7 @@ func (e hostEnv) UpdatePeers(addresses map[proto.NodeID]string) {
 
 func (e hostEnv) Start(t *host.Tenant) {
 	m, most := e.m, 2*time.Millisecond
-	n := m.groups[slices.Index(groupIDs, t.Group)].nodes[m.number]
+	n := m.replicaOf(t.Group)
 	n.checkNewTenant(t)
 	n.tenant = t
 	if !m.faultsOver && m.random.IntN(8) == 0 {

@@ -38,6 +38,24 @@ func (n *node) recoverHosted() {
 	n.succeedOthers()
 }
 
+// runTool runs a tool on the directory of a stopped host. If the machine crashes meanwhile, it counts that and repeats the run.
+func (m *hostMachine) runTool(cutShort string, attempt func() error) error {
+	before := m.disk.Files()
+	if m.random.IntN(3) == 0 {
+		m.disk.FailAfter(m.disk.Operations() + 1 + m.random.IntN(30))
+	}
+	err := attempt()
+	isCutShort := m.disk.Crashed()
+	m.setDisk(m.disk.CrashClone(m.drawCrashMode(), m.random.Uint64()))
+	if isCutShort {
+		m.world.Count(cutShort)
+		err = attempt()
+		m.setDisk(m.disk.CrashClone(vfs.CrashKeep, 0)) // as in [node.recoverDir]
+	}
+	m.noteOfflineFiles(before)
+	return err
+}
+
 // noteOfflineFiles records the files of the log that a tool has added to these.
 func (m *hostMachine) noteOfflineFiles(before map[string][]byte) {
 	isOld := func(name string) bool { return before[name] != nil }

@@ -70,7 +70,7 @@ func (n *node) openTenant(t *host.Tenant, isLate bool) {
 	case n.tenant != t || n.replica != nil: // an operator has not waited
 	case n.world.Now() < m.opensFrom:
 		m.later(m.upTo(heartbeatInterval), func() { n.openTenant(t, true) })
-	case m.refusesOpen && !n.faultsOver, m.olderCopy != nil && t.IsNew(): // so that exactly the copied replicas are outdated
+	case m.refusesOpen && !n.faultsOver, m.unopened == n, m.olderCopy != nil && t.IsNew(): // so that exactly the copied replicas are outdated
 		n.world.Count("replicas that Open refused")
 		n.refuseTenant(errNotOpened)
 	default:

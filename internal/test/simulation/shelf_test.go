@@ -20,6 +20,8 @@ import (
 // A job writes each backup to the same place, as a nightly one does: to a file for plain nodes, and to a set for hosts. It takes
 // what it gets, from members that lag, after recoveries and restores, and from groups that have begun anew.
 
+const setDir = "nightly"
+
 // shelf is the disk with the backups of a run.
 type shelf struct {
 	disk     *vfs.Memory
@@ -121,10 +123,15 @@ func (r *hostRun) planBackups() {
 // keepBackingUp writes sets of backups while the faults last.
 func (r *hostRun) keepBackingUp() {
 	r.world.After(electionTimeout+time.Duration(r.shelf.random.Int64N(int64(4*electionTimeout))), func() {
-		if !r.faultsOver {
-			r.backUp()
-			r.keepBackingUp()
+		if r.faultsOver {
+			return
 		}
+		if r.shelf.random.IntN(2) == 0 {
+			r.backUp()
+		} else {
+			pick(r.shelf.random, r.machines...).backUp(func() {})
+		}
+		r.keepBackingUp()
 	})
 }
 
@@ -134,26 +141,27 @@ func (r *hostRun) backUp() {
 	for _, g := range r.groups {
 		if serving := slices.DeleteFunc(slices.Clone(g.nodes), func(n *node) bool { return n.driver == nil || n.host == nil }); len(serving) > 0 {
 			n := pick(f.random, serving...)
-			n.takeBackup(func(backup []byte) {
-				f.register(n, backup)
-				taken[n.group] = backup
-			})
+			n.takeBackup(func(backup []byte) { taken[n.group] = backup })
 		}
 	}
 	r.world.After(heartbeatInterval, func() {
 		if len(taken) == 0 {
 			return
 		}
-		take := func(_ context.Context, group proto.GroupID, d *recovery.Draft) error {
-			_, err := d.Write(taken[group])
-			return err
-		}
 		f.write(r.groups, func(insists bool) (bool, error) {
-			w := recovery.SetWriter{Groups: proto.SortedKeys(taken), Take: take, Insists: insists, Workers: 1}
-			_, kept, err := w.WriteOn(context.Background(), f.disk, "nightly")
+			w := recovery.SetWriter{Groups: proto.SortedKeys(taken), Take: takeFrom(taken), Insists: insists, Workers: 1}
+			_, kept, err := w.WriteOn(context.Background(), f.disk, setDir)
 			return len(kept) > 0, err
 		})
 	})
+}
+
+// takeFrom gives a writer of sets the backups that have been taken.
+func takeFrom(taken map[proto.GroupID][]byte) func(context.Context, proto.GroupID, *recovery.Draft) error {
+	return func(_ context.Context, group proto.GroupID, d *recovery.Draft) error {
+		_, err := d.Write(taken[group])
+		return err
+	}
 }
 
 // takeBackup does what raft.Node.Backup does, and calls done if that succeeds.
@@ -163,6 +171,7 @@ func (n *node) takeBackup(done func([]byte)) {
 		defer job.Close()
 		var backup bytes.Buffer
 		if _, err := r.CopyBackup(context.Background(), &backup, job, n.origin(r)); err == nil {
+			n.shelf.register(n, backup.Bytes())
 			done(backup.Bytes())
 		}
 	}})

@@ -164,11 +164,8 @@ func (w *ward) unreadiness() error {
 }
 
 func (w *ward) overviewOf(m *hostMachine) overview.Overview {
-	viewer := overview.Viewer{Host: m.shared, Now: m.clock.Now(), ReplicaOf: func(t *host.Tenant) *overview.Replica {
-		n := m.replicas[slices.IndexFunc(m.replicas, func(n *node) bool { return n.group == t.Group })]
-		if n.driver == nil {
-			return nil
-		}
+	return m.overview(func(n *node) *overview.Replica {
+		t := n.tenant
 		if w.viewed[t] == nil {
 			w.viewed[t] = &overview.Replica{Replica: n.replica, Scrubber: new(scrub.Scrubber), RequestStatus: func() func() proto.Status {
 				r, answer := n.replica, make(chan proto.Status, 1)
@@ -178,8 +175,7 @@ func (w *ward) overviewOf(m *hostMachine) overview.Overview {
 			}}
 		}
 		return w.viewed[t]
-	}}
-	return viewer.Overview()
+	})
 }
 
 // awaitReadiness requires that all members get ready.
