@@ -56,11 +56,19 @@ func (h hostInjector) FailSync(i int, seed uint64) {
 		h.hosted().FailSync(i, seed)
 	}
 }
-func (h hostInjector) Clock(i int) *sim.Clock     { return h.machines[i].clock }
 func (h hostInjector) Leader() int                { return injector{h.pickGroup(h.random)}.Leader() }
 func (h hostInjector) Diverge(i int)              { injector{h.pickGroup(h.random)}.Diverge(i) }
 func (h hostInjector) SlowDisk(i int, by float64) { h.machines[i].slowDisk = h.hosted().unlessOver(by) }
 func (h hostInjector) HangDisk(i int, hung bool)  { h.machines[i].hung = hung && !h.faultsOver }
+
+// Clock precedes a fault of a clock, which may end the time for which a host waits for the proof of an older copy.
+func (h hostInjector) Clock(i int) *sim.Clock {
+	m := h.machines[i]
+	if m.count((*node).isProof) > 0 {
+		m.silence()
+	}
+	return m.clock
+}
 
 // Kill ends a process, sometimes with an orderly stop.
 func (h hostInjector) Kill(i int) {

@@ -68,6 +68,8 @@ func (r *hostRun) checkEnding() error {
 	switch ending := r.random.IntN(16); {
 	case ending < 4 || r.wardCheck != nil:
 		return r.checkWard(r.groups, r.hasFailed)
+	case ending >= 14 || r.sizes.beginsAlone && ending < 10:
+		return r.outgrowCopy()
 	case ending < 6:
 		return r.foundByCalls()
 	case ending < 8:

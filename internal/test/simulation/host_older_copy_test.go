@@ -2,23 +2,24 @@ package simulation
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A host starts from an older copy of its directory. Until it notices that, nothing can keep it from breaking its
-// promises, so the network drops all that it sends. Once it has noticed in one group, none of the copied replicas may
-// vote or acknowledge, even after a restart.
+// A host starts from an older copy of its directory. If a durable state is ahead of its log, the host has the proof from the
+// start, and none of the copied replicas may ever lead, vote or acknowledge, even while that state is slow to open. Without a proof
+// nothing can keep the host from breaking its promises, so the network drops all that it sends until it has noticed.
 
 // noticeTime is how long a host gets to notice an older copy. It cannot if its leaders have changed, and is then wiped.
 const noticeTime = 4 * electionTimeout
 
-// olderCopy is a start from an older copy, for as long as the host is not heard.
+// olderCopy is a start from an older copy, until the host has noticed that.
 type olderCopy struct {
-	mends     []func() // of its links
-	noticedIn int      // the last process that has noticed; 0: none
+	proof     *node         // its state is ahead of its log; nil: the host is silenced
+	opensFrom time.Duration // Open does not return that state before
+	mends     []func()      // of its links
+	noticedIn int           // the last process that has noticed; 0: none
 }
 
 // copyDirectory copies the directory of a host, and starts the host from that copy after a time. Its durable states go
@@ -39,22 +40,25 @@ func (m *hostMachine) startFromCopy(image directoryImage, withStates bool) {
 		m.world.After(heartbeatInterval, func() { m.startFromCopy(image, withStates) })
 		return
 	}
-	present := m.image()
+	m.startFrom(image, func(*node) bool { return !withStates })
+}
+
+// startFrom restarts a host from an image. The durable states go back with it, except those that stay ahead of their logs.
+func (m *hostMachine) startFrom(image directoryImage, mayStay func(*node) bool) {
+	present, started := m.image(), new(olderCopy)
 	m.wipe()
 	m.mount(image)
 	for i, n := range m.replicas {
-		n.isOutdated, n.formerDisks = n.durable.Incarnation > 0, nil
-		n.kept = image.replicas[i].kept
-		if newer := present.replicas[i].kept; !withStates && newer != nil && newer.Index > n.last && !newer.isPartial && newer.Foreign == nil {
-			n.kept = newer // only its own directory records that a state is partial
+		was := &image.replicas[i]
+		n.isOutdated, n.formerDisks, n.kept = n.durable.Incarnation > 0, nil, was.kept
+		if newer := present.replicas[i].kept; mayStay(n) && was.isOutgrownBy(newer) {
+			n.kept, started.proof, started.opensFrom = newer, n, m.world.Now()+pick(m.random, 0, m.upTo(noticeTime-electionTimeout))
 			m.world.Count("older copies with a state ahead of its log")
 		}
 	}
-	started := new(olderCopy)
-	for _, other := range m.machines {
-		started.mends = append(started.mends, m.network.Cut(m.number, other.number))
+	if m.olderCopy = started; started.proof == nil {
+		m.silence()
 	}
-	m.olderCopy = started
 	m.note("hosts started from an older copy", "")
 	m.start()
 	m.world.After(noticeTime, func() {
@@ -65,6 +69,13 @@ func (m *hostMachine) startFromCopy(image directoryImage, withStates bool) {
 	})
 }
 
+// isOutgrownBy reports whether a state proves that this node of an image is an older copy. Only its own directory records that
+// a state is partial, and a replica that is to discard a state does not look at it.
+func (n *node) isOutgrownBy(state *machineSnapshot) bool {
+	isUsed := n.durable.Incarnation > 0 && !n.lastWriteUnknown && !n.hasOldState()
+	return isUsed && state != nil && state.Index > n.last && !state.isPartial && state.Foreign == nil
+}
+
 // hasOutgrown reports whether the host has the replicas of an image, and more entries. No replica of the image may be able
 // to commit alone.
 func (m *hostMachine) hasOutgrown(image directoryImage) (hasMore bool) {
@@ -73,12 +84,8 @@ func (m *hostMachine) hasOutgrown(image directoryImage) (hasMore bool) {
 	}
 	for i, n := range m.replicas {
 		was := &image.replicas[i]
-		was.driver = nil // so that the configurations are those on the disk
-		isAlone := func(one proto.Configuration) bool {
-			return n.isQuorum(one, func(other *node) bool { return other == n })
-		}
 		isSame := was.durable.Incarnation == n.durable.Incarnation && was.durable.Fingerprint == n.durable.Fingerprint && was.hasTombstone == n.hasTombstone
-		if !isSame || was.lastWriteUnknown || slices.ContainsFunc(was.configurations(), isAlone) {
+		if !isSame || was.lastWriteUnknown || was.mayCommitAlone() {
 			return false
 		}
 		hasMore = hasMore || n.last > was.last
@@ -114,6 +121,17 @@ func (m *hostMachine) noteOlderCopy(cause error) {
 	m.later(0, await)
 }
 
+// silence drops all that a host sends which has started from an older copy, and has no proof of that.
+func (m *hostMachine) silence() {
+	m.olderCopy.proof = nil
+	for _, other := range m.machines {
+		m.olderCopy.mends = append(m.olderCopy.mends, m.network.Cut(m.number, other.number))
+	}
+}
+
+// isProof reports whether the node's state is to show its host that it runs from an older copy.
+func (n *node) isProof() bool { return n.host.olderCopy != nil && n.host.olderCopy.proof == n }
+
 // endSilence mends the links of a host that has started from an older copy.
 func (m *hostMachine) endSilence() {
 	if m.olderCopy != nil {
@@ -124,21 +142,9 @@ func (m *hostMachine) endSilence() {
 	m.olderCopy = nil
 }
 
-// checkCurrent requires that a replica which promises something is not known to be from an older copy.
-func (n *node) checkCurrent(message any) {
-	if n.isOutdated && n.host.olderCopy == nil {
-		n.judge.Failf("a known older copy promises nothing", "%s sends a %T: %+v", n.id, message, message)
+// checkCurrent requires that a replica which promises something is not from an older copy of which its host has proof.
+func (n *node) checkCurrent(promise any) {
+	if n.isOutdated && (n.host.olderCopy == nil || n.host.olderCopy.proof != nil) {
+		n.judge.Failf("a known older copy promises nothing", "%s gets as far as a %T: %+v", n.id, promise, promise)
 	}
-}
-
-// joinsOlderCopy reports whether a new replica is given up with an older copy, and records that. The host had one replica when it
-// found that copy, so it recorded nothing, and finds it again. After a restart the new replica may have entries by then.
-func (n *node) joinsOlderCopy(cause error) bool {
-	if !errors.Is(cause, proto.ErrOlderCopy) {
-		return false
-	}
-	outdated := n.host.count(func(other *node) bool { return other.isOutdated })
-	joins := outdated == 1 || outdated > 1 && n.last == 0
-	n.isOutdated = n.isOutdated || joins
-	return joins
 }

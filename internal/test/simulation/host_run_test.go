@@ -37,6 +37,7 @@ type hostSizes struct {
 	lateGroupAt           time.Duration // operators do not create the last group before
 	hasSparsePulses       bool          // they are further apart than the heartbeats of the groups
 	hasWitnesses          bool          // most groups have one
+	beginsAlone           bool          // the first host is the only initial member of all groups
 	othersLacking         int64         // hosts count so many more replicas that lack room, as if they had many more groups
 }
 
@@ -64,6 +65,7 @@ func newHostRun(seed uint64, plan sim.Plan) *simulation {
 		r.sizes.lateGroupAt = foundingTime + time.Duration(2+late.IntN(3))*electionTimeout
 	}
 	r.sizes.hasWitnesses = w.Random("witness").IntN(4) == 0
+	r.sizes.beginsAlone = !r.sizes.hasWitnesses && w.Random("lone replicas").IntN(10) == 0
 	r.seed, r.plan, r.hosts, r.network = seed, plan, r, newNetwork(w, r.sizes.hosts)
 	if plan == nil {
 		r.plan = r.drawHostPlan(w.Random("plan"))
@@ -138,6 +140,10 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 	g := newEmptyCluster(r.world, name, settings)
 	g.seed, g.network, g.faults, g.shelf = r.seed, r.network, hostInjector{r, g}, r.shelf
 	order := random.Perm(len(r.machines))
+	if r.sizes.beginsAlone {
+		slices.Sort(order)
+		g.settings.nodes, g.settings.durable = 1, settings.durable || len(r.groups) == 1
+	}
 	founders := order[:g.settings.nodes]
 	for _, m := range r.machines {
 		at := location{address: addressOf(m.id)}

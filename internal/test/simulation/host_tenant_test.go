@@ -68,7 +68,7 @@ func (n *node) askFounders(t *host.Tenant) {
 func (n *node) openTenant(t *host.Tenant, isLate bool) {
 	switch m := n.host; {
 	case n.tenant != t || n.replica != nil: // an operator has not waited
-	case n.world.Now() < m.opensFrom:
+	case n.world.Now() < m.opensFrom, n.isProof() && n.world.Now() < m.olderCopy.opensFrom:
 		m.later(m.upTo(heartbeatInterval), func() { n.openTenant(t, true) })
 	case m.refusesOpen && !n.faultsOver, m.unopened == n, m.olderCopy != nil && t.IsNew(): // so that exactly the copied replicas are outdated
 		n.world.Count("replicas that Open refused")
@@ -108,6 +108,9 @@ func (n *node) runTenant() {
 
 // refuseTenant ends a tenant that has no replica.
 func (n *node) refuseTenant(err error) {
+	if n.isProof() && !errors.Is(err, proto.ErrOlderCopy) { // a state that cannot be opened proves nothing
+		n.host.silence()
+	}
 	t := n.tenant
 	n.tenant, n.isHealing = nil, false
 	t.End(err)
@@ -139,7 +142,6 @@ func (n *node) failHosted(cause error) {
 		n.judge.Failf("a repair keeps trying", "%v", cause)
 	case store.IsDamage(cause) && n.isDamaged():
 		n.world.Count("repairs given up")
-	case n.joinsOlderCopy(cause):
 	case !n.host.isFaultOfDisk(cause):
 		n.judge.Failf("no node has to stop", "%v", cause)
 	}

@@ -33,6 +33,9 @@ func (n *node) ballot() sim.Ballot {
 func (n *node) observe() {
 	c := n.driver
 	n.compacted = c.Compacted().Index
+	if c.Role() == proto.Leader {
+		n.checkCurrent(c.Role())
+	}
 	n.recordMembers()
 	n.noteReplacement()
 	n.judge.Observe(sim.Observation{

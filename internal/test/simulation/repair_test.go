@@ -209,7 +209,7 @@ func (n *node) keepScrubbing() {
 // leaveDamagedDisk checks a node that is between two disks from now on. If it could have kept working, no
 // configuration that can take effect may count on it.
 func (n *node) leaveDamagedDisk(cause error) {
-	if !n.isDamaged() && !n.joinsOlderCopy(cause) {
+	if !n.isDamaged() {
 		n.judge.Failf("no node has to stop", "%v", cause)
 	}
 	if n.hasConsent = n.driver != nil && cause == n.driver.Damage(); n.hasConsent {
