@@ -69,16 +69,14 @@ const completeTimeouts = 20
 
 // groupsToBackUp waits until the host knows that it lacks no group.
 func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isLeftOut func(GroupID) bool, err error) {
-	for end := time.Now().Add(completeTimeouts * h.config.ElectionTimeout); ; {
-		o := h.engine.Overview(proto.ReadyOptions{})
-		groups, isLeftOut, err = o.GroupsToBackUp(h.config.ID, h.engine.Shared())
-		if !errors.Is(err, ErrNotAccepted) || errors.Is(err, ErrNoData) || time.Now().After(end) {
-			return groups, isLeftOut, err
-		}
+	o := h.engine.Overview(proto.ReadyOptions{})
+	for end := time.Now().Add(completeTimeouts * h.config.ElectionTimeout); o.Findings.Bars(finding.Backups) && time.Now().Before(end); {
 		if err := h.engine.Pause(ctx); err != nil {
 			return nil, nil, fmt.Errorf("%w: host %s may lack groups: %v", err, h.config.ID, o.Findings.Check(finding.Backups))
 		}
+		o = h.engine.Overview(proto.ReadyOptions{})
 	}
+	return o.GroupsToBackUp(h.config.ID, h.engine.Shared())
 }
 
 // awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.
