@@ -42,7 +42,7 @@ func (m *hostMachine) backUp(done func()) {
 		return
 	}
 	groups, isLeftOut, err := m.overview((*node).viewAtOnce).GroupsToBackUp(m.id, m.shared)
-	if errors.Is(err, proto.ErrNotAccepted) {
+	if err != nil && !errors.Is(err, proto.ErrWitness) {
 		m.world.Count("hosts too incomplete for a backup")
 	}
 	omitted := slices.DeleteFunc(slices.Clone(m.replicas), func(n *node) bool { return !n.isOwedToSet() || slices.Contains(groups, n.group) })

@@ -9,26 +9,40 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-// Some runs end with a new history of one group, which lacks commands that its readers have got and its durable states have applied.
-// The other groups must go on.
+// A restore from a set, or the recovery of a replica that lags, begins a history without commands that readers have got and durable
+// states have applied. The other groups must go on. Faults seldom leave time for all that, so some runs end with it.
 
-// restoreFromSet has a host write a set. Later the group's replicas are deleted, and it is restored on any of its hosts.
+// restoreFromSet ends some runs. A host writes a set. Later the group's replicas are deleted, and it is restored on any of its hosts.
 func (r *hostRun) restoreFromSet() error {
 	g := r.pickReadGroup()
 	members := g.healthyDataMembers()
 	if len(members) == 0 || !pick(r.random, members...).host.backsUpSoon(4) {
 		return nil
 	}
-	set, err := recovery.ReadSetOn(r.shelf.disk, setDir)
-	if err != nil {
-		return err
-	}
 	n := pick(r.random, members...)
-	set = slices.DeleteFunc(set, func(b recovery.GroupBackup) bool { return b.Group != n.group }) // several would be written in any order
+	set := n.shelved()
 	return r.loseEntries(g, func() { n.restoreHosted(set) })
 }
 
-// recoverLaggard stops a host, and later recovers its replica of the group.
+// shelved returns the backup of the node's group in the set, if there is one. A restore of several would write them in any order.
+func (n *node) shelved() []recovery.GroupBackup {
+	set, _ := recovery.ReadSetOn(n.shelf.disk, setDir)
+	return slices.DeleteFunc(set, func(b recovery.GroupBackup) bool { return b.Group != n.group })
+}
+
+// planRestore has one group of the set restored amid the faults. The oracle knows one history, so the group must have had no other.
+func (r *hostRun) planRestore() {
+	n := pick(r.shelf.random, pick(r.shelf.random, r.groups[1:]...).nodes...) // group 0 may have plain nodes
+	r.world.After(n.upTo(2*electionTimeout), func() {
+		set, m := n.shelved(), n.host
+		if len(set) > 0 && len(n.history.kept) == 0 && !r.faultsOver && !n.isWitness && m.mendBit == nil && m.olderCopy == nil && m.isSettled() {
+			r.world.Count("groups restored amid the faults")
+			n.restoreHosted(set)
+		}
+	})
+}
+
+// recoverLaggard ends some runs. A host stops, and later its replica of one group is recovered.
 func (r *hostRun) recoverLaggard() error {
 	g := r.pickReadGroup()
 	members := g.healthyDataMembers()

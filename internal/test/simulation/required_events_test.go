@@ -112,7 +112,9 @@ var requiredRareHostEvents = []string{
 	"replicas that got their directory back", "durable states that outlasted a start without the directory", "old states discarded after an admission",
 	"old states that Open did not discard", "hosts started from an older copy", "older copies noticed that had several members", "sole founders wiped beside a slow Open",
 	"calls of Found that succeeded", "calls of Found that failed", "older copies with a state ahead of its log", "starts refused over nodes among its groups",
-	"newcomers that found out that their addition failed",
+	"newcomers that found out that their addition failed", "older copies of lone replicas", "readers of lost entries that started over",
+	"sets of one host", "hosts too incomplete for a backup", "backups asked of a wiped host",
+	"groups restored from a set", "groups restored beside a newer state", "groups restored amid the faults", "restores of a host cut short",
 }
 
 // requiredRareSharedEvents must all occur within a thousand runs of either kind.

@@ -126,10 +126,13 @@ func (r *hostRun) keepBackingUp() {
 		if r.faultsOver {
 			return
 		}
-		if r.shelf.random.IntN(2) == 0 {
+		if r.shelf.random.IntN(3) > 0 {
 			r.backUp()
 		} else {
 			pick(r.shelf.random, r.machines...).backUp(func() {})
+		}
+		if r.shelf.random.IntN(3) == 0 {
+			r.world.After(2*heartbeatInterval, r.planRestore)
 		}
 		r.keepBackingUp()
 	})
