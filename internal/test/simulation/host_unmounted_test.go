@@ -28,6 +28,7 @@ func (r *hostRun) loseAllDirectories() error {
 	for i, m := range r.machines {
 		m.setDisk(vfs.NewMemory())
 		again.machines[i].hasBusyDatabases = true
+		*again.machines[i].salts = *m.salts // the same seed would give a new group the random number of the old one
 		lacksDatabases := random.IntN(3) == 0
 		for _, n := range m.replicas {
 			heir := again.groups[slices.Index(r.groups, n.simulation)].nodes[i]
