@@ -133,7 +133,8 @@ func VerifyBackupSet(ctx context.Context, dir string) ([]GroupBackup, error) {
 // to it afterwards. backups are those of [ReadBackupSet], or some of them.
 //
 // hostDir is created if needed. It may have replicas of other groups. If a [DurableStateMachine] has a state of a restored
-// group, the next start has HostConfig.Open discard that, even if it is newer than the backup.
+// group, the next start has HostConfig.Open discard that. If it is newer than the backup, that needs the earlier deletion of the
+// host's replica. Otherwise the state stays, and the restored replica stops with [ErrOtherDisk].
 //
 // After an error or a crash, repeat the call. It also succeeds if the restore was complete, unless the host has run since. A host
 // that starts during an unfinished restore counts these groups as stopped, and bootstraps none of them.
