@@ -10,15 +10,15 @@ import (
 )
 
 // GroupsToBackUp returns the groups of which a host has a state, sorted, and a function that reports whether another one is left out
-// on purpose. The error matches [proto.ErrNotAccepted] while the host may lack a group.
+// on purpose. A replica that seems to join is not: it may follow a lost one. The error matches [proto.ErrNotAccepted] while the host may lack a group.
 func (o Overview) GroupsToBackUp(id proto.NodeID, h *host.Host) (groups []proto.GroupID, isLeftOut func(proto.GroupID) bool, err error) {
 	if err := o.Findings.Check(finding.Backups); err != nil {
 		return nil, nil, fmt.Errorf("%w: host %s may lack groups: %v", proto.ErrNotAccepted, id, err)
 	}
-	hasWitness, isSkipped := false, map[proto.GroupID]bool{}
+	hasWitness, isDropped := false, map[proto.GroupID]bool{}
 	for _, g := range o.Groups {
-		hasWitness, isSkipped[g.Group] = hasWitness || g.Findings.Has(finding.Witness), !g.Findings.Counts(finding.Backups)
-		if !isSkipped[g.Group] {
+		hasWitness, isDropped[g.Group] = hasWitness || g.Findings.Has(finding.Witness), !(g.Findings.Set &^ finding.Joining).Counts(finding.Backups)
+		if g.Findings.Counts(finding.Backups) {
 			groups = append(groups, g.Group)
 		}
 	}
@@ -26,5 +26,5 @@ func (o Overview) GroupsToBackUp(id proto.NodeID, h *host.Host) (groups []proto.
 		return nil, nil, proto.WithSentinel(fmt.Errorf("%w: host %s has no other replicas: back up the other hosts", proto.ErrWitness, id), proto.ErrNoData)
 	}
 	slices.Sort(groups)
-	return groups, func(group proto.GroupID) bool { return isSkipped[group] || h.HasDeleted(group) }, nil
+	return groups, func(group proto.GroupID) bool { return isDropped[group] || h.HasDeleted(group) }, nil
 }

@@ -299,3 +299,30 @@ func TestRestoreOfAnotherSetIsNoRepetition(t *testing.T) {
 	}
 	onDisk(t, disk, func(t *testing.T, f *fleet) { require.Equal(t, []string{"right"}, f.awaitEqual(1, "a")) })
 }
+
+// No other member of group 2 runs, so only the earlier set shows that the new replica follows a lost one.
+func TestReplicaThatWaitsDoesNotDropItsGroupFromASet(t *testing.T) {
+	t.Parallel()
+	dir := testenv.TempDir(t)
+	inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+		cde := f.ids[2:]
+		f.found(1)
+		for _, id := range cde {
+			f.create(id, 2, cde...)
+		}
+		f.propose(2, "first")
+		backups, err := f.host("c").Backup(f.context(), dir)
+		require.NoError(t, err)
+		require.Len(t, backups, 2)
+		f.stop("d", "e")
+		f.wipe("c")
+		time.Sleep(convergeTime)
+		f.create("c", 2, cde...)
+		time.Sleep(3 * convergeTime)
+		_, err = f.host("c").Backup(f.context(), dir)
+		require.ErrorContains(t, err, "the first is group 2")
+		listed, err := raft.ReadBackupSet(dir)
+		require.NoError(t, err)
+		require.Len(t, listed, 2)
+	})
+}
