@@ -88,6 +88,23 @@ func (t *Tenant) openEmpty(open OpenFunc) (replica.MachineFuncs, error) {
 	return m, nil
 }
 
+// recordLostState keeps what a start has found about the durable state, because a recovery cannot look at that.
+func (t *Tenant) recordLostState(isLost bool) error {
+	if t.label.lacksState == isLost {
+		return nil
+	}
+	t.label.lacksState = isLost
+	return t.writeLabel(t.label, false)
+}
+
+// CheckState returns an error if the replica could not start for lack of its durable state.
+func (o *Offline) CheckState() error {
+	if !o.label.lacksState {
+		return nil
+	}
+	return proto.WithSentinel(errors.New("its state machine had lost its data at the last start; if that is back, start the host once"), proto.ErrNoData)
+}
+
 // isUnknownToOthers reports whether the replica is an initial member that nobody can be expected to admit. Either all other initial
 // members say that they do not know the group, or it has none, and the host has listened for the group in vain.
 func (t *Tenant) isUnknownToOthers() bool {

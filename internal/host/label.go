@@ -11,10 +11,10 @@ import (
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
 //	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation,
-//	 has old state, outdated incarnation, outdated fingerprint]
+//	 has old state, outdated incarnation, outdated fingerprint, lacks state]
 //
-// The token and the incarnation are those of an adoption. The last three fields are left out if they are zero, and then
-// so are those two.
+// The token and the incarnation are those of an adoption. The last field is left out if it is false. So are then the three
+// before it if they are zero, and then those two.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
 	state      labelState
@@ -33,6 +33,8 @@ type label struct {
 
 	hasOldState bool     // the application has yet to discard the state of an earlier replica
 	outdated    identity // of the replica that the host had when it found its log to be an older copy
+
+	lacksState bool // at the replica's last start its durable state lacked entries that the log has dropped
 }
 
 // labelState says what has become of a group's last replica. The numbers are part of the format.
@@ -48,8 +50,8 @@ const labelFields, adoptionFields, findingFields = 5, 2, 3
 
 func (l label) encode() []byte {
 	fields := labelFields
-	if l.hasOldState || l.outdated != (identity{}) {
-		fields += adoptionFields + findingFields
+	if l.hasOldState || l.outdated != (identity{}) || l.lacksState {
+		fields += adoptionFields + findingFields + int(proto.BoolToUint(l.lacksState))
 	} else if l.adoption != (adoption{}) {
 		fields += adoptionFields
 	}
@@ -63,6 +65,9 @@ func (l label) encode() []byte {
 	}
 	if fields > labelFields+adoptionFields {
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.incarnation), l.outdated.fingerprint[:])
+	}
+	if l.lacksState {
+		b = wire.AppendBool(b, true)
 	}
 	return b
 }
@@ -90,6 +95,9 @@ func decodeLabel(data []byte) (l label, err error) {
 		l.hasOldState, l.outdated.incarnation, fields = r.Bool(), r.Uint(), fields-findingFields
 		if fingerprint := r.Bytes(); copy(l.outdated.fingerprint[:], fingerprint) != len(l.outdated.fingerprint) {
 			r.Fail("its fingerprint is too short")
+		}
+		if fields > labelFields {
+			l.lacksState, fields = r.Bool(), fields-1
 		}
 	}
 	r.Skip(fields - labelFields)

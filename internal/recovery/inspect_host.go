@@ -110,7 +110,7 @@ func inspectReplica(fs vfs.FS, o *host.Offline, more []Inspection) (ReplicaSurvi
 		err = r.read(o.Storage(), more)
 	}
 	if err == nil {
-		r.OlderCopy, err = o.IsOutdated(), r.checkRepair(fs, o.Dir())
+		r.OlderCopy, err = o.IsOutdated(), cmp.Or(r.checkRepair(fs, o.Dir()), o.CheckState())
 	}
 	r.Damaged = store.IsDamage(err)
 	switch {

@@ -107,6 +107,9 @@ type Settings struct {
 	ReportCluster func(proto.ClusterID)
 	// ReportOlderCopy is set with Budgets. A start calls it if the log lacks entries that the state machine has applied.
 	ReportOlderCopy func(finding error)
+
+	// ReportLostState is set with it. A start calls it once it knows whether a durable state lacks entries that the log has dropped.
+	ReportLostState func(isLost bool) error
 	// Invitation names the leader whose request has made a host open this replica, and its cluster. It may be nil.
 	Invitation *proto.Learned
 }

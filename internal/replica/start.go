@@ -54,6 +54,9 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 		r.settings.ReportOlderCopy(err)
 		err = proto.WithSentinel(err, proto.ErrOlderCopy) // however short the log is, because a host begins each replica with an empty state
 	}
+	if isLost := errors.Is(err, errLostState); (isLost || err == nil) && r.settings.ReportLostState != nil {
+		err = cmp.Or(err, r.settings.ReportLostState(isLost))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -257,7 +260,10 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	return found, nil
 }
 
-var errAheadOfLog = errors.New("one of them belongs to another node, or has lost data")
+var (
+	errAheadOfLog = errors.New("one of them belongs to another node, or has lost data")
+	errLostState  = errors.New("has lost data")
+)
 
 // aheadOfLog returns the error for a state machine that has applied more than the log holds.
 func aheadOfLog(id proto.NodeID, snapshots *store.Snapshots, applied, last proto.Index) error {
@@ -292,10 +298,10 @@ func beginAtSnapshot(ctx context.Context, c *core.Core, snapshots *store.Snapsho
 	case found.CheckpointDamage != nil:
 		return 0, fmt.Errorf("raft: node %s cannot tell whether its state machine has the entries up to %d: %w", id, first-1, found.CheckpointDamage)
 	case keepsState && (!v.KeepsSessions || found.IsBehindCheckpoint):
-		return 0, fmt.Errorf("raft: the state machine of node %s has lost data: it has applied entry %d, "+
+		return 0, fmt.Errorf("raft: the state machine of node %s %w: it has applied entry %d, "+
 			"and the entries up to %d are in no log and no snapshot here, since it had made them durable. "+
 			"The data directory is intact. Give the state machine its data back, or replace this member: "+proto.DiscardData+", and add it again",
-			id, applied, first-1)
+			id, errLostState, applied, first-1)
 	default:
 		return 0, fmt.Errorf("raft: node %s has no snapshot of entry %d, and its log starts after that entry: "+
 			"its state machine would miss the earlier entries: %w", id, first-1, lackOfSnapshot(snapshots))

@@ -356,3 +356,28 @@ func TestRecoveredGroupKeepsANewerState(t *testing.T) {
 		l.requireGoesOn("a", "c")
 	})
 }
+
+func TestPlanCountsOnNoReplicaThatHasLostItsState(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.write(1, 20, []byte("more"))
+		time.Sleep(convergeTime)
+		l.stop(abc...)
+		planWith := func(state *ledger) raft.GroupRecovery {
+			l.put("b", 1, state)
+			l.start("b")
+			time.Sleep(electionTimeout)
+			l.stop("b")
+			plan, err := raft.PlanRecovery(slices.Concat(l.describe("a"), l.describe("b"))...)
+			require.NoError(t, err)
+			return plan.Groups[0]
+		}
+		own := l.of("b", 1)
+		lost := planWith(nil)
+		require.Equal(t, raft.NodeID("a"), lost.Survivor)
+		require.Empty(t, lost.Discards)
+		require.Contains(t, lost.Warning, "had lost its data")
+		require.Equal(t, raft.GroupRecovery{Group: 1, HasMajority: true}, planWith(own))
+	})
+}
