@@ -27,7 +27,8 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	case c.configuration.AwaitsJump(last):
 		alone.Gap = c.configuration.Gap
 	default:
-		alone.Gap = proto.Gap{After: proto.EntryID{Index: last, Term: c.log.LastTerm()}, Since: cmp.Or(c.log.LastTermStart(), last)}
+		alone.Gap = proto.Gap{After: proto.EntryID{Index: last, Term: c.log.LastTerm()}, Since: cmp.Or(c.log.LastTermStart(), last), Doubted: last - c.commitIndex}
+		c.learned.AppliedAtRecovery = 0
 	}
 	alone.Gap.EndsSessions = c.learned.KeepsSessions && max(c.snapshot.Index, checkpoint) < c.log.Compacted().Index
 	next, err := proto.DecodeConfiguration(c.log.Last()+1, alone.Encode())
@@ -47,10 +48,24 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 // Jump returns the snapshot with which the survivor of a recovery begins its history, without the sessions, and whether that is still
 // to do. It has the state after the whole log, so the node must neither lead nor append before it has installed that.
 func (c *Core) Jump() (to proto.SnapshotMetadata, isDue bool) {
-	end := c.configuration.Gap.End()
-	to.EntryID = proto.EntryID{Index: end, Term: c.log.LastTerm()}
-	to.Configuration = proto.ConfigurationEntry{Index: end, Data: c.configuration.Data}
-	return to, c.configuration.AwaitsJump(c.log.Last()) && c.SoleVoter()
+	next := c.configuration
+	if !next.AwaitsJump(c.log.Last()) || !c.SoleVoter() {
+		return to, false
+	}
+	gap := &next.Gap
+	gap.Doubted = min(gap.Doubted, gap.After.Index-min(gap.After.Index, c.learned.AppliedAtRecovery)) // the stored commit index lags
+	to.EntryID = proto.EntryID{Index: gap.End(), Term: c.log.LastTerm()}
+	to.Configuration = proto.ConfigurationEntry{Index: gap.End(), Data: next.Encode()}
+	return to, true
+}
+
+// NoteAppliedAtRecovery records how far a durable state had got by itself, which proves that those entries were committed. A jump
+// that is repeated finds more.
+func (c *Core) NoteAppliedAtRecovery(command proto.Index) {
+	if c.settings.DurableMachine && c.learned.AppliedAtRecovery == 0 && c.configuration.AwaitsJump(c.log.Last()) {
+		c.learned.AppliedAtRecovery = max(command, BootstrapIndex)
+		c.NoteChange()
+	}
 }
 
 // NoteSyncedCommands records that a durable state machine has made a command durable. Only a recovery forgets that, so that an

@@ -37,15 +37,15 @@ func (d *Driver) needsProof() bool {
 
 func (d *Driver) isOldStateSuperseded() bool {
 	c := d.core
-	return d.settings.HasDeletedReplica && proto.HistoryOf(c.Term()) > 0 || c.Configuration().Gap.Follows(c.Settings().OldState)
+	return d.settings.HasDeletedReplica && proto.HistoryOf(c.Term()) > 0 || c.Configuration().Gap.Continues(c.Settings().OldState)
 }
 
 // CheckOldState returns an error if the old state has commands that a recovery or a restore has left behind.
 func (d *Driver) CheckOldState() error {
 	c, old := d.core, d.core.Settings().OldState
-	if gap := c.Configuration().Gap; gap.Skips(old) && !d.isOldStateSuperseded() {
-		return fmt.Errorf("%w: group %d was recovered or restored from entry %d, and host %s keeps a newer state: %s",
-			proto.ErrOtherDisk, c.Settings().Group, gap.After.Index, c.ID(), proto.StateWithoutLog(old))
+	if gap := c.Configuration().Gap; gap.MayLack(old) && !d.isOldStateSuperseded() {
+		return fmt.Errorf("%w: group %d was recovered or restored from a state of entry %d, and host %s keeps a newer state: %s",
+			proto.ErrOtherDisk, c.Settings().Group, gap.After.Index-gap.Doubted, c.ID(), proto.StateWithoutLog(old))
 	}
 	return nil
 }

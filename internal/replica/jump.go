@@ -21,6 +21,9 @@ const jumpEntries = 4096
 
 // jump takes a node to the end of the gap. After an error or a crash the next start repeats it.
 func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core, d *driver.Driver, found driver.RecoveredState, to proto.SnapshotMetadata) error {
+	if err := c.SaveAll(storage.Save); err != nil {
+		return err
+	}
 	if err := withRoom(ctx, storage, c, func() error { return r.setRetainedAside(ctx, storage, c) }); err != nil {
 		return err
 	}

@@ -63,6 +63,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err := cmp.Or(r.resumeState(storage, d, found), r.resumeWitness(storage, d)); err != nil {
 		return nil, err
 	}
+	c.NoteAppliedAtRecovery(found.LastCommand)
 	if to, isDue := c.Jump(); isDue {
 		if err := d.CheckOldState(); err != nil {
 			return nil, err

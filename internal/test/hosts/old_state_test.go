@@ -381,3 +381,43 @@ func TestPlanCountsOnNoReplicaThatHasLostItsState(t *testing.T) {
 		require.Equal(t, raft.GroupRecovery{Group: 1, HasMajority: true}, planWith(own))
 	})
 }
+
+// The survivor has led, and has appended entries in vain. The others have committed a command at one of these indexes.
+func TestRecoveredGroupKeepsAStateThatItsLogOnlySeemsToCover(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		require.NoError(t, l.leading(1).TransferLeadership(l.context(), "a"))
+		l.propose(1, "all have this")
+		l.network.Isolate("a")
+		for range 10 {
+			l.node("a", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
+		}
+		time.Sleep(heartbeat)
+		l.stop("a")
+		l.network.Heal()
+		l.propose(1, "a lacks this")
+		time.Sleep(electionTimeout)
+		newer := l.of("c", 1).Seen()
+		l.stop("b", "c")
+		l.machines["c"].disk = vfs.NewMemory()
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		l.start("a", "c")
+		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		require.Equal(t, newer, l.of("c", 1).Seen())
+	})
+}
+
+// The commit index on the survivor's disk lags, but its state shows that it has all.
+func TestRecoveredGroupReplacesAStateThatItHas(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.stop(abc...)
+		l.machines["c"].disk = vfs.NewMemory()
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		l.start("a", "c")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.requireGoesOn("a", "c")
+	})
+}

@@ -58,6 +58,17 @@ func (n *node) refusesToBeginAnew(cause error) bool {
 	return refuses
 }
 
+// keepsNewerState reports whether a replica ends because its state is from before a recovery or a restore that may have left some of
+// it behind, and counts that.
+func (n *node) keepsNewerState(cause error) bool {
+	keeps := errors.Is(cause, proto.ErrOtherDisk) && strings.Contains(cause.Error(), proto.KeepState) &&
+		n.kept != nil && slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end })
+	if keeps {
+		n.world.Count("states kept beside a group that was recovered")
+	}
+	return keeps
+}
+
 // noteFormerDisk records that the present incarnation leaves the host, while its state stays.
 func (n *node) noteFormerDisk() {
 	if n.durable.Incarnation > 0 {
@@ -78,6 +89,11 @@ func (n *node) checkDiscard() {
 	if slices.ContainsFunc(n.formerDisks, n.isCountedAs) {
 		n.judge.Failf("nothing is destroyed before admission", "%s discards its state of entry %d, and entry %d counts on it: %v",
 			n.id, n.kept.Index, n.members.committedIndex, n.members.committed)
+	}
+	for i, end := range n.members.recovered {
+		if kept := n.history.kept[i]; kept < n.kept.Index && n.kept.Index < end {
+			n.judge.Failf("nothing is destroyed before admission", "%s discards its state of entry %d, and a recovery has kept only entry %d", n.id, n.kept.Index, kept)
+		}
 	}
 	n.world.Count("old states discarded after an admission")
 }

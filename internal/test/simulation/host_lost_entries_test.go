@@ -98,6 +98,9 @@ func (n *node) restoreHosted(set []recovery.GroupBackup) {
 	n.world.Count("groups restored from a set")
 	if n.kept != nil && n.kept.Index > set[0].Info.Index {
 		n.world.Count("groups restored beside a newer state")
+		if !n.hasTombstone { // the replica would keep it, and stop
+			n.kept, n.formerDisks = nil, nil
+		}
 	}
 	n.succeedOthers()
 }
