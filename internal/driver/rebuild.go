@@ -51,10 +51,10 @@ func (d *Driver) advanceRebuild(now time.Duration) {
 	d.rebuild.metadata, d.compaction.writing, d.work.Rebuild = &job.Metadata, true, job
 }
 
-// isRebuildDue reports whether the decision of a restore is applied.
+// isRebuildDue reports whether the decision of a restore is applied. A witness that was removed for it may have got that too.
 func (d *Driver) isRebuildDue() bool {
 	c := d.core
-	return c.Configuration().Restore.IsDecided() && c.Configuration().Index <= min(d.applied, c.Commit(), c.Log().Durable())
+	return !c.IsWitness() && c.Configuration().Restore.IsDecided() && c.Configuration().Index <= min(d.applied, c.Commit(), c.Log().Durable())
 }
 
 // hasView reports whether the state is being captured or streamed, or a snapshot is being written.
