@@ -62,7 +62,7 @@ func (d *Driver) noteDurable(e StateSynced) {
 	}
 	if e.Index > 0 && e.Index >= d.durable.index {
 		d.durable.index, d.durable.sessionBytes = e.Index, e.SessionBytes
-		d.core.NoteSessionsIn(e.SessionBytes > 0)
+		d.core.NoteSessionsIn(e.SessionBytes > 0 && e.Index >= d.core.Log().Compacted().Index) // a restore may have ended older ones
 	}
 }
 
