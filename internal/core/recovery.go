@@ -77,6 +77,14 @@ func (c *Core) NoteSyncedCommands() {
 	}
 }
 
+// NoteEarlierReplica records that the group has counted on an earlier replica of this host, or that the host has deleted one.
+func (c *Core) NoteEarlierReplica() {
+	if !c.learned.FollowsReplica {
+		c.learned.FollowsReplica = true
+		c.NoteChange()
+	}
+}
+
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.
 func (c *Core) Departing() *proto.Member {
 	if _, isMember := c.configuration.Member(c.settings.ID); isMember || c.removed {

@@ -50,18 +50,27 @@ func (d *Driver) CheckOldState() error {
 	return nil
 }
 
+// restoresByItself reports whether the state machine is to restore a snapshot, and needs nothing of the leader for that. One that waits
+// for a proof needs further entries, or a later snapshot.
+func (d *Driver) restoresByItself() bool {
+	return d.lacksState() && d.core.Snapshot().Index > 0 && (d.applying || !d.needsProof())
+}
+
 // keepsOldState reports whether the applier must get no task. It stops a node whose group lacks the old state.
 func (d *Driver) keepsOldState(now time.Duration) bool {
+	c, old := d.core, d.core.Settings().OldState
+	if old > 0 && d.holdsOldState() && (d.settings.FollowsReplica || d.HasLostDisk(now)) {
+		c.NoteEarlierReplica() // nothing shows it after the admission
+	}
 	if !d.needsProof() {
 		return false
 	}
-	c, old := d.core, d.core.Settings().OldState
 	committed := c.ConfigurationAt(c.Commit())
 	switch err := d.CheckOldState(); {
 	case err != nil:
 		_ = c.Fail(err)
 		return true
-	case !d.settings.FollowsReplica && !d.HasLostDisk(now):
+	case !c.Learned().FollowsReplica:
 		if c.Counts(committed) {
 			_ = c.Fail(fmt.Errorf("%w: group %d knows of no earlier replica on host %s, so it may have begun anew, and %s",
 				proto.ErrOtherDisk, c.Settings().Group, c.ID(), proto.StateWithoutLog(old)))

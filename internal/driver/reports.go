@@ -35,7 +35,7 @@ func (d *Driver) writeReports(now time.Duration, m *core.Messages) {
 			delay := d.reachDelay()
 			answer.Reach, answer.SaveWait, answer.ApplyWait = uint64(delay), uint64(d.saves.Worst(now)), uint64(d.applies.Worst(now))
 			d.toldOfLinks = d.linkReport(delay)
-			answer.CannotCall, answer.TakesStreams, answer.LacksState = d.toldOfLinks.hasLostLeader, true, d.lacksState() && c.Snapshot().Index > 0
+			answer.CannotCall, answer.TakesStreams, answer.LacksState = d.toldOfLinks.hasLostLeader, true, d.restoresByItself()
 			if c.IsWitness() {
 				d.witnessRoom().Write(answer)
 			}

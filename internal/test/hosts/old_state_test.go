@@ -421,3 +421,22 @@ func TestRecoveredGroupReplacesAStateThatItHas(t *testing.T) {
 		l.requireGoesOn("a", "c")
 	})
 }
+
+// Once the replica is admitted, the group shows nothing of the one that was lost.
+func TestProofOfALostReplicaOutlastsItsAdmission(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+			if isNew {
+				return errors.New("interrupted")
+			}
+			return nil
+		})
+		l.wipe("c")
+		l.eventually("the replica has stopped", func() bool { return l.has("c", 1) && l.node("c", 1).Err() != nil })
+		l.setOnOpen(nil)
+		l.create("c", 1, "a", "b")
+		l.requireGoesOn(abc...)
+	})
+}

@@ -22,6 +22,7 @@ type admissionState struct {
 	formerDisks  []uint64      // the incarnations that have left its host since the state was last discarded
 	refusedUntil time.Duration // until then Admit takes no new disk of it
 	wasAdmitted  bool          // Admit has taken one since its host started without its directory
+	wasForgotten bool          // the group has had no place for it since the state was last discarded
 
 	inheritsState bool // from another run, see [hostRun.loseAllDirectories]
 }
@@ -35,7 +36,7 @@ func (n *node) openMachine(isNew bool) (replica.MachineFuncs, error) {
 		return replica.MachineFuncs{}, errNotOpened
 	case isNew:
 		n.checkDiscard()
-		n.kept, n.formerDisks = nil, nil
+		n.kept, n.formerDisks, n.wasForgotten = nil, nil, false
 	case isBusy:
 		n.world.Count("databases that were busy")
 		return replica.MachineFuncs{}, errNotOpened
@@ -58,15 +59,21 @@ func (n *node) refusesToBeginAnew(cause error) bool {
 	return refuses
 }
 
-// keepsNewerState reports whether a replica ends because its state is from before a recovery or a restore that may have left some of
-// it behind, and counts that.
-func (n *node) keepsNewerState(cause error) bool {
-	keeps := errors.Is(cause, proto.ErrOtherDisk) && strings.Contains(cause.Error(), proto.KeepState) &&
-		n.kept != nil && slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end })
-	if keeps {
+// keepsUnprovenState reports whether a replica ends because nothing proves that its group has its state, and counts that. Either a
+// recovery or a restore may have left some of it behind. Or the group has removed the host, which has also lost its directory: no
+// library can tell that from a group that has begun anew.
+func (n *node) keepsUnprovenState(cause error) bool {
+	switch {
+	case n.kept == nil || !errors.Is(cause, proto.ErrOtherDisk) || !strings.Contains(cause.Error(), proto.KeepState):
+		return false
+	case slices.ContainsFunc(n.members.recovered, func(end proto.Index) bool { return n.kept.Index < end }):
 		n.world.Count("states kept beside a group that was recovered")
+	case n.wasForgotten && !n.hasTombstone:
+		n.world.Count("states kept by a host that its group had removed")
+	default:
+		return false
 	}
-	return keeps
+	return true
 }
 
 // noteFormerDisk records that the present incarnation leaves the host, while its state stays.

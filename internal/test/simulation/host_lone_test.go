@@ -35,7 +35,7 @@ func (r *hostRun) outgrowCopy() error {
 		return err
 	}
 	was := image.replicas[slices.Index(m.replicas, proof)]
-	if proof.keepState(false); !was.isOutgrownBy(proof.kept) {
+	if proof.keepState(false); !image.isOutgrownBy(&was, proof.kept) {
 		return nil
 	}
 	if slices.ContainsFunc(image.replicas, func(n node) bool { return n.mayCommitAlone() }) {

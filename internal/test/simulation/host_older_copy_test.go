@@ -2,9 +2,13 @@ package simulation
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // A host starts from an older copy of its directory. If a durable state is ahead of its log, the host has the proof from the
@@ -51,7 +55,7 @@ func (m *hostMachine) startFrom(image directoryImage, mayStay func(*node) bool) 
 	for i, n := range m.replicas {
 		was := &image.replicas[i]
 		n.isOutdated, n.formerDisks, n.kept = n.durable.Incarnation > 0, nil, was.kept
-		if newer := present.replicas[i].kept; mayStay(n) && was.isOutgrownBy(newer) {
+		if newer := present.replicas[i].kept; mayStay(n) && image.isOutgrownBy(was, newer) {
 			n.kept, started.proof, started.opensFrom = newer, n, m.world.Now()+pick(m.random, 0, m.upTo(noticeTime-electionTimeout))
 			m.world.Count("older copies with a state ahead of its log")
 		}
@@ -69,10 +73,13 @@ func (m *hostMachine) startFrom(image directoryImage, mayStay func(*node) bool) 
 	})
 }
 
-// isOutgrownBy reports whether a state proves that this node of an image is an older copy. Only its own directory records that
-// a state is partial, and a replica that is to discard a state does not look at it.
-func (n *node) isOutgrownBy(state *machineSnapshot) bool {
-	isUsed := n.durable.Incarnation > 0 && !n.lastWriteUnknown && !n.hasOldState()
+// isOutgrownBy reports whether a state proves that a node of the image is an older copy. The index of a state means nothing while
+// the directory records a restore, and a replica that is to discard a state does not look at it.
+func (image directoryImage) isOutgrownBy(n *node, state *machineSnapshot) bool {
+	isRestoring := slices.ContainsFunc(proto.SortedKeys(image.disk.Files()), func(name string) bool {
+		return strings.Contains(name, fmt.Sprintf("/groups/%d.", n.group)) && strings.HasSuffix(name, snapshot.RestoringName)
+	})
+	isUsed := n.durable.Incarnation > 0 && !n.lastWriteUnknown && !n.hasOldState() && !isRestoring
 	return isUsed && state != nil && state.Index > n.last && !state.isPartial && state.Foreign == nil
 }
 

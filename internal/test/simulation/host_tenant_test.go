@@ -133,7 +133,7 @@ func (n *node) failHosted(cause error) {
 		n.failOverDivergence()
 	case strings.Contains(cause.Error(), errNotOpened.Error()):
 		n.world.Count("old states that Open did not discard")
-	case n.refusesToBeginAnew(cause), n.keepsNewerState(cause):
+	case n.refusesToBeginAnew(cause), n.keepsUnprovenState(cause):
 	case errors.Is(cause, proto.ErrRemoved):
 		n.checkRemoval()
 	case errors.Is(cause, proto.ErrOtherDisk) && n.mayStop():

@@ -102,6 +102,9 @@ func (n *node) recordCommittedMembers(c *driver.Probe) {
 		}
 		if one.Index >= n.members.committedIndex && one.Index != one.Restore.To.Index { // no disk may have that of a restore yet
 			n.members.committedIndex, n.members.committed = one.Index, one
+			for _, other := range n.nodes {
+				other.wasForgotten = other.wasForgotten || other.kept != nil && one.Slot(other.id).ID == ""
+			}
 		}
 		if one.Restore.IsDecided() {
 			n.judge.Decide(uint64(one.Restore.To.Index), uint64(one.Restore.To.Term))

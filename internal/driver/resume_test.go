@@ -1,0 +1,39 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/core"
+	proto "github.com/raft/raft/internal/proto"
+)
+
+// resumedAt returns the driver of a durable state machine whose start has replaced the log by a snapshot without sessions.
+func resumedAt(t *testing.T, snapshot, oldState proto.Index, found RecoveredState) *Driver {
+	settings := core.Settings{ID: "b", Incarnation: 3, Join: true, ElectionTimeout: time.Second, DurableMachine: true, OldState: oldState}
+	c, err := core.New(settings, proto.StorageState{}, 0, 0)
+	require.NoError(t, err)
+	c.NoteSessionsIn(true)
+	members := proto.Configuration{Members: []proto.Member{{ID: "a", Address: "a", Role: proto.Voter}}, Incoming: []proto.NodeID{"a"}}
+	require.NoError(t, c.Install(0, proto.SnapshotMetadata{
+		EntryID: proto.EntryID{Index: snapshot, Term: 2}, Configuration: proto.ConfigurationEntry{Index: snapshot, Data: members.Encode()},
+	}))
+	require.NoError(t, c.SaveAll(func(proto.SaveBatch) error { return nil }))
+	d := New(c, Settings{})
+	d.Resume(found)
+	return d
+}
+
+// Otherwise the log is compacted without a checkpoint, and the next start misses one.
+func TestCheckpointOfAReplacedLogBringsNoSessionsBack(t *testing.T) {
+	checkpoint := proto.Checkpoint{EntryID: proto.EntryID{Index: 20, Term: 2}, Sessions: []byte("sessions")}
+	require.False(t, resumedAt(t, 50, 0, RecoveredState{Applied: 20, Checkpoint: checkpoint}).core.Learned().KeepsSessions)
+}
+
+// A leader streams nothing to a follower that restores, and only the leader can bring the proof.
+func TestReplicaThatAwaitsAProofDoesNotClaimToRestore(t *testing.T) {
+	require.True(t, resumedAt(t, 50, 0, RecoveredState{}).restoresByItself())
+	require.False(t, resumedAt(t, 50, 30, RecoveredState{IsOld: true}).restoresByItself())
+}
