@@ -425,7 +425,7 @@ func TestRecoveredGroupReplacesAStateThatItHas(t *testing.T) {
 // Once the replica is admitted, the group shows nothing of the one that was lost.
 func TestProofOfALostReplicaOutlastsItsAdmission(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
 		l.begin(1, abc...)
 		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
 			if isNew {
@@ -434,9 +434,13 @@ func TestProofOfALostReplicaOutlastsItsAdmission(t *testing.T) {
 			return nil
 		})
 		l.wipe("c")
+		l.eventually("a leader has missed it", func() bool { return l.has("c", 1) })
+		require.NoError(t, l.leading(1).RemoveMember(l.context(), "c"))
+		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
 		l.eventually("the replica has stopped", func() bool { return l.has("c", 1) && l.node("c", 1).Err() != nil })
 		l.setOnOpen(nil)
 		l.create("c", 1, "a", "b")
+		require.NoError(t, l.leading(1).EnsureMember(l.context(), fixture.Member("c")))
 		l.requireGoesOn(abc...)
 	})
 }
