@@ -102,10 +102,14 @@ func (c *Core) Departing() *proto.Member {
 }
 
 // LastApplicable returns the last entry that a durable state machine can have applied, if it says that it has
-// applied a command. The entries and gaps of recoveries are no commands, and must not hide that the entries at their indexes were lost.
+// applied a command. The bootstrap, and the entries and gaps of recoveries, are no commands. They must not hide that the entries at their
+// indexes were lost.
 func (c *Core) LastApplicable(command proto.Index) proto.Index {
 	if gap := c.configuration.Gap; gap.Skips(command) {
 		return gap.After.Index
+	}
+	if c.log.Last() == BootstrapIndex && c.log.Compacted().Index == 0 { // the state of a backup may have that index
+		return 0
 	}
 	last := c.log.Last() // a recovery by version 0.4.0 names no gap
 	for ; last > c.snapshot.Index; last-- {

@@ -138,7 +138,7 @@ func checkEmptyState(c *core.Core, found *driver.RecoveredState) error {
 	case !c.Settings().DurableMachine || !c.Learned().HasSyncedCommands || found.IsPartial || found.LastCommand > 0 || v.First > 1:
 		return nil
 	case v.Snapshot > 0:
-		found.IsPartial = true
+		found.IsPartial, found.Applied, found.Checkpoint = true, 0, proto.Checkpoint{}
 		return nil
 	}
 	return fmt.Errorf("raft: the state machine of node %s has lost data, or holds a part of a snapshot: it has made commands durable, and now reports "+

@@ -80,3 +80,31 @@ func TestRecoveryRebuildsAnEmptiedStateFromTheLog(t *testing.T) {
 		c.AwaitApplied("one")
 	})
 }
+
+// WriteBackup is told 1 for a state that comes from no log. A bootstrap has that index too.
+func TestStateOfTheFirstIndexIsNoticedBesideANewDirectory(t *testing.T) {
+	machine := new(fixture.DurableMachine)
+	machine.Current = fixture.DurableState{Commands: []string{"imported"}, Applied: 1}
+	config := raft.Config{ID: "a", Address: "a", Peers: map[raft.NodeID]string{"a": "a"}, Storage: raft.NewMemoryStorage()}
+	node, err := raft.NewNode(config, machine, raft.NewMemoryNetwork().Transport("a"))
+	require.NoError(t, err)
+	require.ErrorContains(t, node.Start(t.Context()), "has applied entry 1")
+}
+
+// The checkpoint and the snapshot are from before the first command.
+func TestEmptiedStateIsRebuiltFromASnapshotWithoutCommands(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Machine = fixture.DurableMachines(nil).Machine
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 1, options)
+		c.Leader()
+		c.TakeSnapshot("a")
+		c.Propose("a", "one")
+		machine := c.DurableMachine("a")
+		c.Kill("a")
+		machine.With(func(m *fixture.DurableMachine) { m.Current = fixture.DurableState{} })
+		c.Start("a")
+		c.AwaitApplied("one")
+	})
+}
