@@ -3,12 +3,9 @@ package simulation
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/store/snapshot"
 )
 
 // A host starts from an older copy of its directory. If a durable state is ahead of its log, the host has the proof from the
@@ -76,9 +73,7 @@ func (m *hostMachine) startFrom(image directoryImage, mayStay func(*node) bool) 
 // isOutgrownBy reports whether a state proves that a node of the image is an older copy. The index of a state means nothing while
 // the directory records a restore, and a replica that is to discard a state does not look at it.
 func (image directoryImage) isOutgrownBy(n *node, state *machineSnapshot) bool {
-	isRestoring := slices.ContainsFunc(proto.SortedKeys(image.disk.Files()), func(name string) bool {
-		return strings.Contains(name, fmt.Sprintf("/groups/%d.", n.group)) && strings.HasSuffix(name, snapshot.RestoringName)
-	})
+	isRestoring := recordsRestore(image.disk, fmt.Sprintf("/groups/%d.", n.group))
 	isUsed := n.durable.Incarnation > 0 && !n.lastWriteUnknown && !n.hasOldState() && !isRestoring
 	return isUsed && state != nil && state.Index > n.last && !state.isPartial && state.Foreign == nil
 }

@@ -283,6 +283,7 @@ func (n *node) written() {
 	if n.lies != nil && n.lies(n) {
 		batch = proto.SaveBatch{}
 	}
+	n.excuseTrustInSnapshot(batch)
 	n.saved(batch, n.storage.Save(batch))
 }
 

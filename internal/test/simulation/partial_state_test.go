@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/store/snapshot"
 	"github.com/raft/raft/internal/store/vfs"
 )
 
@@ -173,6 +175,13 @@ func (m *stateMachine) endStep() error {
 		return errProcessEnded
 	}
 	return nil
+}
+
+// recordsRestore reports whether a restore is unfinished in a directory whose name has this part.
+func recordsRestore(disk *vfs.Memory, part string) bool {
+	return slices.ContainsFunc(proto.SortedKeys(disk.Files()), func(name string) bool {
+		return strings.Contains(name, part) && strings.HasSuffix(name, snapshot.RestoringName)
+	})
 }
 
 // lacksSnapshotForGood reports whether a node stops in the case that docs/internals/repair.md lists: its repair has set aside

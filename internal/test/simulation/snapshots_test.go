@@ -38,6 +38,9 @@ func (n *node) corruptSnapshot() {
 	if len(names) == 0 || n.compacted > 0 && (len(names) < 2 || indexOf(names[len(names)-2]) < n.compacted) {
 		return
 	}
+	if n.settings.durable && (n.kept == nil || n.kept.isPartial || recordsRestore(n.disk, "")) { // only a snapshot replaces such a state
+		return
+	}
 	newest := names[len(names)-1]
 	n.excuseLoss()
 	const header = 64

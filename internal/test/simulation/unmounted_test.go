@@ -38,7 +38,7 @@ func (n *node) missVolume(random *rand.Rand) {
 	n.kill()
 	switch {
 	case n.kept == nil || n.kept.Index == 0:
-	case n.host == nil && random.IntN(2) == 0:
+	case n.host == nil && random.IntN(2) == 0 && n.kept.Index != proto.PartialState: // that is no copy, and waits for a snapshot
 		n.tryWithoutDirectory()
 	default:
 		n.startWithoutDatabase()
@@ -49,7 +49,7 @@ func (n *node) missVolume(random *rand.Rand) {
 // tryWithoutDirectory requires that a start beside the state is refused, with the remedy.
 func (n *node) tryWithoutDirectory() {
 	if err := n.tryStart(vfs.NewMemory(), n.kept); err == nil || !strings.Contains(err.Error(), proto.KeepState) {
-		n.judge.Failf("bad starts are refused", "%s has a state and no directory, and starts with the error %v", n.id, err)
+		n.judge.Failf("bad starts are refused", "%s has a state of entry %d and no directory, and starts with the error %v", n.id, n.kept.Index, err)
 	}
 	n.world.Count("starts refused over a state without its directory")
 }
