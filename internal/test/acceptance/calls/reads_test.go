@@ -229,11 +229,13 @@ func TestLeaseOutlastsARestartWithAShorterTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const long = 4 * electionTimeout
-		timeout := long
+		timeout := electionTimeout
 		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
 			config.LeaseReads, config.ElectionTimeout = true, timeout
 		}})
-		time.Sleep(3 * long)
+		timeout = long
+		c.Restart(c.Running()...)
+		time.Sleep(4 * long)
 		leader := c.Leader()
 		c.Wake(leader)
 		time.Sleep(2 * heartbeat)
