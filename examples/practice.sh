@@ -34,7 +34,7 @@ start() {
 stop() {
 	local name pid
 	for name; do
-		pid=$(pid_of "$name") && kill "$pid" && wait "$pid"
+		pid=$(pid_of "$name") && kill "$pid" 2>/dev/null && wait "$pid" # a member that was removed ends by itself
 		rm -f "$practice/$name.pid"
 	done
 }
