@@ -16,7 +16,7 @@ FUZZTIME     ?= 10000x
 # Seconds after which a fuzz target counts as hung. Empty means no limit.
 FUZZLIMIT    ?= $(if $(filter 10000x,$(FUZZTIME)),180)
 BENCH        ?= .
-HISTORIES    ?= 1000
+HISTORIES    ?= 1600
 RUNS         ?= 3000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
