@@ -67,8 +67,8 @@ func (m *badStart) prepare(random *rand.Rand) (err error) {
 	m.settings.Core.Join = m.settings.Core.Join || state.HardState.Removed
 	m.settings.Driver.StopOnDivergence = false // that refusal would come before the one for the mistake
 	for name := range m.disk.Files() {
-		// The state machine can be judged only while no restore is unfinished.
-		if strings.HasSuffix(name, snapshot.RestoringName) {
+		// The state machine can be judged only while no restore or trial is unfinished.
+		if strings.HasSuffix(name, snapshot.RestoringName) || strings.HasSuffix(name, snapshot.BeforeTrialName) {
 			err = errors.Join(err, m.disk.Remove(name))
 		}
 	}

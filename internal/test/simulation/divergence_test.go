@@ -83,15 +83,18 @@ func (n *node) diverge() {
 	n.changeMembersWhileWithheld()
 }
 
-// changeMembersWhileWithheld has an operator change the members now and then under a leader that gives no snapshots.
+// changeMembersWhileWithheld has an operator change the members now and then under a leader that gives no snapshots. That
+// hands over as soon as it can, so the first change comes at once.
 func (s *simulation) changeMembersWhileWithheld() {
-	if s.faultsOver {
-		return
-	}
-	s.world.After(electionTimeout/2, s.changeMembersWhileWithheld)
-	if leader := s.leader(); leader != nil && leader.driver.WithholdsState() {
+	s.world.Poll(func() bool {
+		leader := s.leader()
+		if s.faultsOver || leader == nil || !leader.driver.WithholdsState() {
+			return s.faultsOver
+		}
 		injector{s}.Operate(sim.Fault{Kind: pick(s.random, sim.AddVoter, sim.Remove, sim.Joint), Seed: s.random.Uint64()})
-	}
+		s.world.After(electionTimeout/2, s.changeMembersWhileWithheld)
+		return true
+	})
 }
 
 func (m *stateMachine) sum() uint64 {

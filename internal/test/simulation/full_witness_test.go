@@ -122,9 +122,13 @@ func (w *ward) fillWitness(g *simulation, witness *node) error {
 		return nil
 	}
 	most := max(witness.keptBytes(), g.settings.witnessBytes+g.settings.unapplied) + witnessSlack
-	for range 40 {
+	commands, size := 40, wardBytes
+	if !g.settings.mayFillWitness() && w.random.IntN(4) == 0 { // more than its ledger counts one by one
+		commands, size = 600, 1
+	}
+	for range commands {
 		if leader := g.leader(); leader != nil {
-			command := fmt.Sprintf("fill%d-%s get k0", len(g.oracle.Operations), strings.Repeat("x", wardBytes))
+			command := fmt.Sprintf("fill%d-%s get k0", len(g.oracle.Operations), strings.Repeat("x", size))
 			g.members.largest = max(g.members.largest, 2*wardBytes)
 			op := g.oracle.Begin(-1, leader.number, w.world.Now(), command)
 			leader.propose(op, func() {})
@@ -137,8 +141,14 @@ func (w *ward) fillWitness(g *simulation, witness *node) error {
 			w.pass(electionTimeout)
 		}
 	}
-	if !w.stop() && witness.driver != nil && witness.keptBytes() > most {
-		return fmt.Errorf("a witness keeps to its bound: %s has %d bytes, more than %d: %s", witness.id, witness.keptBytes(), most, g)
+	if w.stop() || witness.driver == nil {
+		return nil
+	}
+	switch kept, counted := witness.keptBytes(), witness.driver.Status(witness.clock.Now()).WitnessBytes; {
+	case kept > most:
+		return fmt.Errorf("a witness keeps to its bound: %s has %d bytes, more than %d: %s", witness.id, kept, most, g)
+	case int(counted)+witnessSlack < kept:
+		return fmt.Errorf("a witness counts what it keeps: %s has %d bytes, and says %d: %s", witness.id, kept, counted, g)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -42,12 +43,13 @@ func (m *hostMachine) adopt(random *rand.Rand) {
 	m.setDisk(m.disk.CrashClone(m.drawCrashMode(), random.Uint64()))
 	m.replicas[0].freeDisk()
 	m.checkOneCopy(n)
-	if err := attempt(); err != nil {
+	if err := cmp.Or(attempt(), attempt()); err != nil {
 		n.judge.Failf("an adoption can be repeated", "that of %s ends with %v", n.id, err)
 		return
 	}
 	m.checkSecondAdoption(n, source)
 	m.note("nodes adopted", "")
+	m.adopted = source
 	n.host, n.disk, n.hasKnownGroup, m.replicas = m, m.disk, n.last > 0, append(m.replicas, n)
 	m.start()
 }
@@ -55,9 +57,7 @@ func (m *hostMachine) adopt(random *rand.Rand) {
 // putAll copies the files of a node's directory into a directory of a disk.
 func putAll(disk *vfs.Memory, files map[string][]byte, dir string) {
 	for _, name := range proto.SortedKeys(files) {
-		if err := disk.Put(path.Join(dir, name[len(nodeDir):]), files[name]); err != nil {
-			panic(err)
-		}
+		must(disk.Put(path.Join(dir, name[len(nodeDir):]), files[name]))
 	}
 }
 
@@ -115,6 +115,29 @@ func (m *hostMachine) checkSecondAdoption(n *node, source map[string][]byte) {
 	require(disk, proto.ErrOtherDisk)
 	if other := m.machines[(m.number+1)%len(m.machines)]; other.shared != nil && other.shared.DamageAtStart == nil {
 		require(other.copyDisk(), proto.ErrInvalidChange)
+	}
+}
+
+// checkLateAdoption tries the directory of the adopted node at the end of a run, when a leader may have given the host another
+// replica in its place. Whether or not that succeeds, a replica with entries stays as it is. A new directory takes the node.
+func (m *hostMachine) checkLateAdoption() {
+	if m.adopted == nil {
+		return
+	}
+	disk, place := m.copyDisk(), host.GroupPath(hostDir, "0")
+	putAll(disk, m.adopted, "late")
+	before, err := recovery.InspectDir(disk, place)
+	if err == nil && before.LastIndex > 0 {
+		if recovery.AdoptDir(disk, hostDir, "late", 0, m.salts.Uint64) == nil {
+			m.world.Count("adoptions that a newer replica had superseded")
+		}
+		if after, err := recovery.InspectDir(disk, place); err != nil || after.LastIndex != before.LastIndex || after.LastTerm != before.LastTerm {
+			m.groups[0].judge.Failf("a node is adopted once", "%s had %+v, and has %+v, %v", m.id, before, after, err)
+		}
+	}
+	putAll(disk, m.adopted, "alone")
+	if err := recovery.AdoptDir(disk, "new", "alone", 0, m.salts.Uint64); err != nil {
+		m.groups[0].judge.Failf("documented errors", "the adoption of %s by a new directory ends with %v", m.id, err)
 	}
 }
 

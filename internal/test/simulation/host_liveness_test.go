@@ -57,6 +57,9 @@ func (r *hostRun) checkHostLiveness() error {
 		}
 	}
 	pick(r.random, r.machines...).checkInspection()
+	for _, m := range r.machines {
+		m.checkLateAdoption()
+	}
 	if r.shelf.random.IntN(4) == 0 && len(r.groups) == r.sizes.groups && !r.hasFailed() {
 		return r.loseAllDirectories()
 	}

@@ -28,7 +28,8 @@ type hostMachine struct {
 	clock    *sim.Clock
 	disk     *vfs.Memory
 	salts    *rand.Rand
-	replicas []*node // one for each group, whether or not it has a replica here; no plain node
+	adopted  map[string][]byte // the files of the plain node that it has adopted
+	replicas []*node           // one for each group, whether or not it has a replica here; no plain node
 
 	hung        bool
 	slowDisk    float64

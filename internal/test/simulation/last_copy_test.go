@@ -179,6 +179,8 @@ func (n *node) rebuildsFrom(disk *vfs.Memory, history []sim.Applied) int {
 	for name, content := range disk.Files() {
 		if strings.HasPrefix(name, dir+"/") && path.Ext(name) == ".snap" { // also one that a repair has set aside
 			count = max(count, n.commandsInSnapshot(content))
+		} else if strings.HasPrefix(name, dir+"/") {
+			count = max(count, n.commandsBeforeTrial(disk, name))
 		}
 	}
 	if err != nil {

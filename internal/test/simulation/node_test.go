@@ -47,7 +47,7 @@ type node struct {
 	slowDisk  float64 // 0: as usual
 	slowApply float64
 
-	isRecovering bool // its first start after a recovery is under way, which meets no fault
+	isRecovering bool // its first start after a recovery is under way, which meets only the faults of [node.disturbJump]
 	isCreated    bool // its replica was created by an operator, and not by a leader
 
 	// The process; replica is nil if none runs, and driver also while it is between two disks.

@@ -83,8 +83,10 @@ func (n *node) recoverAlone() {
 	for _, other := range n.nodes {
 		other.kill()
 	}
-	if n.recoverDir("data") {
-		n.beginHistory(n)
+	if mislaid := n.mislaySnapshots(); n.recoverDir(nodeDir) {
+		n.beginHistory(n, mislaid)
+	} else {
+		n.putBack(mislaid)
 	}
 }
 
@@ -169,11 +171,11 @@ func (s *simulation) restore(n *node, backup []byte) {
 		s.judge.Failf("recovery", "a backup cannot be restored on %s: %v", n.id, err)
 		return
 	}
-	s.beginHistory(n)
+	s.beginHistory(n, nil)
 }
 
 // beginHistory starts a node that was recovered or restored. All other machines lose their disks.
-func (s *simulation) beginHistory(n *node) {
+func (s *simulation) beginHistory(n *node, mislaid map[string][]byte) {
 	for _, other := range s.nodes {
 		if other != n {
 			other.eraseDisk()
@@ -182,6 +184,7 @@ func (s *simulation) beginHistory(n *node) {
 	}
 	kept := s.recordLoss(n, "data")
 	n.failing, n.isRecovering = failingNone, true
+	n.disturbJump(mislaid)
 	n.start()
 	n.isRecovering = false
 	if n.driver != nil {

@@ -27,6 +27,17 @@ func (s runSettings) firstID(number int) proto.NodeID {
 	return id
 }
 
+// asOfItsRelease has a machine that awaits its update say, as version 0.4.0 does, that it knows no tags of sessions.
+func (n *node) asOfItsRelease(response proto.PeerResponse) proto.PeerResponse {
+	answer, isHeartbeat := response.(*proto.HeartbeatResponse)
+	if !isHeartbeat || !n.awaitsUpdate {
+		return response
+	}
+	old := *answer
+	old.LastKind = proto.KindOfSessionNames - 1
+	return &old
+}
+
 // mayUpdate sometimes updates a machine before its process starts.
 func (n *node) mayUpdate() {
 	if n.awaitsUpdate && n.random.IntN(4) == 0 {

@@ -66,11 +66,12 @@ func (c *client) openSession(n *node) {
 		return
 	}
 	opening := proto.SessionOpening{MaxSessions: uint64(c.settings.maxSessions + n.number%2), MaxReplyBytes: uint64(c.settings.sessionBytes)}
-	answered := c.awaitAnswers(1)
+	r, answered := n.replica, c.awaitAnswers(1)
 	n.enqueue(proto.EntryOpenSession, mustMarshal(&opening), func(result proto.Result, err error) {
 		if err == nil {
 			c.world.Count("sessions opened")
-			c.session, c.active = &clientSession{session.NewClient(), proto.SessionID(proto.EntryID{Index: result.Index, Term: result.Term})}, 0
+			opened := proto.EntryID{Index: result.Index, Term: result.Term}
+			c.session, c.active = &clientSession{session.NewClient(), proto.SessionID(opened), r.SessionName(opened), len(c.members.recovered)}, 0
 		}
 		answered()
 	})
@@ -112,7 +113,20 @@ type sessionCommand struct {
 // clientSession is an open session of a client.
 type clientSession struct {
 	*session.Client
-	id proto.Index
+	id, name   proto.Index // for the log, and for the client
+	recoveries int         // of the cluster, before it was opened
+}
+
+// checkName requires that a member finds an open session by its name, or knows that it must catch up first.
+func (n *node) checkName(s *clientSession) {
+	names, commit := n.replica.SessionNames()
+	switch term := n.driver.Term(); {
+	case s.recoveries != len(n.members.recovered) || names.MayMisread(s.name, term, commit):
+	case names.ID(s.name, term) != s.id:
+		n.judge.Failf("a name means one thing", "%s takes %d for session %d, and not for %d", n.id, s.name, names.ID(s.name, term), s.id)
+	case s.name != s.id:
+		n.world.Count("tagged names of sessions checked")
+	}
 }
 
 // proposeInSession proposes a command in the session, until its outcome is known or maxTries is reached.
@@ -155,6 +169,7 @@ func (x *sessionCommand) withResponse(result proto.Result, err error) (proto.Res
 // try makes an attempt on a node.
 func (x *sessionCommand) try(n *node) {
 	x.tries++
+	n.checkName(x.session)
 	data, err := (&proto.SessionCommand{SessionPlace: x.place, Command: []byte(x.data())}).Marshal()
 	if err != nil {
 		panic(err)

@@ -125,8 +125,15 @@ func (n *node) disturbReturn() {
 		n.slowDisk = 0.4
 	case n.settings.targetStep == procedure.StepWaitsToBeAdded && o.leader != nil:
 		n.joins = true // at its next start
-		o.change("members removed during their repair", func() { n.world.After(heartbeatInterval, func() { o.restart(n) }) }, remove(n.id))
+		then := pick(n.random, o.restart, o.addAsLearner)
+		o.change("members removed during their repair", func() { n.world.After(heartbeatInterval, func() { then(n) }) }, remove(n.id))
 	}
+}
+
+// addAsLearner adds a node again whose ticket may still say that it votes.
+func (o operator) addAsLearner(n *node) {
+	o.restart(n)
+	o.change("members added again during their repair", nil, proto.MemberChange{Kind: proto.ChangeAdd, Member: o.member(n.id, proto.Learner)})
 }
 
 func (o operator) restart(n *node) {

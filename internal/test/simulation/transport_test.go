@@ -162,7 +162,7 @@ func (n *node) receive(request proto.PeerRequest, respond proto.Responder) {
 // answer checks and encodes an outgoing answer.
 func (n *node) answer(to proto.NodeID, response proto.PeerResponse) []byte {
 	n.checkAnswer(to, response)
-	return mustEncode(response)
+	return mustEncode(n.asOfItsRelease(response))
 }
 
 // stream sends entries over the stream of their term.

@@ -18,7 +18,7 @@ import (
 
 // A durable state and its directory lie on two volumes, and a start may find only one of them.
 
-// planMissingVolumes has that happen in runs with durable states, at times from then on.
+// planMissingVolumes has that happen in runs with durable states, at times from then on. A member may also end amid a trial.
 func (s *simulation) planMissingVolumes(from time.Duration) {
 	random := s.world.Random(s.name + "volumes")
 	if !s.settings.durable {
@@ -27,6 +27,9 @@ func (s *simulation) planMissingVolumes(from time.Duration) {
 	for range random.IntN(4) {
 		n := pick(random, s.nodes...)
 		s.world.After(from+time.Duration(random.Int64N(int64(s.settings.faultPhase-from))), func() { n.missVolume(random) })
+	}
+	if n := pick(random, s.nodes...); random.IntN(2) == 0 {
+		s.world.After(from+time.Duration(random.Int64N(int64(s.settings.faultPhase-from))), func() { n.endAmidTrial(random) })
 	}
 }
 
