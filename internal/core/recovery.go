@@ -11,7 +11,7 @@ import (
 // other members are dropped, since none of them may return under its old identity. The configuration names a gap,
 // which the next start crosses: that takes the state machine, see [Core.Jump]. checkpoint is the entry of an intact one, or 0.
 func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkpoint proto.Index, random uint64) error {
-	if c.snapshot.Index > 0 || c.log.Compacted().Index == 0 {
+	if c.snapshot.Index > 0 {
 		c.learned.RecoveredFrom = [16]byte{}
 	} else if c.learned.RecoveredFrom == [16]byte{} || !c.configuration.AwaitsJump(c.log.Last()) {
 		c.learned.RecoveredFrom = c.settings.Fingerprint
