@@ -95,7 +95,7 @@ func (d *Driver) awaitsPromotion() bool {
 	case s.Intent.Role != 0:
 		return proto.Votes(s.Intent.Role)
 	default:
-		return asks && s.Added > 0 // an initial member that does not vote was demoted
+		return d.settings.AsksToVote && s.Added > 0 // the log overrides a ticket, and an initial member that does not vote was demoted
 	}
 }
 
