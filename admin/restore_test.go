@@ -100,7 +100,7 @@ func TestRestoreReplacesTheState(t *testing.T) {
 		large := strings.Repeat("x", 4*maxBodyBytes)
 		var answer struct{ Index raft.Index }
 		require.NoError(t, json.Unmarshal([]byte(expect(t, all["a"], 200, "POST /restore "+backupOf(t, large))), &answer))
-		assert.Equal(t, raft.Index(1000+1<<40+1<<20), answer.Index)
+		assert.Equal(t, raft.Index(1000+1<<39+1<<20), answer.Index)
 		assert.Equal(t, large, state())
 
 		var packed bytes.Buffer
@@ -208,6 +208,6 @@ func TestRestoreWithUnknownOutcomeNamesItsEntry(t *testing.T) {
 		require.Greater(t, a.node.Status().CommitIndex, before)
 		require.NoError(t, all["b"].node.Stop(t.Context()))
 		require.NoError(t, all["c"].node.Stop(t.Context()))
-		assert.Regexp(t, `^{"error":"outcome unknown: the backup may become entry 1099512677352 .*","index":1099512677352,"term":\d+}`, <-answer)
+		assert.Regexp(t, `^{"error":"outcome unknown: the backup may become entry 549756863464 .*","index":549756863464,"term":\d+}`, <-answer)
 	})
 }

@@ -63,11 +63,11 @@ func TestReplaceStateAsksFirstAndFindsTheLeader(t *testing.T) {
 		assert.Less(t, a.Status().LastIndex, raft.Index(1000))
 
 		s.stdin = "yes\n"
-		s.run("replace-state f", 0, "state of the backup, as entry 1099512677352")
+		s.run("replace-state f", 0, "state of the backup, as entry 549756863464")
 		time.Sleep(time.Second)
 		assert.Greater(t, c.Status().AppliedIndex, raft.Index(restoredIndex))
 		s.stdin = whole
-		s.run("replace-state - -yes -o json", 0, `^{"index":109951372\d+}\n$`)
+		s.run("replace-state - -yes -o json", 0, `^{"index":54975791\d+}\n$`)
 		s.propose(a)
 	})
 }

@@ -64,7 +64,9 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	defer state.Close() // the next start removes what remains
 	last := m.Index
 	if own := n.backupOrigin(); m.Origin.Fingerprint != own.Fingerprint || m.Origin.Founding != own.Founding {
-		last += proto.GapIndexes // it may be of another cluster that has gone on, and this log does not show how far
+		// It may be of another cluster that has gone on, and this log does not show how far. The recovery of a member that has
+		// missed this restore must jump further.
+		last += proto.GapIndexes / 2
 	}
 	ended := newOutcomes()
 	cancel = n.Replica.Restore(state, last, ended.send)

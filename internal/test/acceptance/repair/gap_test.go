@@ -21,6 +21,11 @@ const gap = raft.Index(1) << 40
 // requireStartsOver requires that a reader which has got an entry is told to start over, and gets the next command after that.
 func requireStartsOver(c *fixture.Cluster, id raft.NodeID, got raft.Result) {
 	c.T.Helper()
+	requireStartsOverAfter(c, id, got, gap)
+}
+
+func requireStartsOverAfter(c *fixture.Cluster, id raft.NodeID, got raft.Result, gap raft.Index) {
+	c.T.Helper()
 	next := c.Propose(id, "new")
 	require.InDelta(c.T, float64(got.Index+gap), float64(next.Index), 1<<21)
 	late, anew := fixture.StartReader(c.T, c.Node(id), got.Index+1), fixture.StartReader(c.T, c.Node(id), c.Status(id).FirstIndex)
@@ -105,7 +110,11 @@ func TestRestoreLeavesAGap(t *testing.T) {
 				require.NoError(t, err)
 				lost := old.Propose("a", "lost")
 				c := restore(t, &backup)
-				requireStartsOver(c, c.Leader(), lost)
+				if name == "into a directory" {
+					requireStartsOver(c, c.Leader(), lost)
+				} else {
+					requireStartsOverAfter(c, c.Leader(), lost, gap/2)
+				}
 			})
 		})
 	}
