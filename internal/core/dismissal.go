@@ -29,6 +29,10 @@ func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	if mayBeComing && !isInvited {
 		return
 	}
+	if c.settings.OldState > 0 && !c.learned.FollowsReplica { // applications delete the state of a removed replica
+		_ = c.Fail(c.UnprovenStateError())
+		return
+	}
 	c.Info("learn of removal", e.By, "it leads, and this node is no member as of entry %d", e.At.Index)
 	c.becomeFollower(now, c.currentTerm, "")
 	c.learned.DismissedAt, c.removed = e.At.Index, true

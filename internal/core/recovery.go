@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
 )
@@ -27,8 +28,7 @@ func (c *Core) RecoverAs(alone proto.Configuration, fingerprint [16]byte, checkp
 	case c.configuration.AwaitsJump(last):
 		alone.Gap = c.configuration.Gap
 	default:
-		alone.Gap = proto.Gap{After: proto.EntryID{Index: last, Term: c.log.LastTerm()}, Since: cmp.Or(c.log.LastTermStart(), last), Doubted: last - c.commitIndex}
-		c.learned.AppliedAtRecovery = 0
+		alone.Gap = proto.Gap{After: proto.EntryID{Index: last, Term: c.log.LastTerm()}, Since: cmp.Or(c.log.LastTermStart(), last)}
 	}
 	alone.Gap.EndsSessions = c.learned.KeepsSessions && max(c.snapshot.Index, checkpoint) < c.log.Compacted().Index
 	next, err := proto.DecodeConfiguration(c.log.Last()+1, alone.Encode())
@@ -52,20 +52,10 @@ func (c *Core) Jump() (to proto.SnapshotMetadata, isDue bool) {
 	if !next.AwaitsJump(c.log.Last()) || !c.SoleVoter() {
 		return to, false
 	}
-	gap := &next.Gap
-	gap.Doubted = min(gap.Doubted, gap.After.Index-min(gap.After.Index, c.learned.AppliedAtRecovery)) // the stored commit index lags
+	gap := next.Gap
 	to.EntryID = proto.EntryID{Index: gap.End(), Term: c.log.LastTerm()}
 	to.Configuration = proto.ConfigurationEntry{Index: gap.End(), Data: next.Encode()}
 	return to, true
-}
-
-// NoteAppliedAtRecovery records how far a durable state had got by itself, which proves that those entries were committed. A jump
-// that is repeated finds more.
-func (c *Core) NoteAppliedAtRecovery(command proto.Index) {
-	if c.settings.DurableMachine && c.learned.AppliedAtRecovery == 0 && c.configuration.AwaitsJump(c.log.Last()) {
-		c.learned.AppliedAtRecovery = max(command, BootstrapIndex)
-		c.NoteChange()
-	}
 }
 
 // NoteSyncedCommands records that a durable state machine has made a command durable. Only a recovery forgets that, so that an
@@ -83,6 +73,13 @@ func (c *Core) NoteEarlierReplica() {
 		c.learned.FollowsReplica = true
 		c.NoteChange()
 	}
+}
+
+// UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
+func (c *Core) UnprovenStateError() error {
+	s := &c.settings
+	return fmt.Errorf("%w: group %d knows of no earlier replica on host %s that had this state, so it may lack it, and %s",
+		proto.ErrOtherDisk, s.Group, s.ID, proto.StateWithoutLog(s.OldState))
 }
 
 // Departing returns this node as the member that it was, if its log ends with a removal of it that may never commit.

@@ -123,8 +123,8 @@ type Settings struct {
 	TicketAddresses   map[proto.NodeID]string // the addresses in the ticket of a repair
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
 	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
-	FollowsReplica    bool                    // its host knows that the group has had an earlier replica there
-	HasDeletedReplica bool                    // that replica was deleted, and not lost
+	ReplacesLostDisk  bool                    // a leader that has missed an earlier replica on this host has opened this one
+	DeletedUpTo       proto.Index             // the deletion of an earlier replica has given up a state up to this entry
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration

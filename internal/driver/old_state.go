@@ -13,11 +13,12 @@ import (
 // task waits until the group has committed as far as the old state reaches.
 //
 // An index alone is no proof either, because a new group soon passes any. The group must have counted on an earlier replica of
-// this host, or the host must have deleted one. And the entry that admits this incarnation is written after the old state was. If
-// it is committed with an index that the old state covers, the group has another history, and never gets these commands.
+// this host, or the host must have deleted one. Until then the replica does not let itself be added, because its slot would be
+// that proof for the next one. And the entry that admits this incarnation is written after the old state was. If it is committed
+// with an index that the old state covers, the group has another history, and never gets these commands.
 //
-// A group that was recovered or restored has what precedes its gap, and lacks what lies in it. An operator who has deleted the
-// replica has chosen that group's state over either.
+// A group that was recovered or restored lacks what lies in its gap. An operator who has deleted the replica has chosen that
+// group's state over it.
 
 func (d *Driver) holdsOldState() bool {
 	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
@@ -36,16 +37,34 @@ func (d *Driver) needsProof() bool {
 }
 
 func (d *Driver) isOldStateSuperseded() bool {
+	return d.isOldStateGivenUp() && proto.HistoryOf(d.core.Term()) > 0
+}
+
+func (d *Driver) isOldStateGivenUp() bool {
+	return d.core.Settings().OldState <= d.settings.DeletedUpTo
+}
+
+// followsReplica reports whether the old state is known to be that of an earlier replica of this group.
+func (d *Driver) followsReplica(now time.Duration) bool {
+	return d.core.Learned().FollowsReplica || d.settings.ReplacesLostDisk || d.isOldStateGivenUp() || d.HasLostDisk(now)
+}
+
+// checkMayBeAdded refuses the question for this incarnation, unless the group may replace the old state.
+func (d *Driver) checkMayBeAdded(now time.Duration, question *proto.VoteRequest) error {
 	c := d.core
-	return d.settings.HasDeletedReplica && proto.HistoryOf(c.Term()) > 0 || c.Configuration().Gap.Continues(c.Settings().OldState)
+	named, _ := proto.FindIncarnation(proto.ListedMembers(question), c.ID())
+	if !d.holdsOldState() || d.followsReplica(now) || question.Added > 0 || proto.IncarnationsDiffer(named, c.Settings().Incarnation) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", proto.ErrCannotFollow, proto.ErrorText(c.UnprovenStateError()))
 }
 
 // CheckOldState returns an error if the old state has commands that a recovery or a restore has left behind.
 func (d *Driver) CheckOldState() error {
 	c, old := d.core, d.core.Settings().OldState
-	if gap := c.Configuration().Gap; gap.MayLack(old) && !d.isOldStateSuperseded() {
+	if gap := c.Configuration().Gap; gap.Skips(old) && !d.isOldStateSuperseded() {
 		return fmt.Errorf("%w: group %d was recovered or restored from a state of entry %d, and host %s keeps a newer state: %s",
-			proto.ErrOtherDisk, c.Settings().Group, gap.After.Index-gap.Doubted, c.ID(), proto.StateWithoutLog(old))
+			proto.ErrOtherDisk, c.Settings().Group, gap.After.Index, c.ID(), proto.StateWithoutLog(old))
 	}
 	return nil
 }
@@ -59,27 +78,18 @@ func (d *Driver) restoresByItself() bool {
 // keepsOldState reports whether the applier must get no task. It stops a node whose group lacks the old state.
 func (d *Driver) keepsOldState(now time.Duration) bool {
 	c, old := d.core, d.core.Settings().OldState
-	if old > 0 && d.holdsOldState() && (d.settings.FollowsReplica || d.HasLostDisk(now)) {
+	if old > 0 && d.holdsOldState() && d.followsReplica(now) {
 		c.NoteEarlierReplica() // nothing shows it after the admission
 	}
 	if !d.needsProof() {
 		return false
 	}
-	committed := c.ConfigurationAt(c.Commit())
-	switch err := d.CheckOldState(); {
-	case err != nil:
-		_ = c.Fail(err)
-		return true
-	case !c.Learned().FollowsReplica:
-		if c.Counts(committed) {
-			_ = c.Fail(fmt.Errorf("%w: group %d knows of no earlier replica on host %s, so it may have begun anew, and %s",
-				proto.ErrOtherDisk, c.Settings().Group, c.ID(), proto.StateWithoutLog(old)))
-		}
-		return true
-	case c.Counts(committed) && committed.Index <= old:
-		_ = c.Fail(fmt.Errorf("%w: group %d has begun anew, and lacks the state that host %s has kept: it has the host as a member since entry %d, and %s",
-			proto.ErrOtherDisk, c.Settings().Group, c.ID(), committed.Index, proto.StateWithoutLog(old)))
-		return true
+	committed, follows, err := c.ConfigurationAt(c.Commit()), c.Learned().FollowsReplica, d.CheckOldState()
+	if err == nil && c.Counts(committed) && (!follows || committed.Index <= old) {
+		err = c.UnprovenStateError()
 	}
-	return d.backlog.Reachable(d.position(now)) < old
+	if err != nil {
+		_ = c.Fail(err)
+	}
+	return err != nil || !follows || d.backlog.Reachable(d.position(now)) < old
 }

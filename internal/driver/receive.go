@@ -166,7 +166,9 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 		}
 		return
 	}
-	if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a lost incarnation too
+	if err := d.checkMayBeAdded(now, r); err != nil {
+		d.refuse(now, r.From, e.Respond, err)
+	} else if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a lost incarnation too
 		d.noteMissed(now)
 		d.recordLeaderOfHeartbeat(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
 	}

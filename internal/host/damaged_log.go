@@ -100,7 +100,7 @@ func (l label) afterDamage(k wal.KeyRemains, latestDir uint64) label {
 		l.state = labelLive // its activation may be lost
 	default: // no leader would repair it, or its tombstone is lost, or it had no file to keep
 		l = l.tombstone()
-		l.replacesLostDisk = true
+		l.replacesLostDisk, l.sparesAfter = true, sparesAll
 	}
 	return l
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -11,10 +12,10 @@ import (
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
 //	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation,
-//	 has old state, outdated incarnation, outdated fingerprint, lacks state]
+//	 has old state, outdated incarnation, outdated fingerprint, lacks state, spares after]
 //
-// The token and the incarnation are those of an adoption. The last field is left out if it is false. So are then the three
-// before it if they are zero, and then those two.
+// The token and the incarnation are those of an adoption. The last two fields are left out if they are zero. So are then the three
+// before them, and then those two.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
 	state      labelState
@@ -35,6 +36,21 @@ type label struct {
 	outdated    identity // of the replica that the host had when it found its log to be an older copy
 
 	lacksState bool // at the replica's last start its durable state lacked entries that the log has dropped
+
+	// sparesAfter is the last entry of a state that the last deletion has given up, if the library has decided on it: that sees
+	// the log, and the state may be newer. It is 0 after the deletion by an operator.
+	sparesAfter proto.Index
+}
+
+// sparesAll is the sparesAfter that gives up no command, because a log begins with a configuration.
+const sparesAll proto.Index = 1
+
+// deletedUpTo returns the last entry of an old state that was given up with an earlier replica.
+func (l label) deletedUpTo() proto.Index {
+	if l.generation <= 1 || l.replacesLostDisk {
+		return 0
+	}
+	return cmp.Or(l.sparesAfter, proto.PartialState)
 }
 
 // labelState says what has become of a group's last replica. The numbers are part of the format.
@@ -46,13 +62,16 @@ const (
 	labelAdopting labelState = 3 // the inactive copy of an adoption or a restore
 )
 
-const labelFields, adoptionFields, findingFields = 5, 2, 3
+const labelFields, adoptionFields, findingFields, stateFields = 5, 2, 3, 2
 
 func (l label) encode() []byte {
 	fields := labelFields
-	if l.hasOldState || l.outdated != (identity{}) || l.lacksState {
-		fields += adoptionFields + findingFields + int(proto.BoolToUint(l.lacksState))
-	} else if l.adoption != (adoption{}) {
+	switch {
+	case l.lacksState || l.sparesAfter > 0:
+		fields += adoptionFields + findingFields + stateFields
+	case l.hasOldState || l.outdated != (identity{}):
+		fields += adoptionFields + findingFields
+	case l.adoption != (adoption{}):
 		fields += adoptionFields
 	}
 	b := wire.AppendUint(wire.AppendUint(wire.AppendArrayLen(nil, fields), l.generation), uint64(l.state))
@@ -66,8 +85,8 @@ func (l label) encode() []byte {
 	if fields > labelFields+adoptionFields {
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.incarnation), l.outdated.fingerprint[:])
 	}
-	if l.lacksState {
-		b = wire.AppendBool(b, true)
+	if fields > labelFields+adoptionFields+findingFields {
+		b = wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.sparesAfter))
 	}
 	return b
 }
@@ -99,6 +118,9 @@ func decodeLabel(data []byte) (l label, err error) {
 		if fields > labelFields {
 			l.lacksState, fields = r.Bool(), fields-1
 		}
+		if fields > labelFields {
+			l.sparesAfter, fields = proto.Index(r.Uint()), fields-1
+		}
 	}
 	r.Skip(fields - labelFields)
 	switch {
@@ -118,7 +140,7 @@ func (l label) successor() label {
 	if l.hasReplica() {
 		return l
 	}
-	next := label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted}
+	next := label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted, sparesAfter: l.sparesAfter}
 	if l.adoption.token == 0 { // otherwise that copy never ran
 		next.adoption = l.adoption
 	}

@@ -10,9 +10,10 @@ import (
 
 func TestLabelsAreReadWholeOrRefused(t *testing.T) {
 	plain := label{generation: 2, state: labelLive, peers: map[proto.NodeID]string{"a": "a:1"}}
-	adopted, waiting, outdated := plain, plain, plain
+	adopted, waiting, outdated, lacking, sparing := plain, plain, plain, plain, plain
+	lacking.lacksState, sparing.sparesAfter = true, 300
 	adopted.adoption, waiting.hasOldState, outdated.outdated = adoption{3, 5}, true, identity{7, [16]byte{9}}
-	for _, l := range []label{plain, adopted, waiting, outdated} {
+	for _, l := range []label{plain, adopted, waiting, outdated, lacking, sparing} {
 		read, err := decodeLabel(l.encode())
 		require.NoError(t, err)
 		require.Equal(t, l, read)

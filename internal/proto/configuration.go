@@ -143,7 +143,7 @@ func (c Configuration) Kind() EntryKind {
 //
 //	[[[id, address, role, priority, metadata, added, incarnation, intent], ...], [outgoing id, ...], Founding, [vacancy, ...],
 //	 LastRemoval, CopiedAt, Restore.From, Restore.To.Index, Restore.To.Term, Gap.After.Index, Gap.After.Term, Gap.Since, Gap.EndsSessions,
-//	 TaggedFrom, Gap.Doubted]
+//	 TaggedFrom]
 //
 // without trailing fields that are zero or empty, also within a member. So equal members have equal
 // bytes. A decided restore ends the gap, because the state of a backup may have any index.
@@ -153,8 +153,6 @@ func (c Configuration) Encode() []byte {
 	}
 	fields := 1
 	switch {
-	case c.Gap.Doubted > 0:
-		fields = 15
 	case c.TaggedFrom > 0:
 		fields = 14
 	case c.Gap != Gap{}:
@@ -207,9 +205,6 @@ func (c Configuration) Encode() []byte {
 	}
 	if fields > 13 {
 		dst = wire.AppendUint(dst, uint64(c.TaggedFrom))
-	}
-	if fields > 14 {
-		dst = wire.AppendUint(dst, uint64(c.Gap.Doubted))
 	}
 	return dst
 }
@@ -329,9 +324,6 @@ func DecodeConfiguration(index Index, data []byte) (Configuration, error) {
 	if fields >= 14 {
 		c.TaggedFrom, known = Index(r.Uint()), 14
 	}
-	if fields >= 15 {
-		c.Gap.Doubted, known = Index(r.Uint()), 15
-	}
 	r.Skip(fields - known)
 	if r.Err() != nil {
 		return Configuration{}, fmt.Errorf("%w: configuration entry %d: %w", ErrInvalidMessage, index, r.Err())
@@ -358,7 +350,7 @@ func (c Configuration) check() error {
 		return errors.New("a voter of the configuration that is left is no member")
 	case c.Index > 0 && c.Restore.From > c.Index || c.Restore.IsDecided() && (c.Restore.To.Index <= c.Index || c.Restore.To.Term > MaxTerm):
 		return errors.New("its restore is out of order")
-	case c.Gap.After.Index > MaxRestoredIndex || c.Gap.Doubted > c.Gap.After.Index:
+	case c.Gap.After.Index > MaxRestoredIndex:
 		return errors.New("its gap lies outside the indexes")
 	default:
 		return nil

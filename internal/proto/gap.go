@@ -13,10 +13,6 @@ type Gap struct {
 	After EntryID // the last entry that was kept
 	Since Index   // the entries from here up to After are known to be of its term
 
-	// Doubted is how many of the last entries that were kept are not known to have been committed. The lost members may have
-	// committed others in their place.
-	Doubted Index
-
 	EndsSessions bool // the survivor had lost them when it was recovered
 }
 
@@ -25,17 +21,6 @@ func (g Gap) End() Index { return g.After.Index + GapIndexes }
 
 // Skips reports whether an index is in the gap, or is its end. No command has such an index.
 func (g Gap) Skips(index Index) bool { return g != Gap{} && index > g.After.Index && index <= g.End() }
-
-// MayLack reports whether a command that was committed with an index may have been left behind at this gap.
-func (g Gap) MayLack(index Index) bool {
-	return g != Gap{} && index > g.After.Index-g.Doubted && index <= g.End()
-}
-
-// Continues reports whether the new history is known to have a command that was committed with an index before the gap. Of one
-// before an earlier gap it does not tell.
-func (g Gap) Continues(index Index) bool {
-	return index <= g.After.Index-g.Doubted && g.After.Index-index < GapIndexes/2
-}
 
 // Outcome returns whether an entry before the end of the gap is committed, and whether the gap tells.
 func (g Gap) Outcome(id EntryID) (committed, isKnown bool) {

@@ -53,9 +53,6 @@ type Learned struct {
 	// RecoveredFrom is the fingerprint of the snapshots that were missing at the last recovery. They may still be brought back.
 	RecoveredFrom [16]byte
 
-	// AppliedAtRecovery is the last command in a durable state before the first start after a recovery has applied any; 0: not known yet.
-	AppliedAtRecovery Index
-
 	FollowsReplica bool // the state that this incarnation has found on its host is of an earlier replica of this group
 
 	Quiet uint64 // for how many nanoseconds it has promised a leader with a lease to refuse votes; a restart may shorten the setting
@@ -74,7 +71,7 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0 || l.AppliedAtRecovery > 0 || l.FollowsReplica
+	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0 || l.FollowsReplica
 	hasRetention := hasAll || l.Retention.From > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
@@ -102,7 +99,7 @@ func (l *Learned) fields(c *codec) {
 		number(c, &l.SplitAt)
 		c.fingerprint(&l.RecoveredFrom)
 		number(c, &l.Quiet)
-		number(c, &l.AppliedAtRecovery)
+		number(c, new(Index)) // not used
 		c.flag(&l.FollowsReplica)
 	}
 }

@@ -186,6 +186,9 @@ func (g *GroupRecovery) discard(replicas []candidate, survivor candidate) {
 				"save that state, and then delete the replica", c.ID, c.findings().Check(finding.Deletion), survivor.ID))
 		case !c.Witness && LacksSnapshot(survivor.Survivor) && !LacksSnapshot(c.Survivor):
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because %s has no snapshot to start from: delete it once the group serves", c.ID, survivor.ID))
+		case !c.Witness && c.CommitIndex+1 < survivor.firstNeeded():
+			g.addWarning(fmt.Sprintf("the replica on %s is left as it is, because its state could not replace that on %s, should that be lost: "+
+				"delete it once the group serves", c.ID, survivor.ID))
 		case c.firstRetained() < survivor.firstRetained():
 			g.addWarning(fmt.Sprintf("the replica on %s is left as it is: it retains the entries from %d for a reader, and %s does not: "+
 				"read its log, and then delete it", c.ID, c.RetainedFrom, survivor.ID))

@@ -44,6 +44,7 @@ func TestPlanDeletesNoEntriesThatOnlyTheEndOfALogCovers(t *testing.T) {
 	with := func(id proto.NodeID, last, first, retained proto.Index) HostSurvivor {
 		s := hostOfFive(id, last)
 		s.Replicas[0].FirstIndex, s.Replicas[0].RetainedFrom, s.Replicas[0].Incarnation = first, retained, uint64(id[0]) // b wins a tie
+		s.Replicas[0].CommitIndex = last
 		return s
 	}
 	for name, test := range map[string]struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/raft/raft/internal/host"
@@ -57,8 +58,8 @@ func (r HostRecovery) InDir(ctx context.Context, fs vfs.FS, dir string) error {
 
 // partOf returns what is left to do for a host. If its replicas have run since they were described, other machines would follow
 // another plan.
-func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered, discarded []proto.GroupID, err error) {
-	id := present.Host
+func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered []proto.GroupID, discarded lastEntries, err error) {
+	id, discarded := present.Host, lastEntries{}
 	i := slices.IndexFunc(r.Survivors, func(s HostSurvivor) bool { return s.Host == id })
 	if i < 0 {
 		return nil, nil, fmt.Errorf("%w: host %s is not among the survivors", proto.ErrInvalidChange, id)
@@ -74,12 +75,25 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 			return nil, nil, fmt.Errorf("%w: group %d on %s has changed since it was inspected, and nothing is done: inspect all survivors again",
 				proto.ErrInvalidChange, g.Group, id)
 		case isDiscarded:
-			discarded = append(discarded, g.Group)
+			discarded[g.Group] = min(is.LastIndex, r.lastKept(g))
 		default:
 			recovered = append(recovered, g.Group)
 		}
 	}
 	return recovered, discarded, nil
+}
+
+// lastEntries has, for each group, the last entry that both a discarded replica and the survivor have. A state beyond it may be the last copy.
+type lastEntries = map[proto.GroupID]proto.Index
+
+// lastKept returns the last entry of a group's survivor. One that has been recovered by now has all.
+func (r HostRecovery) lastKept(g GroupRecovery) proto.Index {
+	for _, s := range r.Survivors {
+		if i := slices.IndexFunc(s.Replicas, func(one ReplicaSurvivor) bool { return one.Group == g.Group }); s.Host == g.Survivor && i >= 0 {
+			return s.Replicas[i].LastIndex
+		}
+	}
+	return math.MaxUint64
 }
 
 func byGroup(s HostSurvivor) map[proto.GroupID]candidate {
@@ -90,7 +104,7 @@ func byGroup(s HostSurvivor) map[proto.GroupID]candidate {
 	return replicas
 }
 
-func (r HostRecovery) change(ctx context.Context, h *host.OfflineHost, recovered, discarded []proto.GroupID) error {
+func (r HostRecovery) change(ctx context.Context, h *host.OfflineHost, recovered []proto.GroupID, discarded lastEntries) error {
 	err := Each(ctx, len(recovered), 1, r.Progress, func(_ context.Context, i int) error {
 		replica, err := h.Group(recovered[i])
 		if err == nil {
@@ -98,12 +112,12 @@ func (r HostRecovery) change(ctx context.Context, h *host.OfflineHost, recovered
 		}
 		return groupError(recovered[i], err)
 	})
-	replicas := make([]*host.Offline, len(discarded))
-	for i := 0; i < len(discarded) && err == nil; i++ {
-		replicas[i], err = h.Group(discarded[i])
+	groups, replicas := proto.SortedKeys(discarded), make([]*host.Offline, len(discarded))
+	for i := 0; i < len(groups) && err == nil; i++ {
+		replicas[i], err = h.Group(groups[i])
 	}
 	if err != nil {
 		return err
 	}
-	return h.Delete(replicas)
+	return h.Discard(replicas, discarded)
 }

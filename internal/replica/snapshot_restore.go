@@ -141,9 +141,9 @@ func checkEmptyState(c *core.Core, found *driver.RecoveredState) error {
 		found.IsPartial, found.Applied, found.Checkpoint = true, 0, proto.Checkpoint{}
 		return nil
 	}
-	return fmt.Errorf("raft: the state machine of node %s has lost data, or holds a part of a snapshot: it has made commands durable, and now reports "+
+	return fmt.Errorf("raft: the state machine of node %s %w, or holds a part of a snapshot: it has made commands durable, and now reports "+
 		"none. Give it its data back, or replace this member: "+proto.DiscardData+" and its state, and add it again. If no other member "+
-		"has the data, empty the state machine and recover the cluster from this node, whose log has all commands", c.ID())
+		"has the data, empty the state machine and recover the cluster from this node, whose log has all commands", c.ID(), errLostState)
 }
 
 // keptState returns what a DurableStateMachine has kept from an earlier process or disk. dir holds the snapshots.

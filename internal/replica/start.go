@@ -63,7 +63,6 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	if err := cmp.Or(r.resumeState(storage, d, found), r.resumeWitness(storage, d)); err != nil {
 		return nil, err
 	}
-	c.NoteAppliedAtRecovery(found.LastCommand)
 	if to, isDue := c.Jump(); isDue {
 		if err := d.CheckOldState(); err != nil {
 			return nil, err
@@ -238,7 +237,7 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 		return found, err
 	}
 	if v := c.View(); found.IsPartial && v.Snapshot == 0 && v.Last > 0 { // with an empty log, a leader may still send one
-		return found, fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots))
+		return found, proto.WithSentinel(fmt.Errorf("raft: node %s needs a snapshot, because its state machine holds part of one: %w", id, lackOfSnapshot(snapshots)), errLostState)
 	}
 	if err := checkEmptyState(c, &found); err != nil {
 		return found, err

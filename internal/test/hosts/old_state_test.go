@@ -178,6 +178,7 @@ func TestRemediesForAStateWithoutItsLog(t *testing.T) {
 			require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, []raft.GroupBackup{{Group: 1, File: file}}))
 			l.start("a")
 			for _, id := range abc[1:] {
+				l.remove(id, 1)
 				require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(id)))
 			}
 			l.requireGoesOn(abc...)
@@ -197,11 +198,22 @@ func TestGroupThatHasBegunAnewDiscardsNoState(t *testing.T) {
 			l.unmount("a", "b")
 			l.create("a", 1, "a")
 			l.write(1, commands, []byte("new"))
-			require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
-			require.ErrorIs(t, l.node("b", 1).Err(), raft.ErrOtherDisk)
-			require.ErrorContains(t, l.node("b", 1).Err(), remedy)
-			require.Equal(t, written, l.of("b", 1).Seen())
+			l.requireRefuses("b", written)
 		})
+	}
+}
+
+// requireRefuses requires that a host keeps its state when group 1 adds it, and never says that its replica was removed.
+func (l *ledgers) requireRefuses(id raft.NodeID, state []string) {
+	l.t.Helper()
+	require.ErrorContains(l.t, l.leading(1).AddVoter(l.context(), fixture.Member(id)), remedy)
+	for range 2 {
+		l.eventually("the replica has stopped", func() bool { return l.has(id, 1) && l.node(id, 1).Err() != nil })
+		require.ErrorIs(l.t, l.node(id, 1).Err(), raft.ErrOtherDisk)
+		require.ErrorContains(l.t, l.node(id, 1).Err(), remedy)
+		require.Equal(l.t, state, l.of(id, 1).Seen())
+		l.stop(id)
+		l.start(id)
 	}
 }
 
@@ -309,29 +321,23 @@ func TestRestoredGroupKeepsNewerStates(t *testing.T) {
 		l.begin(1, abc...)
 		backups, err := l.host("a").Backup(l.context(), dir)
 		require.NoError(t, err)
-		l.stop("c")
-		l.requireGoesOn("a", "b")
+		l.requireGoesOn(abc...)
 		newer := l.of("a", 1).Seen()
-		l.stop("a", "b")
+		l.stop(abc...)
 		for _, id := range abc {
 			l.machines[id].disk = vfs.NewMemory()
 		}
 		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
 		l.start(abc...)
-		requireKept := func(id raft.NodeID) {
-			l.eventually("the replica has stopped", func() bool { return l.has(id, 1) && l.node(id, 1).Err() != nil })
-			require.ErrorIs(t, l.node(id, 1).Err(), raft.ErrOtherDisk)
-			require.ErrorContains(t, l.node(id, 1).Err(), "keeps a newer state")
-			require.Equal(t, newer, l.of(id, 1).Seen())
-		}
-		requireKept("a")
+		l.eventually("the replica has stopped", func() bool { return l.has("a", 1) && l.node("a", 1).Err() != nil })
+		require.ErrorIs(t, l.node("a", 1).Err(), raft.ErrOtherDisk)
+		require.ErrorContains(t, l.node("a", 1).Err(), "keeps a newer state")
+		require.Equal(t, newer, l.of("a", 1).Seen())
 
 		l.stop("a")
 		l.put("a", 1, nil)
 		l.start("a")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), "the backup has all that c had")
-		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
-		requireKept("b")
+		l.requireRefuses("b", newer)
 	})
 }
 
@@ -347,9 +353,7 @@ func TestRecoveredGroupKeepsANewerState(t *testing.T) {
 		l.machines["c"].disk = vfs.NewMemory()
 		require.NoError(t, l.recoverHost("a", l.describe("a")))
 		l.start("a", "c")
-		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		require.ErrorContains(t, l.node("c", 1).Err(), "keeps a newer state")
-		require.Equal(t, newer, l.of("c", 1).Seen())
+		l.requireRefuses("c", newer)
 
 		l.remove("c", 1)
 		require.NoError(t, l.leading(1).EnsureMember(l.context(), fixture.Member("c")))
@@ -359,7 +363,13 @@ func TestRecoveredGroupKeepsANewerState(t *testing.T) {
 
 func TestPlanCountsOnNoReplicaThatHasLostItsState(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+	for _, configure := range []func(*raft.HostConfig){nil, wholeLogs} {
+		planCountsOnNoLostState(t, configure)
+	}
+}
+
+func planCountsOnNoLostState(t *testing.T, configure func(*raft.HostConfig)) {
+	withLedgers(t, 3, configure, func(t *testing.T, l *ledgers) {
 		l.begin(1, abc...)
 		l.write(1, 20, []byte("more"))
 		time.Sleep(convergeTime)
@@ -405,20 +415,6 @@ func TestRecoveredGroupKeepsAStateThatItsLogOnlySeemsToCover(t *testing.T) {
 		l.start("a", "c")
 		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
 		require.Equal(t, newer, l.of("c", 1).Seen())
-	})
-}
-
-// The commit index on the survivor's disk lags, but its state shows that it has all.
-func TestRecoveredGroupReplacesAStateThatItHas(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.stop(abc...)
-		l.machines["c"].disk = vfs.NewMemory()
-		require.NoError(t, l.recoverHost("a", l.describe("a")))
-		l.start("a", "c")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		l.requireGoesOn("a", "c")
 	})
 }
 

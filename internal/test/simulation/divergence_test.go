@@ -376,6 +376,9 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 	}
 	wrong.takeSnapshot(func(proto.Index, error) {})
 	wait(heartbeatInterval)
+	if s.random.IntN(3) == 0 && members.Witness() == "" && leader == s.leader() {
+		return s.leaveOnlyVote(wrong, behind, stop)
+	}
 	if s.random.IntN(2) == 0 {
 		wrong.kill()
 		wrong.start()
@@ -407,4 +410,42 @@ func (s *simulation) leaveToDiverged(stop func() bool) error {
 		return nil
 	}
 	return s.awaitConvergence(done, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }), stop)
+}
+
+// leaveOnlyVote has an operator insist that a member with a wrong state is the only voter. It must give no vote to a learner that needs
+// its snapshot, because nothing would be committed any more. The other learners get their votes back, and one of them takes over.
+func (s *simulation) leaveOnlyVote(wrong *node, behind []*node, stop func() bool) error {
+	wait := func(d time.Duration) { s.world.RunUntil(s.world.Now()+d, stop) }
+	setRole := func(role proto.MemberRole, isChosen func(*node) bool) {
+		o := operator{s, s.leader(), s.random}
+		if o.leader == nil {
+			return
+		}
+		var changes []proto.MemberChange
+		for _, m := range o.configuration().Members {
+			if m.Role != role && isChosen(s.nodes[wrong.numberOf(m.ID)]) {
+				m.Role = role
+				changes = append(changes, proto.MemberChange{Kind: proto.ChangeUpdate, Member: m, Force: role == proto.Learner})
+			}
+		}
+		o.ask(0, changes, o.counting("changes around a diverged only voter"))
+		wait(4 * electionTimeout)
+	}
+	isBehind := func(n *node) bool { return slices.Contains(behind, n) }
+	setRole(proto.Learner, func(n *node) bool { return n != wrong })
+	for _, n := range behind {
+		n.start()
+	}
+	wait(2 * electionTimeout)
+	setRole(proto.Voter, isBehind)
+	if !stop() && wrong.driver != nil && !s.isStable() {
+		return fmt.Errorf("liveness: a change waits for the snapshot of a diverged leader: %s", s)
+	}
+	setRole(proto.Voter, func(n *node) bool { return !isBehind(n) && slices.Contains(s.healthyDataMembers(), n) })
+	s.divergence.isStaged = false
+	fresh, err := s.awaitFreshCommand(stop)
+	if err != nil {
+		return err
+	}
+	return s.awaitConvergence(fresh, slices.ContainsFunc(s.nodes, func(n *node) bool { return n.keptAway }), stop)
 }

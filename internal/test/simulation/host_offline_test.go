@@ -37,7 +37,7 @@ func (m *hostMachine) checkOfflineJobs() {
 		require(o.CheckRestore(last), iofs.ErrExist, "a restore over a replica")
 		batches = append(batches, proto.SaveBatch{HardState: state, Compacted: first, Commit: first.Index})
 	}
-	require(h.Delete(replicas), nil, "the deletion")
+	require(h.Discard(replicas, nil), nil, "the deletion")
 	for _, o := range replicas {
 		require(o.CheckReplica(), proto.ErrNoData, "the use of a deleted replica")
 		require(o.CheckRestore(last), nil, "a restore over a tombstone")

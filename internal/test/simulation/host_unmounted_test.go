@@ -87,15 +87,27 @@ func (r *hostRun) runPrograms() {
 	last.peers = peers
 	wait(4)
 	for _, g := range r.groups {
-		for commands := r.random.IntN(40); commands > 0 && g.leader() != nil && g.settings.durable; commands-- { // so that it may outgrow the old states
+		for commands := r.random.IntN(150); commands > 0 && g.leader() != nil && g.settings.durable; commands-- { // so that it may outgrow the old states
 			g.commitsSoon(r.hasFailed)
 		}
 		if leader := g.leader(); leader != nil && g.settings.durable && !g.changing() {
 			operator{g, leader, r.random}.addReplica(func() {})
+			for _, n := range g.nodes {
+				if n.inheritsState && n.tenant == nil && n.host.shared != nil && r.random.IntN(2) == 0 {
+					n.create(g.peers)
+				}
+			}
 		}
 	}
 	r.backUp()
 	wait(3)
+	for _, m := range r.machines {
+		if m.count(func(n *node) bool { return n.inheritsState }) > 0 && m.count(func(n *node) bool { return !n.inheritsState && n.last > 0 && n.settings.durable }) == 0 {
+			m.wipe() // its volume is missing again
+			m.start()
+			wait(6)
+		}
+	}
 	for _, m := range r.machines {
 		m.crash(vfs.CrashKill, 0)
 	}

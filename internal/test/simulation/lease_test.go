@@ -123,11 +123,11 @@ func TestLeasesWithinTheBoundAreNotStale(t *testing.T) {
 func TestSoleVoterWaitsForTheLeaseAfterARestart(t *testing.T) {
 	t.Parallel()
 	restarts := 0
-	for seed := range testenv.Size[uint64](4, 10) {
+	for seed := uint64(0); seed < testenv.Size[uint64](4, 10) || restarts == 0; seed++ {
+		require.Less(t, seed, uint64(50), "no voter has restarted at once")
 		s := newLeaseRun(100+seed, sim.Fault{Kind: sim.LeaveOne, Seed: seed},
 			sim.Fault{At: 3 * time.Second / 2, Kind: sim.Promote}, sim.Fault{At: 2 * time.Second, Kind: sim.Promote})
 		require.NoError(t, s.run(), "seed %d", s.seed)
 		restarts += s.world.Counts()["changes that left one voter, which restarted at once"]
 	}
-	require.Positive(t, restarts)
 }

@@ -69,6 +69,8 @@ var requiredRareEvents = []string{
 	"nodes stopped before a backup was staged", "restores refused amid an update", "wrong states that an operator accepted",
 	"ids that came back as the other kind", "retentions lost to a rescue",
 	"repeats from before a restart that a feed left out", "readers that met sessions from before a restart",
+	"first starts after a recovery that failed", "recoveries that did without their snapshots", "recoveries that needed their snapshots back",
+	"tagged names of sessions checked", "changes around a diverged only voter",
 }
 
 // requiredHostEvents must all occur within a hundred runs of hosts.
@@ -121,7 +123,7 @@ var requiredRareHostEvents = []string{
 var requiredRareSharedEvents = []string{
 	"witnesses that led", "second witnesses refused", "witnesses removed for a restore", "commands refused by a full witness",
 	"witnesses that were filled", "demotions that relieved a witness", "leaders lost beside a full witness",
-	"retentions lost to a snapshot", "retentions lost to a restore", "retentions lost to a lack of space",
+	"retentions lost to a snapshot", "retentions lost to a restore", "retentions lost to a lack of space", "processes that ended amid a trial",
 }
 
 // wardEvents must all occur within a thousand runs of either kind.

@@ -245,5 +245,6 @@ func TestTicketGivesNoVoteAfterARemoval(t *testing.T) {
 		c.Start("c")
 		fixture.Idle(time.Minute)
 		require.Equal(t, "a:voter b:voter c:learner ", c.Roles("a"))
+		require.Empty(t, c.Status("c").Reason)
 	})
 }

@@ -1,0 +1,213 @@
+package hosts_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
+)
+
+func (*ledger) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
+	var l ledger
+	err := json.NewDecoder(r).Decode(&l.state)
+	return l.state.Index, err
+}
+
+// beginAnew leaves b with the last copy of group 1, which has begun anew on a, and has passed the index of that copy.
+func (l *ledgers) beginAnew() {
+	l.begin(1, "a")
+	require.NoError(l.t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+	l.await(1, written, "b")
+	l.put("a", 1, nil)
+	l.unmount("a", "b")
+	l.create("a", 1, "a")
+	l.write(1, 50, []byte("new"))
+}
+
+func wholeLogs(c *raft.HostConfig) {
+	admitAll(c)
+	c.SnapshotEntries, c.TrailingEntries = 0, 0
+}
+
+// A slot for the host would be the proof for its next replica.
+func TestRefusedReplicaLeavesNoProof(t *testing.T) {
+	t.Parallel()
+	b := fixture.Member("b")
+	for how, add := range map[string]func(*ledgers){
+		"AddLearner":   func(l *ledgers) { require.ErrorContains(l.t, l.leading(1).AddLearner(l.context(), b), remedy) },
+		"EnsureMember": func(l *ledgers) { require.ErrorContains(l.t, l.leading(1).EnsureMember(l.context(), b), remedy) },
+		"Create":       func(l *ledgers) { l.create("b", 1, "a") },
+		"before it runs": func(l *ledgers) {
+			l.stop("b")
+			require.NoError(l.t, l.leading(1).AddLearner(l.context(), b))
+			l.start("b")
+		},
+	} {
+		t.Run(how, func(t *testing.T) {
+			withLedgers(t, 2, admitAll, func(t *testing.T, l *ledgers) {
+				l.beginAnew()
+				add(l)
+				time.Sleep(convergeTime)
+				l.unmount("b")
+				time.Sleep(convergeTime)
+				require.Equal(t, written, l.of("b", 1).Seen())
+			})
+		})
+	}
+}
+
+// The deletion of a replica gives up no state that its group has not reached.
+func TestShorterGroupDiscardsNoStateOfADeletedReplica(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, "b")
+		l.remove("b", 1)
+		l.create("a", 1, "a")
+		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+		require.ErrorIs(t, l.node("b", 1).Err(), raft.ErrOtherDisk)
+		require.Equal(t, written, l.of("b", 1).Seen())
+	})
+}
+
+func TestRecoveryOfAGroupThatHasBegunAnewDiscardsNoState(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.beginAnew()
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.stop("a", "c")
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		l.start("a")
+		l.requireRefuses("b", written)
+	})
+}
+
+func TestRestoreOfAGroupThatHasBegunAnewDiscardsNoState(t *testing.T) {
+	t.Parallel()
+	dir := testenv.TempDir(t)
+	withLedgers(t, 2, admitAll, func(t *testing.T, l *ledgers) {
+		l.beginAnew()
+		backups, err := l.host("a").Backup(l.context(), dir)
+		require.NoError(t, err)
+		l.stop("a")
+		l.machines["a"].disk = vfs.NewMemory()
+		l.put("a", 1, nil)
+		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
+		l.start("a")
+		l.requireRefuses("b", written)
+	})
+}
+
+// c has an older copy of its directory, and the only copy of the last write in its database.
+func TestPlanGivesUpNoStateThatIsNewerThanItsLog(t *testing.T) {
+	t.Parallel()
+	five := []raft.NodeID{"a", "b", "c", "d", "e"}
+	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		l.makeLeader(1, "b")
+		l.stop("c")
+		older := l.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
+		l.start("c")
+		l.propose(1, "a has this")
+		time.Sleep(electionTimeout)
+		l.stop("a")
+		l.propose(1, "a lacks this")
+		time.Sleep(electionTimeout)
+		newer := l.of("c", 1).Seen()
+		require.Contains(t, newer, "a lacks this")
+		l.stop("b", "c", "d", "e")
+		l.machines["c"].disk = older
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		l.start("a", "c")
+		l.requireRefuses("c", newer)
+	})
+}
+
+// The survivor keeps an entry that it does not know to be committed, and the group is idle afterwards.
+func TestWipedMemberOfARecoveredGroupHeals(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.makeLeader(1, "a")
+		l.network.Isolate("a")
+		l.node("a", 1).ProposeAsync([]byte("6"), func(raft.Result, error) {})
+		time.Sleep(heartbeat)
+		l.stop(abc...)
+		l.network.Heal()
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		for _, id := range abc[1:] {
+			l.machines[id].disk = vfs.NewMemory()
+			l.put(id, 1, nil)
+		}
+		l.start(abc...)
+		for _, id := range abc[1:] {
+			require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(id)))
+		}
+		l.await(1, l.of("a", 1).Seen(), abc...)
+		l.wipe("c")
+		time.Sleep(3 * convergeTime)
+		require.Equal(t, l.of("a", 1).Seen(), l.of("c", 1).Seen())
+		require.NoError(t, l.node("c", 1).Err())
+	})
+}
+
+func TestRecoveryJumpsBeyondARestoreThatItHasMissed(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, wholeLogs, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.makeLeader(1, "a")
+		time.Sleep(electionTimeout)
+		l.stop("c")
+		var backup bytes.Buffer
+		state, _ := l.of("a", 1).Snapshot()
+		index, _ := l.of("a", 1).AppliedIndex()
+		require.NoError(t, raft.WriteBackup(&backup, raft.EntryID{Index: index, Term: 1}, bytes.NewReader(state)))
+		_, err := l.leading(1).Restore(l.context(), &backup)
+		require.NoError(t, err)
+		seen, err := l.leading(1).Propose(l.context(), []byte("seen by the reader"))
+		require.NoError(t, err)
+		l.stop("a", "b")
+		require.NoError(t, l.recoverHost("c", l.describe("c")))
+		l.start("c")
+		reader := fixture.StartReader(t, l.leading(1), seen.Index+1)
+		next, err := l.leading(1).Propose(l.context(), []byte("new"))
+		require.NoError(t, err)
+		time.Sleep(convergeTime)
+		require.Greater(t, next.Index, seen.Index)
+		_, err = reader.Result()
+		require.ErrorIs(t, err, raft.ErrCompacted)
+	})
+}
+
+// The survivor has lost its database since its last start, which no plan can see.
+func TestPlanKeepsAReplicaWhoseStateCouldNotContinueTheSurvivor(t *testing.T) {
+	t.Parallel()
+	five := []raft.NodeID{"a", "b", "c", "d", "e"}
+	withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		l.stop("c")
+		time.Sleep(convergeTime)
+		for range 20 {
+			l.propose(1, "more")
+			time.Sleep(electionTimeout)
+		}
+		l.stop("a", "b", "d", "e")
+		l.put("a", 1, nil)
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		require.NoError(t, l.recoverHost("c", l.describe("c")))
+		l.start("c")
+		l.requireGoesOn("c")
+	})
+}
