@@ -123,6 +123,7 @@ type Settings struct {
 
 	// OldState is the last command in the state of an earlier replica, which the state machine held at the start; 0: none.
 	OldState proto.Index
+	GivenUp  proto.GivenUp // with that replica
 }
 
 // ballot is the answer of a peer in the current election or pre-election.

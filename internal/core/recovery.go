@@ -67,14 +67,6 @@ func (c *Core) NoteSyncedCommands() {
 	}
 }
 
-// NoteEarlierReplica records that the group has counted on an earlier replica of this host, or that the host has deleted one.
-func (c *Core) NoteEarlierReplica() {
-	if !c.learned.FollowsReplica {
-		c.learned.FollowsReplica = true
-		c.NoteChange()
-	}
-}
-
 // UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
 func (c *Core) UnprovenStateError() error {
 	s := &c.settings

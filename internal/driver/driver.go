@@ -53,6 +53,7 @@ type Driver struct {
 	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them, if they differ from this node's
 	refused      uint64                         // how many requests were refused
 	missedUntil  time.Duration                  // its cluster counts as existing until then: it has addressed an earlier incarnation
+	missedBy     proto.Header                   // the last cluster that has, see [clusterOf]
 	work         Work
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise
@@ -123,8 +124,6 @@ type Settings struct {
 	TicketAddresses   map[proto.NodeID]string // the addresses in the ticket of a repair
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
 	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
-	ReplacesLostDisk  bool                    // a leader that has missed an earlier replica on this host has opened this one
-	DeletedUpTo       proto.Index             // the deletion of an earlier replica has given up a state up to this entry
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration

@@ -12,13 +12,13 @@ import (
 // last copy of its commands, and being admitted does not prove that it is not: the group may have begun anew elsewhere. So the
 // task waits until the group has committed as far as the old state reaches.
 //
-// An index alone is no proof either, because a new group soon passes any. The group must have counted on an earlier replica of
-// this host, or the host must have deleted one. Until then the replica does not let itself be added, because its slot would be
-// that proof for the next one. And the entry that admits this incarnation is written after the old state was. If it is committed
-// with an index that the old state covers, the group has another history, and never gets these commands.
+// An index alone is no proof either, because a new group soon passes any. So the replica names its incarnation only to a cluster that
+// counts on an earlier one, or to which a deletion has given the state up. No other gets a slot for this host, which would be that
+// proof for the next replica. A recovery makes another cluster.
 //
-// A group that was recovered or restored lacks what lies in its gap. An operator who has deleted the replica has chosen that
-// group's state over it.
+// The entry that admits this incarnation is written after the old state was. If it is committed with an index that the old state
+// covers, the group has another history, and never gets these commands. A group that was recovered or restored lacks what lies
+// in its gap. An operator who has deleted the replica has chosen that group's state over it.
 
 func (d *Driver) holdsOldState() bool {
 	return d.compaction.beganOld && d.applied <= core.BootstrapIndex
@@ -37,26 +37,19 @@ func (d *Driver) needsProof() bool {
 }
 
 func (d *Driver) isOldStateSuperseded() bool {
-	return d.isOldStateGivenUp() && proto.HistoryOf(d.core.Term()) > 0
+	return d.core.Settings().GivenUp == proto.AnyState && proto.HistoryOf(d.core.Term()) > 0
 }
 
-func (d *Driver) isOldStateGivenUp() bool {
-	return d.core.Settings().OldState <= d.settings.DeletedUpTo
-}
-
-// followsReplica reports whether the old state is known to be that of an earlier replica of this group.
-func (d *Driver) followsReplica(now time.Duration) bool {
-	return d.core.Learned().FollowsReplica || d.settings.ReplacesLostDisk || d.isOldStateGivenUp() || d.HasLostDisk(now)
-}
-
-// checkMayBeAdded refuses the question for this incarnation, unless the group may replace the old state.
-func (d *Driver) checkMayBeAdded(now time.Duration, question *proto.VoteRequest) error {
-	c := d.core
-	named, _ := proto.FindIncarnation(proto.ListedMembers(question), c.ID())
-	if !d.holdsOldState() || d.followsReplica(now) || question.Added > 0 || proto.IncarnationsDiffer(named, c.Settings().Incarnation) {
+// checkMayBeAdded refuses the question for this incarnation, unless the cluster that asks may replace the old state.
+func (d *Driver) checkMayBeAdded(question *proto.VoteRequest) error {
+	s := d.core.Settings()
+	named, _ := proto.FindIncarnation(proto.ListedMembers(question), s.ID)
+	countsOnEarlier := question.Added > 0 || proto.IncarnationsDiffer(named, s.Incarnation) || d.missedBy == clusterOf(question.Header)
+	isOwn := s.Fingerprint != [16]byte{} // it has joined a cluster, and refuses all others
+	if countsOnEarlier || isOwn || s.GivenUp.Covers(s.OldState, question.Founding) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", proto.ErrCannotFollow, proto.ErrorText(c.UnprovenStateError()))
+	return fmt.Errorf("%w: %s", proto.ErrCannotFollow, proto.ErrorText(d.core.UnprovenStateError()))
 }
 
 // CheckOldState returns an error if the old state has commands that a recovery or a restore has left behind.
@@ -78,18 +71,15 @@ func (d *Driver) restoresByItself() bool {
 // keepsOldState reports whether the applier must get no task. It stops a node whose group lacks the old state.
 func (d *Driver) keepsOldState(now time.Duration) bool {
 	c, old := d.core, d.core.Settings().OldState
-	if old > 0 && d.holdsOldState() && d.followsReplica(now) {
-		c.NoteEarlierReplica() // nothing shows it after the admission
-	}
 	if !d.needsProof() {
 		return false
 	}
-	committed, follows, err := c.ConfigurationAt(c.Commit()), c.Learned().FollowsReplica, d.CheckOldState()
-	if err == nil && c.Counts(committed) && (!follows || committed.Index <= old) {
+	committed, err := c.ConfigurationAt(c.Commit()), d.CheckOldState()
+	if err == nil && c.Counts(committed) && committed.Index <= old {
 		err = c.UnprovenStateError()
 	}
 	if err != nil {
 		_ = c.Fail(err)
 	}
-	return err != nil || !follows || d.backlog.Reachable(d.position(now)) < old
+	return err != nil || d.backlog.Reachable(d.position(now)) < old
 }

@@ -79,7 +79,7 @@ func addressIn(request proto.PeerRequest) string {
 func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.PeerRequest) {
 	c, h := d.core, proto.HeaderOf(request)
 	if proto.ShowsElection(h) {
-		d.noteMissed(now)
+		d.noteMissed(now, h)
 	}
 	beat, isBeat := request.(*proto.Heartbeat)
 	if !isBeat || proto.CheckRequest(beat) != nil {
@@ -166,10 +166,10 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 		}
 		return
 	}
-	if err := d.checkMayBeAdded(now, r); err != nil {
+	if err := d.checkMayBeAdded(r); err != nil {
 		d.refuse(now, r.From, e.Respond, err)
 	} else if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a lost incarnation too
-		d.noteMissed(now)
+		d.noteMissed(now, r.Header)
 		d.recordLeaderOfHeartbeat(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
 	}
 }

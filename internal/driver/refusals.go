@@ -10,8 +10,13 @@ import (
 // What a driver remembers and logs about the peers that it turns away.
 
 // noteMissed records that a cluster has counted on another incarnation of this node.
-func (d *Driver) noteMissed(now time.Duration) {
-	d.missedUntil = now + 10*d.core.ElectionTimeout()
+func (d *Driver) noteMissed(now time.Duration, by proto.Header) {
+	d.missedUntil, d.missedBy = now+10*d.core.ElectionTimeout(), clusterOf(by)
+}
+
+// clusterOf returns the fields of a header that tell its cluster from one that was recovered, or has begun anew.
+func clusterOf(h proto.Header) proto.Header {
+	return proto.Header{Fingerprint: h.Fingerprint, Founding: h.Founding}
 }
 
 // refuse answers a request with an error.

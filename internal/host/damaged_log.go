@@ -99,8 +99,12 @@ func (l label) afterDamage(k wal.KeyRemains, latestDir uint64) label {
 	case !s.Removed && (latestDir == l.generation || isLone(s)): // no leader could open a sole member again
 		l.state = labelLive // its activation may be lost
 	default: // no leader would repair it, or its tombstone is lost, or it had no file to keep
-		l = l.tombstone()
-		l.replacesLostDisk, l.sparesAfter = true, sparesAll
+		var spare proto.Index // of its state; one that was a member may have entries that a survivor lacks
+		if s.Removed {
+			spare = max(proto.Index(k.Last), lastConfiguration(s).Index)
+		}
+		l = l.discard(spare, foundingOf(s))
+		l.replacesLostDisk = true
 	}
 	return l
 }

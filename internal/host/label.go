@@ -12,9 +12,9 @@ import (
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
 //	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation,
-//	 has old state, outdated incarnation, outdated fingerprint, lacks state, spares after]
+//	 has old state, outdated incarnation, outdated fingerprint, lacks state, discarded up to, discarded for]
 //
-// The token and the incarnation are those of an adoption. The last two fields are left out if they are zero. So are then the three
+// The token and the incarnation are those of an adoption. The last three fields are left out if they are zero. So are then the three
 // before them, and then those two.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
@@ -37,20 +37,22 @@ type label struct {
 
 	lacksState bool // at the replica's last start its durable state lacked entries that the log has dropped
 
-	// sparesAfter is the last entry of a state that the last deletion has given up, if the library has decided on it: that sees
-	// the log, and the state may be newer. It is 0 after the deletion by an operator.
-	sparesAfter proto.Index
+	discarded proto.GivenUp // with the last replica that was deleted; zero if an operator has done that
 }
 
-// sparesAll is the sparesAfter that gives up no command, because a log begins with a configuration.
-const sparesAll proto.Index = 1
+// discard returns the label that follows a deletion on which the library has decided.
+func (l label) discard(upTo proto.Index, founding uint64) label {
+	l = l.tombstone()
+	l.discarded = proto.GivenUp{UpTo: max(upTo, 1), Founding: founding} // entry 1 is no command
+	return l
+}
 
-// deletedUpTo returns the last entry of an old state that was given up with an earlier replica.
-func (l label) deletedUpTo() proto.Index {
-	if l.generation <= 1 || l.replacesLostDisk {
-		return 0
+// givenUp returns which old state a replica may replace, although its group does not count on an earlier one.
+func (l label) givenUp() proto.GivenUp {
+	if l.generation <= 1 {
+		return proto.GivenUp{}
 	}
-	return cmp.Or(l.sparesAfter, proto.PartialState)
+	return cmp.Or(l.discarded, proto.AnyState)
 }
 
 // labelState says what has become of a group's last replica. The numbers are part of the format.
@@ -62,12 +64,12 @@ const (
 	labelAdopting labelState = 3 // the inactive copy of an adoption or a restore
 )
 
-const labelFields, adoptionFields, findingFields, stateFields = 5, 2, 3, 2
+const labelFields, adoptionFields, findingFields, stateFields = 5, 2, 3, 3
 
 func (l label) encode() []byte {
 	fields := labelFields
 	switch {
-	case l.lacksState || l.sparesAfter > 0:
+	case l.lacksState || l.discarded.UpTo > 0:
 		fields += adoptionFields + findingFields + stateFields
 	case l.hasOldState || l.outdated != (identity{}):
 		fields += adoptionFields + findingFields
@@ -86,7 +88,7 @@ func (l label) encode() []byte {
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.incarnation), l.outdated.fingerprint[:])
 	}
 	if fields > labelFields+adoptionFields+findingFields {
-		b = wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.sparesAfter))
+		b = wire.AppendUint(wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.discarded.UpTo)), l.discarded.Founding)
 	}
 	return b
 }
@@ -118,8 +120,8 @@ func decodeLabel(data []byte) (l label, err error) {
 		if fields > labelFields {
 			l.lacksState, fields = r.Bool(), fields-1
 		}
-		if fields > labelFields {
-			l.sparesAfter, fields = proto.Index(r.Uint()), fields-1
+		if fields >= labelFields+2 {
+			l.discarded, fields = proto.GivenUp{UpTo: proto.Index(r.Uint()), Founding: r.Uint()}, fields-2
 		}
 	}
 	r.Skip(fields - labelFields)
@@ -140,7 +142,7 @@ func (l label) successor() label {
 	if l.hasReplica() {
 		return l
 	}
-	next := label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted, sparesAfter: l.sparesAfter}
+	next := label{generation: l.generation + 1, state: labelLive, exists: l.state == labelDeleted, discarded: l.discarded}
 	if l.adoption.token == 0 { // otherwise that copy never ran
 		next.adoption = l.adoption
 	}

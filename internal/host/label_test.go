@@ -11,7 +11,7 @@ import (
 func TestLabelsAreReadWholeOrRefused(t *testing.T) {
 	plain := label{generation: 2, state: labelLive, peers: map[proto.NodeID]string{"a": "a:1"}}
 	adopted, waiting, outdated, lacking, sparing := plain, plain, plain, plain, plain
-	lacking.lacksState, sparing.sparesAfter = true, 300
+	lacking.lacksState, sparing.discarded = true, proto.GivenUp{UpTo: 300, Founding: 7}
 	adopted.adoption, waiting.hasOldState, outdated.outdated = adoption{3, 5}, true, identity{7, [16]byte{9}}
 	for _, l := range []label{plain, adopted, waiting, outdated, lacking, sparing} {
 		read, err := decodeLabel(l.encode())

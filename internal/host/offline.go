@@ -78,14 +78,9 @@ func (h *OfflineHost) Replicas() (replicas []*Offline, err error) {
 // Number returns that of the group.
 func (o *Offline) Number() proto.GroupID { return o.group }
 
-// Discard deletes the replicas that a plan gives up, with one write. That gives up no state beyond the entry in upTo.
-func (h *OfflineHost) Discard(replicas []*Offline, upTo map[proto.GroupID]proto.Index) error {
-	err := h.relabel(replicas, func(o *Offline) label {
-		l := o.label.tombstone()
-		l.sparesAfter = max(upTo[o.group], sparesAll)
-		return l
-	})
-	if err != nil {
+// Discard deletes the replicas that a plan gives up, with one write.
+func (h *OfflineHost) Discard(replicas []*Offline, states map[proto.GroupID]proto.GivenUp) error {
+	if err := h.relabel(replicas, func(o *Offline) label { return o.label.discard(states[o.group].UpTo, states[o.group].Founding) }); err != nil {
 		return err
 	}
 	return h.removeFiles(replicas)

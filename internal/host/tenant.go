@@ -147,7 +147,7 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	s.Procedures.MayHaveLostDisk = s.Procedures.Join && len(t.label.peers) == 0 && t.label.generation == 1 // a deleted one does not return unasked
 	s.Core.IsInvited = s.Core.Join && len(t.label.peers) == 0 && t.origin != byCreate
 	s.Core.Repairs = s.Core.Repairs && (t.isAsked() || t.removedAt() == 0) // no leader would agree
-	s.Procedures.IsHosted, s.Driver.ReplacesLostDisk, s.Driver.DeletedUpTo = true, t.label.replacesLostDisk, t.label.deletedUpTo()
+	s.Procedures.IsHosted, s.Core.GivenUp = true, t.label.givenUp()
 	s.Driver.AsksToVote = s.Driver.AsksToVote && !t.label.replacesLostDisk
 }
 

@@ -53,8 +53,6 @@ type Learned struct {
 	// RecoveredFrom is the fingerprint of the snapshots that were missing at the last recovery. They may still be brought back.
 	RecoveredFrom [16]byte
 
-	FollowsReplica bool // the state that this incarnation has found on its host is of an earlier replica of this group
-
 	Quiet uint64 // for how many nanoseconds it has promised a leader with a lease to refuse votes; a restart may shorten the setting
 
 	IsWitness bool // this incarnation is; see [witnessMark]
@@ -71,7 +69,7 @@ func (l *Learned) fields(c *codec) {
 	c.fingerprint(&l.AskedBy)
 	c.flag(&l.IsAlone)
 	c.flag(&l.KeepsSessions)
-	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0 || l.FollowsReplica
+	hasAll := c.reading || l.HasSyncedCommands || l.SplitAt > 0 || l.RecoveredFrom != [16]byte{} || l.Quiet > 0
 	hasRetention := hasAll || l.Retention.From > 0
 	hasRemoval := hasRetention || l.DismissedAt > 0 || l.Inviter != ""
 	hasName := hasRemoval || l.FirstName != ""
@@ -99,8 +97,6 @@ func (l *Learned) fields(c *codec) {
 		number(c, &l.SplitAt)
 		c.fingerprint(&l.RecoveredFrom)
 		number(c, &l.Quiet)
-		number(c, new(Index)) // not used
-		c.flag(&l.FollowsReplica)
 	}
 }
 

@@ -58,8 +58,8 @@ func (r HostRecovery) InDir(ctx context.Context, fs vfs.FS, dir string) error {
 
 // partOf returns what is left to do for a host. If its replicas have run since they were described, other machines would follow
 // another plan.
-func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered []proto.GroupID, discarded lastEntries, err error) {
-	id, discarded := present.Host, lastEntries{}
+func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered []proto.GroupID, discarded givenUp, err error) {
+	id, discarded := present.Host, givenUp{}
 	i := slices.IndexFunc(r.Survivors, func(s HostSurvivor) bool { return s.Host == id })
 	if i < 0 {
 		return nil, nil, fmt.Errorf("%w: host %s is not among the survivors", proto.ErrInvalidChange, id)
@@ -75,7 +75,7 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 			return nil, nil, fmt.Errorf("%w: group %d on %s has changed since it was inspected, and nothing is done: inspect all survivors again",
 				proto.ErrInvalidChange, g.Group, id)
 		case isDiscarded:
-			discarded[g.Group] = min(is.LastIndex, r.lastKept(g))
+			discarded[g.Group] = proto.GivenUp{UpTo: min(is.LastIndex, r.lastKept(g)), Founding: is.members.Founding}
 		default:
 			recovered = append(recovered, g.Group)
 		}
@@ -83,8 +83,8 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 	return recovered, discarded, nil
 }
 
-// lastEntries has, for each group, the last entry that both a discarded replica and the survivor have. A state beyond it may be the last copy.
-type lastEntries = map[proto.GroupID]proto.Index
+// givenUp has the states of the discarded replicas, as far as both their logs and the survivors reach. A newer one may be the last copy.
+type givenUp = map[proto.GroupID]proto.GivenUp
 
 // lastKept returns the last entry of a group's survivor. One that has been recovered by now has all.
 func (r HostRecovery) lastKept(g GroupRecovery) proto.Index {
@@ -104,7 +104,7 @@ func byGroup(s HostSurvivor) map[proto.GroupID]candidate {
 	return replicas
 }
 
-func (r HostRecovery) change(ctx context.Context, h *host.OfflineHost, recovered []proto.GroupID, discarded lastEntries) error {
+func (r HostRecovery) change(ctx context.Context, h *host.OfflineHost, recovered []proto.GroupID, discarded givenUp) error {
 	err := Each(ctx, len(recovered), 1, r.Progress, func(_ context.Context, i int) error {
 		replica, err := h.Group(recovered[i])
 		if err == nil {

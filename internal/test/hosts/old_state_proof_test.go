@@ -33,6 +33,8 @@ func (l *ledgers) beginAnew() {
 	l.write(1, 50, []byte("new"))
 }
 
+var five = []raft.NodeID{"a", "b", "c", "d", "e"}
+
 func wholeLogs(c *raft.HostConfig) {
 	admitAll(c)
 	c.SnapshotEntries, c.TrailingEntries = 0, 0
@@ -109,7 +111,6 @@ func TestRestoreOfAGroupThatHasBegunAnewDiscardsNoState(t *testing.T) {
 // c has an older copy of its directory, and the only copy of the last write in its database.
 func TestPlanGivesUpNoStateThatIsNewerThanItsLog(t *testing.T) {
 	t.Parallel()
-	five := []raft.NodeID{"a", "b", "c", "d", "e"}
 	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
 		l.begin(1, five...)
 		l.makeLeader(1, "b")
@@ -192,7 +193,6 @@ func TestRecoveryJumpsBeyondARestoreThatItHasMissed(t *testing.T) {
 // The survivor has lost its database since its last start, which no plan can see.
 func TestPlanKeepsAReplicaWhoseStateCouldNotContinueTheSurvivor(t *testing.T) {
 	t.Parallel()
-	five := []raft.NodeID{"a", "b", "c", "d", "e"}
 	withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
 		l.begin(1, five...)
 		l.stop("c")
@@ -209,5 +209,153 @@ func TestPlanKeepsAReplicaWhoseStateCouldNotContinueTheSurvivor(t *testing.T) {
 		require.NoError(t, l.recoverHost("c", l.describe("c")))
 		l.start("c")
 		l.requireGoesOn("c")
+	})
+}
+
+// Afterwards it is a member like any other, and learns of its removal.
+func TestRestoreReplacesAStateThatIsNoNewer(t *testing.T) {
+	t.Parallel()
+	dir := testenv.TempDir(t)
+	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, "a")
+		backups, err := l.host("a").Backup(l.context(), dir)
+		require.NoError(t, err)
+		l.stop("a")
+		l.machines["a"].disk = vfs.NewMemory()
+		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
+		l.start("a")
+		l.requireGoesOn("a")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.makeLeader(1, "b")
+		l.network.Isolate("a")
+		require.NoError(t, l.leading(1).RemoveMember(l.context(), "a"))
+		time.Sleep(10 * convergeTime)
+		l.makeLeader(1, "c")
+		l.network.Heal()
+		time.Sleep(5 * convergeTime)
+		require.ErrorIs(t, l.node("a", 1).Err(), raft.ErrRemoved)
+	})
+}
+
+// The leader of the first group has missed b, and the group then begins anew.
+func TestProofOfOneGroupServesNoOther(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, "a")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
+		l.await(1, written, "b")
+		l.unmount("b")
+		time.Sleep(convergeTime)
+		l.put("a", 1, nil)
+		l.unmount("a")
+		l.create("a", 1, "a")
+		l.write(1, 50, []byte("new"))
+		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")), remedy)
+		time.Sleep(convergeTime)
+		require.Equal(t, written, l.of("b", 1).Seen())
+	})
+}
+
+// The survivor has uncommitted entries where c has a command, and the last leader has missed c.
+func TestProofOfALostReplicaEndsAtARecovery(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
+		l.begin(1, abc...)
+		l.makeLeader(1, "a")
+		l.propose(1, "all have this")
+		l.network.Isolate("a")
+		for range 10 {
+			l.node("a", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
+		}
+		time.Sleep(heartbeat)
+		l.stop("a")
+		l.network.Heal()
+		l.makeLeader(1, "b")
+		l.propose(1, "a lacks this")
+		time.Sleep(electionTimeout)
+		newer := l.of("c", 1).Seen()
+		l.unmount("c")
+		time.Sleep(convergeTime)
+		l.stop("b", "c")
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		l.start("a", "c")
+		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
+		time.Sleep(convergeTime)
+		require.Equal(t, newer, l.of("c", 1).Seen())
+	})
+}
+
+func TestPlanGivesAStateUpToNoRestoredGroup(t *testing.T) {
+	t.Parallel()
+	dir := testenv.TempDir(t)
+	withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		l.makeLeader(1, "a")
+		backups, err := l.host("a").Backup(l.context(), dir)
+		require.NoError(t, err)
+		l.propose(1, "after the backup")
+		time.Sleep(convergeTime)
+		l.stop("c")
+		l.propose(1, "a is the survivor")
+		newer := l.of("c", 1).Seen()
+		l.stop("a", "b", "d", "e")
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		l.machines["a"].disk = vfs.NewMemory() // the survivor is lost too
+		l.put("a", 1, nil)
+		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
+		l.start("a", "c")
+		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
+		time.Sleep(convergeTime)
+		require.Equal(t, newer, l.of("c", 1).Seen())
+	})
+}
+
+func TestDiscardedReplicasAreAddedAgainAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{0, 1, 20} {
+		t.Run("", func(t *testing.T) {
+			withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
+				l.begin(1, five...)
+				l.makeLeader(1, "a")
+				for range n {
+					l.propose(1, "more")
+				}
+				time.Sleep(convergeTime)
+				want := l.of("a", 1).Seen()
+				require.Equal(t, want, l.of("c", 1).Seen())
+				l.crash(five...)
+				survivors := l.describe("a", "c")
+				plan, err := raft.PlanRecovery(survivors...)
+				require.NoError(t, err)
+				require.NoError(t, l.recoverHost("a", survivors))
+				require.NoError(t, l.recoverHost("c", survivors))
+				l.start("a", "c")
+				other := map[raft.NodeID]raft.NodeID{"a": "c", "c": "a"}[plan.Groups[0].Survivor]
+				require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(other)))
+				l.await(1, want, "a", "c")
+			})
+		})
+	}
+}
+
+func TestRemovedReplicaIsAddedAgainAfterDamagedRecords(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, repairs, func(t *testing.T, l *ledgers) {
+		l.begin(2, abc...)
+		l.begin(1, abc...)
+		l.makeLeader(1, "a")
+		require.NoError(t, l.leading(1).RemoveMember(l.context(), "c"))
+		time.Sleep(convergeTime)
+		l.stop("c")
+		l.flip("c", ".wal", "btch")
+		l.start("c")
+		time.Sleep(convergeTime)
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.requireGoesOn(abc...)
 	})
 }
