@@ -15,7 +15,7 @@ type retention struct {
 	requests []RetainRequested // they wait for an examination
 	saving   []savingRetention
 
-	recordedAt  proto.Index // what was applied when the record was last made
+	recordedAt  proto.Index // what was applied and durable when the record was last made
 	recordedBy  uint64      // that change of the hard state
 	countedFrom proto.Index // the sizes of the entries up to here are not known
 	isLogged    bool        // a log line has said that it is lost
@@ -99,7 +99,7 @@ func (d *Driver) recordRetention(from proto.Index) {
 	if from > 0 {
 		record = d.feed.repeats.Record(from, d.core.Log().Durable())
 	}
-	d.retention.recordedAt, d.retention.recordedBy = d.applied, d.core.RecordRetention(record)
+	d.retention.recordedAt, d.retention.recordedBy = min(d.applied, d.core.Log().Durable()), d.core.RecordRetention(record)
 }
 
 func (d *Driver) endSavedRetentions(upTo uint64, err error) {
