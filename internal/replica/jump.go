@@ -69,19 +69,27 @@ func (r *Replica) jump(ctx context.Context, storage store.Storage, c *core.Core,
 }
 
 // openSnapshots also takes over a snapshot of this log that was missing at a recovery, and has been brought back since.
-func openSnapshots(ctx context.Context, c *core.Core, snapshots *store.Snapshots) error {
+func openSnapshots(c *core.Core, snapshots *store.Snapshots) error {
 	own, former := c.Settings().Fingerprint, c.Learned().RecoveredFrom
 	if err := snapshots.Open(own); err != nil || former == [16]byte{} {
 		return err
 	}
-	files := snapshots.Files.List()
-	if len(files) == 0 || !files[0].Foreign {
-		return nil
+	for _, file := range snapshots.Files.List() {
+		id := proto.EntryID{Index: proto.Index(file.Index), Term: proto.Term(file.Term)}
+		if !file.Foreign {
+			break
+		}
+		if !c.Log().Matches(id.Index, id.Term) { // it may be of a restore, which the log repeats
+			continue
+		}
+		if err := snapshots.Open(former); err != nil {
+			return err
+		}
+		if err := errors.Join(snapshots.CopyFor(own, id), snapshots.Open(own)); !errors.Is(err, proto.ErrCorrupt) {
+			return err
+		}
 	}
-	if term, isKnown := c.Log().Term(proto.Index(files[0].Index)); !isKnown || term != proto.Term(files[0].Term) {
-		return nil
-	}
-	return errors.Join(snapshots.CopyNewest(ctx, former, own, c.Log().Compacted().Index), snapshots.Open(own))
+	return nil
 }
 
 // setRetainedAside copies the entries that the log keeps for a reader into a file. No other member is left to have them.

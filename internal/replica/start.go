@@ -214,7 +214,7 @@ func recoverState(ctx context.Context, c *core.Core, snapshots *store.Snapshots,
 	if snapshots == nil {
 		return found, fmt.Errorf("%w of node %q: its Storage returns no SnapshotStore", proto.ErrConfig, id)
 	}
-	if err := openSnapshots(ctx, c, snapshots); err != nil {
+	if err := openSnapshots(c, snapshots); err != nil {
 		return found, fmt.Errorf("raft: node %s cannot open its snapshots: %w", id, err)
 	}
 	if c.IsWitness() {
