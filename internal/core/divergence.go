@@ -104,7 +104,7 @@ func (c *Core) CheckSnapshotsAvailable(now time.Duration, next proto.Configurati
 	}
 	lacking := slices.DeleteFunc(slices.Concat(next.Incoming, next.Outgoing), func(id proto.NodeID) bool {
 		p := c.Peer(id)
-		return id == c.settings.ID || !next.HasState(id) || p != nil && !p.removed && !c.LacksCompacted(p)
+		return id == c.settings.ID || !next.HasState(id) || p != nil && !p.removed && p.match >= c.log.Compacted().Index // next is a guess
 	})
 	if len(lacking) == 0 || HasMajorityWithout(next, append(c.SilentVoters(now, c.settings.ElectionTimeout, next), lacking...), 0) {
 		return nil

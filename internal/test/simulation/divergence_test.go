@@ -436,7 +436,7 @@ func (s *simulation) leaveOnlyVote(wrong *node, behind []*node, stop func() bool
 	for _, n := range behind {
 		n.start()
 	}
-	wait(2 * electionTimeout)
+	wait(pick(s.random, 2*heartbeatInterval, 2*electionTimeout)) // the leader may not know their logs yet
 	setRole(proto.Voter, isBehind)
 	if !stop() && wrong.driver != nil && !s.isStable() {
 		return fmt.Errorf("liveness: a change waits for the snapshot of a diverged leader: %s", s)
