@@ -78,6 +78,9 @@ func (n *node) keepsUnprovenState(cause error) bool {
 
 // noteFormerDisk records that the present incarnation leaves the host, while its state stays.
 func (n *node) noteFormerDisk() {
+	if n.kept != nil && n.kept.Index == farTrialIndex { // it passes for a newer state now, so an operator has to delete it
+		n.kept = nil
+	}
 	if n.durable.Incarnation > 0 {
 		n.formerDisks = append(n.formerDisks, n.durable.Incarnation)
 	}

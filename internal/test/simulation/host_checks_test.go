@@ -29,7 +29,7 @@ func (n *node) checkSharing() {
 			continue
 		}
 		sends += other.driver.Transfers()
-		if other.isWritingSnapshot() && !other.hasHungInCapture {
+		if other.isWritingSnapshot() && m.clock.Now() < other.capturingSince+8*electionTimeout { // one that hangs loses its slot
 			writes++
 		}
 		if p := other.replica.Probe(); p.IsReceiving() && m.clock.Now() < p.LastChunk()+electionTimeout {

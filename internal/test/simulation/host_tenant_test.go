@@ -25,7 +25,7 @@ type tenancy struct {
 	isHealing bool // a leader's heartbeat has opened the tenant
 	isBlocked bool // its state machine does not return
 
-	hasHungInCapture bool // for so long that its last snapshot may have lost its slot
+	capturingSince time.Duration // of its last snapshot, by the clock of its host
 
 	// What LogBytes does not hold back, until the log is compacted up to an entry. See [node.noteExcess].
 	excessBytes int64
@@ -222,8 +222,8 @@ func (e tenantEnv) Apply(task driver.ApplyTask) { e.applyAfter(0, task) }
 
 func (e tenantEnv) applyAfter(blocked time.Duration, task driver.ApplyTask) {
 	n := e.n
-	if task.Capture != nil && !task.Capture.ForChecksum { // a checksum may follow while the last snapshot is written
-		n.hasHungInCapture = blocked >= 8*electionTimeout
+	if task.Capture != nil && !task.Capture.ForChecksum && blocked == 0 { // a checksum may follow while the last snapshot is written
+		n.capturingSince = n.clock.Now()
 	}
 	if !n.isBlocked {
 		e.env.Apply(task)

@@ -13,6 +13,9 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
+// farTrialIndex is that of a backup which is ahead of its group.
+const farTrialIndex = 1 << 30
+
 // endAmidTrial leaves a member as version 0.4.0 does if its process ends while it tries a backup: its state is in a file, and its
 // database holds something else, which nothing may use.
 func (n *node) endAmidTrial(random *rand.Rand) {
@@ -25,7 +28,7 @@ func (n *node) endAmidTrial(random *rand.Rand) {
 		var file bytes.Buffer
 		w, err := backup.NewWriter(&file, nil)
 		must(errors.Join(err, json.NewEncoder(w).Encode(own), w.Close(), n.disk.Put(name, file.Bytes())))
-		n.kept = &machineSnapshot{Index: pick(random, 0, own.Index, own.Index+1, own.Index+1000), isPartial: true}
+		n.kept = &machineSnapshot{Index: pick(random, 0, own.Index, own.Index+1, farTrialIndex), isPartial: true}
 		n.world.Count("processes that ended amid a trial")
 	}
 	n.start()

@@ -177,10 +177,10 @@ func (m *stateMachine) endStep() error {
 	return nil
 }
 
-// recordsRestore reports whether a restore is unfinished in a directory whose name has this part.
+// recordsRestore reports whether a restore or a trial is unfinished in a directory whose name has this part.
 func recordsRestore(disk *vfs.Memory, part string) bool {
 	return slices.ContainsFunc(proto.SortedKeys(disk.Files()), func(name string) bool {
-		return strings.Contains(name, part) && strings.HasSuffix(name, snapshot.RestoringName)
+		return strings.Contains(name, part) && (strings.HasSuffix(name, snapshot.RestoringName) || strings.HasSuffix(name, snapshot.BeforeTrialName))
 	})
 }
 
