@@ -37,6 +37,7 @@ func TestConsentOutlastsItsLeader(t *testing.T) {
 		had := c.Applied("a")
 		holdConsent(c, "c")
 		leader := succeed(c)
+		time.Sleep(2 * heartbeat) // a leader that has not heard from the other voter would rescue its state instead
 		c.Corrupt(leader, fixture.LogFiles, "command 7")
 		for range 30 {
 			time.Sleep(heartbeat)
