@@ -85,8 +85,9 @@ func openSnapshots(c *core.Core, snapshots *store.Snapshots) error {
 		if err := snapshots.Open(former); err != nil {
 			return err
 		}
-		if err := errors.Join(snapshots.CopyFor(own, id), snapshots.Open(own)); !errors.Is(err, proto.ErrCorrupt) {
-			return err
+		copyErr := snapshots.CopyFor(own, id)
+		if err := snapshots.Open(own); err != nil || !errors.Is(copyErr, proto.ErrCorrupt) {
+			return errors.Join(copyErr, err)
 		}
 	}
 	return nil
