@@ -252,8 +252,13 @@ func (t *Tenant) Ended() (hasEnded bool, err error) {
 	return t.state >= stopped, t.err
 }
 
+// stoppedError has the cause only as text, because that is not the caller's. mu is held.
 func (t *Tenant) stoppedError() error {
-	return fmt.Errorf("%w: the replica of group %d on host %s does not run", proto.ErrStopped, t.Group, t.host.settings.ID)
+	err := fmt.Errorf("%w: the replica of group %d on host %s does not run", proto.ErrStopped, t.Group, t.host.settings.ID)
+	if t.err != nil {
+		err = fmt.Errorf("%w: %s", err, proto.ErrorText(t.err))
+	}
+	return err
 }
 
 // forwardedCallBytes is what a forwarded call counts beside its payload, for the goroutine that serves it. The first
