@@ -29,7 +29,7 @@ func (c *Core) handleDismissed(now time.Duration, e Dismissed) {
 	if mayBeComing && !isInvited {
 		return
 	}
-	if c.configuration.Index == 0 && c.settings.OldState > c.settings.GivenUp.UpTo { // applications delete the state of a removed replica
+	if c.hasUnprovenState() { // so it records no removal either
 		_ = c.Fail(c.UnprovenStateError())
 		return
 	}

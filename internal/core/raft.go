@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -511,8 +512,11 @@ func (c *Core) Warn(action string, peer proto.NodeID, format string, args ...any
 	c.out.LogLines[len(c.out.LogLines)-1].IsWarning = true
 }
 
-// Fail stops the node because it cannot continue without breaking a promise. It returns err.
+// Fail stops the node because it cannot continue without breaking a promise. It returns the error of the node.
 func (c *Core) Fail(err error) error {
+	if errors.Is(err, proto.ErrRemoved) && c.hasUnprovenState() {
+		err = c.UnprovenStateError()
+	}
 	if c.out.Failure == nil {
 		c.out.Failure = err
 	}

@@ -67,6 +67,12 @@ func (c *Core) NoteSyncedCommands() {
 	}
 }
 
+// hasUnprovenState reports whether the replica has joined no group, beside a state that no operator has given up. It never counts
+// as removed: applications delete the state of a removed replica, and any cluster can say that this host is no member.
+func (c *Core) hasUnprovenState() bool {
+	return c.configuration.Index == 0 && c.settings.OldState > 0 && c.settings.GivenUp != proto.AnyState
+}
+
 // UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
 func (c *Core) UnprovenStateError() error {
 	s := &c.settings

@@ -44,9 +44,10 @@ func (d *Driver) isOldStateSuperseded() bool {
 func (d *Driver) checkMayBeAdded(question *proto.VoteRequest) error {
 	s := d.core.Settings()
 	named, _ := proto.FindIncarnation(proto.ListedMembers(question), s.ID)
-	countsOnEarlier := question.Added > 0 || proto.IncarnationsDiffer(named, s.Incarnation) || d.missedBy == clusterOf(question.Header)
+	asker := clusterOf(question.Header)
+	countsOnEarlier := question.Added > 0 || proto.IncarnationsDiffer(named, s.Incarnation) || d.missedBy == asker
 	isOwn := s.Fingerprint != [16]byte{} // it has joined a cluster, and refuses all others
-	if countsOnEarlier || isOwn || s.GivenUp.Covers(s.OldState, question.Founding) {
+	if countsOnEarlier || isOwn || s.GivenUp.Covers(s.OldState, asker) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", proto.ErrCannotFollow, proto.ErrorText(d.core.UnprovenStateError()))

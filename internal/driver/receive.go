@@ -78,7 +78,7 @@ func addressIn(request proto.PeerRequest) string {
 // noteRequestOfOtherIncarnation learns from a request that was meant for another incarnation of this node.
 func (d *Driver) noteRequestOfOtherIncarnation(now time.Duration, request proto.PeerRequest) {
 	c, h := d.core, proto.HeaderOf(request)
-	if proto.ShowsElection(h) {
+	if proto.ShowsElection(h) && h.Disk != proto.AwaitedIncarnation { // that one counts on none
 		d.noteMissed(now, h)
 	}
 	beat, isBeat := request.(*proto.Heartbeat)

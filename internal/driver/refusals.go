@@ -14,9 +14,8 @@ func (d *Driver) noteMissed(now time.Duration, by proto.Header) {
 	d.missedUntil, d.missedBy = now+10*d.core.ElectionTimeout(), clusterOf(by)
 }
 
-// clusterOf returns the fields of a header that tell its cluster from one that was recovered, or has begun anew.
-func clusterOf(h proto.Header) proto.Header {
-	return proto.Header{Fingerprint: h.Fingerprint, Founding: h.Founding}
+func clusterOf(h proto.Header) proto.ClusterID {
+	return proto.ClusterID{Fingerprint: h.Fingerprint, Founding: h.Founding}
 }
 
 // refuse answers a request with an error.

@@ -103,7 +103,7 @@ func (l label) afterDamage(k wal.KeyRemains, latestDir uint64) label {
 		if s.Removed {
 			spare = max(proto.Index(k.Last), lastConfiguration(s).Index)
 		}
-		l = l.discard(spare, foundingOf(s))
+		l = l.discard(proto.GivenUp{UpTo: spare, Line: proto.ClusterID{Fingerprint: s.Fingerprint, Founding: foundingOf(s)}.Line()})
 		l.replacesLostDisk = true
 	}
 	return l

@@ -41,9 +41,9 @@ type label struct {
 }
 
 // discard returns the label that follows a deletion on which the library has decided.
-func (l label) discard(upTo proto.Index, founding uint64) label {
-	l = l.tombstone()
-	l.discarded = proto.GivenUp{UpTo: max(upTo, 1), Founding: founding} // entry 1 is no command
+func (l label) discard(state proto.GivenUp) label {
+	l, state.UpTo = l.tombstone(), max(state.UpTo, 1) // entry 1 is no command
+	l.discarded = state
 	return l
 }
 
@@ -88,7 +88,7 @@ func (l label) encode() []byte {
 		b = wire.AppendBytes(wire.AppendUint(wire.AppendBool(b, l.hasOldState), l.outdated.incarnation), l.outdated.fingerprint[:])
 	}
 	if fields > labelFields+adoptionFields+findingFields {
-		b = wire.AppendUint(wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.discarded.UpTo)), l.discarded.Founding)
+		b = wire.AppendUint(wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.discarded.UpTo)), l.discarded.Line)
 	}
 	return b
 }
@@ -121,10 +121,13 @@ func decodeLabel(data []byte) (l label, err error) {
 			l.lacksState, fields = r.Bool(), fields-1
 		}
 		if fields >= labelFields+2 {
-			l.discarded, fields = proto.GivenUp{UpTo: proto.Index(r.Uint()), Founding: r.Uint()}, fields-2
+			l.discarded, fields = proto.GivenUp{UpTo: proto.Index(r.Uint()), Line: r.Uint()}, fields-2
 		}
 	}
 	r.Skip(fields - labelFields)
+	if l.state == labelDeleted && l.replacesLostDisk { // no operator has written it, although that of version 0.4.0 names no state
+		l.discarded.UpTo = max(l.discarded.UpTo, 1)
+	}
 	switch {
 	case r.Err() != nil:
 		return label{}, r.Err()

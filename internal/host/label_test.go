@@ -11,7 +11,7 @@ import (
 func TestLabelsAreReadWholeOrRefused(t *testing.T) {
 	plain := label{generation: 2, state: labelLive, peers: map[proto.NodeID]string{"a": "a:1"}}
 	adopted, waiting, outdated, lacking, sparing := plain, plain, plain, plain, plain
-	lacking.lacksState, sparing.discarded = true, proto.GivenUp{UpTo: 300, Founding: 7}
+	lacking.lacksState, sparing.discarded = true, proto.GivenUp{UpTo: 300, Line: 7}
 	adopted.adoption, waiting.hasOldState, outdated.outdated = adoption{3, 5}, true, identity{7, [16]byte{9}}
 	for _, l := range []label{plain, adopted, waiting, outdated, lacking, sparing} {
 		read, err := decodeLabel(l.encode())
@@ -21,5 +21,16 @@ func TestLabelsAreReadWholeOrRefused(t *testing.T) {
 			_, err := decodeLabel(l.encode()[:n])
 			require.Error(t, err)
 		}
+	}
+}
+
+func TestOnlyTheTombstoneOfAnOperatorGivesAnyStateUp(t *testing.T) {
+	for written, want := range map[string]proto.GivenUp{ // as version 0.4.0 writes them
+		"\x95\x01\x02\xc3\xc2\x90": proto.AnyState,
+		"\x95\x01\x02\xc3\xc3\x90": {UpTo: 1}, // after damage
+	} {
+		l, err := decodeLabel([]byte(written))
+		require.NoError(t, err)
+		require.Equal(t, want, l.successor().givenUp())
 	}
 }

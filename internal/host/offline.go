@@ -80,7 +80,7 @@ func (o *Offline) Number() proto.GroupID { return o.group }
 
 // Discard deletes the replicas that a plan gives up, with one write.
 func (h *OfflineHost) Discard(replicas []*Offline, states map[proto.GroupID]proto.GivenUp) error {
-	if err := h.relabel(replicas, func(o *Offline) label { return o.label.discard(states[o.group].UpTo, states[o.group].Founding) }); err != nil {
+	if err := h.relabel(replicas, func(o *Offline) label { return o.label.discard(states[o.group]) }); err != nil {
 		return err
 	}
 	return h.removeFiles(replicas)

@@ -78,7 +78,7 @@ func recoverStorage(storage store.Storage, member proto.Member, draw func() uint
 	if err != nil {
 		return Survivor{}, err
 	}
-	fingerprint := drawFingerprint(draw)
+	fingerprint := proto.RecoveredFingerprint(drawFingerprint(draw), c.Settings().Incarnation)
 	if snapshot := c.Snapshot(); snapshot != (proto.EntryID{}) {
 		if err := store.SnapshotsOf(storage).CopyFor(fingerprint, snapshot); err != nil {
 			return Survivor{}, err

@@ -2,13 +2,14 @@ package recovery
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/raft/raft/internal/host"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
 )
@@ -75,7 +76,7 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 			return nil, nil, fmt.Errorf("%w: group %d on %s has changed since it was inspected, and nothing is done: inspect all survivors again",
 				proto.ErrInvalidChange, g.Group, id)
 		case isDiscarded:
-			discarded[g.Group] = proto.GivenUp{UpTo: min(is.LastIndex, r.lastKept(g)), Founding: is.members.Founding}
+			discarded[g.Group] = r.giveUp(is, g)
 		default:
 			recovered = append(recovered, g.Group)
 		}
@@ -83,17 +84,28 @@ func (r HostRecovery) partOf(present HostSurvivor, plan RecoveryPlan) (recovered
 	return recovered, discarded, nil
 }
 
-// givenUp has the states of the discarded replicas, as far as both their logs and the survivors reach. A newer one may be the last copy.
+// givenUp has the states of the discarded replicas.
 type givenUp = map[proto.GroupID]proto.GivenUp
 
-// lastKept returns the last entry of a group's survivor. One that has been recovered by now has all.
-func (r HostRecovery) lastKept(g GroupRecovery) proto.Index {
+// giveUp gives the state of a replica to the group that the plan keeps, as far as both logs reach. A newer one may be the last copy.
+func (r HostRecovery) giveUp(discarded candidate, g GroupRecovery) proto.GivenUp {
+	var kept []candidate
 	for _, s := range r.Survivors {
-		if i := slices.IndexFunc(s.Replicas, func(one ReplicaSurvivor) bool { return one.Group == g.Group }); s.Host == g.Survivor && i >= 0 {
-			return s.Replicas[i].LastIndex
+		i := slices.IndexFunc(s.Replicas, func(one ReplicaSurvivor) bool { return one.Group == g.Group })
+		if i >= 0 && (s.Host == g.Survivor || g.Survivor == "") {
+			if c, _ := candidateOf(s.Host, &s.Replicas[i]); c.Problem == "" && c.findings().Counts(finding.Recovery) {
+				kept = append(kept, c)
+			}
 		}
 	}
-	return math.MaxUint64
+	best, heir := slices.MaxFunc(kept, compareCandidates), proto.ClusterID{Founding: discarded.members.Founding}
+	if g.Survivor != "" {
+		heir.Fingerprint = proto.RecoveredFingerprint(heir.Fingerprint, best.Incarnation)
+	} else {
+		fingerprint, _ := hex.DecodeString(best.Cluster) // a wrong one names no group
+		copy(heir.Fingerprint[:], fingerprint)
+	}
+	return proto.GivenUp{UpTo: min(discarded.LastIndex, best.LastIndex), Line: heir.Line()}
 }
 
 func byGroup(s HostSurvivor) map[proto.GroupID]candidate {

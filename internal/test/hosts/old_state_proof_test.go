@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"hash/crc32"
 	"io"
 	"testing"
 	"time"
@@ -38,6 +40,44 @@ var five = []raft.NodeID{"a", "b", "c", "d", "e"}
 func wholeLogs(c *raft.HostConfig) {
 	admitAll(c)
 	c.SnapshotEntries, c.TrailingEntries = 0, 0
+}
+
+type summedLedger struct{ *ledger }
+
+func (s summedLedger) Checksum() (uint64, error) {
+	state, err := s.Snapshot()
+	return uint64(crc32.ChecksumIEEE(state)), err
+}
+
+func withChecksums(c *raft.HostConfig) {
+	open := c.Open
+	c.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
+		sm, err := open(group, isNew, config)
+		return summedLedger{sm.(*ledger)}, err
+	}
+}
+
+// deleteIfRemoved does what the guide says about a replica that has stopped with ErrRemoved.
+func (l *ledgers) deleteIfRemoved(id raft.NodeID) {
+	if l.has(id, 1) && errors.Is(l.node(id, 1).Err(), raft.ErrRemoved) {
+		require.NoError(l.t, l.host(id).Delete(l.context(), 1))
+	}
+}
+
+// Members send their checksums to a learner whose incarnation they await.
+func TestRequestForNoIncarnationIsNoProof(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 2, withChecksums, func(t *testing.T, l *ledgers) {
+		l.beginAnew()
+		l.stop("b")
+		require.NoError(t, l.leading(1).AddLearner(l.context(), fixture.Member("b")))
+		l.start("b")
+		for range 30 {
+			l.propose(1, "new")
+			time.Sleep(10 * electionTimeout)
+		}
+		require.Equal(t, written, l.of("b", 1).Seen())
+	})
 }
 
 // A slot for the host would be the proof for its next replica.
@@ -212,6 +252,28 @@ func TestPlanKeepsAReplicaWhoseStateCouldNotContinueTheSurvivor(t *testing.T) {
 	})
 }
 
+func TestReplicaThatAPlanHasLeftIsDeletedAndAddedAgain(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		l.stop("c")
+		time.Sleep(convergeTime)
+		for range 20 {
+			l.propose(1, "more")
+			time.Sleep(electionTimeout)
+		}
+		l.stop("a", "b", "d", "e")
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		l.start("a", "c")
+		require.ErrorIs(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), raft.ErrWrongCluster)
+		l.remove("c", 1)
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.await(1, l.of("a", 1).Seen(), "c")
+	})
+}
+
 // Afterwards it is a member like any other, and learns of its removal.
 func TestRestoreReplacesAStateThatIsNoNewer(t *testing.T) {
 	t.Parallel()
@@ -311,6 +373,8 @@ func TestPlanGivesAStateUpToNoRestoredGroup(t *testing.T) {
 		l.start("a", "c")
 		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
 		time.Sleep(convergeTime)
+		l.deleteIfRemoved("c")
+		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
 		require.Equal(t, newer, l.of("c", 1).Seen())
 	})
 }
@@ -357,5 +421,90 @@ func TestRemovedReplicaIsAddedAgainAfterDamagedRecords(t *testing.T) {
 		time.Sleep(convergeTime)
 		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
 		l.requireGoesOn(abc...)
+	})
+}
+
+// b runs without its directory, and asks its leader to admit it. That is replaced by a cluster that never had b.
+func TestReplicaBesideAnUnprovenStateIsNeverRemoved(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"restored", "begun anew"} {
+		dir := testenv.TempDir(t)
+		t.Run(how, func(t *testing.T) {
+			withLedgers(t, 2, admitAll, func(t *testing.T, l *ledgers) {
+				l.begin(1, "a", "b")
+				l.makeLeader(1, "a")
+				backups, err := l.host("a").Backup(l.context(), dir)
+				require.NoError(t, err)
+				l.requireGoesOn("a", "b")
+				newer := l.of("b", 1).Seen()
+				l.unmount("b")
+				time.Sleep(convergeTime)
+				l.stop("a")
+				l.machines["a"].disk = vfs.NewMemory()
+				l.put("a", 1, nil)
+				if how == "restored" {
+					require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
+					l.start("a")
+				} else {
+					l.start("a")
+					l.create("a", 1, "a")
+					l.write(1, 50, []byte("new"))
+				}
+				time.Sleep(3 * convergeTime)
+				l.deleteIfRemoved("b")
+				require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")), remedy)
+				require.Equal(t, newer, l.of("b", 1).Seen())
+			})
+		})
+	}
+}
+
+// The plan gives the state of c up to the recovery of a. That is lost, and d is recovered, a deposed leader with entries in vain.
+func TestPlanGivesAStateUpToNoOtherSurvivor(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		l.makeLeader(1, "d")
+		l.propose(1, "all have this")
+		l.network.Isolate("d")
+		for range 10 {
+			l.node("d", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
+		}
+		time.Sleep(heartbeat)
+		l.stop("d")
+		l.network.Heal()
+		l.makeLeader(1, "a")
+		l.propose(1, "d lacks this")
+		time.Sleep(electionTimeout)
+		l.stop("c")
+		l.propose(1, "a is the survivor")
+		newer := l.of("c", 1).Seen()
+		require.Contains(t, newer, "d lacks this")
+		l.stop("a", "b", "e")
+		survivors := l.describe("a", "c")
+		require.NoError(t, l.recoverHost("a", survivors))
+		require.NoError(t, l.recoverHost("c", survivors))
+		survivors = l.describe("c", "d") // a is lost too, and d is found
+		require.NoError(t, l.recoverHost("c", survivors))
+		require.NoError(t, l.recoverHost("d", survivors))
+		l.start("c", "d")
+		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
+		time.Sleep(convergeTime)
+		require.Equal(t, newer, l.of("c", 1).Seen())
+	})
+}
+
+// The plan for c is made after a has been recovered.
+func TestLaterPlanGivesAStateUpToTheRecoveredGroup(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
+		l.begin(1, five...)
+		time.Sleep(convergeTime)
+		l.stop(five...)
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		require.NoError(t, l.recoverHost("c", l.describe("a", "c")))
+		l.start("a", "c")
+		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
+		l.requireGoesOn("a", "c")
 	})
 }
