@@ -221,7 +221,7 @@ func compareBool(a, b bool) int { return cmp.Compare(proto.BoolToUint(a), proto.
 func spread(a, b candidate) int { return cmp.Compare(a.Incarnation, b.Incarnation) }
 
 // isRecoveredFrom reports whether c has a later history of the same bootstrap, and members that are later than
-// the last entry of old. Only while c has not run does that prove that it has all of these entries.
+// the last entry of old, an earlier description of the same replica.
 func (c candidate) isRecoveredFrom(old candidate) bool {
 	return c.hasLaterHistory(old) && old.LastIndex < c.ConfigurationIndex
 }
@@ -233,7 +233,9 @@ func (c candidate) hasLaterHistory(old candidate) bool {
 // supersedes reports whether c is the survivor of a recovery that has left old behind. Only a replica that could
 // not be the survivor may have had a longer log.
 func (c candidate) supersedes(old candidate) bool {
-	return c.IsJustRecovered && (c.isRecoveredFrom(old) || old.cannotSurvive() && c.hasLaterHistory(old))
+	kept := c.members.Gap.After // its index alone may be that of an entry which was never committed
+	hasAll := old.LastIndex <= kept.Index && old.LastTerm <= kept.Term
+	return c.IsJustRecovered && c.hasLaterHistory(old) && (hasAll || old.cannotSurvive())
 }
 
 // hasMajority reports whether one of the replicas can win an election with the votes of the others (thesis §3.6.1).
