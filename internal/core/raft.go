@@ -31,9 +31,10 @@ type Core struct {
 	joined           bool   // this incarnation does not belong to an initial member
 	removed          bool   // the node has learned that this incarnation belongs to no member
 	learned          proto.Learned
-	lastChange       uint64 // counts the changes of these fields and of the configurations
-	durableChange    uint64 // the last change on disk
-	writingChange    uint64 // the last change in the write under way
+	heir             proto.ClusterID // see [Core.Heir]
+	lastChange       uint64          // counts the changes of these fields and of the configurations
+	durableChange    uint64          // the last change on disk
+	writingChange    uint64          // the last change in the write under way
 	writingSince     time.Duration
 	isWriting        bool
 	configuration    proto.Configuration   // in force
@@ -495,9 +496,13 @@ func (c *Core) isDurable(p promise) bool {
 func (c *Core) promised(index proto.Index) promise { return promise{c.lastChange, index} }
 
 func (c *Core) Header(to proto.NodeID, incarnation uint64) proto.Header {
+	cluster := proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}
+	if c.guardsOldState() {
+		cluster = cmp.Or(c.heir, cluster)
+	}
 	return proto.Header{
-		Fingerprint: c.settings.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
-		Disk: incarnation, Founding: c.configuration.Founding,
+		Fingerprint: cluster.Fingerprint, Group: uint64(c.settings.Group), From: c.settings.ID, To: to, Incarnation: c.settings.Incarnation,
+		Disk: incarnation, Founding: cluster.Founding,
 	}
 }
 

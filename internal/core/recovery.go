@@ -67,11 +67,20 @@ func (c *Core) NoteSyncedCommands() {
 	}
 }
 
-// hasUnprovenState reports whether the replica has joined no group, beside a state that no operator has given up. It never counts
-// as removed: applications delete the state of a removed replica, and any cluster can say that this host is no member.
-func (c *Core) hasUnprovenState() bool {
+// guardsOldState reports whether the replica has no entry yet, beside a state that no operator has given up. Applications delete
+// the state of a removed replica, and any cluster can say that this host is no member. So its requests are for its heir alone.
+func (c *Core) guardsOldState() bool {
 	return c.configuration.Index == 0 && c.settings.OldState > 0 && c.settings.GivenUp != proto.AnyState
 }
+
+// hasUnprovenState reports whether the replica knows no heir, and so believes no removal.
+func (c *Core) hasUnprovenState() bool { return c.guardsOldState() && c.heir == proto.ClusterID{} }
+
+// Heir returns the last cluster that has shown that it may replace the old state, or the zero value.
+func (c *Core) Heir() proto.ClusterID { return c.heir }
+
+// NoteHeir records such a cluster, until the node stops.
+func (c *Core) NoteHeir(cluster proto.ClusterID) { c.heir = cluster }
 
 // UnprovenStateError says why a replica keeps a state that nothing shows to be of its group.
 func (c *Core) UnprovenStateError() error {

@@ -53,7 +53,6 @@ type Driver struct {
 	peerTimeouts map[proto.NodeID]timeouts      // as each peer last stated them, if they differ from this node's
 	refused      uint64                         // how many requests were refused
 	missedUntil  time.Duration                  // its cluster counts as existing until then: it has addressed an earlier incarnation
-	missedBy     proto.ClusterID                // the last cluster that has
 	work         Work
 	spareSave    *proto.SaveBatch // for the next work; nil if none was given back
 	spareTask    *ApplyTask       // likewise

@@ -45,8 +45,8 @@ func (d *Driver) checkMayBeAdded(question *proto.VoteRequest) error {
 	s := d.core.Settings()
 	named, _ := proto.FindIncarnation(proto.ListedMembers(question), s.ID)
 	asker := clusterOf(question.Header)
-	countsOnEarlier := question.Added > 0 || proto.IncarnationsDiffer(named, s.Incarnation) || d.missedBy == asker
-	isOwn := s.Fingerprint != [16]byte{} // it has joined a cluster, and refuses all others
+	countsOnEarlier := question.Added > 0 || proto.IncarnationsDiffer(named, s.Incarnation) || d.core.Heir() == asker
+	isOwn := d.core.Configuration().Index > 0 // it has joined a cluster, and refuses all others
 	if countsOnEarlier || isOwn || s.GivenUp.Covers(s.OldState, asker) {
 		return nil
 	}

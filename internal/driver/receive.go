@@ -168,7 +168,13 @@ func (d *Driver) receiveVoteRequest(now time.Duration, r *proto.VoteRequest, e *
 	}
 	if err := d.checkMayBeAdded(r); err != nil {
 		d.refuse(now, r.From, e.Respond, err)
-	} else if _, err := d.offer(now, e); err == nil && r.Added > 0 && c.Configuration().Index == 0 { // the vacancy may be for a lost incarnation too
+		return
+	}
+	if _, err := d.offer(now, e); err != nil || c.Configuration().Index > 0 {
+		return
+	}
+	c.NoteHeir(clusterOf(r.Header))
+	if r.Added > 0 { // the vacancy may be for a lost incarnation too
 		d.noteMissed(now, r.Header)
 		d.recordLeaderOfHeartbeat(r.Header, r.Address, r.Cluster == c.Settings().Cluster)
 	}

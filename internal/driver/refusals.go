@@ -11,7 +11,8 @@ import (
 
 // noteMissed records that a cluster has counted on another incarnation of this node.
 func (d *Driver) noteMissed(now time.Duration, by proto.Header) {
-	d.missedUntil, d.missedBy = now+10*d.core.ElectionTimeout(), clusterOf(by)
+	d.missedUntil = now + 10*d.core.ElectionTimeout()
+	d.core.NoteHeir(clusterOf(by))
 }
 
 func clusterOf(h proto.Header) proto.ClusterID {

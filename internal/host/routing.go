@@ -81,7 +81,7 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 		return t, nil
 	case t != nil && t.state == opening:
 		return nil, fmt.Errorf("%w: the replica of group %d on host %s is starting", proto.ErrNotAccepted, group, id)
-	case t != nil && !(isInvited && errors.Is(t.err, proto.ErrRemoved) && (call.configuration == 0 || call.configuration > t.removedAt())): // whoever has stopped it must start it
+	case t != nil && !(isInvited && t.returnsFor(call)): // whoever has stopped it must start it
 		return nil, t.stoppedError()
 	case !isInvited:
 		return nil, h.absentError(group)
@@ -110,6 +110,16 @@ func (h *Host) openFor(group proto.GroupID, call invitation, isInvited bool) (*T
 		l.peers = map[proto.NodeID]string{call.from: call.address}
 	}
 	return h.add(group, l, byCall), nil
+}
+
+// returnsFor reports whether an invitation starts a stopped replica again. A question may bring the proof that an old state has
+// lacked. mu is held.
+func (t *Tenant) returnsFor(call invitation) bool {
+	if errors.Is(t.err, proto.ErrOtherDisk) {
+		s, _ := t.host.stored(t.Group)
+		return call.isQuestion && t.label.hasOldState && len(s.Configurations) == 0
+	}
+	return errors.Is(t.err, proto.ErrRemoved) && (call.configuration == 0 || call.configuration > t.removedAt())
 }
 
 // invitation is a request by which a leader shows that this host is a member of its group, or is to become one.

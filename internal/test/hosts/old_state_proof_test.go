@@ -35,6 +35,23 @@ func (l *ledgers) beginAnew() {
 	l.write(1, 50, []byte("new"))
 }
 
+// deposeA stops a with uncommitted entries where b and c have a command.
+func (l *ledgers) deposeA() {
+	l.begin(1, abc...)
+	l.makeLeader(1, "a")
+	l.propose(1, "all have this")
+	l.network.Isolate("a")
+	for range 10 {
+		l.node("a", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
+	}
+	time.Sleep(heartbeat)
+	l.stop("a")
+	l.network.Heal()
+	l.makeLeader(1, "b")
+	l.propose(1, "a lacks this")
+	time.Sleep(electionTimeout)
+}
+
 var five = []raft.NodeID{"a", "b", "c", "d", "e"}
 
 func wholeLogs(c *raft.HostConfig) {
@@ -323,19 +340,7 @@ func TestProofOfOneGroupServesNoOther(t *testing.T) {
 func TestProofOfALostReplicaEndsAtARecovery(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.makeLeader(1, "a")
-		l.propose(1, "all have this")
-		l.network.Isolate("a")
-		for range 10 {
-			l.node("a", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
-		}
-		time.Sleep(heartbeat)
-		l.stop("a")
-		l.network.Heal()
-		l.makeLeader(1, "b")
-		l.propose(1, "a lacks this")
-		time.Sleep(electionTimeout)
+		l.deposeA()
 		newer := l.of("c", 1).Seen()
 		l.unmount("c")
 		time.Sleep(convergeTime)
@@ -427,7 +432,7 @@ func TestRemovedReplicaIsAddedAgainAfterDamagedRecords(t *testing.T) {
 // b runs without its directory, and asks its leader to admit it. That is replaced by a cluster that never had b.
 func TestReplicaBesideAnUnprovenStateIsNeverRemoved(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"restored", "begun anew"} {
+	for _, how := range []string{"restored", "begun anew", "restored, and b restarts"} {
 		dir := testenv.TempDir(t)
 		t.Run(how, func(t *testing.T) {
 			withLedgers(t, 2, admitAll, func(t *testing.T, l *ledgers) {
@@ -442,7 +447,11 @@ func TestReplicaBesideAnUnprovenStateIsNeverRemoved(t *testing.T) {
 				l.stop("a")
 				l.machines["a"].disk = vfs.NewMemory()
 				l.put("a", 1, nil)
-				if how == "restored" {
+				if how == "restored, and b restarts" {
+					l.stop("b")
+					l.start("b")
+				}
+				if how != "begun anew" {
 					require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
 					l.start("a")
 				} else {
@@ -507,4 +516,74 @@ func TestLaterPlanGivesAStateUpToTheRecoveredGroup(t *testing.T) {
 		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
 		l.requireGoesOn("a", "c")
 	})
+}
+
+// c has lost its directory and kept its database. Its own, living group moves the replica to d.
+func TestOwnGroupRemovesAReplicaBesideItsState(t *testing.T) {
+	t.Parallel()
+	refuses := func(c *raft.HostConfig) {
+		c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
+	}
+	for name, configure := range map[string]func(*raft.HostConfig){"without Admit": nil, "Admit refuses": refuses} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 4, configure, func(t *testing.T, l *ledgers) {
+				l.begin(1, abc...)
+				l.makeLeader(1, "a")
+				l.swapDisk("c", vfs.NewMemory())
+				time.Sleep(convergeTime)
+				require.NoError(t, l.leading(1).ReplaceMember(l.context(), "c", fixture.Member("d")))
+				time.Sleep(10 * convergeTime)
+				require.ErrorIs(t, l.node("c", 1).Err(), raft.ErrRemoved)
+			})
+		})
+	}
+}
+
+// a has entries in vain, and is recovered alone. Then c is found, with an acknowledged write that a lacks.
+func TestLaterPlanKeepsALogOfALaterTerm(t *testing.T) {
+	t.Parallel()
+	withLedgers(t, 3, wholeLogs, func(t *testing.T, l *ledgers) {
+		l.deposeA()
+		l.stop("b", "c")
+		require.NoError(t, l.recoverHost("a", l.describe("a")))
+		plan, err := raft.PlanRecovery(l.describe("a", "c")...)
+		require.NoError(t, err)
+		require.Empty(t, plan.Groups[0].Discards)
+		require.NotEmpty(t, plan.Groups[0].Warning)
+	})
+}
+
+// The first AddVoter ends while c opens its database. A restart makes c forget which group has asked.
+func TestAdditionAfterAPlanCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	for how, want := range map[string]error{"running": raft.ErrRemoved, "restarted": raft.ErrOtherDisk} {
+		t.Run(how, func(t *testing.T) {
+			withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
+				l.begin(1, five...)
+				l.makeLeader(1, "a")
+				time.Sleep(convergeTime)
+				l.stop("c")
+				l.propose(1, "a is the survivor")
+				l.stop("a", "b", "d", "e")
+				survivors := l.describe("a", "c")
+				require.NoError(t, l.recoverHost("a", survivors))
+				require.NoError(t, l.recoverHost("c", survivors))
+				l.start("a", "c")
+				leader := l.leading(1)
+				l.setOnOpen(func(raft.NodeID, bool, *raft.Config) error { time.Sleep(electionTimeout); return nil })
+				ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/2)
+				defer cancel()
+				require.Error(t, leader.AddVoter(ctx, fixture.Member("c")))
+				l.setOnOpen(nil)
+				if time.Sleep(electionTimeout); how == "restarted" {
+					l.stop("c")
+					l.start("c")
+				}
+				time.Sleep(5 * convergeTime)
+				require.ErrorIs(t, l.node("c", 1).Err(), want)
+				require.NoError(t, leader.AddVoter(l.context(), fixture.Member("c")))
+				l.await(1, l.of("a", 1).Seen(), "c")
+			})
+		})
+	}
 }
