@@ -211,6 +211,7 @@ func (l *ledgers) requireRefuses(id raft.NodeID, state []string) {
 		l.eventually("the replica has stopped", func() bool { return l.has(id, 1) && l.node(id, 1).Err() != nil })
 		require.ErrorIs(l.t, l.node(id, 1).Err(), raft.ErrOtherDisk)
 		require.ErrorContains(l.t, l.node(id, 1).Err(), remedy)
+		require.NotEqual(l.t, raft.GroupRemoved, l.host(id).Overview(raft.ReadyOptions{}).Groups[0].State, "tools delete such a replica")
 		require.Equal(l.t, state, l.of(id, 1).Seen())
 		l.stop(id)
 		l.start(id)
