@@ -13,7 +13,8 @@ import (
 // the state, which may be the last copy. So a new replica always opens that state as it is first, which also yields its
 // settings, and does not use it. The application discards it once the group has admitted the replica, and has got as far as that
 // state. A replica with such a state bootstraps no group. The label records that the discard is due, so a crash cannot
-// make the old state pass for the new one's.
+// make the old state pass for the new one's. It also records how far the state reached when the replica joined, because only for
+// that state has the group shown that it may replace it.
 //
 // Only an empty state machine or fs.ErrNotExist shows that there is no state. Any other failure refuses the replica.
 
@@ -46,7 +47,11 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 	} else if err != nil {
 		return m, fmt.Errorf("%w (an earlier state is kept; if there is none, Open without isNew must return an empty state machine, or an error that matches fs.ErrNotExist)", err)
 	}
-	switch kept, err := m.Kept(); {
+	kept, err := m.Kept()
+	if _, last := t.host.stored(t.Group); last == 0 {
+		t.label.guarded = kept
+	}
+	switch {
 	case err != nil:
 		return m, fmt.Errorf("raft: host %s cannot tell whether it has an earlier state of group %d, and keeps it: repair or delete that state: %w", t.host.settings.ID, t.Group, err)
 	case m.IsOfWitness() && t.origin == byCreate && isNew: // it shows nothing about an earlier state, and needs none discarded
@@ -55,6 +60,8 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 		return t.openEmpty(open)
 	case kept > 0 && t.isUnknownToOthers():
 		return m, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, t.host.settings.ID, t.Group, proto.StateWithoutLog(kept))
+	case kept > max(t.label.guarded, 1) && t.label.givenUp() != proto.AnyState: // entry 1 is no command
+		return m, fmt.Errorf("%w: group %d may lack a state that host %s has found after it had joined: %s", proto.ErrOtherDisk, t.Group, t.host.settings.ID, proto.StateWithoutLog(kept))
 	default:
 		t.label.hasOldState = true
 		return m.Concealed(kept, func() (replica.MachineFuncs, error) { return t.discardOldState(open) }), nil
@@ -84,7 +91,7 @@ func (t *Tenant) openEmpty(open OpenFunc) (replica.MachineFuncs, error) {
 	if err != nil {
 		return m, fmt.Errorf("raft: on host %s, Open with isNew has not returned an empty state for group %d: %w", t.host.settings.ID, t.Group, err)
 	}
-	t.label.hasOldState = false
+	t.label.hasOldState, t.label.guarded = false, 0
 	return m, nil
 }
 

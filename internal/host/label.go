@@ -12,9 +12,9 @@ import (
 // replica, and is never removed. Its encoding is a MessagePack array, to which later releases may add:
 //
 //	[generation, state, exists, replaces lost disk, [id, address, id, address, ...], token, incarnation,
-//	 has old state, outdated incarnation, outdated fingerprint, lacks state, discarded up to, discarded for]
+//	 has old state, outdated incarnation, outdated fingerprint, lacks state, discarded up to, discarded for, guarded]
 //
-// The token and the incarnation are those of an adoption. The last three fields are left out if they are zero. So are then the three
+// The token and the incarnation are those of an adoption. The last four fields are left out if they are zero. So are then the three
 // before them, and then those two.
 type label struct {
 	generation uint64 // counts the group's replicas on this host; 0: it has had none
@@ -32,8 +32,9 @@ type label struct {
 
 	adoption adoption
 
-	hasOldState bool     // the application has yet to discard the state of an earlier replica
-	outdated    identity // of the replica that the host had when it found its log to be an older copy
+	hasOldState bool        // the application has yet to discard the state of an earlier replica
+	guarded     proto.Index // the last entry of that state when the replica joined its group
+	outdated    identity    // of the replica that the host had when it found its log to be an older copy
 
 	lacksState bool // at the replica's last start its durable state lacked entries that the log has dropped
 
@@ -64,12 +65,12 @@ const (
 	labelAdopting labelState = 3 // the inactive copy of an adoption or a restore
 )
 
-const labelFields, adoptionFields, findingFields, stateFields = 5, 2, 3, 3
+const labelFields, adoptionFields, findingFields, stateFields = 5, 2, 3, 4
 
 func (l label) encode() []byte {
 	fields := labelFields
 	switch {
-	case l.lacksState || l.discarded.UpTo > 0:
+	case l.lacksState || l.discarded.UpTo > 0 || l.guarded > 0:
 		fields += adoptionFields + findingFields + stateFields
 	case l.hasOldState || l.outdated != (identity{}):
 		fields += adoptionFields + findingFields
@@ -89,6 +90,7 @@ func (l label) encode() []byte {
 	}
 	if fields > labelFields+adoptionFields+findingFields {
 		b = wire.AppendUint(wire.AppendUint(wire.AppendBool(b, l.lacksState), uint64(l.discarded.UpTo)), l.discarded.Line)
+		b = wire.AppendUint(b, uint64(l.guarded))
 	}
 	return b
 }
@@ -122,6 +124,9 @@ func decodeLabel(data []byte) (l label, err error) {
 		}
 		if fields >= labelFields+2 {
 			l.discarded, fields = proto.GivenUp{UpTo: proto.Index(r.Uint()), Line: r.Uint()}, fields-2
+		}
+		if fields > labelFields {
+			l.guarded, fields = proto.Index(r.Uint()), fields-1
 		}
 	}
 	r.Skip(fields - labelFields)

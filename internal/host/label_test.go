@@ -13,7 +13,9 @@ func TestLabelsAreReadWholeOrRefused(t *testing.T) {
 	adopted, waiting, outdated, lacking, sparing := plain, plain, plain, plain, plain
 	lacking.lacksState, sparing.discarded = true, proto.GivenUp{UpTo: 300, Line: 7}
 	adopted.adoption, waiting.hasOldState, outdated.outdated = adoption{3, 5}, true, identity{7, [16]byte{9}}
-	for _, l := range []label{plain, adopted, waiting, outdated, lacking, sparing} {
+	guarding := waiting
+	guarding.guarded = 9
+	for _, l := range []label{plain, adopted, waiting, guarding, outdated, lacking, sparing} {
 		read, err := decodeLabel(l.encode())
 		require.NoError(t, err)
 		require.Equal(t, l, read)

@@ -37,6 +37,7 @@ func (h *OfflineHost) BeginRestore(id proto.NodeID, replicas []*Offline) error {
 	err := h.relabel(replicas, func(o *Offline) label {
 		next := o.label.successor()
 		next.state, next.exists, next.hasOldState = labelAdopting, true, true
+		next.guarded = proto.PartialState // the first start compares any state with the backup
 		return next
 	})
 	if err != nil {

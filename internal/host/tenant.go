@@ -35,7 +35,7 @@ type Tenant struct {
 	hasData    bool           // of an earlier run
 	isAddition bool           // the replica has begun with this run, and [Host.isUnexpected] held for its group then
 
-	label    label   // immutable but for hasOldState, which belongs to whoever opens the state machine
+	label    label   // immutable but for what it says about the state, which belongs to whoever opens the state machine
 	replaced *Tenant // the stopped one of its group, until the start
 
 	// Guarded by the host's mu.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
+	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -583,6 +584,52 @@ func TestAdditionAfterAPlanCanBeRepeated(t *testing.T) {
 				require.ErrorIs(t, l.node("c", 1).Err(), want)
 				require.NoError(t, leader.AddVoter(l.context(), fixture.Member("c")))
 				l.await(1, l.of("a", 1).Seen(), "c")
+			})
+		})
+	}
+}
+
+// b joins with an empty database and stops before it has discarded that. Then its right database is back. Version 0.4.0 leaves the
+// same behind without that change, because it joins any group beside any state.
+func TestJoiningIsNoProofForAnotherState(t *testing.T) {
+	t.Parallel()
+	for name, label := range map[string][]byte{
+		"own label":      nil,
+		"label of 0.4.0": append([]byte("\x9a\x01\x01\xc3\xc2\x90\x00\x00\xc3\x00\xc4\x10"), make([]byte, 16)...),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLedgers(t, 2, nil, func(t *testing.T, l *ledgers) {
+				l.beginAnew()
+				last, want := l.of("b", 1), l.of("a", 1).Seen()
+				l.stop("b")
+				l.put("b", 1, nil)
+				l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
+					if isNew {
+						return errors.New("not now")
+					}
+					return nil
+				})
+				require.NoError(t, l.leading(1).AddLearner(l.context(), fixture.Member("b")))
+				l.start("b")
+				l.eventually("b has joined", func() bool { return l.has("b", 1) && l.node("b", 1).Err() != nil })
+				l.stop("b")
+				l.setOnOpen(nil)
+				log, err := wal.OpenShared(l.machines["b"].disk, "host", wal.Options{})
+				require.NoError(t, err)
+				changes := []wal.Change{{Key: 1, Label: label}}
+				require.NoError(t, errors.Join(log.Append(changes), changes[0].Err, log.Close()))
+
+				l.put("b", 1, last)
+				for range 2 {
+					l.start("b")
+					time.Sleep(convergeTime)
+					require.Equal(t, written, l.of("b", 1).Seen())
+					require.Contains(t, l.host("b").Overview(raft.ReadyOptions{}).Groups[0].Reason, remedy)
+					l.stop("b")
+				}
+				l.put("b", 1, nil) // as the error says
+				l.start("b")
+				l.await(1, want, "b")
 			})
 		})
 	}
