@@ -1,6 +1,6 @@
 module github.com/raft/raft
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/stretchr/testify v1.12.1
@@ -10,6 +10,6 @@ require (
 
 require (
 	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
-	go.uber.org/multierr v1.10.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
+	go.uber.org/multierr v1.11.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
 )

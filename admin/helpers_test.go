@@ -78,7 +78,10 @@ func startNode(t *testing.T, config raft.Config, machine raft.StateMachine, tran
 func pipeClient(t *testing.T, server *http.Server) *http.Client {
 	pipes := testenv.NewPipeNetwork()
 	go server.Serve(pipes.Listen("pipe:1"))
-	t.Cleanup(func() { _ = server.Close() })
+	t.Cleanup(func() {
+		_ = server.Close()
+		time.Sleep(time.Second) // net/http keeps a connection for half a second if it has not read the whole request
+	})
 	dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
 	return &http.Client{Transport: &http.Transport{DialContext: dial}}
 }

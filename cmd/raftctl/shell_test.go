@@ -66,6 +66,7 @@ func newShell(t *testing.T) *shell {
 // inBubble runs a test in virtual time, over pipes. Except in the full run, nodes keep their data in memory.
 func inBubble(t *testing.T, test func(*testing.T, *shell)) {
 	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Second) }) // net/http keeps a connection for half a second if it has not read the whole request
 		s := newShell(t)
 		s.pipes, s.onDisk = testenv.NewPipeNetwork(), testenv.Full()
 		test(t, s)

@@ -1,7 +1,7 @@
 # Build it in the root of the repository:
 #
 #	docker build -f examples/kv_store/Dockerfile -t kv-store:dev .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 RUN CGO_ENABLED=0 go build -o /out/bin/ ./examples/kv_store ./cmd/raftctl

@@ -182,6 +182,7 @@ func TestStopWithARequestThatDoesNotEnd(t *testing.T) {
 		require.Equal(t, stopTimeout, time.Since(began).Truncate(time.Second))
 		_, err = io.ReadAll(connection)
 		require.NoError(t, err, "the connection is closed")
+		time.Sleep(time.Second) // net/http keeps a connection for half a second if it has not read the whole request
 	})
 }
 

@@ -1,6 +1,6 @@
 module github.com/raft/raft/internal/test/lincheck
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1

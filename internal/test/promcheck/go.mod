@@ -1,19 +1,18 @@
 module github.com/raft/raft/internal/test/promcheck
 
-go 1.25.0
-
-require github.com/stretchr/testify v1.12.1
-
-require (
-	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
-	go.uber.org/zap v1.28.0 // indirect
-)
+go 1.27.0
 
 require (
 	github.com/raft/raft v0.0.0
+	github.com/stretchr/testify v1.12.1
+)
+
+require (
+	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
 	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
-	go.uber.org/multierr v1.10.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
+	go.uber.org/multierr v1.11.0 // indirect
+	go.uber.org/zap v1.28.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
 )
 
 replace github.com/raft/raft => ../../..
