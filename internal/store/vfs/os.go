@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"syscall"
 )
 
@@ -220,7 +219,6 @@ type osFile struct {
 	write vectorWrite
 
 	lookup quickLookup
-	spare  atomic.Pointer[fileCall]
 }
 
 func newOSFile(file *os.File) *osFile {
@@ -287,8 +285,7 @@ func (f *osFile) wrap(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var pathErr *os.PathError
-	if errors.As(err, &pathErr) {
+	if _, ok := errors.AsType[*os.PathError](err); ok {
 		return err
 	}
 	return &os.PathError{Op: op, Path: f.Name(), Err: err}

@@ -25,6 +25,3 @@ func (f *osFile) writeVector(pieces [][]byte, skip int, offset int64) (int, erro
 func (f *osFile) syncContent() error { return f.File.Sync() }
 
 func (f *osFile) allocate(size int64) error { return f.grow(size) }
-
-// fileCall is used on Linux only.
-type fileCall struct{}
