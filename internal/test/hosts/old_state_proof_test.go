@@ -510,7 +510,7 @@ func TestLaterPlanGivesAStateUpToTheRecoveredGroup(t *testing.T) {
 	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
 		l.begin(1, five...)
 		time.Sleep(convergeTime)
-		l.stop(five...)
+		l.stop("c", "a", "b", "d", "e") // a leader that stops hands over, and c must not get an entry that a lacks
 		require.NoError(t, l.recoverHost("a", l.describe("a")))
 		require.NoError(t, l.recoverHost("c", l.describe("a", "c")))
 		l.start("a", "c")
