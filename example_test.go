@@ -624,8 +624,7 @@ func ExampleNode_Resolve() {
 func ExampleNotLeaderError() {
 	err := error(&raft.NotLeaderError{Leader: "node2", Address: "127.0.0.1:5002"})
 
-	var notLeader *raft.NotLeaderError
-	if errors.As(err, &notLeader) {
+	if notLeader, ok := errors.AsType[*raft.NotLeaderError](err); ok {
 		fmt.Println("go to", notLeader.Leader, "at", notLeader.Address)
 	}
 	fmt.Println("safe to propose again:", errors.Is(err, raft.ErrNotAccepted))
@@ -657,8 +656,7 @@ func ExampleOutcomeUnknownError() {
 
 	network.Isolate(leader)
 	_, err := nodes[leader].Propose(ctx, []byte("42"))
-	var unknown *raft.OutcomeUnknownError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*raft.OutcomeUnknownError](err); ok {
 		fmt.Println("cause:", unknown.Cause)
 	}
 	fmt.Println("safe to propose again:", errors.Is(err, raft.ErrNotAccepted))

@@ -255,8 +255,7 @@ func (w watchedStream) Send(m *AppendEntries) bool {
 func TestLeasedReadsAllocateNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, _ := startReaders(t, func(config *Config) { config.LeaseReads = true }).leader()
-		time.Sleep(200 * time.Millisecond) // a round of heartbeats after its first commit
-		synctest.Wait()
+		synctest.Sleep(200 * time.Millisecond) // a round of heartbeats after its first commit
 		require.Zero(t, testing.AllocsPerRun(100, func() {
 			if _, err := leader.ReadIndex(t.Context()); err != nil {
 				t.Error(err)

@@ -51,8 +51,7 @@ var statuses = []struct {
 }
 
 func statusOf(err error) int {
-	var own statusError
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[statusError](err); ok {
 		return own.status
 	}
 	var notLeader *raft.NotLeaderError

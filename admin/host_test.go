@@ -33,7 +33,7 @@ func TestSeriesOfAHostDoNotGrowWithItsGroupsAndLookingWakesNone(t *testing.T) {
 		lines := strings.Count(expect(t, h, 200, "GET /metrics"), "\n")
 		hosts.Found(2, 19)
 		time.Sleep(5 * time.Second)
-		for _, path := range strings.Fields("/ /status /summary /readyz /healthz /metrics /metrics.json /options /events?follow=false") {
+		for path := range strings.FieldsSeq("/ /status /summary /readyz /healthz /metrics /metrics.json /options /events?follow=false") {
 			expect(t, h, 200, "GET "+path)
 			expect(t, h, 200, "GET /groups/7"+path)
 			synctest.Wait()
@@ -77,10 +77,10 @@ func TestHostFromHealthyToDown(t *testing.T) {
 
 func TestGroupsOfAHostAreGuardedAndHaveOnePath(t *testing.T) {
 	withHosts(t, 1, Options{}, func(t *testing.T, h http.Handler, hosts *testhosts.Hosts) {
-		for _, path := range strings.Fields("/drain /groups/1/backup /groups/1/restore /groups/1/actions/restore /groups/1/snapshot") {
+		for path := range strings.FieldsSeq("/drain /groups/1/backup /groups/1/restore /groups/1/actions/restore /groups/1/snapshot") {
 			expect(t, h, 403, "POST "+path)
 		}
-		for _, name := range strings.Fields("2 01 +1 %31 1%2Fx -1 x 18446744073709551616") {
+		for name := range strings.FieldsSeq("2 01 +1 %31 1%2Fx -1 x 18446744073709551616") {
 			expect(t, h, 404, "GET /groups/"+name+"/status")
 		}
 		expect(t, h, 307, "GET /groups/1")

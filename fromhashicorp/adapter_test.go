@@ -219,7 +219,7 @@ func TestSinkReportsWhatPersistHides(t *testing.T) {
 			s := &snapshot{persist: func(sink hashicorp.SnapshotSink) error {
 				require.NotEmpty(t, sink.ID())
 				write := func() error { _, err := sink.Write([]byte("state")); return err }
-				for _, call := range strings.Fields(test.calls) {
+				for call := range strings.FieldsSeq(test.calls) {
 					_ = map[string]func() error{"write": write, "close": sink.Close, "cancel": sink.Cancel}[call]()
 				}
 				return nil

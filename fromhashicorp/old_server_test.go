@@ -119,7 +119,7 @@ func (s *oldServer) obey(order string, args []string) (answer string, err error)
 		}
 		err = s.BootstrapCluster(c).Error()
 	case "campaign":
-		request := hashicorp.TimeoutNowRequest{RPCHeader: hashicorp.RPCHeader{ProtocolVersion: hashicorp.ProtocolVersionMax}}
+		request := hashicorp.TimeoutNowRequest{ProtocolVersion: hashicorp.ProtocolVersionMax}
 		err = s.transport.TimeoutNow(s.id, s.transport.LocalAddr(), &request, new(hashicorp.TimeoutNowResponse))
 	case "snapshot":
 		if err = s.Snapshot().Error(); errors.Is(err, hashicorp.ErrNothingNewToSnapshot) {

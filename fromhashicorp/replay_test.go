@@ -80,7 +80,7 @@ func TestBatchingFSMGetsBoundedBatches(t *testing.T) {
 func TestDurableFSMContinuesAfterItsIndex(t *testing.T) {
 	all := sources(t, "a: [4/2{a}=snapshot] 5/2=x 6/2=y")
 	at := func(index uint64) *durableLedger {
-		return &durableLedger{ledger: ledger{records: []record{{Index: index, Data: "own"}}}}
+		return &durableLedger{records: []record{{Index: index, Data: "own"}}}
 	}
 	for applied, want := range map[uint64]string{0: "snapshot x y", 3: "snapshot x y", 4: "own x y", 5: "own y", 6: "own", math.MaxUint64: "snapshot x y"} {
 		fsm := at(applied)

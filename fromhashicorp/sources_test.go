@@ -28,7 +28,7 @@ import (
 func source(t *testing.T, line string) fromhashicorp.Source {
 	id, rest, _ := strings.Cut(line, ":")
 	log, snapshots := hashicorp.NewInmemStore(), &memorySnapshots{states: map[string][]byte{}}
-	for _, word := range strings.Fields(rest) {
+	for word := range strings.FieldsSeq(rest) {
 		entry := parseEntry(t, strings.Trim(word, "[!]"))
 		if !strings.HasPrefix(word, "[") {
 			require.NoError(t, log.StoreLog(entry))
@@ -37,7 +37,7 @@ func source(t *testing.T, line string) fromhashicorp.Source {
 		m := &hashicorp.SnapshotMeta{ID: fmt.Sprint("s", entry.Index), Index: entry.Index, Term: entry.Term, ConfigurationIndex: 1}
 		m.Configuration = parseConfiguration(word)
 		var records []record
-		for _, command := range strings.Split(string(entry.Data), ",") {
+		for command := range strings.SplitSeq(string(entry.Data), ",") {
 			records = append(records, record{Index: entry.Index, Data: command})
 		}
 		state, err := json.Marshal(records)
@@ -75,7 +75,7 @@ func parseEntry(t *testing.T, word string) *hashicorp.Log {
 func parseConfiguration(word string) (c hashicorp.Configuration) {
 	_, letters, _ := strings.Cut(word, "{")
 	letters, _, _ = strings.Cut(letters, "}")
-	for _, letter := range strings.Split(letters, "") {
+	for letter := range strings.SplitSeq(letters, "") {
 		id := strings.ToLower(letter)
 		s := hashicorp.Server{ID: hashicorp.ServerID(id), Address: hashicorp.ServerAddress(id + ":1")}
 		if id != letter {

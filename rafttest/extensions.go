@@ -40,8 +40,7 @@ func checkExtension[E any](value any) error {
 	extension, pointer := reflect.TypeFor[E](), reflect.New(reflect.TypeOf(value))
 	var faults []error
 	named, fitting := 0, 0
-	for i := range extension.NumMethod() {
-		want := extension.Method(i)
+	for want := range extension.Methods() {
 		method, onPointer := reflect.ValueOf(value).MethodByName(want.Name), pointer.MethodByName(want.Name)
 		switch {
 		case method.IsValid() && method.Type() == want.Type:

@@ -333,7 +333,7 @@ func testTransportClose(t *testing.T, a, b *transportNode) {
 }
 
 func testTransportUnknownPeer(t *testing.T, a, b *transportNode) {
-	_, err := a.CallHeartbeat(testenv.Context(t), "nobody", &raft.Heartbeat{Header: raft.Header{From: a.id, To: "nobody"}})
+	_, err := a.CallHeartbeat(testenv.Context(t), "nobody", &raft.Heartbeat{From: a.id, To: "nobody"})
 	errorIs(t, err, raft.ErrUnreachable)
 	errorContains(t, err, "nobody")
 	_, err = a.CallHeartbeat(testenv.Context(t), b.id, &raft.Heartbeat{Header: a.headerTo(b)})

@@ -42,8 +42,8 @@ func (r *benchRack) addressOf(id raft.NodeID) string { return r.listeners[id].Ad
 func (r *benchRack) start() {
 	for id, listener := range r.listeners {
 		host, err := raft.NewHost(raft.HostConfig{
-			Config: raft.Config{ID: id, Address: r.addressOf(id), DataDir: filepath.Join(r.dir, string(id)), ForwardAll: true},
-			Open:   func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return constantMachine{}, nil },
+			ID: id, Address: r.addressOf(id), DataDir: filepath.Join(r.dir, string(id)), ForwardAll: true,
+			Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return constantMachine{}, nil },
 		}, raft.NewTCPTransport(nil, time.Second, raft.WithListener(listener)))
 		require.NoError(r, err)
 		server := httptest.NewServer(admin.HostHandler(host, admin.Options{AllowChanges: true}))

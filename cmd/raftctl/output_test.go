@@ -10,7 +10,7 @@ import (
 
 func TestJSONEscapesControlCharacters(t *testing.T) {
 	var out strings.Builder
-	tool := &tool{stdout: &out, settings: settings{output: "json"}}
+	tool := &tool{stdout: &out, output: "json"}
 	require.NoError(t, tool.print("é\u009b\u202e\U000e0001"))
 	assert.Equal(t, `"é\u009b\u202e\udb40\udc01"`+"\n", out.String())
 }

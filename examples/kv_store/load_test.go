@@ -521,7 +521,7 @@ func TestLoadDoesNotTakeALostResponseForARefusal(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	c := &loadClient{load: &load{loadOptions: loadOptions{inSessions: true}}, http: client(t)}
+	c := &loadClient{load: &load{inSessions: true}, http: client(t)}
 	c.load.setTargets([]member{{http: server.Listener.Addr().String()}})
 	outcome, err := c.set()
 	require.NoError(t, err)

@@ -39,7 +39,7 @@ func (t *tally) Restore(snapshot []byte) error {
 // start is what each machine does, under its own id.
 func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, listener net.Listener, dir string) *raft.Host {
 	host := must(raft.NewHost(raft.HostConfig{
-		Config: raft.Config{ID: id, Address: peers[id], Cluster: "words", DataDir: dir, ForwardProposals: true},
+		ID: id, Address: peers[id], Cluster: "words", DataDir: dir, ForwardProposals: true,
 		Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) {
 			return &tally{counts: map[string]int{}}, nil
 		},

@@ -38,7 +38,7 @@ func startProcess(t *testing.T, id raft.NodeID) *process {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer listener.Close()
-	p := &process{Member: raft.Member{ID: id, Address: listener.Addr().String()}, t: t, dir: filepath.Join(t.TempDir(), string(id))}
+	p := &process{ID: id, Address: listener.Addr().String(), t: t, dir: filepath.Join(t.TempDir(), string(id))}
 	p.listener, err = listener.File()
 	require.NoError(t, err)
 	p.log, err = os.Create(p.dir + ".log")

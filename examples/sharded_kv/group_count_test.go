@@ -21,7 +21,7 @@ func TestOnlyTheLastGroupConfirmsTheNumber(t *testing.T) {
 	begun := func(group raft.GroupID, voters ...raft.NodeID) raft.GroupStatus {
 		return raft.GroupStatus{Group: group, AppliedIndex: 2, Founding: "1", Voters: voters}
 	}
-	s := &server{settings: settings{groups: 4, founders: map[raft.NodeID]string{"a": "", "b": "", "c": ""}}}
+	s := &server{groups: 4, founders: map[raft.NodeID]string{"a": "", "b": "", "c": ""}}
 	for name, c := range map[string]struct {
 		all  []raft.GroupStatus
 		want string

@@ -82,10 +82,8 @@ func (s *server) start(ctx context.Context) (err error) {
 	known := maps.Clone(s.founders) // the host reports it if they have another cluster under the number of a group
 	known[s.id] = s.raftAddress
 	s.host, err = raft.NewHost(raft.HostConfig{
-		Config: raft.Config{
-			ID: s.id, Address: s.raftAddress, Metadata: []byte(s.httpAddress), Cluster: "sharded_kv", DataDir: s.dir,
-			Peers: known, ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
-		},
+		ID: s.id, Address: s.raftAddress, Metadata: []byte(s.httpAddress), Cluster: "sharded_kv", DataDir: s.dir,
+		Peers: known, ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
 		Open: s.open, BalanceLeaders: true, Zone: s.zone, MaxGroups: maxGroups,
 	}, raft.NewTCPTransport(nil, time.Second, options...))
 	if err != nil {

@@ -23,7 +23,7 @@ type loadedGroup struct {
 
 // startGroupLoad starts the callers of a row, and deals them out to the groups in turn.
 func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
-	l := &groupLoad{load: load{bytes: r.Bytes}, groups: make([]loadedGroup, len(replicas))}
+	l := &groupLoad{bytes: r.Bytes, groups: make([]loadedGroup, len(replicas))}
 	for i := range l.groups {
 		l.groups[i].replica = replicas[i]
 	}

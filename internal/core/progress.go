@@ -57,7 +57,7 @@ type removal struct {
 }
 
 func newProgress(id proto.NodeID, next proto.Index, now time.Duration) *Progress {
-	return &Progress{id: id, next: next, window: window{probing: true, retryAt: now}, contact: now}
+	return &Progress{id: id, next: next, probing: true, retryAt: now, contact: now}
 }
 
 // HasResponded reports whether a member has answered this leader. A vote is not enough, because the

@@ -87,7 +87,7 @@ func TestAddressOfAReplacedDisk(t *testing.T) {
 	r.elect("a")
 	r.pass(heartbeatInterval)
 	r.node("c").incarnation = 0xcc
-	r.ask("c", "a", &proto.VoteRequest{Header: proto.Header{Disk: 0xa0}, Term: 3, PreVote: true, Address: "elsewhere:1"})
+	r.ask("c", "a", &proto.VoteRequest{Disk: 0xa0, Term: 3, PreVote: true, Address: "elsewhere:1"})
 	require.Equal(t, "c.example:1", (*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"))["c"])
 }
 

@@ -87,9 +87,9 @@ func TestJoinerIsNoFounder(t *testing.T) {
 	r.node("c").joins = true
 	r.start("c")
 	for _, request := range []proto.PeerRequest{
-		&proto.VoteRequest{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
-		&proto.Heartbeat{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5},
-		&proto.AppendEntries{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 5},
+		&proto.VoteRequest{Disk: proto.AnyInitialMember, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
+		&proto.Heartbeat{Disk: proto.AnyInitialMember, Term: 5},
+		&proto.AppendEntries{Disk: proto.AnyInitialMember, Term: 5},
 	} {
 		require.ErrorIs(t, r.ask("a", "c", request).err, proto.ErrOtherDisk)
 	}
@@ -152,7 +152,7 @@ func TestFoundingIsCommittedBeforeAnythingIsApplied(t *testing.T) {
 	r.founding = true
 	r.start("b")
 	r.stall("b")
-	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, LeaderCommit: 3,
+	r.ask("a", "b", &proto.AppendEntries{Founding: 7, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, LeaderCommit: 3,
 		Entries: proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("x")})})
 	r.drain()
 	require.Equal(t, proto.Index(3), r.core("b").Commit())
@@ -200,7 +200,7 @@ func TestVoteRequestStopsAWipedFounder(t *testing.T) {
 	r.pass(heartbeatInterval)
 	r.wipe("b")
 	r.start("b")
-	preVote := &proto.VoteRequest{Header: proto.Header{Disk: 0xa1}, Term: 3, LastLogIndex: 9, LastLogTerm: 2, PreVote: true}
+	preVote := &proto.VoteRequest{Disk: 0xa1, Term: 3, LastLogIndex: 9, LastLogTerm: 2, PreVote: true}
 	require.ErrorIs(t, r.ask("a", "b", preVote).err, proto.ErrOtherDisk)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk)
 
@@ -214,7 +214,7 @@ func TestVoteRequestStopsAWipedFounder(t *testing.T) {
 	r.restart("b")
 	r.pass(4 * electionTimeout)
 	require.Equal(t, proto.Follower, r.core("b").Role())
-	nonMember := &proto.VoteRequest{Header: proto.Header{Disk: proto.AnyInitialMember}, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
+	nonMember := &proto.VoteRequest{Disk: proto.AnyInitialMember, Term: 9, LastLogIndex: 1, LastLogTerm: 1}
 	require.ErrorIs(t, r.ask("c", "b", nonMember).err, proto.ErrOtherDisk)
 	require.True(t, r.up("b"))
 }
@@ -230,7 +230,7 @@ func TestEntriesKeepAWipedFounderFromFounding(t *testing.T) {
 		r.isolate("a")
 		r.wipe("b")
 		r.start("b")
-		entries := &proto.AppendEntries{Header: proto.Header{Disk: 0xa1}, Term: 2, PrevLogIndex: 2, PrevLogTerm: 2}
+		entries := &proto.AppendEntries{Disk: 0xa1, Term: 2, PrevLogIndex: 2, PrevLogTerm: 2}
 		require.ErrorIs(t, r.ask("a", "b", entries).err, proto.ErrOtherDisk)
 		r.pass(heartbeatInterval)
 		if restarts {
@@ -241,7 +241,7 @@ func TestEntriesKeepAWipedFounderFromFounding(t *testing.T) {
 		require.Equal(t, core.BootstrapTerm, r.core("c").Term(), "restarts: %v", restarts)
 
 		if !restarts {
-			beat := &proto.Heartbeat{Header: proto.Header{Disk: 0xa1}, Term: 2, Members: r.core("a").MemberIncarnations()}
+			beat := &proto.Heartbeat{Disk: 0xa1, Term: 2, Members: r.core("a").MemberIncarnations()}
 			require.ErrorIs(t, r.ask("a", "b", beat).err, proto.ErrOtherDisk)
 			require.ErrorIs(t, r.node("b").failure, proto.ErrOtherDisk, "the heartbeat shows that it is a member")
 		}
@@ -278,7 +278,7 @@ func TestFounderIsNotAdded(t *testing.T) {
 	r.pass(11 * electionTimeout)
 	r.wipe("c")
 	r.start("c")
-	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: 9, PreVote: true}
+	question := &proto.VoteRequest{Disk: proto.WhichIncarnation, Term: 9, PreVote: true}
 	err := r.ask("a", "c", question).err
 	require.ErrorIs(t, err, proto.ErrOtherDisk)
 	require.ErrorContains(t, err, "start it with Join")
@@ -304,7 +304,7 @@ func TestHeartbeatOfAnotherClusterStopsNoVoter(t *testing.T) {
 	r.change("b", 0, proto.MemberChange{Kind: proto.ChangeRemove, Member: proto.Member{ID: "a"}, Force: true})
 	r.pass(heartbeatInterval)
 	require.Equal(t, "b c", r.membersOf("b"))
-	stray := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: 9}, Term: 7, Configuration: 99}
+	stray := &proto.Heartbeat{Disk: 0xbb, Founding: 9, Term: 7, Configuration: 99}
 	require.ErrorIs(t, r.ask("c", "b", stray).err, proto.ErrWrongCluster)
 	require.True(t, r.up("b"))
 }
@@ -358,7 +358,7 @@ func newUncommittedFounding(t *testing.T) *rig {
 	r.founding = true
 	r.start("b")
 	own := proto.MakeEntries(foundingEntry(r, 7), proto.LogEntry{Term: 2, Index: 3, Kind: proto.EntryCommand, Data: []byte("of 7")})
-	r.ask("a", "b", &proto.AppendEntries{Header: proto.Header{Founding: 7}, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
+	r.ask("a", "b", &proto.AppendEntries{Founding: 7, Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: own})
 	return r
 }
 
@@ -367,7 +367,7 @@ func newUncommittedFounding(t *testing.T) *rig {
 // Scenario W3.
 func TestSnapshotOfAnotherFoundingCommitsNothing(t *testing.T) {
 	r := newUncommittedFounding(t)
-	r.ask("c", "b", &proto.InstallSnapshot{Header: proto.Header{Founding: 9}, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
+	r.ask("c", "b", &proto.InstallSnapshot{Founding: 9, Term: 3, LastIndex: 3, LastTerm: 2, Size: 1000})
 	require.Equal(t, proto.Term(3), r.core("b").Term())
 	require.Equal(t, proto.Index(1), r.core("b").Commit())
 }
@@ -435,6 +435,6 @@ func TestLoneInitialMemberStopsLeadingWhenItMeetsItsCluster(t *testing.T) {
 	r.pass(3 * electionTimeout)
 	require.Equal(t, proto.Leader, r.core("a").Role())
 	r.stall("a")
-	require.ErrorIs(t, r.ask("b", "a", &proto.Heartbeat{Header: proto.Header{Disk: 0x777}, Term: 9}).err, proto.ErrOtherDisk)
+	require.ErrorIs(t, r.ask("b", "a", &proto.Heartbeat{Disk: 0x777, Term: 9}).err, proto.ErrOtherDisk)
 	require.Equal(t, proto.Follower, r.core("a").Role())
 }

@@ -516,22 +516,22 @@ func (d *Driver) propose(now time.Duration, b *CommandBatch) {
 	}
 	c := d.core
 	if err := d.refusalOfCommands(b); err != nil {
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
+		d.work.Failed = append(d.work.Failed, FailedRun{Proposals: b.Proposals, Err: err})
 		return
 	}
 	if b.Term != 0 && (b.Term != c.Term() || c.Role() != proto.Leader) { // the error names no leader to forward to
 		err := fmt.Errorf("%w: the command is bound to term %d, which node %s does not lead any more", proto.ErrNotLeader, b.Term, c.ID())
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err})
+		d.work.Failed = append(d.work.Failed, FailedRun{Proposals: b.Proposals, Err: err})
 		return
 	}
 	if c.Role() != proto.Leader {
 		d.noteCallerWithoutLeader(now)
 		err := d.notLeader()
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: err, Body: b.Body})
+		d.work.Failed = append(d.work.Failed, FailedRun{Proposals: b.Proposals, Err: err, Body: b.Body})
 		return
 	}
 	if c.Configuration().Restore.IsUnderWay() { // the batch was dequeued before this node led
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: &proto.NotLeaderError{}})
+		d.work.Failed = append(d.work.Failed, FailedRun{Proposals: b.Proposals, Err: &proto.NotLeaderError{}})
 		return
 	}
 	if !d.admit(now, b) {

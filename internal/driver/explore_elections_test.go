@@ -131,7 +131,7 @@ func (e *electionTrials) isMajority(t trial, from proto.Index) bool {
 func (e *electionTrials) elect(t trial) *violation {
 	nodes := t.nodes
 	for turn := range trialRounds * exploredNodes {
-		steps := []trail{{node: int8(turn % exploredNodes), choice: choice{actionKind: timedOut}}}
+		steps := []trail{{node: int8(turn % exploredNodes), actionKind: timedOut}}
 		for ; len(steps) > 0; steps = steps[1:] {
 			s := steps[0]
 			if nodes[s.node] == nil || s.actionKind == wroteDisk && nodes[s.node].saving == nil {
@@ -148,7 +148,7 @@ func (e *electionTrials) elect(t trial) *violation {
 				return nil
 			}
 			if r.member.saving != nil {
-				steps = append(steps, trail{node: s.node, choice: choice{actionKind: wroteDisk}})
+				steps = append(steps, trail{node: s.node, actionKind: wroteDisk})
 			}
 			for _, l := range r.sent {
 				steps = append(steps, trail{node: int8(l.to), choice: choice{delivered, l.number}})

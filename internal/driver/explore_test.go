@@ -424,7 +424,7 @@ func (x *explorer) start() world {
 		w.sums.replace(&sums{}, &w.members[i].sums)
 	}
 	w.record(0, choice{})
-	for _, line := range strings.Split(x.script, ";") {
+	for line := range strings.SplitSeq(x.script, ";") {
 		if words := strings.Fields(line); len(words) > 0 {
 			w = x.perform(w, words)
 		}

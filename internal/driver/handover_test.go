@@ -27,7 +27,7 @@ func sleepingLeader(t *testing.T) (*rig, *Driver) {
 	d := r.driver("a")
 	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
 	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return *inside.Field[uint64](&d.sleep, "offers") > 0 })
-	r.do("a", NoticeReceived{Peer: "b", Link: 1, SleepNotice: proto.SleepNotice{Term: d.core.Term(), Offer: 1, Sleeps: true}})
+	r.do("a", NoticeReceived{Peer: "b", Link: 1, Term: d.core.Term(), Offer: 1, Sleeps: true})
 	require.True(t, d.isAsleep)
 	return r, d
 }

@@ -65,7 +65,7 @@ func TestWaitingNodeBoundsItsRecordOfCallers(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	for i := range testenv.Size(1500, 5000) {
-		h := &proto.Heartbeat{Header: proto.Header{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9},
+		h := &proto.Heartbeat{From: proto.NodeID(fmt.Sprintf("stranger-%d", i)), To: "d", Disk: 7, Incarnation: 9,
 			Term: 2, Configuration: 1}
 		r.do("d", &core.RequestReceived{Request: h, Respond: func(proto.PeerResponse, error) {}})
 	}
@@ -148,7 +148,7 @@ func TestTermsBeyondTheLimitAreRefused(t *testing.T) {
 		require.False(t, answerOf[*proto.TimeoutNowResponse](r, r.ask("a", "c", &proto.TimeoutNow{Term: term})).Started)
 		b := r.nodes["b"].incarnation
 		for _, event := range []core.Event{
-			endOfCall("b", &proto.VoteRequest{Header: proto.Header{To: "b"}, Term: was}, &proto.VoteResponse{Term: term, Incarnation: b}, nil),
+			endOfCall("b", &proto.VoteRequest{To: "b", Term: was}, &proto.VoteResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &proto.Heartbeat{Term: was}, &proto.HeartbeatResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &proto.AppendEntries{Term: was}, &proto.AppendResponse{Term: term, Incarnation: b}, nil),
 			endOfCall("b", &proto.InstallSnapshot{Term: was}, &proto.SnapshotResponse{Term: term, Incarnation: b}, nil),
@@ -182,7 +182,7 @@ func TestRefusedPeerIsLoggedOnceAMinute(t *testing.T) {
 	for range 1200 { // two minutes of heartbeats by c, and of pre-votes by a process that knows another b
 		r.now += heartbeatInterval
 		r.askHeartbeat("c", "b", proto.Heartbeat{Term: 2})
-		r.ask("c", "b", &proto.VoteRequest{Header: proto.Header{Disk: 7}, Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
+		r.ask("c", "b", &proto.VoteRequest{Disk: 7, Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
 	}
 	require.Equal(t, 2, lines())
 	require.Equal(t, uint64(1200), r.node("b").driver.status(r.now).Refused)

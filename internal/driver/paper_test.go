@@ -384,8 +384,8 @@ func TestPaperCandidateAsksForVotes(t *testing.T) {
 		requests := takeSent[*proto.VoteRequest](r, "b", other)
 		require.Len(t, requests, 1)
 		require.Equal(t, proto.VoteRequest{
-			Header: proto.Header{Fingerprint: r.fingerprint, From: "b", To: other, Incarnation: r.node("b").incarnation,
-				Disk: r.node(other).incarnation},
+			Fingerprint: r.fingerprint, From: "b", To: other, Incarnation: r.node("b").incarnation,
+			Disk: r.node(other).incarnation,
 			Term: 4, LastLogIndex: 3, LastLogTerm: 2, Address: "b.example:1",
 		}, *requests[0])
 	}

@@ -231,7 +231,7 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 		r.askVote("c", "b", proto.VoteRequest{Term: 3, PreVote: true})
 	}
 	r.pass(2 * electionTimeout)
-	question := &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: 3, PreVote: true}
+	question := &proto.VoteRequest{Disk: proto.WhichIncarnation, Term: 3, PreVote: true}
 	require.NoError(t, r.ask("a", "b", question).err)
 	r.pass(2 * electionTimeout)
 	require.True(t, r.up("b"))

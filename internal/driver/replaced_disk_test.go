@@ -286,14 +286,14 @@ func TestReplacedDiskStops(t *testing.T) {
 	term, present := r.core("b").Term(), r.core("b").Configuration()
 	beats := func(term proto.Term, configuration proto.Index, founding uint64) *pendingResponse {
 		return r.ask("a", "b", &proto.Heartbeat{
-			Header: proto.Header{Disk: 0xbb, Founding: founding}, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term,
+			Disk: 0xbb, Founding: founding, Contacts: []proto.Contact{{ID: "b", Incarnation: 0xbb}}, Term: term,
 			Configuration: configuration,
 		})
 	}
 	require.ErrorIs(t, beats(term, present.Index, present.Founding).err, proto.ErrOtherDisk)
 	require.ErrorIs(t, beats(term-1, present.Index+1, present.Founding).err, proto.ErrOtherDisk, "that leader does not know that it was deposed")
 	require.ErrorIs(t, beats(term, present.Index+1, 0).err, proto.ErrOtherDisk, "another cluster that version 0.1.0 has founded")
-	late := &proto.Heartbeat{Header: proto.Header{Disk: 0xbb, Founding: present.Founding}, Term: term, Configuration: present.Index + 1}
+	late := &proto.Heartbeat{Disk: 0xbb, Founding: present.Founding, Term: term, Configuration: present.Index + 1}
 	require.ErrorIs(t, r.ask("a", "b", late).err, proto.ErrOtherDisk, "the other disk has left, and this one was to be added")
 	require.True(t, r.up("b"))
 	require.ErrorIs(t, beats(term, present.Index+1, present.Founding).err, proto.ErrOtherDisk)
@@ -391,7 +391,7 @@ func TestVoteIsForOneDisk(t *testing.T) {
 		asks := func(disk uint64) bool {
 			r.node("b").incarnation = disk
 			return r.askVote("b", "c", proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1,
-				Header: proto.Header{Disk: proto.AnyInitialMember}, Transfer: true}).VoteGranted
+				Disk: proto.AnyInitialMember, Transfer: true}).VoteGranted
 		}
 		require.True(t, asks(first))
 		require.True(t, asks(first), "it asks again")

@@ -3,6 +3,7 @@ package driver
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -317,7 +318,7 @@ func (r *rig) rejections(id proto.NodeID) int {
 func countTerms(logs ...string) int {
 	terms := map[string]bool{}
 	for _, log := range logs {
-		for _, term := range strings.Fields(log) {
+		for term := range strings.FieldsSeq(log) {
 			terms[term] = true
 		}
 	}
@@ -368,8 +369,8 @@ func TestOldEntriesAfterNewOnes(t *testing.T) {
 	r.propose("a", "new")
 	r.drain()
 	r.requireEqual()
-	for i := len(old) - 1; i >= 0; i-- {
-		r.deliver(old[i])
+	for _, o := range slices.Backward(old) {
+		r.deliver(o)
 		r.drain()
 	}
 	r.requireEqual()

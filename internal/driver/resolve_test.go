@@ -60,7 +60,7 @@ func TestResolutionsAreBounded(t *testing.T) {
 	var events []core.Event
 	overloaded, stopped := 0, 0
 	for range maxResolutions + 10 {
-		events = append(events, ResolveRequested{&Resolution{EntryID: proto.EntryID{Index: 3, Term: 2}, Done: func(_ proto.Index, err error) {
+		events = append(events, ResolveRequested{&Resolution{Index: 3, Term: 2, Done: func(_ proto.Index, err error) {
 			if errors.Is(err, proto.ErrOverloaded) {
 				overloaded++
 			}
@@ -87,7 +87,7 @@ func TestResolveWaitsForTheCommit(t *testing.T) {
 	r.startAt("a", nodeState{log: "1 1 2", term: 2, commit: 2})
 	outcomes := map[proto.Index]proto.Index{}
 	wait := func(index proto.Index) {
-		r.do("a", ResolveRequested{&Resolution{EntryID: proto.EntryID{Index: index, Term: 2}, Done: func(at proto.Index, err error) {
+		r.do("a", ResolveRequested{&Resolution{Index: index, Term: 2, Done: func(at proto.Index, err error) {
 			require.NoError(t, err)
 			outcomes[index] = at
 		}}})

@@ -18,7 +18,7 @@ func resumedAt(t *testing.T, snapshot, oldState proto.Index, found RecoveredStat
 	c.NoteSessionsIn(true)
 	members := proto.Configuration{Members: []proto.Member{{ID: "a", Address: "a", Role: proto.Voter}}, Incoming: []proto.NodeID{"a"}}
 	require.NoError(t, c.Install(0, proto.SnapshotMetadata{
-		EntryID: proto.EntryID{Index: snapshot, Term: 2}, Configuration: proto.ConfigurationEntry{Index: snapshot, Data: members.Encode()},
+		Index: snapshot, Term: 2, Configuration: proto.ConfigurationEntry{Index: snapshot, Data: members.Encode()},
 	}))
 	require.NoError(t, c.SaveAll(func(proto.SaveBatch) error { return nil }))
 	d := New(c, Settings{})
@@ -28,7 +28,7 @@ func resumedAt(t *testing.T, snapshot, oldState proto.Index, found RecoveredStat
 
 // Otherwise the log is compacted without a checkpoint, and the next start misses one.
 func TestCheckpointOfAReplacedLogBringsNoSessionsBack(t *testing.T) {
-	checkpoint := proto.Checkpoint{EntryID: proto.EntryID{Index: 20, Term: 2}, Sessions: []byte("sessions")}
+	checkpoint := proto.Checkpoint{Index: 20, Term: 2, Sessions: []byte("sessions")}
 	require.False(t, resumedAt(t, 50, 0, RecoveredState{Applied: 20, Checkpoint: checkpoint}).core.Learned().KeepsSessions)
 }
 

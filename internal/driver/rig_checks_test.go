@@ -54,8 +54,8 @@ func (n *rigNode) checkLeader() {
 		return
 	}
 	r.leaders[c.Term()] = n.id
-	for i := len(r.committed) - 1; i >= 0; i-- {
-		if e := r.committed[i]; e.in < c.Term() && proto.Index(i)+1 >= c.Log().Compacted().Index {
+	for i, e := range slices.Backward(r.committed) {
+		if e.in < c.Term() && proto.Index(i)+1 >= c.Log().Compacted().Index {
 			r.must(c.Log().Matches(proto.Index(i)+1, e.term), "G4: leader %s of term %d lacks entry %d@%d, committed in term %d\n%s", n.id,
 				c.Term(), i+1, e.term, e.in, r)
 			return

@@ -21,8 +21,8 @@ func (r *rig) partition(groups ...string) {
 	r.heal()
 	for i, group := range groups {
 		for _, other := range groups[i+1:] {
-			for _, a := range strings.Fields(group) {
-				for _, b := range strings.Fields(other) {
+			for a := range strings.FieldsSeq(group) {
+				for b := range strings.FieldsSeq(other) {
 					r.disconnect(proto.NodeID(a), proto.NodeID(b))
 				}
 			}
@@ -66,7 +66,7 @@ func (r *rig) membersOf(id proto.NodeID) string { return membersLine(r.core(id).
 
 // addJoiners adds nodes that are not founding members. They start empty, and wait to be added.
 func (r *rig) addJoiners(names string) {
-	for _, name := range strings.Fields(names) {
+	for name := range strings.FieldsSeq(names) {
 		id := proto.NodeID(name)
 		r.ids = append(r.ids, id)
 		r.nodes[id] = &rigNode{rig: r, id: id, joins: true, incarnation: 0xa0 + uint64(len(r.nodes)), storage: r.newStorage()}

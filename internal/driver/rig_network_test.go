@@ -180,7 +180,7 @@ func voteAnswered(from proto.NodeID, term proto.Term, preVote bool, response *pr
 }
 
 func diskAnswered(from proto.NodeID, question proto.Index, response *proto.VoteResponse) *core.ResponseReceived {
-	return answerTo(from, 0, &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, LastLogIndex: question}, response, nil)
+	return answerTo(from, 0, &proto.VoteRequest{Disk: proto.WhichIncarnation, LastLogIndex: question}, response, nil)
 }
 
 func heartbeatAnswered(from proto.NodeID, term proto.Term, response *proto.HeartbeatResponse, err error) *core.ResponseReceived {

@@ -311,7 +311,7 @@ func (r *rig) log(terms string) proto.Entries { return proto.MakeEntries(r.logEn
 
 func (r *rig) logEntries(terms string) []proto.LogEntry {
 	var entries []proto.LogEntry
-	for _, word := range strings.Fields(terms) {
+	for word := range strings.FieldsSeq(terms) {
 		var term proto.Term
 		_, err := fmt.Sscan(word, &term)
 		require.NoError(r.t, err)

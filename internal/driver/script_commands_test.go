@@ -393,7 +393,7 @@ func (s *script) readChanges() []proto.MemberChange {
 		"add": s.rig.adds, "learn": s.rig.addsLearner, "promote": s.rig.promotes, "demote": s.rig.demotes, "remove": removes,
 	}
 	var changes []proto.MemberChange
-	for _, text := range strings.Split(s.rest, ", ") {
+	for text := range strings.SplitSeq(s.rest, ", ") {
 		s.words = append(s.words, strings.Fields(text)...)
 		make, known := makes[s.word("a change")]
 		if !known {

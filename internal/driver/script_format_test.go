@@ -304,7 +304,7 @@ type parsedFields map[string]string
 // are allowed.
 func parseFields(text string, allowed ...string) (parsedFields, error) {
 	fields := parsedFields{}
-	for _, field := range strings.Split(text, ", ") {
+	for field := range strings.SplitSeq(text, ", ") {
 		key := ""
 		for _, a := range allowed {
 			if field == a || strings.HasPrefix(field, a+" ") || strings.HasPrefix(field, a+": ") {
@@ -353,7 +353,7 @@ var oneRun = regexp.MustCompile(`^(\d+)(?:\.\.(\d+))?@(\d+)$`)
 // parseRuns reads what runsLine wrote.
 func parseRuns(text string) ([]entryPosition, error) {
 	var places []entryPosition
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		m := oneRun.FindStringSubmatch(word)
 		if m == nil {
 			return nil, fmt.Errorf("%q are no entries, as 1..3@1 4@2 are", word)

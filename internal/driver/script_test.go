@@ -573,10 +573,10 @@ func lineDiff(before, now []string) string {
 	for i := range common {
 		common[i] = make([]int, len(now)+1)
 	}
-	for i := len(before) - 1; i >= 0; i-- {
+	for i, b := range slices.Backward(before) {
 		for j := len(now) - 1; j >= 0; j-- {
 			common[i][j] = max(common[i+1][j], common[i][j+1])
-			if before[i] == now[j] {
+			if b == now[j] {
 				common[i][j] = common[i+1][j+1] + 1
 			}
 		}

@@ -331,8 +331,7 @@ func TestDamageThatNothingCoversIsRefused(t *testing.T) {
 		require.NoError(t, left.Close())
 		before := disk.Files()
 		_, err = startOn(r, disk)
-		var corrupt *proto.CorruptError
-		if errors.As(err, &corrupt) {
+		if corrupt, ok := errors.AsType[*proto.CorruptError](err); ok {
 			require.Equal(t, newest, corrupt.File)
 			require.ErrorContains(t, err, "raft: node b cannot use its snapshots, and its log starts at entry 16: ")
 		} else {

@@ -173,7 +173,7 @@ func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
 	r.do("b", snapshotAnswered("a", r.core("b").Term(), *inside.Field[proto.EntryID](p.Transfer(), "id"),
 		&proto.SnapshotResponse{Term: r.core("b").Term(), Next: 100, Incarnation: r.node("a").incarnation}, nil))
 	require.Equal(t, proto.Index(10), r.chunk().LastIndex, "it goes on: both are there")
-	r.do("b", core.ChunkRead{SnapshotRead: proto.SnapshotRead{Peer: "a", Term: r.core("b").Term(), ID: *inside.Field[proto.EntryID](p.Transfer(), "id")}, Err: errReadInRig})
+	r.do("b", core.ChunkRead{Peer: "a", Term: r.core("b").Term(), ID: *inside.Field[proto.EntryID](p.Transfer(), "id"), Err: errReadInRig})
 	require.True(t, r.up("b"))
 	require.Equal(t, proto.Index(13), r.chunk().LastIndex)
 }
@@ -521,7 +521,7 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		c := r.core("b")
 		c.CompactLog(r.now, 2, 2)
 		late := inside.Copy(copier, c) // it has committed the entries while the chunks were stored
-		request := &proto.InstallSnapshot{Header: proto.Header{From: "a"}, Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
+		request := &proto.InstallSnapshot{From: "a", Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
 		r.fillHeader("a", "b", request)
 		_, refusal := c.ReceiveRequest(r.now, &core.RequestReceived{Request: request})
 		require.NoError(t, refusal)

@@ -146,7 +146,7 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 	}
 	if bytes > a.granted {
 		d.care.refused = bytes
-		d.work.Failed = append(d.work.Failed, FailedRun{WaitingRun: WaitingRun{Proposals: b.Proposals}, Err: d.diskFullError(now)})
+		d.work.Failed = append(d.work.Failed, FailedRun{Proposals: b.Proposals, Err: d.diskFullError(now)})
 		return false
 	}
 	a.granted, a.isBlocked, d.care.refused = a.granted-bytes, false, 0

@@ -35,7 +35,7 @@ func TestWitnessSaysWhatItIsAlthoughItsTermRisesBeforeItAnswers(t *testing.T) {
 	term := r.core("w").Term()
 	r.stall("w")
 	r.ask("a", "w", &proto.Heartbeat{Term: term + 1})
-	asked := r.ask("a", "w", &proto.VoteRequest{Header: proto.Header{Disk: proto.WhichIncarnation}, Term: term + 2, PreVote: true, KnowsWitnesses: true})
+	asked := r.ask("a", "w", &proto.VoteRequest{Disk: proto.WhichIncarnation, Term: term + 2, PreVote: true, KnowsWitnesses: true})
 	r.ask("b", "w", &proto.Heartbeat{Term: term + 2})
 	r.resume("w")
 	answer := answerOf[*proto.VoteResponse](r, asked)

@@ -140,7 +140,7 @@ func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
 	for _, peer := range proto.SortedKeys(t.label.peers) {
 		if id := t.host.settings.ID; peer != id {
 			calls = append(calls, &proto.ForwardRequest{
-				Header: proto.Header{Group: t.key(), From: id, To: peer}, Kind: proto.ForwardFound, Payload: proto.FoundCall{Step: proto.FoundAsk}.Marshal(),
+				Group: t.key(), From: id, To: peer, Kind: proto.ForwardFound, Payload: proto.FoundCall{Step: proto.FoundAsk}.Marshal(),
 			})
 		}
 	}

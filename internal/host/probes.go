@@ -23,7 +23,7 @@ func (p *pulses) advanceProbes(now time.Duration) (calls []reach.Call, isNews bo
 }
 
 func (h *Host) sendProbe(c reach.Call) {
-	request := &proto.ForwardRequest{Header: proto.Header{From: h.settings.ID, To: c.To}, Kind: proto.ForwardProbe, Payload: c.Payload}
+	request := &proto.ForwardRequest{From: h.settings.ID, To: c.To, Kind: proto.ForwardProbe, Payload: c.Payload}
 	h.env.SendPulse(request, c.Timeout, func(response proto.PeerResponse, err error) {
 		h.withLinks(func(p *pulses, now time.Duration) {
 			if finding := p.prober.End(now, c, response, err); finding != "" {

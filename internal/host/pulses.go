@@ -129,7 +129,7 @@ func (h *Host) reportPeers(e *pulse.Effects, links *proto.Links) {
 }
 
 func (h *Host) sendPulse(c pulse.Call) {
-	request := &proto.ForwardRequest{Header: proto.Header{From: h.settings.ID, To: c.To}, Kind: proto.ForwardPulse, Payload: c.Marshal()}
+	request := &proto.ForwardRequest{From: h.settings.ID, To: c.To, Kind: proto.ForwardPulse, Payload: c.Marshal()}
 	h.env.SendPulse(request, h.settings.ElectionTimeout/2, func(response proto.PeerResponse, err error) {
 		var answer proto.PulseAnswer
 		if r, ok := response.(*proto.ForwardResponse); ok {

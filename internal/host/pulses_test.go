@@ -13,7 +13,7 @@ import (
 // pulseFromB passes a pulse of b to host a, and returns the answer.
 func pulseFromB(t *testing.T, h *Host, p proto.Pulse) (answer proto.PulseAnswer) {
 	t.Helper()
-	response, err := h.answerPulse(&proto.ForwardRequest{Header: proto.Header{From: "b", To: "a"}, Kind: proto.ForwardPulse, Payload: p.Marshal()})
+	response, err := h.answerPulse(&proto.ForwardRequest{From: "b", To: "a", Kind: proto.ForwardPulse, Payload: p.Marshal()})
 	require.NoError(t, err)
 	require.NoError(t, answer.Unmarshal(response.(*proto.ForwardResponse).Payload))
 	return answer

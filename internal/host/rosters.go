@@ -115,7 +115,7 @@ func (r *rosters) dueCalls(s Settings, now time.Duration, sharing []proto.NodeID
 			continue
 		}
 		p.isAsked, p.link = true, link
-		calls = append(calls, &proto.ForwardRequest{Header: proto.Header{From: s.ID, To: id}, Kind: proto.ForwardRoster, Payload: r.compose(p)})
+		calls = append(calls, &proto.ForwardRequest{From: s.ID, To: id, Kind: proto.ForwardRoster, Payload: r.compose(p)})
 	}
 	for _, id := range proto.SortedKeys(r.peers) {
 		if p := r.peers[id]; now >= p.validUntil && links.To(id).ID == 0 {

@@ -24,7 +24,7 @@ func TestFoundersMustAnswerTwice(t *testing.T) {
 		"b1 c1 b- c1 b1 c1 b1": true,
 	} {
 		f := newInitialMembers(&Settings{Self: proto.Member{ID: "a"}, Peers: peers})
-		for _, word := range strings.Fields(script) {
+		for word := range strings.FieldsSeq(script) {
 			response := proto.JoinResponse{}
 			if word[1] != '-' {
 				response = proto.JoinResponse{Fingerprint: own, Incarnation: uint64(word[1])}

@@ -86,7 +86,7 @@ func (p *memberCallOnLeader) choose(m *StepContext) Procedure {
 	if p.deadline > 0 {
 		p.call.Timeout = max(1, p.deadline-m.Now)
 	}
-	return &forwardCall{calledLeader: calledLeader{leader: m.Leader}, kind: p.kind, payload: p.call.Marshal()}
+	return &forwardCall{leader: m.Leader, kind: p.kind, payload: p.call.Marshal()}
 }
 
 // forwardedMemberCall makes a call about members for another member.

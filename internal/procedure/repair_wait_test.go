@@ -22,8 +22,8 @@ func TestDamagedNodeGivesUpOnlyAfterAllSleepersHaveCalled(t *testing.T) {
 }
 
 func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
-	entries := core.EntriesRead{LogRead: core.LogRead{First: 5, Last: 9}, Err: proto.ErrCorrupt}
-	chunk := core.ChunkRead{SnapshotRead: proto.SnapshotRead{ID: proto.EntryID{Index: 4}}, Err: proto.ErrCorrupt}
+	entries := core.EntriesRead{First: 5, Last: 9, Err: proto.ErrCorrupt}
+	chunk := core.ChunkRead{ID: proto.EntryID{Index: 4}, Err: proto.ErrCorrupt}
 	for name, test := range map[string]struct {
 		read    core.Event
 		replace func(*StepContext)
@@ -33,7 +33,7 @@ func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
 		"same snapshot anew": {chunk, func(m *StepContext) { m.Rescues++ }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := &ResignDamaged{DamagedRead: driver.DamagedRead{Read: test.read, Rescues: 1}}
+			p := &ResignDamaged{Read: test.read, Rescues: 1}
 			m := &StepContext{Settings: &Settings{HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second}}
 			m.First, m.Snapshot, m.Rescues = 5, 4, 1
 			require.Equal(t, Pause{}, p.Step(m))
@@ -49,7 +49,7 @@ func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
 }
 
 func TestDamagedLeaderWaitsAnElectionTimeoutBetweenAttempts(t *testing.T) {
-	p := &ResignDamaged{DamagedRead: driver.DamagedRead{Read: core.ChunkRead{}}}
+	p := &ResignDamaged{Read: core.ChunkRead{}}
 	m := &StepContext{Settings: &Settings{HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second}}
 	for range 3 {
 		due := m.Now + m.ElectionTimeout

@@ -79,7 +79,7 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for round := range testenv.Size(30, 300) {
 		m := &AppendEntries{
-			Header: Header{From: NodeID(bytes.Repeat([]byte("a"), 1+r.IntN(60))), To: "b"}, Term: 9,
+			From: NodeID(bytes.Repeat([]byte("a"), 1+r.IntN(60))), To: "b", Term: 9,
 			PrevLogIndex: Index(r.Uint64N(1 << (1 + r.IntN(60)))), PrevLogTerm: 1, LeaderCommit: Index(r.Uint64()),
 			LeaderAddress: string(bytes.Repeat([]byte("x"), r.IntN(200))),
 		}
@@ -114,7 +114,7 @@ func TestChecksumsOfEntriesAreShared(t *testing.T) {
 // Fields that a later release adds to messages and frames are no part of the entries.
 func TestChecksumsWithFieldsOfALaterRelease(t *testing.T) {
 	t.Parallel()
-	sent := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 1, PrevLogIndex: 7,
+	sent := &AppendEntries{From: "a", To: "b", Term: 1, PrevLogIndex: 7,
 		Entries: Entries{[]EntryRun{randomRun(rand.New(rand.NewPCG(3, 4)), 1, 8, 3, 20_000)}}}
 	message, err := sent.AppendBinary(nil)
 	require.NoError(t, err)

@@ -386,7 +386,7 @@ func FuzzParseEntries(f *testing.F) {
 }
 
 func BenchmarkAppendEntries(b *testing.B) {
-	request := &AppendEntries{Header: Header{From: "node-1", To: "node-2"}, Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
+	request := &AppendEntries{From: "node-1", To: "node-2", Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
 	var entries []LogEntry
 	for i := range 1000 {
 		entries = append(entries, LogEntry{Term: 9, Index: Index(100 + i), Kind: EntryCommand, Data: make([]byte, 128)})

@@ -77,8 +77,8 @@ func fillRandomly(random *rand.Rand, m anyMessage) anyMessage {
 }
 
 func fillStruct(random *rand.Rand, v reflect.Value) {
-	for i := range v.NumField() {
-		switch field := v.Field(i); p := field.Addr().Interface().(type) {
+	for _, field := range v.Fields() {
+		switch p := field.Addr().Interface().(type) {
 		case *Header:
 			fillStruct(random, field)
 			p.From, p.To = randomID(random), randomID(random)
@@ -372,7 +372,7 @@ func TestUnknownTrailingFieldIsSkipped(t *testing.T) {
 func TestUnknownNumbersAreKept(t *testing.T) {
 	for _, m := range []anyMessage{
 		&VoteResponse{Refusal: 255},
-		&ForwardRequest{Header: Header{From: "a", To: "b"}, Kind: 255},
+		&ForwardRequest{From: "a", To: "b", Kind: 255},
 		&ForwardResponse{Code: 65535},
 	} {
 		got := newLike(m)
@@ -501,10 +501,10 @@ func TestValuesOutOfRangeAreRefused(t *testing.T) {
 	var bad []anyMessage
 	for _, id := range append(badIDs, "") {
 		bad = append(bad,
-			&TimeoutNow{Header: Header{From: id, To: "b"}}, &TimeoutNow{Header: Header{From: "a", To: id}},
-			&VoteRequest{Header: Header{From: id, To: "b"}}, &Heartbeat{Header: Header{From: "a", To: id}},
-			&AppendEntries{Header: Header{From: id, To: "b"}}, &InstallSnapshot{Header: Header{From: id, To: "b"}},
-			&ForwardRequest{Header: Header{From: "a", To: id}},
+			&TimeoutNow{From: id, To: "b"}, &TimeoutNow{From: "a", To: id},
+			&VoteRequest{From: id, To: "b"}, &Heartbeat{From: "a", To: id},
+			&AppendEntries{From: id, To: "b"}, &InstallSnapshot{From: id, To: "b"},
+			&ForwardRequest{From: "a", To: id},
 		)
 	}
 	for _, id := range badIDs {
@@ -538,7 +538,7 @@ func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 		r.Skip(1)
 		return append(wire.AppendUint(append([]byte{}, before...), value), r.Rest()...)
 	}
-	vote, forward, response := &VoteResponse{}, &ForwardRequest{Header: Header{From: "a", To: "b"}}, &ForwardResponse{}
+	vote, forward, response := &VoteResponse{}, &ForwardRequest{From: "a", To: "b"}, &ForwardResponse{}
 	require.NoError(t, newLike(vote).UnmarshalBinary(replace(vote, 3, 255)))
 	requireInvalid(t, vote, replace(vote, 3, 256))
 	require.NoError(t, newLike(forward).UnmarshalBinary(replace(forward, 5, 255)))
@@ -549,7 +549,7 @@ func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 
 // Scenario W4.
 func TestFingerprintsHaveSixteenBytes(t *testing.T) {
-	data := testenv.Encode(t, &TimeoutNow{Header: Header{From: "a", To: "b"}})
+	data := testenv.Encode(t, &TimeoutNow{From: "a", To: "b"})
 	require.Equal(t, []byte{0x9b, 0xc4, 16}, data[:3])
 	for _, n := range []int{0, 15, 17} {
 		requireInvalid(t, &TimeoutNow{}, append(wire.AppendBytes([]byte{0x9b}, make([]byte, n)), data[19:]...))
@@ -558,7 +558,7 @@ func TestFingerprintsHaveSixteenBytes(t *testing.T) {
 
 // Scenario L10.
 func TestAGapBeforeTheEntriesIsRefused(t *testing.T) {
-	m := &AppendEntries{Header: Header{From: "a", To: "b"}, Term: 2, PrevLogIndex: 4, PrevLogTerm: 1}
+	m := &AppendEntries{From: "a", To: "b", Term: 2, PrevLogIndex: 4, PrevLogTerm: 1}
 	for _, first := range []Index{1, 4, 6} {
 		m.Entries = MakeEntries(LogEntry{Term: 2, Index: first, Kind: EntryNoop})
 		requireInvalid(t, m, referenceEncoding(t, m))
@@ -735,7 +735,7 @@ func TestEncodeMsgpackWritesTheSameBytes(t *testing.T) {
 }
 
 func TestMsgpackReturnsStreamErrors(t *testing.T) {
-	m := &TimeoutNow{Header: Header{From: "a", To: "b"}}
+	m := &TimeoutNow{From: "a", To: "b"}
 	r, w := io.Pipe()
 	require.NoError(t, r.Close())
 	require.ErrorIs(t, m.EncodeMsgpack(msgpack.NewEncoder(w)), io.ErrClosedPipe)
@@ -743,7 +743,7 @@ func TestMsgpackReturnsStreamErrors(t *testing.T) {
 }
 
 func TestAppendMessagesEncodeWithoutAllocating(t *testing.T) {
-	request := &AppendEntries{Header: Header{From: "node-1", To: "node-2"}, Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
+	request := &AppendEntries{From: "node-1", To: "node-2", Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
 	request.Entries = randomEntries(rand.New(rand.NewPCG(7, 8)), 100, 200)
 	response := &AppendResponse{Term: 9, Success: true, Match: 1 << 40}
 	dst := make([]byte, 0, 1<<20)
@@ -763,7 +763,7 @@ func TestAppendEntriesGrowsItsBufferOnce(t *testing.T) {
 	for i := range 64 {
 		entries = append(entries, LogEntry{Term: Term(1 + i), Index: Index(1 + i), Kind: EntryCommand, Data: make([]byte, 1<<14)})
 	}
-	m := &AppendEntries{Header: Header{From: "a", To: "b"}, Entries: MakeEntries(entries...)}
+	m := &AppendEntries{From: "a", To: "b", Entries: MakeEntries(entries...)}
 	// The race detector doubles it; growing in steps would take 5 MiB.
 	require.Less(t, leastAllocated(func() { _, _ = m.AppendBinary(nil) }), uint64(5<<19), "for one mebibyte of entries")
 }
@@ -774,7 +774,7 @@ func TestAppendMessagesDecodeWithoutAllocatingPerEntry(t *testing.T) {
 		for i := range entries {
 			e = append(e, LogEntry{Term: 4 + Term(2*i/entries), Index: Index(1 + i), Kind: EntryCommand, Data: []byte("command")})
 		}
-		data := testenv.Encode(t, &AppendEntries{Header: Header{From: "node-1", To: "node-2"}, Entries: MakeEntries(e...), LeaderAddress: "10.0.0.1:7000"})
+		data := testenv.Encode(t, &AppendEntries{From: "node-1", To: "node-2", Entries: MakeEntries(e...), LeaderAddress: "10.0.0.1:7000"})
 		var m AppendEntries
 		return testing.AllocsPerRun(100, func() {
 			if err := m.UnmarshalBinary(data); err != nil {
@@ -791,7 +791,7 @@ func TestAppendMessagesDecodeWithoutAllocatingPerEntry(t *testing.T) {
 }
 
 func TestDecodedMessagesAliasTheirBytes(t *testing.T) {
-	data := testenv.Encode(t, &ForwardRequest{Header: Header{From: "a", To: "b"}, Kind: ForwardPropose, Payload: []byte("payload")})
+	data := testenv.Encode(t, &ForwardRequest{From: "a", To: "b", Kind: ForwardPropose, Payload: []byte("payload")})
 	var m ForwardRequest
 	require.NoError(t, m.UnmarshalBinary(data))
 	require.Same(t, &data[bytes.Index(data, m.Payload)], &m.Payload[0])

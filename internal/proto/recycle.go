@@ -12,9 +12,9 @@ func Recycle(request PeerRequest) {
 			runs = m.Entries.runs[:1]
 			clear(runs)
 		}
-		*m = AppendEntries{Header: Header{From: m.From, To: m.To}, Entries: Entries{runs[:0]}, LeaderAddress: m.LeaderAddress}
+		*m = AppendEntries{From: m.From, To: m.To, Entries: Entries{runs[:0]}, LeaderAddress: m.LeaderAddress}
 	case *Heartbeat:
-		*m = Heartbeat{Header: Header{From: m.From, To: m.To}, LeaderAddress: m.LeaderAddress, Contacts: m.Contacts}
+		*m = Heartbeat{From: m.From, To: m.To, LeaderAddress: m.LeaderAddress, Contacts: m.Contacts}
 	}
 }
 

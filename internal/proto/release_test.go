@@ -125,7 +125,7 @@ func releasedSamples() []sample {
 		sampleOf("empty", CommandList{}, encodeList, (*CommandList).Unmarshal),
 		payloadSample("full", OutcomeList{Ticket: 1 << 60, First: 3, Outcomes: outcomes}, (*OutcomeList).Unmarshal),
 		sampleOf("full", SessionOpening{MaxSessions: 4096, MaxReplyBytes: 1 << 20}, (*SessionOpening).Marshal, (*SessionOpening).Unmarshal),
-		sampleOf("full", SessionCommand{SessionPlace: SessionPlace{Session: 900, Sequence: 7, FirstAwaited: 5}, Command: []byte("set x 1")},
+		sampleOf("full", SessionCommand{Session: 900, Sequence: 7, FirstAwaited: 5, Command: []byte("set x 1")},
 			(*SessionCommand).Marshal, (*SessionCommand).Unmarshal),
 		sampleOf("full", SessionClosing{Session: 900}, (*SessionClosing).Marshal, (*SessionClosing).Unmarshal),
 	}

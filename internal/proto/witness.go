@@ -70,7 +70,7 @@ func IsStub(r *InstallSnapshot) bool {
 
 // DecodeStub returns what the stub in a request covers.
 func DecodeStub(r *InstallSnapshot) (SnapshotMetadata, error) {
-	m := SnapshotMetadata{EntryID: EntryID{Index: r.LastIndex, Term: r.LastTerm}}
+	m := SnapshotMetadata{Index: r.LastIndex, Term: r.LastTerm}
 	if !IsStub(r) {
 		return m, fmt.Errorf("%w: %s is a witness, and takes no state", ErrInvalidMessage, r.To)
 	}

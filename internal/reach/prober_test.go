@@ -79,7 +79,7 @@ func (m *mesh) send(from proto.NodeID, c Call) {
 		takes, err = c.Timeout, context.DeadlineExceeded
 	}
 	if err == nil {
-		response, err = m.probers[c.To].Answer(m.now, c.To, &proto.ForwardRequest{Header: proto.Header{From: from, To: c.To}, Payload: c.Payload})
+		response, err = m.probers[c.To].Answer(m.now, c.To, &proto.ForwardRequest{From: from, To: c.To, Payload: c.Payload})
 	}
 	p := m.probers[from]
 	m.ends[m.now+takes] = append(m.ends[m.now+takes], func() {

@@ -31,7 +31,7 @@ type sample struct {
 
 func (s sample) bytes(group proto.GroupID) []byte {
 	var b bytes.Buffer
-	m := proto.BackupMetadata{EntryID: proto.EntryID{Index: s.index, Term: s.term}}
+	m := proto.BackupMetadata{Index: s.index, Term: s.term}
 	m.Origin = proto.BackupOrigin{IsHosted: true, Group: group, Fingerprint: s.fingerprint, Founding: s.founding}
 	_ = writeBackup(&b, m, strings.NewReader(s.name))
 	return b.Bytes()

@@ -104,7 +104,7 @@ func openHost(fs vfs.FS, dir string, options wal.Options) (*host.OfflineHost, er
 
 // inspectReplica returns an error only if it cannot tell what the replica has.
 func inspectReplica(fs vfs.FS, o *host.Offline, more []Inspection) (ReplicaSurvivor, error) {
-	r := ReplicaSurvivor{Group: o.Number(), Survivor: Survivor{ID: o.ID()}}
+	r := ReplicaSurvivor{Group: o.Number(), ID: o.ID()}
 	err := cmp.Or(o.CheckReplica(), o.Damage())
 	if err == nil {
 		err = r.read(o.Storage(), more)

@@ -216,7 +216,7 @@ func TestHistoriesEndBeforeTheIndexesDo(t *testing.T) {
 
 func backupAt(t *testing.T, last raft.Index) *bytes.Buffer {
 	var b bytes.Buffer
-	w, err := backup.NewWriter(&b, proto.BackupMetadata{EntryID: raft.EntryID{Index: last, Term: 1}}.Marshal())
+	w, err := backup.NewWriter(&b, proto.BackupMetadata{Index: last, Term: 1}.Marshal())
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	return &b

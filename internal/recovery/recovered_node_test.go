@@ -91,7 +91,7 @@ func (s survivorDisk) write(t *testing.T) *vfs.Memory {
 	batch.HardState.VotedFor = s.vote
 	require.NoError(t, storage.Save(batch))
 	if n := len(s.snapshot); n > 0 {
-		m := raft.SnapshotMetadata{EntryID: raft.EntryID{Index: raft.Index(n), Term: s.snapshot[n-1]}, Configuration: batch.HardState.Configurations[0]}
+		m := raft.SnapshotMetadata{Index: raft.Index(n), Term: s.snapshot[n-1], Configuration: batch.HardState.Configurations[0]}
 		require.NoError(t, store.SnapshotsOf(storage).CopyFrom(strings.NewReader(stateOf(s.snapshot)), batch.HardState.Fingerprint, m))
 	}
 	if s.compacted > 0 {

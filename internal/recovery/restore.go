@@ -42,7 +42,7 @@ func openSnapshotStream(r io.Reader, name string) (io.Reader, proto.BackupMetada
 	if err != nil {
 		return nil, proto.BackupMetadata{}, err
 	}
-	m := proto.SnapshotMetadata{EntryID: proto.EntryID{Index: proto.Index(source.ID.Index), Term: proto.Term(source.ID.Term)}}
+	m := proto.SnapshotMetadata{Index: proto.Index(source.ID.Index), Term: proto.Term(source.ID.Term)}
 	if proto.UnmarshalSnapshotMetadata(&m, source.Metadata) != nil || m.Term == 0 || m.Term > proto.MaxTerm {
 		return nil, proto.BackupMetadata{}, vfs.Corruptf(name, 0, "its metadata cannot be read")
 	}

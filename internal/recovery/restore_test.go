@@ -23,7 +23,7 @@ const restoredDir = "volume/data"
 // backupOf returns a backup of entry 7.
 func backupOf(t *testing.T, state string) io.Reader {
 	var b bytes.Buffer
-	w, err := backup.NewWriter(&b, proto.BackupMetadata{EntryID: proto.EntryID{Index: 7, Term: 2}}.Marshal())
+	w, err := backup.NewWriter(&b, proto.BackupMetadata{Index: 7, Term: 2}.Marshal())
 	require.NoError(t, err)
 	_, err = io.WriteString(w, state)
 	require.NoError(t, errors.Join(err, w.Close()))

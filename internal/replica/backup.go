@@ -60,7 +60,7 @@ func (r *Replica) CopyBackup(ctx context.Context, w io.Writer, job *BackupJob, o
 	if failed != nil {
 		return 0, failed
 	}
-	copied := &progress{SnapshotTransfer: proto.SnapshotTransfer{Index: m.Index}, began: r.env.Now()}
+	copied := &progress{Index: m.Index, began: r.env.Now()}
 	r.backup.Store(copied)
 	defer r.backup.CompareAndSwap(copied, nil)
 	for ; err == nil; size, err = job.state.Read(piece) {

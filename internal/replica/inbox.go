@@ -171,7 +171,7 @@ func (q *Inbox) dequeue(spare reusable, room int, reads bool) dequeued {
 func (q *Inbox) dequeueWithin(spare reusable, room, diskSpace int, reads bool) dequeued {
 	q.mu.Lock()
 	defer q.unlock()
-	out := dequeued{reusable: reusable{eventQueue: q.eventQueue}, statusRequests: q.statusRequests, deferral: q.deferral}
+	out := dequeued{eventQueue: q.eventQueue, statusRequests: q.statusRequests, deferral: q.deferral}
 	q.eventQueue, q.statusRequests, q.deferral = spare.eventQueue, nil, deferral{}
 	q.hasUrgent.Store(false)
 	q.arrived, q.unsaved = 0, q.unsaved+q.arrived

@@ -16,7 +16,7 @@ import (
 // time of its arrival, and the turns in which it is appended, written, committed and applied.
 func meteredBatch(t testing.TB, commands int) func() {
 	r, _ := newManualReplica(t)
-	v, b := r.driver.View(), &batch{CommandBatch: driver.CommandBatch{Proposals: make([]driver.Proposal, commands)}}
+	v, b := r.driver.View(), &batch{Proposals: make([]driver.Proposal, commands)}
 	task := &driver.ApplyTask{First: 1, Last: proto.Index(commands), Waiting: []driver.WaitingRun{{Proposals: b.Proposals}}}
 	var proposing, answer dequeued
 	proposing.batches, answer.events = []*batch{b}, []core.Event{&core.ResponseReceived{}}

@@ -60,7 +60,7 @@ func (r *Replica) renewClusterRecord(v *driver.View) {
 	if v.Commit <= core.BootstrapIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
 		return
 	}
-	r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: proto.ClusterRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()}})
+	r.recording = r.beginOwn(&procedure.SaveRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()})
 }
 
 // requestRepair begins a [procedure.RequestRepair], unless one is under way.

@@ -414,7 +414,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 		c, err := core.New(core.Settings{ID: "a", Join: true, DurableMachine: true, ElectionTimeout: 1}, state, 0, 0)
 		require.NoError(t, err)
 		if snapshot > 0 {
-			require.NoError(t, c.Install(0, proto.SnapshotMetadata{EntryID: proto.EntryID{Index: snapshot, Term: 1}}))
+			require.NoError(t, c.Install(0, proto.SnapshotMetadata{Index: snapshot, Term: 1}))
 		}
 		d := driver.New(c, driver.Settings{})
 		d.Resume(driver.RecoveredState{Applied: applied})
@@ -424,7 +424,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 	take := func(index proto.Index) {
 		r := newTestApplier(new(journal))
 		r.applyNext(t, l, int(index))
-		metadata := proto.SnapshotMetadata{EntryID: proto.EntryID{Index: index, Term: 1}, Sessions: r.sessions.Encode()}
+		metadata := proto.SnapshotMetadata{Index: index, Term: 1, Sessions: r.sessions.Encode()}
 		written := store.SnapshotsOf(storage).Write(t.Context(), proto.SnapshotJob{Metadata: metadata, View: store.StateView(nil)})
 		require.NoError(t, written.Err)
 	}
@@ -465,7 +465,7 @@ func TestSessionsOfAStateMachineThatIsAhead(t *testing.T) {
 func FuzzSessionEntries(f *testing.F) {
 	for _, m := range []interface{ Marshal() ([]byte, error) }{
 		&proto.SessionOpening{MaxSessions: 3, MaxReplyBytes: 1000},
-		&proto.SessionCommand{SessionPlace: proto.SessionPlace{Session: 1, Sequence: 2, FirstAwaited: 1}, Command: []byte("command")},
+		&proto.SessionCommand{Session: 1, Sequence: 2, FirstAwaited: 1, Command: []byte("command")},
 		&proto.SessionClosing{Session: 1},
 	} {
 		data, err := m.Marshal()

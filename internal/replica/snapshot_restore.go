@@ -68,7 +68,7 @@ func (a *applier) restoreFrom(reader *snapshot.Reader) error {
 	if err := a.restoreSessions(reader); err != nil || !isNewer {
 		return err
 	}
-	read := &progress{SnapshotTransfer: proto.SnapshotTransfer{Index: index, Total: uint64(reader.DataSize())}, began: a.now()}
+	read := &progress{Index: index, Total: uint64(reader.DataSize()), began: a.now()}
 	a.restoring.Store(read)
 	err := a.machine.Restore(a.ctx, io.TeeReader(reader, read), reader.DataSize())
 	return cmp.Or(reader.Err(), ofApplication(err)) // the state machine may have taken a failed read for the end

@@ -22,7 +22,7 @@ func TestTurnClosesNoSnapshot(t *testing.T) {
 			require.NoError(t, r.executeNow(driver.Work{}))
 		},
 		"the transfer ends": func(r *Replica) {
-			r.executeSnapshotWork(&driver.Work{ImmediateEffects: core.ImmediateEffects{Closes: []proto.NodeID{"b"}}})
+			r.executeSnapshotWork(&driver.Work{Closes: []proto.NodeID{"b"}})
 		},
 	} {
 		r, e := newManualReplica(t)
@@ -42,10 +42,10 @@ func TestReceiverHasOneJobAtATime(t *testing.T) {
 	r, e := newManualReplica(t)
 	var chunks []proto.SnapshotChunk
 	for offset := range uint64(2) {
-		request := &proto.InstallSnapshot{Header: proto.Header{From: "b"}, LastIndex: 5, LastTerm: 1, Size: 9, Offset: offset}
+		request := &proto.InstallSnapshot{From: "b", LastIndex: 5, LastTerm: 1, Size: 9, Offset: offset}
 		chunks = append(chunks, proto.SnapshotChunk{Request: request, Respond: ignoreAnswer})
 	}
-	r.executeSnapshotWork(&driver.Work{ImmediateEffects: core.ImmediateEffects{Chunks: chunks, DiscardPartialUpTo: 5}})
+	r.executeSnapshotWork(&driver.Work{Chunks: chunks, DiscardPartialUpTo: 5})
 	for _, want := range []*proto.InstallSnapshot{nil, chunks[0].Request, chunks[1].Request} {
 		mustTurn(t, r)
 		require.Len(t, e.jobs, 1)

@@ -120,7 +120,7 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 	var outcomes []error
 	record := Callback(func(_ proto.Result, err error) { outcomes = append(outcomes, err) })
 	run := driver.WaitingRun{First: 7, Term: 1, Proposals: []driver.Proposal{{Caller: record}}}
-	err := r.executeNow(driver.Work{ImmediateEffects: core.ImmediateEffects{Failure: cause}, Apply: &driver.ApplyTask{Waiting: []driver.WaitingRun{run}}})
+	err := r.executeNow(driver.Work{Failure: cause, Apply: &driver.ApplyTask{Waiting: []driver.WaitingRun{run}}})
 	require.Equal(t, cause, err)
 	r.Stop(err)
 	require.Len(t, outcomes, 1)

@@ -122,8 +122,8 @@ func (l *scriptedLeader) frame(t *testing.T, count int) []byte {
 		entries[i] = raft.LogEntry{Term: 1, Index: l.last + 1 + raft.Index(i), Kind: raft.EntryCommand, Data: []byte("command")}
 	}
 	m := raft.AppendEntries{
-		Header: raft.Header{Fingerprint: l.fingerprint, From: "a", To: "b", Incarnation: 5},
-		Term:   1, PrevLogIndex: l.last, Entries: raft.MakeEntries(entries...),
+		Fingerprint: l.fingerprint, From: "a", To: "b", Incarnation: 5,
+		Term: 1, PrevLogIndex: l.last, Entries: raft.MakeEntries(entries...),
 	}
 	m.PrevLogTerm = 1
 	if l.last == 0 {

@@ -76,7 +76,7 @@ func TestPanicInAnOptionOfTCPFailsOnlyItsConnection(t *testing.T) {
 				}
 				caller, callee := options(network)
 				serve("b", callee)
-				_, err := serve("a", caller).CallVote(t.Context(), "b", &raft.VoteRequest{Header: raft.Header{From: "a", To: "b"}})
+				_, err := serve("a", caller).CallVote(t.Context(), "b", &raft.VoteRequest{From: "a", To: "b"})
 				require.ErrorIs(t, err, raft.ErrUnreachable)
 			})
 		})

@@ -275,7 +275,7 @@ func TestTCPWithTLSWithoutConfig(t *testing.T) {
 		raft.NewTCPTransport(map[raft.NodeID]string{"b": listener.Addr().String()}, time.Second, raft.WithListener(listener), raft.WithTLS(nil)), raft.Local{ID: "a"},
 	})
 	assert.ErrorContains(t, a.Serve(a.local, a.handler), "WithTLS was given no config")
-	_, err := a.CallVote(testenv.Context(t), "b", &raft.VoteRequest{Header: raft.Header{From: "a", To: "b"}})
+	_, err := a.CallVote(testenv.Context(t), "b", &raft.VoteRequest{From: "a", To: "b"})
 	assert.ErrorIs(t, err, raft.ErrUnreachable)
 	assert.ErrorContains(t, err, "WithTLS was given no config")
 	stream, events := openTestStream(a, "b")
@@ -390,7 +390,7 @@ func BenchmarkTCPAppendStream(b *testing.B) {
 	for i := range entries {
 		entries[i] = raft.LogEntry{Term: 1, Index: raft.Index(i + 1), Kind: raft.EntryCommand, Data: make([]byte, 128)}
 	}
-	request := &raft.AppendEntries{Header: raft.Header{From: "a", To: "b"}, Term: 1, Entries: raft.MakeEntries(entries...)}
+	request := &raft.AppendEntries{From: "a", To: "b", Term: 1, Entries: raft.MakeEntries(entries...)}
 	slots := make(chan bool, 16)
 	stream := transports[0].OpenAppendStream("b", func(*raft.AppendResponse) { <-slots }, func(err error) { b.Error(err) })
 	defer stream.Close()

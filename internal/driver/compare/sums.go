@@ -21,7 +21,7 @@ type sumsOutcome struct {
 // is no majority. A member that differed before needs a majority of all voters to be cleared, or else it could
 // clear itself during an upgrade.
 func compareSums(c proto.Configuration, sums map[proto.NodeID]proto.StateChecksum, own proto.StateChecksum, named []proto.NodeID) sumsOutcome {
-	r, isComplete := sumsOutcome{Comparison: proto.Comparison{Index: own.Index, Checksum: own.Sum}}, true
+	r, isComplete := sumsOutcome{Index: own.Index, Checksum: own.Sum}, true
 	all := c.Voters() - int(proto.BoolToUint(c.Votes(c.Witness()))) // a witness abstains
 	voters, votes, sound, unnamed := all, map[uint64]int{}, map[uint64]int{}, map[uint64]bool{}
 	for _, m := range c.Members {

@@ -36,7 +36,7 @@ func (x *Exchange) Receive(now time.Duration, from proto.NodeID, p proto.Pulse) 
 	if p.Link == 0 && !x.isStalled && len(x.in) < maxInbound {
 		x.lastLink++
 		p.Link = x.lastLink
-		x.in = append(x.in, inbound{Link: proto.Link{Peer: from, ID: p.Link}, askedAt: x.askingSince(now, from)})
+		x.in = append(x.in, inbound{Peer: from, ID: p.Link, askedAt: x.askingSince(now, from)})
 	}
 	i := x.inboundFrom(from, p.Link)
 	if i == nil || p.Number != i.number && p.Number != i.number+1 {

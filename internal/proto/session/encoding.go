@@ -141,7 +141,7 @@ func Decode(data []byte) (*Table, error) {
 // readSession reads one session, and appends its executions with a reply to replied.
 func (t *Table) readSession(r *wire.Reader, replied []*execution) []*execution {
 	expectArray(r, 3)
-	s := &session{id: r.Uint(), window: window{acked: r.Uint()}}
+	s := &session{id: r.Uint(), acked: r.Uint()}
 	for n := r.ArrayLen(); n > 0 && r.Err() == nil; n-- {
 		e := readExecution(r)
 		if s.find(e.sequence) != nil || e.sequence < s.acked || e.sequence-s.acked >= Window {

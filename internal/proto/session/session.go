@@ -125,7 +125,7 @@ func (t *Table) Open(at Entry, id, maxSessions, maxReplyBytes uint64) Step {
 		t.remove(&step, t.order.Front())
 	}
 	t.opened = id
-	t.sessions[id] = t.order.PushBack(&session{id: id, window: window{acked: 1}})
+	t.sessions[id] = t.order.PushBack(&session{id: id, acked: 1})
 	return step
 }
 

@@ -274,8 +274,7 @@ func (s *Store) inspect(name string, id ID) (Info, error) {
 		return Info{}, err
 	}
 	p, err := s.readLayout(file, s.path(name), id)
-	var corrupt *vfs.CorruptError
-	if errors.As(err, &corrupt) {
+	if corrupt, ok := errors.AsType[*vfs.CorruptError](err); ok {
 		info.Err, info.Foreign = err, corrupt.Reason == reasonOtherCluster
 		return info, nil
 	}
@@ -304,8 +303,7 @@ func (s *Store) find(id ID) (Info, error) {
 
 // recordDamage marks a file as damaged if err is a *vfs.CorruptError.
 func (s *Store) recordDamage(info Info, err error) {
-	var corrupt *vfs.CorruptError
-	if !errors.As(err, &corrupt) {
+	if _, ok := errors.AsType[*vfs.CorruptError](err); !ok {
 		return
 	}
 	s.mu.Lock()

@@ -42,7 +42,7 @@ type recovery struct {
 }
 
 func newRecovery(j *journal, replay replayer) *recovery {
-	return &recovery{batchReader: batchReader{records: replay}, journal: j, replayer: replay}
+	return &recovery{records: replay, journal: j, replayer: replay}
 }
 
 // recover reads and checks the whole log. Unless the log is read-only, it then

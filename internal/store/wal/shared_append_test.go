@@ -19,7 +19,7 @@ func entryOf(key, index uint64, size int) Change {
 }
 
 func compactionOf(key, index uint64) Change {
-	return Change{Key: key, Batch: Batch{Compact: Position{index, 1}}}
+	return Change{Key: key, Compact: Position{index, 1}}
 }
 
 // countOperations counts the operations of each kind from here on.
@@ -38,7 +38,7 @@ func TestSharedRefusesChangesOneByOne(t *testing.T) {
 		entryOf(1, 2, 11), entryOf(2, 1, 11), // twice
 		{Key: 5, Label: []byte("lost"), Batch: batchOf(2, 10).batch}, // a gap
 		{Key: 6, Label: make([]byte, maxLabelBytes+1)},
-		{Key: 7, Batch: Batch{State: make([]byte, maxStateBytes+1)}},
+		{Key: 7, State: make([]byte, maxStateBytes+1)},
 	}
 	counts := countOperations(disk)
 	require.NoError(t, log.Append(changes))
@@ -70,7 +70,7 @@ func TestSharedSplitsLargeAppends(t *testing.T) {
 	large := bytes.Repeat([]byte("x"), maxLabelBytes)
 	var s sharedStep
 	for key := range uint64(3) {
-		s.changes = append(s.changes, Change{Key: key, Label: large, Batch: Batch{State: large}}, entryOf(key+10, 1, 10))
+		s.changes = append(s.changes, Change{Key: key, Label: large, State: large}, entryOf(key+10, 1, 10))
 	}
 	mustAppend(t, log, s.changes...)
 	want := sharedModel{}.after(s)

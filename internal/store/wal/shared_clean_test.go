@@ -65,7 +65,7 @@ func TestSharedManyRuns(t *testing.T) {
 				some[i] = newRun(1, uint64(first+i), "x")
 			}
 			for key := range changes {
-				changes[key] = Change{Key: uint64(key), Batch: Batch{Runs: some}}
+				changes[key] = Change{Key: uint64(key), Runs: some}
 			}
 			mustAppend(t, log, changes...)
 		}
@@ -126,7 +126,7 @@ func TestSharedReadsDuringCleaning(t *testing.T) {
 	for index := uint64(1); index <= entries; index++ {
 		var s sharedStep
 		for key := range uint64(keys) {
-			s.changes = append(s.changes, Change{Key: key, Batch: Batch{Runs: []Run{newRun(index/4, index, fmt.Sprint(key, index))}}})
+			s.changes = append(s.changes, Change{Key: key, Runs: []Run{newRun(index/4, index, fmt.Sprint(key, index))}})
 		}
 		mustAppend(t, log, s.changes...)
 		want = want.after(s)
@@ -185,7 +185,7 @@ func TestSharedMergesOnlyWholeBodies(t *testing.T) {
 	log, want := openShared(t, vfs.NewMemory(), inline(1<<10)), sharedModel{}
 	record := func(c Change) { want = want.after(sharedStep{changes: []Change{c}}) }
 	for _, run := range []Run{newRun(1, 1, "one"), newRun(1, 2, "two", "replaced"), newRun(1, 3, "three"), newRun(1, 4, "four")} {
-		c := Change{Key: 1, Batch: Batch{Runs: []Run{run}}}
+		c := Change{Key: 1, Runs: []Run{run}}
 		mustAppend(t, log, c)
 		record(c)
 	}
@@ -197,7 +197,7 @@ func TestSharedMergesOnlyWholeBodies(t *testing.T) {
 // A vote must not keep the log from reusing its files.
 func TestSharedCleansANearlyDeadSegmentEarly(t *testing.T) {
 	log := openShared(t, vfs.NewMemory(), inline(32<<10))
-	mustAppend(t, log, Change{Key: 1, Batch: Batch{State: []byte("vote")}})
+	mustAppend(t, log, Change{Key: 1, State: []byte("vote")})
 	for index := uint64(1); index < 200; index++ {
 		c := entryOf(2, index, 1<<10)
 		c.Compact = Position{index - 1, 1}

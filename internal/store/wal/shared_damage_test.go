@@ -111,7 +111,7 @@ func TestSharedMissingSegments(t *testing.T) {
 func TestSharedMissingSegmentWithOnlyAVote(t *testing.T) {
 	disk := vfs.NewMemory()
 	log := openShared(t, disk, inline(1<<10))
-	mustAppend(t, log, Change{Key: 1, Batch: Batch{State: []byte("a vote")}})
+	mustAppend(t, log, Change{Key: 1, State: []byte("a vote")})
 	mustAppend(t, log, entryOf(2, 1, 900))
 	require.NoError(t, log.Close())
 	require.NoError(t, disk.Remove("log/"+fileName(1, segmentSuffix)))

@@ -90,11 +90,11 @@ func TestSharedFullLogRecovers(t *testing.T) {
 		require.Less(t, room.Entries, int64(f.size+200), seed)
 		require.LessOrEqual(t, room.Secured-room.Reserve, room.Entries, seed)
 		for i := range testenv.Size(200, 2000) {
-			vote := Change{Key: uint64(i % fillerKeys), Batch: Batch{State: fmt.Appendf(nil, "vote %300d", i)}}
+			vote := Change{Key: uint64(i % fillerKeys), State: fmt.Appendf(nil, "vote %300d", i)}
 			require.True(t, f.append(vote), "seed %d, vote %d", seed, i)
 		}
 		for i := range 20 { // faster than the cleaning in the same batch
-			require.True(t, f.append(Change{Key: 0, Batch: Batch{State: make([]byte, 8<<10)}}), "seed %d, large vote %d", seed, i)
+			require.True(t, f.append(Change{Key: 0, State: make([]byte, 8<<10)}), "seed %d, large vote %d", seed, i)
 		}
 		for key := uint64(0); key < fillerKeys; key += 2 {
 			f.compact(key)
@@ -148,7 +148,7 @@ func TestSharedKeepsTheRoomThatItHasSecured(t *testing.T) {
 		f.restart()
 	}
 	f.fill(0, 2)
-	require.True(t, f.append(Change{Key: 0, Batch: Batch{State: []byte("a vote")}}))
+	require.True(t, f.append(Change{Key: 0, State: []byte("a vote")}))
 }
 
 // The volume reports free space, and yet refuses new files, as under a quota.
@@ -166,7 +166,7 @@ func TestSharedWithoutNewFiles(t *testing.T) {
 	cleanAll(t, f.log)
 	require.False(t, f.log.NeedsCleaning())
 
-	s := sharedStep{changes: []Change{{Key: 2, Label: make([]byte, 64<<10)}, {Key: 3, Batch: Batch{State: []byte("a vote")}}}}
+	s := sharedStep{changes: []Change{{Key: 2, Label: make([]byte, 64<<10)}, {Key: 3, State: []byte("a vote")}}}
 	require.NoError(t, f.log.Append(s.changes))
 	require.ErrorIs(t, s.changes[0].Err, ErrNoSpace)
 	require.NoError(t, s.changes[1].Err)
@@ -185,7 +185,7 @@ func TestReserveOfASharedLogTakesAnElectionOfEachKey(t *testing.T) {
 	for entries := range uint64(40) {
 		f := newFiller(t, 0, 2<<20, entryBytes)
 		vote := func(key uint64, term byte) bool {
-			return f.append(Change{Key: key, Batch: Batch{State: append(make([]byte, 200), term)}})
+			return f.append(Change{Key: key, State: append(make([]byte, 200), term)})
 		}
 		for key := range uint64(keys) {
 			require.True(t, vote(key, 1))

@@ -21,28 +21,28 @@ func sharedFixtureSteps() []sharedStep {
 	steps := []sharedStep{
 		{owner: "the host"},
 		{changes: []Change{
-			{Key: 0, Label: []byte("zero"), Batch: Batch{State: []byte("term 1"), Runs: []Run{newRun(1, 1, "one", "two")}}},
-			{Key: 1, Label: []byte("doomed"), Batch: Batch{State: []byte("forgotten"), Runs: []Run{newRun(1, 1, "gone")}}},
-			{Key: 2, Batch: Batch{Runs: []Run{newRun(3, 1, "of the first life")}, Commit: 1}},
+			{Key: 0, Label: []byte("zero"), State: []byte("term 1"), Runs: []Run{newRun(1, 1, "one", "two")}},
+			{Key: 1, Label: []byte("doomed"), State: []byte("forgotten"), Runs: []Run{newRun(1, 1, "gone")}},
+			{Key: 2, Runs: []Run{newRun(3, 1, "of the first life")}, Commit: 1},
 		}},
-		{changes: []Change{{Key: 0, Batch: Batch{Runs: []Run{newRun(1, 3, "three", "replaced")}, Commit: 2}}}},
+		{changes: []Change{{Key: 0, Runs: []Run{newRun(1, 3, "three", "replaced")}, Commit: 2}}},
 		{changes: []Change{
-			{Key: 0, Batch: Batch{State: []byte("term 2"), Compact: Position{1, 1}, Runs: []Run{newRun(2, 4, "four")}}},
+			{Key: 0, State: []byte("term 2"), Compact: Position{1, 1}, Runs: []Run{newRun(2, 4, "four")}},
 			{Key: 1, Clear: true, Label: []byte("tombstone")},
-			{Key: 2, Clear: true, Label: []byte("again"), Batch: Batch{Runs: []Run{newRun(1, 1, "of the second life")}}},
+			{Key: 2, Clear: true, Label: []byte("again"), Runs: []Run{newRun(1, 1, "of the second life")}},
 		}},
 	}
 	for index := uint64(1); index <= 44; index++ {
 		body := fmt.Sprintf("entry %d of a few bytes, which make it fill some of the space", index)
-		busy := Change{Key: 1 << 63, Batch: Batch{Runs: []Run{newRun(1, index, body)}, Compact: Position{max(index, 2) - 2, 1}}}
+		busy := Change{Key: 1 << 63, Runs: []Run{newRun(1, index, body)}, Compact: Position{max(index, 2) - 2, 1}}
 		steps = append(steps, sharedStep{changes: []Change{busy}})
 	}
 	return append(steps,
 		sharedStep{changes: []Change{
-			{Key: 2, Batch: Batch{Runs: []Run{newRun(1, 2, "kept", "cut off")}}},
-			{Key: 3, Label: []byte("late"), Batch: Batch{Compact: Position{9, 4}, Runs: []Run{newRun(4, 10, "ten")}}},
+			{Key: 2, Runs: []Run{newRun(1, 2, "kept", "cut off")}},
+			{Key: 3, Label: []byte("late"), Compact: Position{9, 4}, Runs: []Run{newRun(4, 10, "ten")}},
 		}},
-		sharedStep{changes: []Change{{Key: 2, Batch: Batch{Runs: []Run{newRun(5, 3, "the new three")}}}, {Key: 4, Clear: true, Label: []byte("tombstone")}}})
+		sharedStep{changes: []Change{{Key: 2, Runs: []Run{newRun(5, 3, "the new three")}}, {Key: 4, Clear: true, Label: []byte("tombstone")}}})
 }
 
 func newSharedFixture(t testing.TB) *sharedFixture {

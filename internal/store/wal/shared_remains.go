@@ -55,7 +55,7 @@ func (s *Shared) readRemains() (*Remains, error) {
 	if err != nil && err != ErrNoLog {
 		return nil, err
 	}
-	r := &remainsReader{Remains: Remains{Keys: map[uint64]KeyRemains{}}}
+	r := &remainsReader{Keys: map[uint64]KeyRemains{}}
 	r.batches.records = r
 	for _, number := range numbers {
 		if err := r.readSegment(s.fs, s.path(fileName(number, segmentSuffix))); err != nil {
@@ -69,7 +69,7 @@ func (s *Shared) readRemains() (*Remains, error) {
 // beginWith makes the remains the content of a damaged segment without a file, which cleaning then relocates. The header of
 // the next segment names that one as needed. So the directory stays damaged until all is relocated and the old files are gone.
 func (s *Shared) beginWith(remains *Remains, damage error) error {
-	void := &segment{header: header{number: slices.Max(append(s.unread, 0)) + 1}, file: voidFile{}}
+	void := &segment{number: slices.Max(append(s.unread, 0)) + 1, file: voidFile{}}
 	void.name = s.path(fileName(void.number, segmentSuffix))
 	void.isDamaged.Store(true)
 	s.segments, s.waits = []*segment{void}, true
@@ -78,10 +78,10 @@ func (s *Shared) beginWith(remains *Remains, damage error) error {
 	x.first, x.owner = void.number, remains.Owner
 	for _, key := range slices.Sorted(maps.Keys(remains.Keys)) {
 		k := remains.Keys[key]
-		r := keyRecord{relocates: true, key: key, label: k.Label, summary: summary{state: k.State}}
+		r := keyRecord{relocates: true, key: key, label: k.Label, state: k.State}
 		if last := min(k.Last, maxNumber); last > 0 { // only the last entry stays, and is lost
 			r.commit, r.compacted, r.last = last-1, Position{last - 1, min(last-1, 1)}, Position{last, 1}
-			r.runs = []keyRun{{runRecord: runRecord{term: 1, first: last, count: 1}}}
+			r.runs = []keyRun{{term: 1, first: last, count: 1}}
 		}
 		if err := x.applyKey(&r, 0); err != nil {
 			return err

@@ -24,8 +24,7 @@ func TestWaitingReadersLetTheirGroupSleep(t *testing.T) {
 		f.awaitAsleep(groups, abc...)
 		f.requireQuiet(time.Hour)
 		f.propose(1, "second")
-		time.Sleep(2 * heartbeat)
-		synctest.Wait()
+		synctest.Sleep(2 * heartbeat)
 		for _, r := range readers {
 			require.Equal(t, []string{"first", "second"}, r.Seen())
 		}

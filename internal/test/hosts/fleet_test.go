@@ -118,10 +118,10 @@ func admitAll(c *raft.HostConfig) { c.Admit = fixture.AdmitAll }
 // build makes a host on the disk of a machine.
 func (f *fleet) build(id raft.NodeID) *raft.Host {
 	m := f.machines[id]
-	config := raft.HostConfig{Config: raft.Config{
+	config := raft.HostConfig{
 		ID: id, Address: m.address, Cluster: "fleet", Storage: disk{fs: m.disk}, SegmentBytes: 64 << 10,
 		HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
-	}}
+	}
 	config.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
 		r := new(recorder)
 		m.mu.Lock()

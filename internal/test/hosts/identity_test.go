@@ -433,7 +433,7 @@ func TestDirectoryOfAnotherHostOrOfANodeIsRefused(t *testing.T) {
 	network, ctx := raft.NewMemoryNetwork(), t.Context()
 	runHost := func(id raft.NodeID, dir string) error {
 		open := func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return new(recorder), nil }
-		h, err := raft.NewHost(raft.HostConfig{Config: raft.Config{ID: id, Address: fixture.AddressOf(id), DataDir: dir, SegmentBytes: 64 << 10}, Open: open}, network.Transport(id))
+		h, err := raft.NewHost(raft.HostConfig{ID: id, Address: fixture.AddressOf(id), DataDir: dir, SegmentBytes: 64 << 10, Open: open}, network.Transport(id))
 		require.NoError(t, err)
 		return errors.Join(h.Start(ctx), h.Stop(ctx))
 	}
@@ -462,9 +462,9 @@ func TestGroupZeroHasPlainAndHostedMembers(t *testing.T) {
 		f.start(f.ids...)
 		founders, plain := []raft.NodeID{"a", "p", "q"}, map[raft.NodeID]*raft.Node{}
 		for _, id := range founders[1:] {
-			config := raft.HostConfig{Config: raft.Config{
+			config := raft.HostConfig{
 				ID: id, Address: fixture.AddressOf(id), Cluster: "fleet", Peers: peers(founders...), Join: true, Storage: raft.NewMemoryStorage(),
-			}}
+			}
 			admitAll(&config)
 			n, err := raft.NewNode(config.Config, new(recorder), f.network.Transport(id))
 			require.NoError(t, err)

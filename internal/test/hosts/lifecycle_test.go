@@ -19,13 +19,13 @@ import (
 
 func TestNewHostNamesEveryProblem(t *testing.T) {
 	t.Parallel()
-	config := raft.HostConfig{Config: raft.Config{ID: "a", Storage: raft.NewMemoryStorage()}, MemoryBytes: 1, LogBytes: -1, MaxGroups: -1}
+	config := raft.HostConfig{ID: "a", Storage: raft.NewMemoryStorage(), MemoryBytes: 1, LogBytes: -1, MaxGroups: -1}
 	_, err := raft.NewHost(config, raft.NewMemoryNetwork().Transport("a"))
 	require.ErrorIs(t, err, raft.ErrConfig)
 	for _, problem := range []string{"Address", "Storage", "Open", "MemoryBytes", "LogBytes", "MaxGroups"} {
 		require.ErrorContains(t, err, problem)
 	}
-	config = raft.HostConfig{Config: raft.Config{ID: "a", Address: "a:1"}, Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return nil, nil }}
+	config = raft.HostConfig{ID: "a", Address: "a:1", Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) { return nil, nil }}
 	_, err = raft.NewHost(config, nil)
 	require.ErrorIs(t, err, raft.ErrConfig)
 }

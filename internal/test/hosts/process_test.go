@@ -106,11 +106,9 @@ func TestHostProcess(t *testing.T) {
 		s.registers[group] = &registers{group: group, trace: trace, store: sim.NewStore()}
 	}
 	s.host, err = raft.NewHost(raft.HostConfig{
-		Config: raft.Config{
-			ID: settings.ID, Address: settings.Peers[settings.ID], Cluster: "killed", DataDir: settings.Dir,
-			SegmentBytes: 128 << 10, HeartbeatInterval: 2 * heartbeat, ElectionTimeout: 2 * electionTimeout, ForwardProposals: true,
-			Admit: func(context.Context, raft.JoinRequest) error { return nil },
-		},
+		ID: settings.ID, Address: settings.Peers[settings.ID], Cluster: "killed", DataDir: settings.Dir,
+		SegmentBytes: 128 << 10, HeartbeatInterval: 2 * heartbeat, ElectionTimeout: 2 * electionTimeout, ForwardProposals: true,
+		Admit:    func(context.Context, raft.JoinRequest) error { return nil },
 		LogBytes: 2 << 20,
 		Open: func(group raft.GroupID, _ bool, config *raft.Config) (raft.StateMachine, error) {
 			config.LeaseReads = group%4 == 3

@@ -197,8 +197,8 @@ func digest(v reflect.Value) uint64 {
 func write(w io.Writer, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			write(w, v.Field(i))
+		for _, field := range v.Fields() {
+			write(w, field)
 		}
 	case reflect.Slice, reflect.Array:
 		fmt.Fprintln(w, v.Len())

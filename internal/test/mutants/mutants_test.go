@@ -132,7 +132,7 @@ func TestOutcomeIsComparedWithTheEntry(t *testing.T) {
 }
 
 func TestOnlyEscapesAreTolerated(t *testing.T) {
-	escaped := outcome{mutant: mutant{test: "TestA"}}
+	escaped := outcome{test: "TestA"}
 	assert.Error(t, judge([]outcome{escaped}, 0))
 	assert.NoError(t, judge([]outcome{escaped}, 1))
 	assert.Error(t, judge([]outcome{escaped, escaped}, 1))
@@ -141,7 +141,7 @@ func TestOnlyEscapesAreTolerated(t *testing.T) {
 
 func TestSeedDecidesTheSample(t *testing.T) {
 	var all []mutant
-	for _, name := range strings.Split("abcdefghij", "") {
+	for name := range strings.SplitSeq("abcdefghij", "") {
 		all = append(all, mutant{name: name})
 	}
 	choose := func(o options) []mutant {

@@ -132,10 +132,10 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 		}
 		n := &node{
 			simulation: s, number: i, id: id, disk: vfs.NewMemory(), awaitsUpdate: settings.updates,
-			memberState: memberState{inUse: founds, joins: !founds || settings.allJoin},
-			location:    location{address: addressOf(id)},
-			clock:       w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
-			salts:       w.Random(name + "salts of " + string(id)),
+			inUse: founds, joins: !founds || settings.allJoin,
+			address: addressOf(id),
+			clock:   w.NewClock(time.Duration(s.random.Int64N(int64(time.Hour))), 1+(s.random.Float64()-0.5)/50),
+			salts:   w.Random(name + "salts of " + string(id)),
 		}
 		n.isWitness = settings.isWitnessAt(i)
 		n.awaitsUpdate = n.awaitsUpdate && !n.isWitness

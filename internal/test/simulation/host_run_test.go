@@ -153,7 +153,7 @@ func (r *hostRun) addGroup(group proto.GroupID) {
 		n := &node{
 			simulation: g, number: m.number, id: m.id, clock: m.clock, salts: m.salts, location: at,
 			snapshots: g.settings.snapshots, trailing: g.settings.trailing,
-			memberState: memberState{inUse: true, joins: true}, tenancy: tenancy{host: m, group: group},
+			inUse: true, joins: true, host: m, group: group,
 		}
 		n.isWitness = settings.isWitnessAt(slices.Index(order, m.number))
 		g.directory[n.id], g.listeners[n.address] = n.address, n

@@ -42,8 +42,7 @@ func TestBandwidthLimitsOnlyPacketsWithASize(t *testing.T) {
 		l.send(n, "a", "b", "second", 500)
 		l.send(n, "a", "b", "control", 0)
 		l.send(n, "b", "a", "back", 9000)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		require.Equal(t, []string{"control after 0s", "back after 0s", "first after 1s", "second after 1.5s"}, l.arrived)
 	})
 }

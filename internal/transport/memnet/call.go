@@ -44,7 +44,7 @@ func roundTrip[Response any](ctx context.Context, t *Transport, peer proto.NodeI
 		back:      n.Links.Link(string(peer), string(t.id)),
 		result:    make(chan callResult, 1),
 	}
-	p := envelope{Packet: faultnet.Packet{Link: c.out, Message: request, Size: bulkSize(request)}, owner: c}
+	p := envelope{Link: c.out, Message: request, Size: bulkSize(request), owner: c}
 	if probe, ok := request.(*proto.ForwardRequest); ok && probe.Kind == proto.ForwardProbe {
 		p.Gauge = len(probe.Payload)
 	}
@@ -135,6 +135,6 @@ func (c *call) serve(server *Transport, request proto.PeerRequest, copied bool) 
 	defer n.Links.Unlock()
 	delete(server.calls, c)
 	if !server.closed {
-		n.depart(&envelope{Packet: faultnet.Packet{Link: c.back, Message: message}, answer: true, owner: c}, verdict)
+		n.depart(&envelope{Link: c.back, Message: message, answer: true, owner: c}, verdict)
 	}
 }

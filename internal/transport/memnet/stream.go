@@ -136,7 +136,7 @@ func (s *stream) fits(size int) bool {
 }
 
 func (s *stream) send(request *proto.AppendEntries, size int, copied bool, verdict faultnet.Verdict) {
-	p := &envelope{Packet: faultnet.Packet{Link: s.out, Message: request, Size: size}, copied: copied, owner: &s.requests}
+	p := &envelope{Link: s.out, Message: request, Size: size, copied: copied, owner: &s.requests}
 	s.bytes += size
 	s.requests.envelopes = append(s.requests.envelopes, p)
 	s.transport.network.depart(p, verdict)
@@ -239,7 +239,7 @@ func (s *stream) respond(p *envelope, response *proto.AppendResponse, err error)
 		return
 	}
 	p.answered = true
-	back := &envelope{Packet: faultnet.Packet{Link: s.back, Message: message}, owner: &s.responses}
+	back := &envelope{Link: s.back, Message: message, owner: &s.responses}
 	s.responses.envelopes = append(s.responses.envelopes, back)
 	n.depart(back, verdict)
 }

@@ -28,8 +28,7 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 	if config != nil {
 		session := tls.Server(socket, config)
 		err := shakeHands(t.ctx, session)
-		var notTLS tls.RecordHeaderError
-		if errors.As(err, &notTLS) {
+		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 			err = errors.New("peer does not speak TLS, this node does")
 			refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
 		}
@@ -135,8 +134,7 @@ func (t *Transport) sendHello(
 	if config != nil {
 		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
 		err := shakeHands(ctx, session)
-		var notTLS tls.RecordHeaderError
-		if errors.As(err, &notTLS) {
+		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 			err = errors.New("this node speaks TLS, the peer does not")
 		}
 		if err != nil {

@@ -213,8 +213,7 @@ func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint
 		if ctx.Err() == context.DeadlineExceeded || errors.Is(err, os.ErrDeadlineExceeded) {
 			err = fmt.Errorf("handshake was not answered within %v: %w", t.options.Timeout, err)
 		}
-		var refusal *wire.Refusal
-		if errors.As(err, &refusal) {
+		if refusal, ok := errors.AsType[*wire.Refusal](err); ok {
 			t.stats.handshakesRefused.Add(1)
 			err = t.errs.Refused(peer, refusal.Code, refusal.Reason)
 		}

@@ -165,8 +165,7 @@ func TestBatchStateMachineGetsManyCommandsAtOnce(t *testing.T) {
 		for i := range commands {
 			c.Node(leader).ProposeAsync(fmt.Append(nil, i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.Len(t, outcomes, commands)
 		machine := c.Members[leader].Machine.(*fixture.Batcher)
 		for i := range commands {

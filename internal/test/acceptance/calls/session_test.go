@@ -204,7 +204,7 @@ func TestSessionsAreInSnapshots(t *testing.T) {
 				}}
 				if how.streams {
 					options.Machine = func(raft.NodeID) raft.StateMachine {
-						return &fixture.Streamer{Recorder: fixture.Recorder{Before: fixture.RefuseNo}}
+						return &fixture.Streamer{Before: fixture.RefuseNo}
 					}
 				}
 				c := fixture.StartCluster(t, 3, options)

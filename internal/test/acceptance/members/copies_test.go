@@ -2,6 +2,7 @@ package members_test
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -131,9 +132,7 @@ func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
 		moved := map[raft.NodeID]string{}
 		s.configure = func(c *raft.Config) {
 			moved[c.ID] = string(c.ID) + ".elsewhere:1"
-			for id, address := range moved {
-				c.Peers[id] = address
-			}
+			maps.Copy(c.Peers, moved)
 			c.Address, c.Storage = moved[c.ID], c.Storage.(unnamed).Storage
 		}
 		s.rollingRestart()

@@ -154,7 +154,7 @@ func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zapcore.WarnLevel)
 		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.Logger = zap.New(core) }})
-		_, err := c.Node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{Header: raft.Header{From: "b", To: "a", Fingerprint: [16]byte{1}}})
+		_, err := c.Node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{From: "b", To: "a", Fingerprint: [16]byte{1}})
 		require.ErrorIs(t, err, raft.ErrWrongCluster)
 		synctest.Wait()
 		require.Equal(t, 1, logs.FilterMessage("refuse peer").Len())

@@ -62,7 +62,7 @@ func (v summingView) Checksum(context.Context) (uint64, error) {
 }
 
 func newSummingViews(raft.NodeID) raft.StateMachine {
-	return &summingViews{Nondeterministic: fixture.Nondeterministic{Recorder: fixture.NewRecorder()}}
+	return &summingViews{Recorder: fixture.NewRecorder()}
 }
 
 func stoppingOnDivergence(config *raft.Config) { config.StopOnDivergence = true }
@@ -156,7 +156,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 			config.ApplicationVersion = fmt.Sprint(id == "b")
 		}},
 		"its checksum fails": {Machine: func(id raft.NodeID) raft.StateMachine {
-			return &summingViews{Nondeterministic: fixture.Nondeterministic{Recorder: fixture.NewRecorder()}, fails: id == "b"}
+			return &summingViews{Recorder: fixture.NewRecorder(), fails: id == "b"}
 		}},
 		"it takes no part": {Machine: fixture.NewSumming, Each: func(id raft.NodeID, config *raft.Config) {
 			if id == "b" {

@@ -292,7 +292,7 @@ func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var refuses atomic.Bool
 			c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.Comparing, Machine: func(raft.NodeID) raft.StateMachine {
-				return failingSnapshots{fixture.Summing{Nondeterministic: fixture.Nondeterministic{Recorder: fixture.NewRecorder()}}, &refuses}
+				return failingSnapshots{fixture.Summing{Recorder: fixture.NewRecorder()}, &refuses}
 			}})
 			c.InjectFlaw("c")
 			c.TakeSnapshot("c")

@@ -91,7 +91,7 @@ func TestMinorityOfBeforeCannotComeBack(t *testing.T) {
 		require.Empty(t, c.Status(b).Leader)
 
 		_, err = c.Node(b).HandleHeartbeat(t.Context(), &raft.Heartbeat{
-			Header: raft.Header{Fingerprint: recovered.Fingerprint, From: a, To: b}, Term: 1000, LeaderAddress: fixture.AddressOf(a),
+			Fingerprint: recovered.Fingerprint, From: a, To: b, Term: 1000, LeaderAddress: fixture.AddressOf(a),
 		})
 		require.ErrorIs(t, err, raft.ErrWrongCluster)
 

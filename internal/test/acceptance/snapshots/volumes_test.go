@@ -297,7 +297,7 @@ func (*table) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
 }
 
 func (*durableTable) CheckBackup(_ context.Context, r io.Reader) (raft.Index, error) {
-	return fixture.CheckWith(&durableTable{table: table{rows: map[string]string{}}}, r)
+	return fixture.CheckWith(&durableTable{rows: map[string]string{}}, r)
 }
 
 // The kinds of tables.
