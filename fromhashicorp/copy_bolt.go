@@ -11,6 +11,7 @@ import (
 
 	boltstore "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/raft/raft"
 )
@@ -25,7 +26,7 @@ func (c *copied) lock(database string) (db *bbolt.DB, err error) {
 		return err
 	})
 	switch {
-	case errors.Is(err, bbolt.ErrTimeout):
+	case errors.Is(err, bolterrors.ErrTimeout):
 		return nil, fmt.Errorf("%w: %s is locked: stop the server", raft.ErrDataDirInUse, database)
 	case err != nil && !errors.Is(err, os.ErrPermission):
 		return nil, c.source.damaged("%s: %w", database, err)
