@@ -55,6 +55,23 @@ type TCPOption func(*tcpOptions)
 
 type tcpOptions = transport.TCPOptions
 
+// WithKey encrypts and authenticates all connections with mutual TLS, from a secret that the members share. A key
+// is 32 random bytes or more, such as a line from "raftctl keygen". The node presents the first key, and accepts all.
+func WithKey(keys ...[]byte) TCPOption {
+	derived, err := rpc.NewKeys(keys)
+	return func(o *tcpOptions) {
+		o.Keys = derived
+		if err != nil {
+			o.Misuse = err
+		}
+	}
+}
+
+// WithPlainText accepts and makes connections without TLS, also beyond loopback.
+func WithPlainText() TCPOption {
+	return func(o *tcpOptions) { o.PlainText = true }
+}
+
 // WithTLS encrypts all connections, incoming and outgoing. The one config serves both: Certificates identify this
 // node, RootCAs verify the peers that this node dials, and ClientAuth and ClientCAs verify the peers that dial
 // this node. A node presents its certificate both as server and as client, so the certificate needs both extended

@@ -59,6 +59,8 @@ type Options struct {
 	Timeout time.Duration
 
 	TLS            func() *tls.Config // called for each new connection; nil: plain text
+	Keys           *Keys              // in place of TLS
+	PlainText      bool               // allowed beyond loopback, and beside TLS
 	AnyName        bool               // certificates need not name their node
 	Misuse         error              // if set, Serve and all calls fail with it
 	Listener       net.Listener       // nil: Serve listens on the node's address
@@ -114,6 +116,13 @@ func (t *Transport) Serve(local Node, handler Handler) error {
 	}
 	if t.listener != nil {
 		return errors.New("raft: Serve was called before: a transport serves one node, once")
+	}
+	if keys := t.options.Keys; keys != nil {
+		config, err := keys.configFor(local.ID)
+		if err != nil {
+			return fmt.Errorf("raft: cannot serve: %w", err)
+		}
+		t.options.TLS = func() *tls.Config { return config }
 	}
 	listener := t.options.Listener
 	if listener == nil {
