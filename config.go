@@ -176,9 +176,8 @@ type Config struct {
 	// At most 1,024 errors, with texts of at most 1 KiB.
 	ApplyErrors []error
 
-	// ForwardProposals makes Propose forward the command to the leader, once, if this member does not lead. The
-	// calls of sessions are forwarded too: opening, closing and commands. Unlike a plain command, these may be
-	// sent more than once. For other calls see ForwardAll.
+	// ForwardProposals makes [Node.Propose] forward the command to the leader, once, if this member does not lead.
+	// [Node.Execute] and sessions work on any member without it. For other calls see ForwardAll.
 	ForwardProposals bool
 
 	// ForwardAll makes the calls that need the leader work on any member: those that ForwardProposals covers,

@@ -25,7 +25,8 @@ type Node struct {
 	// a testing/synctest bubble must not leave it.
 	pool sync.Pool
 
-	forwards atomic.Int64 // asynchronous commands on their way to the leader
+	own      atomic.Pointer[ownSession] // nil until Execute needs a session, and after that has expired
+	forwards atomic.Int64               // asynchronous commands on their way to the leader
 	tuning   tuning
 }
 

@@ -14,7 +14,7 @@ import (
 
 // Propose replicates a command. It returns once the command is committed and applied on this node, with the
 // response of the state machine. While the queue of proposals is full, Propose waits until the queue has capacity
-// or ctx ends. The caller may reuse command after the call.
+// or ctx ends. The caller may reuse command after the call. Propose tries once, unlike [Node.Execute].
 //
 // Errors that match [ErrNotAccepted] mean that the command is not in the log and never will be:
 // [*NotLeaderError], [ErrTooLarge], [ErrDiskFull], [ErrStopped], or the error of ctx if it ended before
@@ -36,14 +36,14 @@ func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err := n.checkCommand(command); err != nil {
 		return Result{}, err
 	}
-	return n.propose(ctx, EntryCommand, command, attempt{mayForward: true})
+	return n.propose(ctx, EntryCommand, command, attempt{forwards: n.config.ForwardProposals})
 }
 
 // attempt holds the options of one attempt to propose an entry.
 type attempt struct {
-	mayForward bool // with Config.ForwardProposals
-	timeouts   int  // limits the wait for another leader's answer, see [replica.Forwarding]
-	inSession  session.Pending
+	forwards  bool // if another node leads
+	timeouts  int  // limits the wait for another leader's answer, see [replica.Forwarding]
+	inSession session.Pending
 }
 
 // propose is Propose for an entry of any kind whose outcome the applier knows.
@@ -75,7 +75,7 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte, a attem
 	}
 	w := n.pool.Get().(*replica.Waiter)
 	w.Term, w.ContextDone, w.InSession = n.engine.BoundTerm(ctx), ctx.Done(), a.inSession
-	if a.mayForward && n.config.ForwardProposals {
+	if a.forwards {
 		w.Context, w.Deadline, w.Timeouts = ctx, n.engine.DeadlineOf(ctx), a.timeouts
 	}
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {

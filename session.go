@@ -14,9 +14,9 @@ import (
 )
 
 // Session is a client of the cluster whose commands are executed once each, however often they are proposed.
-// [Session.Propose] retries by itself when the leader changes. Make a Session with [Node.OpenSession]. Its methods
-// may be called from any goroutine. Several commands of a session may be under way at once, and are executed in
-// any order.
+// [Node.Execute] keeps one by itself. Make your own with [Node.OpenSession], for example to give its ID to a client
+// in another process. Its methods may be called from any goroutine. Several commands of a session may be under way
+// at once, and are executed in any order.
 //
 // The members remember which commands each session has executed, and the replies that its client still waits for.
 // Both are part of the replicated state and its snapshots, and both are bounded. If Config.MaxSessions sessions
@@ -24,8 +24,7 @@ import (
 // [ErrSessionExpired] and are not executed. If the replies of all sessions exceed Config.SessionReplyBytes, the
 // oldest are dropped, see [ErrReplyDropped]. [Node.Restore] ends all sessions.
 //
-// A Session belongs to the node that opened it. While that node does not lead, commands wait until it does. With
-// Config.ForwardProposals they are forwarded to the leader instead, once there is one.
+// A Session belongs to the node that opened it. While that node does not lead, it forwards commands to the leader.
 type Session struct {
 	node   *Node
 	id     Index // in the log
@@ -34,20 +33,15 @@ type Session struct {
 	_      [0]func() // a Session is not comparable
 }
 
-// OpenSession opens a session for a client, by appending an entry to the log. Call it on the leader. With
-// Config.ForwardProposals it works on any member, and retries until ctx ends, even while there is no leader. The
-// errors are those of [Node.Propose]. An unknown outcome may leave an unused session behind.
+// OpenSession opens a session for a client, by appending an entry to the log. It works on any member, and retries
+// until ctx ends, even while there is no leader. The errors are those of [Node.Propose]. An unknown outcome may
+// leave an unused session behind.
 func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
 	data, err := n.sessionOpening()
 	if err != nil {
 		return nil, err
 	}
-	var result Result
-	if n.config.ForwardProposals {
-		result, err = n.proposeUntilKnown(ctx, EntryOpenSession, data, session.Pending{})
-	} else {
-		result, err = n.propose(ctx, EntryOpenSession, data, attempt{})
-	}
+	result, err := n.proposeUntilKnown(ctx, EntryOpenSession, data, session.Pending{}, replica.Retries{})
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +106,22 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	return s.proposeAt(ctx, place, command, replica.Retries{})
+}
+
+// begin assigns the next position to a command. It waits while the session's window is full.
+func (s *Session) begin(ctx context.Context) (proto.SessionPlace, error) {
+	sequence, firstAwaited, ok := s.client.Begin(ctx.Done())
+	if !ok {
+		return proto.SessionPlace{}, replica.CancelledInQueue(ctx)
+	}
+	return proto.SessionPlace{Session: s.id, Sequence: sequence, FirstAwaited: firstAwaited}, nil
+}
+
+// proposeAt proposes a checked command at the place that begin has returned, and frees that.
+func (s *Session) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, tries replica.Retries) (Result, error) {
 	pending := session.Pending{Client: s.client, Sequence: place.Sequence}
-	result, err := s.node.proposeAt(ctx, proto.SessionPlace(place), command, pending)
+	result, err := s.node.proposeAt(ctx, place, command, pending, tries)
 	if err != nil { // a success has ended it
 		pending.End()
 	}
@@ -143,18 +151,18 @@ func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []
 	if err != nil {
 		return Result{}, err
 	}
-	return n.proposeAt(ctx, place, command, session.Pending{})
+	return n.proposeAt(ctx, place, command, session.Pending{}, replica.Retries{})
 }
 
 // proposeAt proposes a checked command at a valid place in a session.
-func (n *Node) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, pending session.Pending) (Result, error) {
+func (n *Node) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, pending session.Pending, tries replica.Retries) (Result, error) {
 	buffer := sessionBuffers.Get().(*[]byte)
 	defer sessionBuffers.Put(buffer)
 	data := (&proto.SessionCommand{SessionPlace: place, Command: command}).Append((*buffer)[:0])
 	if len(data) < replica.LargeCommand {
 		*buffer = data
 	}
-	return n.proposeUntilKnown(ctx, EntrySessionCommand, data, pending)
+	return n.proposeUntilKnown(ctx, EntrySessionCommand, data, pending, tries)
 }
 
 // sessionBuffers hold the entry of a command while it is proposed. Each attempt copies it.
@@ -179,7 +187,7 @@ func (n *Node) closeSession(ctx context.Context, id Index) error {
 	if err != nil {
 		return err
 	}
-	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data, session.Pending{}); errors.Is(err, ErrSessionExpired) {
+	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data, session.Pending{}, replica.Retries{}); errors.Is(err, ErrSessionExpired) {
 		return nil
 	}
 	return err
@@ -187,18 +195,24 @@ func (n *Node) closeSession(ctx context.Context, id Index) error {
 
 // proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
 // is in the log twice.
-func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte, pending session.Pending) (result Result, err error) {
+func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte, pending session.Pending, tries replica.Retries) (result Result, err error) {
 	values := n.replica.WatchValues(kind, data)
 	defer func() {
 		if value := values.End(result.Index); result.Value == nil { // an earlier attempt may have executed the command
 			result.Value = value
 		}
 	}()
-	var tries replica.Retries
+	return n.retry(ctx, tries, func(timeouts int) (Result, error) {
+		return n.propose(ctx, kind, data, attempt{forwards: true, timeouts: timeouts, inSession: pending})
+	})
+}
+
+// retry makes attempts until one ends in a way that another would not change.
+func (n *Node) retry(ctx context.Context, tries replica.Retries, try func(timeouts int) (Result, error)) (Result, error) {
 	for {
-		tried := n.replica.Header().To
-		result, err := n.propose(ctx, kind, data, attempt{mayForward: true, timeouts: tries.Timeouts(), inSession: pending})
-		if !tries.MayRetry(ctx, err) || n.engine.BoundTerm(ctx) != 0 { // only the end of its term fails an attempt
+		tried := n.Leader()
+		result, err := try(tries.Timeouts())
+		if !tries.MayRetry(ctx, err) || n.engine.BoundTerm(ctx) != 0 && !errors.Is(err, ErrDiskFull) { // the term has ended
 			return result, tries.Outcome(ctx, err)
 		}
 		if !n.awaitLeader(ctx, tried) {
@@ -207,25 +221,9 @@ func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byt
 	}
 }
 
-// begin assigns the next position to a command. It waits while the session's window is full.
-func (s *Session) begin(ctx context.Context) (SessionPlace, error) {
-	for {
-		sequence, firstAwaited, full := s.client.Begin()
-		if full == nil {
-			return SessionPlace{Session: s.id, Sequence: sequence, FirstAwaited: firstAwaited}, nil
-		}
-		select {
-		case <-full:
-		case <-ctx.Done():
-			return SessionPlace{}, replica.CancelledInQueue(ctx)
-		}
-	}
-}
-
-// awaitLeader waits until it makes sense to propose again: this node leads, or knows a leader that
-// it may forward to. The leader that was just tried gets its next attempt after a pause. awaitLeader
-// returns false if ctx ends or the node stops first.
-func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
+// awaitLeader waits until it makes sense to propose again, because this node knows a leader. The leader that was just
+// tried gets its next attempt after a pause. awaitLeader returns false if ctx ends or the node stops first.
+func (n *Node) awaitLeader(ctx context.Context, tried Leadership) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	leaders := n.WatchLeader(ctx)
@@ -233,13 +231,13 @@ func (n *Node) awaitLeader(ctx context.Context, tried NodeID) bool {
 	for {
 		select {
 		case present, open := <-leaders:
-			mayForward := n.config.ForwardProposals && present.Leader != ""
 			switch {
 			case !open:
 				return false
-			case present.IsSelf, mayForward && present.Leader != tried:
+			case present.Leader == "":
+			case present != tried:
 				return true
-			case mayForward:
+			default:
 				paused = time.After(n.config.HeartbeatInterval)
 			}
 		case <-paused:

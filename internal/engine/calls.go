@@ -58,8 +58,8 @@ func (n *Node) RunProcedure(ctx context.Context, p procedure.Procedure) (proto.R
 	return end.result, end.err
 }
 
-// pause waits for d. It returns false if ctx ends or the node stops first.
-func (n *Node) pause(ctx context.Context, d time.Duration) bool {
+// Pause waits for d. It returns false if ctx ends or the node stops first.
+func (n *Node) Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true

@@ -48,7 +48,7 @@ func (n *Node) runJob(ctx context.Context, term proto.Term, job func(context.Con
 		delete(n.jobs, running)
 	}()
 	_, err := n.Read(ctx, proto.ReadOptions{Retry: true})
-	for errors.Is(err, proto.ErrDiverged) && n.pause(ctx, n.settings.ElectionTimeout) { // it may agree again within its term
+	for errors.Is(err, proto.ErrDiverged) && n.Pause(ctx, n.settings.ElectionTimeout) { // it may agree again within its term
 		_, err = n.Read(ctx, proto.ReadOptions{Retry: true})
 	}
 	if err == nil && ctx.Err() == nil {

@@ -34,7 +34,7 @@ func (n *Node) readUntilDone(ctx context.Context, options proto.ReadOptions) (pr
 		if err == nil || errors.Is(err, proto.ErrWitness) || errors.Is(err, proto.ErrDiverged) {
 			return index, err
 		}
-		if !n.pause(ctx, n.settings.HeartbeatInterval/4) {
+		if !n.Pause(ctx, n.settings.HeartbeatInterval/4) {
 			return 0, n.StoppedWaiting(ctx)
 		}
 	}

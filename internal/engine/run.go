@@ -68,7 +68,7 @@ func (n *Node) awaitStart(ctx context.Context) error {
 	}
 	_, err := n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
 	for errors.Is(err, proto.ErrNotLeader) { // it is between two disks
-		n.pause(ctx, n.settings.HeartbeatInterval)
+		n.Pause(ctx, n.settings.HeartbeatInterval)
 		_, err = n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
 	}
 	switch {

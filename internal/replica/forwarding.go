@@ -41,7 +41,7 @@ type forwardable interface {
 	completeInAnyOrder(proto.Result, error)
 }
 
-// ForwardingCallback is a caller of ProposeAsync whose command may be forwarded. Its Callback must not block.
+// ForwardingCallback is a caller that does not wait, and whose entry may be forwarded. Its Callback must not block.
 type ForwardingCallback struct {
 	Forwarding
 	Callback

@@ -89,6 +89,17 @@ func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) e
 	return nil
 }
 
+// EnqueueAtOnce leaves a small entry for the loop, even if the queue is full. Its caller has one at a time.
+func (q *Inbox) EnqueueAtOnce(kind proto.EntryKind, data []byte, c driver.Caller) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed == nil {
+		q.addPending(ProposalSize(len(data)))
+		q.add(kind, data, c)
+	}
+	return q.closed
+}
+
 // reserveCapacity reserves capacity for a command that is not encoded yet.
 func (q *Inbox) reserveCapacity(size int) error {
 	q.mu.Lock()

@@ -11,6 +11,8 @@ import (
 
 // Retries counts the attempts to propose one command whose outcome is unknown.
 type Retries struct {
+	AwaitsSpace bool // a full disk is a reason to try again
+
 	count int
 	last  *proto.OutcomeUnknownError
 
@@ -36,6 +38,8 @@ func (a *Retries) MayRetry(ctx context.Context, err error) bool {
 		return ctx.Err() == nil
 	case errors.Is(err, proto.ErrDiverged): // only another member can answer
 		return false
+	case errors.Is(err, proto.ErrDiskFull):
+		return a.AwaitsSpace && ctx.Err() == nil
 	case errors.Is(err, proto.ErrNotLeader), errors.Is(err, proto.ErrUnreachable), proto.IsTemporary(err):
 		return ctx.Err() == nil
 	default:

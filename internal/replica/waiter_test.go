@@ -165,11 +165,11 @@ func TestManyBytesEndAGathering(t *testing.T) {
 func TestSuccessMovesTheWindowOfItsSessionBeforeTheCallerRuns(t *testing.T) {
 	for _, err := range []error{nil, proto.ErrStopped} {
 		client := session.NewClient()
-		sequence, _, _ := client.Begin()
+		sequence, _, _ := client.Begin(nil)
 		w := new(Inbox).NewWaiter()
 		w.InSession = session.Pending{Client: client, Sequence: sequence}
 		w.Complete(proto.Result{}, err)
-		_, firstAwaited, _ := client.Begin()
+		_, firstAwaited, _ := client.Begin(nil)
 		require.Equal(t, err == nil, firstAwaited > sequence, "a failure may be retried")
 	}
 }

@@ -137,7 +137,7 @@ func TestWindowRemembersWhatAMapDoes(t *testing.T) {
 func TestCommandMayEndTwice(t *testing.T) {
 	c := NewClient()
 	for want := uint64(1); want < 3*Window; want++ {
-		sequence, firstAwaited, _ := c.Begin()
+		sequence, firstAwaited, _ := c.Begin(nil)
 		require.Equal(t, [2]uint64{want, want}, [2]uint64{sequence, firstAwaited})
 		c.End(sequence)
 		c.End(sequence)

@@ -131,8 +131,8 @@ func (n *node) checkName(s *clientSession) {
 
 // proposeInSession proposes a command in the session, until its outcome is known or maxTries is reached.
 func (c *client) proposeInSession(n *node, ended func()) {
-	sequence, firstAwaited, full := c.session.Begin()
-	if full != nil {
+	sequence, firstAwaited, ok := c.session.Begin(atOnce)
+	if !ok {
 		panic("the window of a session is full")
 	}
 	place := proto.SessionPlace{Session: c.session.id, Sequence: sequence, FirstAwaited: firstAwaited}
@@ -141,6 +141,13 @@ func (c *client) proposeInSession(n *node, ended func()) {
 	c.active++
 	command.try(n)
 }
+
+// atOnce is closed.
+var atOnce = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
 
 // maxTries bounds the attempts at a command.
 const maxTries = 12

@@ -100,6 +100,7 @@ func TestAllocationsOfManyCallers(t *testing.T) {
 		propose proposer
 	}{
 		"in a session": {2, inSession(leader)},
+		"executed":     {2, leader.Execute},
 		"forwarded":    {3, follower.Propose},
 		"both":         {4, inSession(follower)},
 	} {

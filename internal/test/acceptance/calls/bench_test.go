@@ -46,6 +46,35 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
+// BenchmarkSessions measures callers that share a session, on the leader and on another member. A command should cost
+// the same for 10,000 callers as for 1,000.
+func BenchmarkSessions(b *testing.B) {
+	for _, call := range []string{"Execute", "Session"} {
+		for _, member := range []string{"leader", "follower"} {
+			for _, callers := range []int{1, 1_000, 10_000} {
+				b.Run(fmt.Sprintf("%s/%s/callers=%d", call, member, callers), func(b *testing.B) {
+					node, follower := benchCluster(b, connectByTCP)
+					if member == "follower" {
+						node = follower
+					}
+					propose := node.Execute
+					if call == "Session" {
+						s, err := node.OpenSession(b.Context())
+						require.NoError(b, err)
+						propose = s.Propose
+					}
+					measure(b, func() {
+						spreadCalls(b, callers, func() error {
+							_, err := propose(b.Context(), benchCommand)
+							return err
+						})
+					})
+				})
+			}
+		}
+	}
+}
+
 var benchCommand = make([]byte, 128)
 
 // measure times f, which proposes b.N commands.

@@ -129,7 +129,7 @@ func TestPanicInApplyStopsTheNode(t *testing.T) {
 
 // publicCalls calls every public method that may have to wait, and the handlers.
 func publicCalls() []fixture.Call {
-	return slices.Concat([]fixture.Call{{Name: "Propose", Call: fixture.Propose}, {Name: "ProposeAsync", Call: fixture.ProposeAsync}}, fixture.WaitingCalls, handlers)
+	return slices.Concat([]fixture.Call{{Name: "Execute", Call: fixture.Execute}, {Name: "Propose", Call: fixture.Propose}, {Name: "ProposeAsync", Call: fixture.ProposeAsync}}, fixture.WaitingCalls, handlers)
 }
 
 // handlers calls everything that a transport calls.

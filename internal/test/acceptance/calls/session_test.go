@@ -301,12 +301,10 @@ func TestExpiredSession(t *testing.T) {
 		synctest.Wait()
 		c.Network.Isolate(a)
 		b := c.LeaderOf(bc...)
-		c.Network.Heal()
-		c.MakeLeader(b)
 		_, err = c.ProposeNth(b, other, 2, "used")
 		require.NoError(t, err)
 		c.Session(b)
-		c.MakeLeader(a)
+		c.Network.Heal()
 		unknown := fixture.RequireUnknown(t, c.AwaitOutcome(pending).Err)
 		require.ErrorIs(t, unknown, raft.ErrSessionExpired)
 		require.Zero(t, unknown.Index, "being in the log would not say that it was executed")
@@ -331,16 +329,6 @@ func TestWaitsInSessionsEnd(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.Options{})
 		a := c.Leader()
 		s, single := c.Session(a), c.Session(a)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := c.Node(c.Others(a)[0]).ProposeInSession(ctx, raft.SessionPlace{Session: s.ID(), Sequence: 1, FirstAwaited: 1},
-			[]byte("at a follower"))
-		fixture.RequireRefused(t, err)
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		_, err = c.Node(c.Others(a)[0]).OpenSession(t.Context())
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-
 		c.Network.Isolate(a)
 		var waits []<-chan fixture.Outcome
 		for i := range 300 { // more than there is room for
@@ -350,6 +338,12 @@ func TestWaitsInSessionsEnd(t *testing.T) {
 		defer stop()
 		unknown := fixture.RequireUnknown(t, c.AwaitOutcome(fixture.InSession(brief, single, "brief")).Err)
 		require.ErrorIs(t, unknown, context.DeadlineExceeded)
+		brief, stop = context.WithTimeout(t.Context(), time.Second)
+		defer stop()
+		leaderless := c.AwaitOutcome(fixture.InSession(brief, single, "without a leader")).Err
+		fixture.RequireRefused(t, leaderless)
+		require.ErrorIs(t, leaderless, raft.ErrNotLeader)
+		require.ErrorIs(t, leaderless, context.DeadlineExceeded)
 		synctest.Wait()
 		c.Stop(a)
 		refused := 0
@@ -361,7 +355,7 @@ func TestWaitsInSessionsEnd(t *testing.T) {
 			}
 		}
 		require.Less(t, refused, 300)
-		_, err = s.Propose(t.Context(), []byte("after"))
+		_, err := s.Propose(t.Context(), []byte("after"))
 		require.ErrorIs(t, err, raft.ErrStopped)
 	})
 }

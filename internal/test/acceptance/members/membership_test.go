@@ -403,9 +403,9 @@ func TestWaitsForChangesEnd(t *testing.T) {
 	for name, end := range fixture.Sample(ends, "quorum lost", "stopped") {
 		for _, call := range fixture.WaitingCalls {
 			switch call.Name {
-			case "AddVoter", "AddLearner", "RemoveMember", "ChangeMembers", "TransferLeadership", "OpenSession", "ReadIndex":
+			case "AddVoter", "AddLearner", "RemoveMember", "ChangeMembers", "TransferLeadership", "ReadIndex":
 			default:
-				continue // these need no quorum
+				continue // these need no quorum, or wait for the next leader
 			}
 			t.Run(name+"/"+call.Name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {

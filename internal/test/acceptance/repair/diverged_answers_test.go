@@ -26,6 +26,7 @@ func requireNoAnswers(t *testing.T, n *raft.Node, advice string) {
 		refused(n.Read(ctx, options))
 	}
 	refused(n.Propose(ctx, []byte("refused")))
+	refused(n.Execute(ctx, []byte("refused")))
 	refused(n.OpenSession(ctx))
 	require.Less(t, time.Since(began), fixture.ElectionTimeout)
 	require.Contains(t, n.Status().Causes, raft.CauseDiverged)

@@ -147,6 +147,31 @@ func TestFullClusterRefusesCommandsAndServesReads(t *testing.T) {
 	})
 }
 
+// The leader has its session by then, and the follower has yet to open one.
+func TestExecuteWaitsForDiskSpace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnVolumes(t, 3, fixture.Options{})
+		c.Execute("a", row("0", 0))
+		c.fill(c.IDs...)
+		require.ErrorIs(t, c.put("a", 0), raft.ErrDiskFull)
+		var waiting []<-chan fixture.Outcome
+		for _, id := range []raft.NodeID{"a", "b"} {
+			waiting = append(waiting, c.ExecuteLater(t.Context(), id, row("0", 0)))
+			ctx, cancel := context.WithTimeout(t.Context(), 5*heartbeat/2)
+			_, err := c.Node(id).Execute(ctx, []byte(row("0", 0)))
+			cancel()
+			fixture.RequireRefused(t, err)
+			require.ErrorIs(t, err, raft.ErrDiskFull)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		}
+		c.free(c.IDs...)
+		for _, ended := range waiting {
+			require.NoError(t, c.AwaitOutcome(ended).Err)
+		}
+	})
+}
+
 func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -125,6 +125,21 @@ func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
 	})
 }
 
+func TestExecuteContinuesAfterARestore(t *testing.T) {
+	t.Parallel()
+	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
+		c := startRestorable(t, 3, kind, fixture.Options{})
+		for _, id := range c.IDs {
+			c.Execute(id, "replaced")
+		}
+		restore(c.Cluster, "a", c.backupOf(0, backupCommand))
+		for _, id := range c.IDs {
+			c.Execute(id, string(id))
+		}
+		c.AwaitApplied(backupCommand, "a", "b", "c")
+	})
+}
+
 func TestRestoreEndsAllSessions(t *testing.T) {
 	t.Parallel()
 	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {

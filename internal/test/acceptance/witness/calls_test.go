@@ -38,6 +38,7 @@ func TestCallsThatNeedAStateFailOnAWitness(t *testing.T) {
 		errorOf := func(_ raft.Index, err error) error { return err }
 		_, session := w.OpenSession(ctx)
 		errs := map[string]error{
+			"Execute":      fixture.Execute(ctx, w),
 			"Propose":      fixture.Propose(ctx, w),
 			"ProposeAsync": fixture.ProposeAsync(ctx, w),
 			"OpenSession":  session,
@@ -53,7 +54,7 @@ func TestCallsThatNeedAStateFailOnAWitness(t *testing.T) {
 		for _, id := range c.IDs {
 			errs["transfer on "+string(id)] = c.Node(id).TransferLeadership(ctx, "w")
 		}
-		require.Len(t, errs, 12)
+		require.Len(t, errs, 13)
 		for name, err := range errs {
 			require.ErrorIs(t, err, raft.ErrWitness, name)
 			require.ErrorIs(t, err, raft.ErrNotAccepted, name)
