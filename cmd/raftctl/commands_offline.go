@@ -94,4 +94,5 @@ The other offline commands take HOSTDIR/groups/GROUP as their DIR.`,
 gzip, or - for standard input.`,
 		example: "snapshot inspect monday.backup",
 	},
+	keygenCommand,
 }
