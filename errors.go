@@ -65,7 +65,7 @@ var (
 // Errors of starting a node.
 var (
 	// ErrConfig is matched by the error that NewNode returns for an invalid Config. Its text names
-	// every problem.
+	// every problem. The error of Start matches it if the options of a [TCPTransport] are invalid, or do not allow the addresses.
 	ErrConfig = proto.ErrConfig
 
 	// ErrAlreadyRun is returned by Run when it was called before.

@@ -35,7 +35,7 @@ import (
 // that failure. If ctx ends, the replica may still start.
 func (h *Host) Create(ctx context.Context, group GroupID, peers map[NodeID]string) (*Node, error) {
 	config := h.config.groupConfig(peers)
-	if err := cmp.Or(config.validate(), config.checkAddresses(h.transport)); err != nil {
+	if err := cmp.Or(config.validate(), config.checkAddresses(h.transport), h.transport.CheckGroup(config.ID, peers)); err != nil {
 		return nil, err
 	}
 	n, err := h.engine.Create(ctx, group, peers)

@@ -59,7 +59,7 @@ func newNode(given *Config, config Config, sm StateMachine, t *transport.Transpo
 	n := &Node{config: config, transport: t, tuning: tuning{given: given, fields: tunable}}
 	parts := engine.Parts{Settings: config.engineSettings(), Machine: funcsOf(sm, config.ApplyErrors), Handler: n}
 	parts.Replica = config.replicaSettings(parts.Machine, t.HasStreams())
-	parts.Replica.Procedures.CheckAddress = t.CheckAddress
+	parts.Replica.Procedures.CheckAddress = t.CheckMember
 	n.engine = newEngine(parts, t)
 	n.replica, n.tuning.current = n.engine.Replica, &n.config
 	n.pool.New = func() any { return n.replica.Inbox.NewWaiter() }

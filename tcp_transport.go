@@ -37,7 +37,10 @@ import (
 // through CallAppend. If a wrapper does not embed the *TCPTransport, a node notices the end of its leader's
 // process only by the election timeout.
 //
-// Without [WithTLS], connections are neither encrypted nor authenticated.
+// [WithKey] or [WithTLS] encrypts and authenticates connections. Without them, connections stay on loopback, unless
+// [WithPlainText] allows more. Start then fails with [ErrConfig] if the node would listen elsewhere, also on a wildcard
+// address, or if one of the given peers is elsewhere. A host name counts as what it resolves to. Calls to a member
+// whose address is learned later fail with the same advice.
 type TCPTransport struct {
 	inner *transport.TCP
 }
@@ -55,8 +58,15 @@ type TCPOption func(*tcpOptions)
 
 type tcpOptions = transport.TCPOptions
 
-// WithKey encrypts and authenticates all connections with mutual TLS, from a secret that the members share. A key
-// is 32 random bytes or more, such as a line from "raftctl keygen". The node presents the first key, and accepts all.
+// WithKey encrypts and authenticates all connections with mutual TLS, from a secret that the members share. A key is
+// 32 random bytes or more, such as the line that "raftctl keygen" prints, and never a password. Every byte counts, so
+// strip a line end on all members or on none. The node keeps no reference to the slices.
+//
+// The node presents the first key, and accepts all. So three rolling restarts change a key: add the new one as the
+// second, make it the first, and drop the old one. Whoever has a key can pose as any member. Nothing expires, and no
+// clock matters.
+//
+// Start fails with [ErrConfig] if there is no key, if one is too short, or if [WithTLS] is given too.
 func WithKey(keys ...[]byte) TCPOption {
 	derived, err := rpc.NewKeys(keys)
 	return func(o *tcpOptions) {
@@ -67,27 +77,33 @@ func WithKey(keys ...[]byte) TCPOption {
 	}
 }
 
-// WithPlainText accepts and makes connections without TLS, also beyond loopback.
+// WithPlainText accepts and makes connections without TLS, also beyond loopback. Everyone who reaches the port can then
+// read and change the data. The node logs a warning when it starts.
+//
+// Together with [WithKey] or [WithTLS], the node accepts both kinds of connections. It tries TLS for each one that it
+// makes, and uses plain text only if the peer answers with something else, never after a wrong key or certificate. So
+// two rolling restarts secure a running cluster: add WithKey, and then drop WithPlainText. It is not secure in between.
 func WithPlainText() TCPOption {
 	return func(o *tcpOptions) { o.PlainText = true }
 }
 
-// WithTLS encrypts all connections, incoming and outgoing. The one config serves both: Certificates identify this
-// node, RootCAs verify the peers that this node dials, and ClientAuth and ClientCAs verify the peers that dial
-// this node. A node presents its certificate both as server and as client, so the certificate needs both extended
-// key usages. Set ClientAuth to tls.RequireAndVerifyClientCert, or anyone may connect.
+// WithTLS encrypts and authenticates all connections with the certificates of your own authority. [WithKey] needs none.
+// The one config serves both directions: Certificates identify this node, ClientCAs verify the peers that dial it, and
+// RootCAs verify the peers that it dials. Without RootCAs, ClientCAs do both. A node presents its certificate both as
+// server and as client, so the certificate needs both extended key usages.
 //
-// With that ClientAuth, each certificate must name the node that presents it, so that no member can pose as
-// another. The node's id must exactly equal one of the certificate's DNS names, or its common name if it has no
-// DNS names. The dialing side expects the id of the node that it wants to reach, instead of the host in that
-// node's address. The accepting side expects the id that the peer claims. If the config has a ServerName, the
-// dialing side expects that name as well. [WithoutCertificateNames] turns the check of ids off.
+// TLS is always mutual, and the system's authorities are never trusted by default. That also holds for a config from
+// GetConfigForClient. ClientAuth is ignored, InsecureSkipVerify skips only the check of the host name, and no session is
+// resumed. VerifyPeerCertificate and VerifyConnection can refuse more. Start fails with [ErrConfig] if config is nil,
+// or has neither ClientCAs nor both GetConfigForClient and RootCAs. A connection fails if the config in force for it has no ClientCAs.
 //
-// With any other ClientAuth, the dialing side expects the host of the peer's address, or ServerName, in the peer's
-// certificate.
+// Each certificate must name the node that presents it, so that no member can pose as another. The node's id must
+// exactly equal one of the certificate's DNS names, or its common name if it has no DNS names. The dialing side expects
+// the id of the node that it wants to reach, instead of the host in that node's address. The accepting side expects the
+// id that the peer claims. If the config has a ServerName, the dialing side expects that name as well.
+// [WithoutCertificateNames] turns the check of ids off.
 //
-// A node with TLS and a node without refuse each other. If config is nil, Serve and all calls fail, so that asking
-// for TLS never results in plain text.
+// A node with TLS refuses a node without, unless it has [WithPlainText].
 func WithTLS(config *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
 		o.TLS = func() *tls.Config { return config }
@@ -99,7 +115,8 @@ func WithTLS(config *tls.Config) TCPOption {
 
 // WithCurrentTLS is [WithTLS] with a config that can change: current is called for each new
 // connection. So certificates and authorities can be replaced while the node runs. current may
-// be called from several goroutines at once, and must not change a config after returning it.
+// be called from several goroutines at once, and must not change a config after returning it. While it returns
+// nil, connections fail.
 func WithCurrentTLS(current func() *tls.Config) TCPOption {
 	return func(o *tcpOptions) {
 		o.TLS = current
@@ -112,6 +129,7 @@ func WithCurrentTLS(current func() *tls.Config) TCPOption {
 // WithoutCertificateNames turns off the check of node ids that [WithTLS] describes. A node then
 // accepts any certificate that the authorities of the config have signed. The side that dials
 // expects the host of the peer's address in the certificate, or ServerName if the config has one.
+// It has no effect on [WithKey].
 func WithoutCertificateNames() TCPOption {
 	return func(o *tcpOptions) { o.AnyName = true }
 }
@@ -124,11 +142,12 @@ func WithListenAddress(address string) TCPOption {
 }
 
 // WithListener makes Serve accept connections from listener instead of listening on the node's address. The
-// transport owns the listener and closes it. Pass a plain listener even with WithTLS, because the transport does
-// the TLS.
+// transport owns the listener and closes it. Pass a plain listener even with WithKey or WithTLS, because the
+// transport does the TLS. Where plain text is for loopback only, each connection is judged by its RemoteAddr. It passes
+// if that is on loopback, or no IP address, as with a Unix socket. So a proxy on this machine lets its clients in.
 //
-// Without TLS, the connections of other nodes begin with the byte 0x8c, which no text protocol uses. So a port can
-// be shared with clients.
+// The connections of other nodes begin with the byte 0x8c in plain text, and with 0x16 in TLS. No text protocol uses
+// either, so a port can be shared with clients.
 //
 // If closing the listener does not end its Accept within a second, the goroutine that calls Accept outlives the
 // node.
@@ -137,8 +156,9 @@ func WithListener(listener net.Listener) TCPOption {
 }
 
 // WithDialer makes the transport connect to peers with dial, which must return when its ctx ends. dial must return
-// plain connections even with WithTLS, because the transport does the TLS. An error that wraps the system's
-// "connection refused" counts as evidence that the peer's process has ended.
+// plain connections even with WithKey or WithTLS, because the transport does the TLS. They are judged by their
+// RemoteAddr, like those of [WithListener]. An error that wraps the system's "connection refused" counts as evidence
+// that the peer's process has ended.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) TCPOption {
 	return func(o *tcpOptions) { o.Dial, o.HasDialer = dial, true }
 }

@@ -31,6 +31,14 @@ func (h *ownHome) directory() replica.Directory {
 	return replica.Directory{FS: vfs.OS(), Path: h.node.settings.DataDir}
 }
 
+func (h *ownHome) checkTransport(ctx context.Context) error {
+	if h.listening {
+		return nil
+	}
+	c := &h.node.settings
+	return h.node.transport.CheckStart(ctx, c.ID, c.Address, c.Peers)
+}
+
 func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err error) {
 	c, d := &h.node.settings, h.directory()
 	if c.Storage != nil {

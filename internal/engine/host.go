@@ -105,6 +105,9 @@ func (h *Host) Start(ctx context.Context) error {
 // run serves until the host stops, and closes started once its replicas have started.
 func (h *Host) run(started chan<- struct{}) (err error) {
 	c := &h.settings
+	if err := h.transport.CheckStart(h.ctx, c.ID, c.Address, c.Peers); err != nil {
+		return joinClose(err, h.transport.Close())
+	}
 	if h.shared, err = host.Open(h.sharing, hostEnv{h}); err != nil {
 		return joinClose(fmt.Errorf("raft: host %s cannot open its directory: %w", c.ID, err), h.transport.Close())
 	}

@@ -17,6 +17,9 @@ import (
 
 // start opens the storage, starts the replica on it, and has the transport serve.
 func (n *Node) start(ctx context.Context) error {
+	if err := n.home.checkTransport(ctx); err != nil {
+		return err
+	}
 	opened, returning, err := n.home.openStorage()
 	if err != nil {
 		return fmt.Errorf("raft: node %s cannot open its storage: %w", n.settings.ID, err)

@@ -12,7 +12,7 @@ import (
 // Checks of addresses. Only TCP knows what its addresses look like, unless it has the user's dialer.
 
 // dialsAddresses reports whether TCP dials the addresses by itself.
-func (t *Transport) dialsAddresses() bool { return t.TCP() != nil && !t.TCP().hasDialer }
+func (t *Transport) dialsAddresses() bool { return t.TCP() != nil && !t.TCP().options.HasDialer }
 
 // mayTranslate reports whether a wrapper seems to have its own form of addresses, because none of them
 // can be dialed as it is.

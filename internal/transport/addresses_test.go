@@ -2,8 +2,6 @@ package transport_test
 
 import (
 	"context"
-	"errors"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -14,13 +12,12 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/testenv"
-	"github.com/raft/raft/internal/transport"
 )
 
 func TestAddressesThatNameNoHost(t *testing.T) {
 	tcp := raft.NewTCPTransport(nil, 0)
 	defer tcp.Close()
-	dialer := raft.NewTCPTransport(nil, 0, raft.WithDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }))
+	dialer := raft.NewTCPTransport(nil, 0, raft.WithDialer(noRoute))
 	defer dialer.Close()
 	for _, test := range []struct {
 		address, other string
@@ -74,10 +71,7 @@ func TestAddressesThatCannotBeDialed(t *testing.T) {
 // startAt runs a node that listens on loopback, whatever its address says, and that reaches no peer.
 func startAt(t *testing.T, address string, peers map[raft.NodeID]string) (n *raft.Node, listening string, logs *observer.ObservedLogs) {
 	listener := listen(t)
-	noRoute := func(o *transport.TCPOptions) {
-		o.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("no route") }
-	}
-	tcp := raft.NewTCPTransport(peers, 0, raft.WithListener(listener), noRoute)
+	tcp := raft.NewTCPTransport(peers, 0, raft.WithListener(listener), offline)
 	zapCore, logs := observer.New(zap.WarnLevel)
 	config := raft.Config{ID: "a", Address: address, Peers: peers, Join: peers == nil, Storage: raft.NewMemoryStorage(), Logger: zap.New(zapCore)}
 	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // a sole voter leads after one timeout

@@ -3,6 +3,8 @@ package transport
 import (
 	"context"
 	"fmt"
+	"maps"
+	"net/netip"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,9 +19,9 @@ import (
 type TCP struct {
 	Connections *rpc.Transport
 
-	names     *sockets.Resolver
-	timeout   time.Duration
-	hasDialer bool // the user dials, and knows what addresses look like
+	options    TCPOptions
+	firstPeers map[proto.NodeID]string // as NewTCP has got them
+	names      *sockets.Resolver
 }
 
 const (
@@ -46,7 +48,8 @@ const (
 // TCPOptions are what the options of a raft.TCPTransport set.
 type TCPOptions struct {
 	rpc.Options
-	HasDialer bool
+	HasDialer bool // the user dials, and knows what addresses look like
+	Lookup    func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
 // NewTCP returns a transport with the default options, as configure has changed them.
@@ -55,7 +58,7 @@ func NewTCP(peers map[proto.NodeID]string, timeout time.Duration, configure func
 		timeout = defaultTCPTimeout
 	}
 	names := sockets.NewResolver()
-	o := TCPOptions{Options: rpc.Options{
+	o := TCPOptions{Lookup: names.Lookup, Options: rpc.Options{
 		Timeout:        timeout,
 		Dial:           sockets.NewDialer(names).Connect,
 		ReceiveBudget:  defaultReceiveBudget,
@@ -64,7 +67,12 @@ func NewTCP(peers map[proto.NodeID]string, timeout time.Duration, configure func
 		Errors:         &tcpErrors,
 	}}
 	configure(&o)
-	return &TCP{rpc.New(addressesByName(peers), o.Options), names, timeout, o.HasDialer}
+	t := &TCP{options: o, firstPeers: maps.Clone(peers), names: names}
+	if o.IsLoopbackOnly() && !o.HasDialer {
+		o.Dial = t.dialLoopback(o.Dial)
+	}
+	t.Connections = rpc.New(addressesByName(peers), o.Options)
+	return t
 }
 
 // Serve listens, and returns. receive leads to the same replicas as handler, on a shorter way. It is nil unless handler is
@@ -133,7 +141,7 @@ func callTCP[Response rpc.Message](ctx context.Context, t *TCP, call rpc.Call, r
 	mayWait := call.Bulk || call.Kind == kindForward
 	if _, hasDeadline := ctx.Deadline(); !mayWait || !hasDeadline {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.timeout)
+		ctx, cancel = context.WithTimeout(ctx, t.options.Timeout)
 		defer cancel()
 	}
 	call.Response = response
@@ -153,10 +161,10 @@ func (t *TCP) start(peer proto.NodeID, request proto.PeerRequest, timeout time.D
 	switch r := request.(type) {
 	case *proto.Heartbeat:
 		call = rpc.Call{Peer: string(peer), Kind: kindHeartbeat, Request: r, Response: new(proto.HeartbeatResponse)}
-		timeout = min(timeout, t.timeout)
+		timeout = min(timeout, t.options.Timeout)
 	case *proto.VoteRequest:
 		call = rpc.Call{Peer: string(peer), Kind: kindVote, Request: r, Response: new(proto.VoteResponse)}
-		timeout = min(timeout, t.timeout)
+		timeout = min(timeout, t.options.Timeout)
 	case *proto.ForwardRequest:
 		call = rpc.Call{Peer: string(peer), Kind: kindForward, Request: r, Response: new(proto.ForwardResponse)}
 	default:

@@ -19,6 +19,7 @@ var tcpErrors = rpc.Errors{
 	},
 	Code: func(err error) uint64 { return uint64(proto.CodeOf(err)) },
 
+	Config:         proto.ErrConfig,
 	Unreachable:    proto.ErrUnreachable,
 	InvalidMessage: proto.ErrInvalidMessage,
 	Unsupported:    proto.ErrUnsupported,

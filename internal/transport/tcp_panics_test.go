@@ -37,6 +37,7 @@ func (l listenerOfBroken) Accept() (net.Conn, error) {
 
 func TestPanicInAnOptionOfTCPFailsOnlyItsConnection(t *testing.T) {
 	t.Parallel()
+	trusting := testenv.TLSConfig(t)
 	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { panic("a bug") }
 	for name, options := range map[string]func(*testenv.PipeNetwork) (caller, callee raft.TCPOption){
 		"dialer": func(*testenv.PipeNetwork) (_, _ raft.TCPOption) {
@@ -59,10 +60,15 @@ func TestPanicInAnOptionOfTCPFailsOnlyItsConnection(t *testing.T) {
 			return raft.WithDialer(func(ctx context.Context, _ string) (net.Conn, error) { return network.Dialer("a")(ctx, "elsewhere") }), raft.WithListener(listener)
 		},
 		"current config": func(*testenv.PipeNetwork) (_, _ raft.TCPOption) {
-			return raft.WithTLS(new(tls.Config)), raft.WithCurrentTLS(func() *tls.Config { panic("a bug") })
+			return raft.WithTLS(trusting), raft.WithCurrentTLS(func() *tls.Config { panic("a bug") })
 		},
 		"certificate": func(*testenv.PipeNetwork) (_, _ raft.TCPOption) {
-			return raft.WithTLS(&tls.Config{ServerName: "b"}), raft.WithTLS(&tls.Config{GetCertificate: certificate})
+			return raft.WithTLS(trusting), raft.WithTLS(&tls.Config{GetCertificate: certificate, ClientCAs: trusting.ClientCAs})
+		},
+		"config for a client": func(*testenv.PipeNetwork) (_, _ raft.TCPOption) {
+			config := trusting.Clone()
+			config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { panic("a bug") }
+			return raft.WithTLS(trusting), raft.WithTLS(config)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

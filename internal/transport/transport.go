@@ -3,6 +3,7 @@
 //	transport.go    the application's transport, as the engine uses it
 //	calls.go        the interfaces of both ends, and the call for each kind of request
 //	addresses.go    checks of addresses
+//	loopback.go     checks that plain text would stay on loopback
 //	tcp.go          the calls of raft.TCPTransport, over package rpc
 //	tcp_handler.go  the requests that it serves
 //	tcp_errors.go   the classes of its errors

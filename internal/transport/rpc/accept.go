@@ -95,6 +95,7 @@ func (t *Transport) serve(socket net.Conn, service *service) {
 	c := newConn(t, secured, socket, reader, hello.Purpose, hello.Timeout)
 	c.peer, c.address = hello.From, socket.RemoteAddr().String()
 	service.local.Logger.Debug("accepted a connection", zap.String("peer", hello.From), zap.Stringer("remote", socket.RemoteAddr()))
+	t.reportPlainText(c)
 	t.endBackOff(c.peer)
 	t.mu.Lock()
 	t.served[c] = struct{}{}

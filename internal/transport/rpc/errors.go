@@ -16,7 +16,7 @@ type Errors struct {
 	Code func(error) uint64
 
 	// Errors of this package wrap these.
-	Unreachable, InvalidMessage, Unsupported, Overloaded, TooLarge, WrongNode, WrongCluster, AddressChanged error
+	Config, Unreachable, InvalidMessage, Unsupported, Overloaded, TooLarge, WrongNode, WrongCluster, AddressChanged error
 }
 
 // codeInternal is the code of errors without a specific one.

@@ -20,25 +20,11 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 	if err := socket.SetDeadline(time.Now().Add(t.options.Timeout)); err != nil {
 		return nil, nil, nil, err
 	}
-	secured := socket
-	config, err := t.options.currentTLS()
+	secured, source, err := t.secureInbound(socket)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
 	}
-	if config != nil {
-		session := tls.Server(socket, config)
-		err := shakeHands(t.ctx, session)
-		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-			err = errors.New("peer does not speak TLS, this node does")
-			refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
-		}
-		if err != nil {
-			linger(socket) // lets the peer read the TLS alert
-			return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err))
-		}
-		secured = session
-	}
-	reader := bufio.NewReaderSize(secured, readBuffer)
+	reader := bufio.NewReaderSize(source, readBuffer)
 	hello, err := wire.ReadHello(reader)
 	if err != nil {
 		if errors.Is(err, wire.ErrMalformed) {
@@ -51,10 +37,8 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
 	}
 	version, err := t.checkHello(hello, &service.local)
-	if session, ok := secured.(*tls.Conn); ok && t.options.checksNames(config) {
-		if wrong := t.options.checkCertificate(hello.From, session.ConnectionState().PeerCertificates); wrong != nil {
-			err = wrong // an impostor learns nothing else
-		}
+	if wrong := t.checkSender(secured, hello.From); wrong != nil {
+		err = wrong // an impostor learns nothing else
 	}
 	if err != nil {
 		refuse(secured, &wire.Refusal{Code: t.errs.Code(err), Reason: err.Error()})
@@ -65,6 +49,40 @@ func (t *Transport) receiveHello(socket net.Conn, service *service) (net.Conn, *
 		return nil, nil, hello, err
 	}
 	return secured, reader, hello, nil
+}
+
+// secureInbound makes the TLS handshake, unless the connection may do without. It returns the connection to use, and
+// what to read the peer's bytes from.
+func (t *Transport) secureInbound(socket net.Conn) (secured, source net.Conn, err error) {
+	config, err := t.connectionTLS()
+	if err != nil || config == nil {
+		return socket, socket, err
+	}
+	isTLS, replay, err := peekTLS(socket)
+	switch {
+	case err != nil || !isTLS && t.options.PlainText:
+		return socket, replay, err
+	case !isTLS:
+		refuse(socket, &wire.Refusal{Code: t.errs.Code(t.errs.WrongNode), Reason: "this node speaks TLS, the peer does not"})
+		return nil, nil, errors.New("peer does not speak TLS, this node does")
+	}
+	session := tls.Server(replay, acceptTLS(config))
+	if err := shakeHands(t.ctx, session); err != nil {
+		linger(socket) // lets the peer read the TLS alert
+		return nil, nil, t.options.explainTLS(err)
+	}
+	return session, session, nil
+}
+
+// checkSender returns an error unless a connection may speak for the node that its hello names.
+func (t *Transport) checkSender(secured net.Conn, id string) error {
+	if session, ok := secured.(*tls.Conn); ok && t.options.checksNames() {
+		return t.options.checkCertificate(id, session.ConnectionState().PeerCertificates)
+	}
+	if err := t.options.checkLoopback(secured.RemoteAddr()); err != nil {
+		return fmt.Errorf("%w: %w", t.errs.WrongNode, err)
+	}
+	return nil
 }
 
 // checkHello decides whether a peer may connect, and with which version. A side without a
@@ -100,11 +118,17 @@ func refuse(conn net.Conn, refusal *wire.Refusal) {
 	}
 }
 
-// explainTLSAlert adds advice to an error that is a TLS alert of the peer.
-func explainTLSAlert(err error) error {
-	var alert *net.OpError
-	if errors.As(err, &alert) && alert.Op == "remote error" {
+// explainTLS adds advice to the error of a handshake in which either side has refused the other.
+func (o *Options) explainTLS(err error) error {
+	alert, isAlert := errors.AsType[*net.OpError](err)
+	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	switch isAlert = isAlert && alert.Op == "remote error"; {
+	case isAlert && o.Keys != nil:
+		return fmt.Errorf("the peer aborted the TLS handshake, check that it has the first key of this node, and the right address: %w", err)
+	case isAlert:
 		return fmt.Errorf("the peer aborted the TLS handshake, check the certificates of both nodes: %w", err)
+	case isUntrusted && o.Keys != nil:
+		return fmt.Errorf("the first key of the peer is none of the keys of this node: %w", err)
 	}
 	return err
 }
@@ -118,27 +142,26 @@ func linger(conn net.Conn) {
 	io.CopyN(io.Discard, conn, 16<<10)
 }
 
-// sendHello does the dialing side's part of the handshake.
+// sendHello does the dialing side's part of the handshake, in plain text if config is nil.
 func (t *Transport) sendHello(
-	ctx context.Context, socket net.Conn, peer, address string, purpose uint64,
+	ctx context.Context, socket net.Conn, config *tls.Config, peer, address string, purpose uint64,
 ) (net.Conn, *bufio.Reader, *wire.Welcome, error) {
 	deadline, _ := ctx.Deadline()
 	if err := socket.SetDeadline(deadline); err != nil {
 		return nil, nil, nil, err
 	}
-	secured := socket
-	config, err := t.options.currentTLS()
-	if err != nil {
-		return nil, nil, nil, fmt.Errorf("handshake: %w", err)
+	if err := t.options.checkLoopback(socket.RemoteAddr()); err != nil {
+		return nil, nil, nil, err
 	}
+	secured := socket
 	if config != nil {
 		session := tls.Client(socket, t.options.dialTLS(config, peer, address))
 		err := shakeHands(ctx, session)
-		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-			err = errors.New("this node speaks TLS, the peer does not")
+		if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil { // set only for the first record
+			err = errPeerSpeaksNoTLS
 		}
 		if err != nil {
-			return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err))
+			return nil, nil, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err))
 		}
 		secured = session
 	}
@@ -157,7 +180,7 @@ func (t *Transport) sendHello(
 	case errors.Is(err, io.EOF):
 		return nil, nil, nil, errors.New("handshake: the peer closed the connection without answering")
 	case err != nil:
-		return nil, nil, nil, fmt.Errorf("handshake: %w", explainTLSAlert(err)) // under TLS 1.3 the peer checks this side's certificate only now
+		return nil, nil, nil, fmt.Errorf("handshake: %w", t.options.explainTLS(err)) // under TLS 1.3 the peer checks this side's certificate only now
 	case welcome.Version < wire.MinVersion || welcome.Version > wire.MaxVersion:
 		return nil, nil, nil, fmt.Errorf("handshake: the peer chose version %d of the protocol, which this node does not speak", welcome.Version)
 	}

@@ -50,7 +50,7 @@ func (n *testMessage) AppendBinary(dst []byte) ([]byte, error) {
 func (n *testMessage) UnmarshalBinary(data []byte) error {
 	r := wire.NewReader(data)
 	fields := r.ArrayLen()
-	n.From, n.Number, n.Data = r.String(100), r.Uint(), r.Bytes()
+	n.From, n.Number, n.Data = r.String(128), r.Uint(), r.Bytes()
 	r.Skip(fields - 3)
 	if fields < 3 || r.Err() != nil {
 		return fmt.Errorf("%w: a message of %d fields: %v", errInvalid, fields, r.Err())
@@ -60,6 +60,7 @@ func (n *testMessage) UnmarshalBinary(data []byte) error {
 
 // The classes of errors in these tests.
 var (
+	errConfig       = errors.New("invalid configuration")
 	errNotSent      = errors.New("not sent")
 	errLost         = errors.New("lost")
 	errInvalid      = errors.New("invalid message")
@@ -98,7 +99,7 @@ var testErrors = Errors{
 		}
 		return codeInternal
 	},
-	Unreachable: errNotSent, InvalidMessage: errInvalid, Unsupported: errUnsupported, Overloaded: errOverloaded,
+	Config: errConfig, Unreachable: errNotSent, InvalidMessage: errInvalid, Unsupported: errUnsupported, Overloaded: errOverloaded,
 	TooLarge: errTooLarge, WrongNode: errWrongNode, WrongCluster: errWrongCluster, AddressChanged: errors.New("the address has changed"),
 }
 
@@ -215,12 +216,28 @@ func startPairOf(t *testing.T, clusterA, clusterB [16]byte, timeout time.Duratio
 	return begin("a", listenA, clusterA), begin("b", listenB, clusterB)
 }
 
+// startUnlike starts the nodes a and b with options of their own.
+func startUnlike(t *testing.T, optionsA, optionsB []option) (a, b *node) {
+	listenA, listenB := listen(t), listen(t)
+	peers := map[string]string{"a": listenA.Addr().String(), "b": listenB.Addr().String()}
+	begin := func(id string, listener net.Listener, options []option) *node {
+		return start(t, peers, Node{ID: id, Address: peers[id]}, testOptions(5*time.Second, append(options, withListener(listener))...))
+	}
+	return begin("a", listenA, optionsA), begin("b", listenB, optionsB)
+}
+
+// awaitLine waits for a line in the log of a node, and returns its fields.
+func awaitLine(t *testing.T, n *node, message string) map[string]any {
+	testenv.Eventually(t, func() bool { return n.logs.FilterMessage(message).Len() > 0 }, message)
+	return n.logs.FilterMessage(message).All()[0].ContextMap()
+}
+
 // startPipePair starts two nodes with separate timeouts, for a synctest bubble.
-func startPipePair(t *testing.T, timeoutA, timeoutB time.Duration) (a, b *node, network *testenv.PipeNetwork) {
+func startPipePair(t *testing.T, timeoutA, timeoutB time.Duration, options ...option) (a, b *node, network *testenv.PipeNetwork) {
 	network = testenv.NewPipeNetwork()
 	peers := map[string]string{"a": "a:1", "b": "b:1"}
 	begin := func(id string, timeout time.Duration) *node {
-		o := testOptions(timeout, withListener(network.Listen(peers[id])), withDialer(network.Dialer(id)))
+		o := testOptions(timeout, append([]option{withListener(network.Listen(peers[id])), withDialer(network.Dialer(id))}, options...)...)
 		return start(t, peers, Node{ID: id, Address: peers[id], Fingerprint: [16]byte{1}, Incarnation: 7}, o)
 	}
 	return begin("a", timeoutA), begin("b", timeoutB), network

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/raft/raft/internal/transport/sockets"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -134,6 +136,7 @@ func (l *link) run(dialing chan struct{}, quiet bool) {
 		return
 	}
 	t.stats.dialed.Add(1)
+	t.reportPlainText(conn)
 	logger.Debug("connected to a peer", zap.String("peer", l.peer), zap.String("address", l.address))
 
 	err = conn.readFrames(conn.receiveResponse)
@@ -188,10 +191,27 @@ func (l *link) close(reason error) {
 	}
 }
 
-// dial makes one connection to a peer. It returns when ctx ends.
+// dial makes one connection to a peer. It returns when ctx ends. It remembers nothing, so TLS is always tried first.
 func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint64) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 	defer cancel()
+	config, err := t.connectionTLS()
+	if err != nil {
+		return nil, err
+	}
+	c, err := t.connect(ctx, config, peer, address, purpose)
+	if !t.options.PlainText || !errors.Is(err, errPeerSpeaksNoTLS) {
+		return c, err
+	}
+	if c, err = t.connect(ctx, nil, peer, address, purpose); sockets.IsRefused(err) {
+		// A process has just answered there, so this is no evidence for AwaitEnd.
+		return nil, fmt.Errorf("the peer speaks no TLS, and has taken no second connection: %v", err)
+	}
+	return c, err
+}
+
+// connect opens a socket and makes the handshake, in plain text if config is nil.
+func (t *Transport) connect(ctx context.Context, config *tls.Config, peer, address string, purpose uint64) (*conn, error) {
 	socket, err := openSocket("the dialer", func() (net.Conn, error) { return t.options.Dial(ctx, address) })
 	if err != nil {
 		return nil, err
@@ -201,7 +221,7 @@ func (t *Transport) dial(ctx context.Context, peer, address string, purpose uint
 		return nil, err
 	}
 	interrupted := context.AfterFunc(ctx, func() { socket.Close() })
-	secured, reader, welcome, err := t.sendHello(ctx, socket, peer, address, purpose)
+	secured, reader, welcome, err := t.sendHello(ctx, socket, config, peer, address, purpose)
 	if !interrupted() && err == nil {
 		err = context.Cause(ctx)
 	}

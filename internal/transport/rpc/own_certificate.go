@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"slices"
@@ -16,19 +17,31 @@ import (
 // presented returns the chains that a config presents as a server and as a client. Either is nil if it cannot be found out
 // without a peer.
 func presented(config *tls.Config, id string) (server, client []*x509.Certificate) {
-	var first *tls.Certificate
-	if len(config.Certificates) > 0 {
-		first = &config.Certificates[0]
+	hello, accepting := &tls.ClientHelloInfo{ServerName: id}, config
+	if get := config.GetConfigForClient; get != nil {
+		accepting = new(tls.Config)
+		_ = guard.Do("GetConfigForClient", func() {
+			if inForce, err := get(hello); err == nil {
+				accepting = cmp.Or(inForce, config)
+			}
+		})
 	}
-	asServer, asClient := first, first
-	if get := config.GetCertificate; get != nil && first == nil {
-		_ = guard.Do("GetCertificate", func() { asServer, _ = get(&tls.ClientHelloInfo{ServerName: id}) })
+	asServer, asClient := firstCertificate(accepting), firstCertificate(config)
+	if get := accepting.GetCertificate; get != nil && asServer == nil {
+		_ = guard.Do("GetCertificate", func() { asServer, _ = get(hello) })
 	}
 	if get := config.GetClientCertificate; get != nil {
 		asClient = nil
 		_ = guard.Do("GetClientCertificate", func() { asClient, _ = get(new(tls.CertificateRequestInfo)) })
 	}
 	return parseChain(asServer), parseChain(asClient)
+}
+
+func firstCertificate(config *tls.Config) *tls.Certificate {
+	if len(config.Certificates) == 0 {
+		return nil
+	}
+	return &config.Certificates[0]
 }
 
 func parseChain(c *tls.Certificate) (chain []*x509.Certificate) {
@@ -56,10 +69,19 @@ func (t *Transport) checkOwnCertificates(local Node) {
 	}
 	warn := func(because string) { local.Logger.Warn("certificate is unfit", zap.String("because", because)) }
 	server, client := presented(config, local.ID)
-	if config.ClientAuth >= tls.VerifyClientCertIfGiven && !allows(client, x509.ExtKeyUsageClientAuth) {
+	if len(config.Certificates) == 0 && config.GetClientCertificate == nil {
+		warn("the config has neither Certificates nor GetClientCertificate, so peers will refuse the connections that this node makes")
+	}
+	namesAnother := func(chain []*x509.Certificate) bool {
+		return len(chain) > 0 && !slices.Contains(namesIn(chain[0]), local.ID)
+	}
+	if t.options.checksNames() && (namesAnother(server) || namesAnother(client)) {
+		warn("it lacks the id " + local.ID + " as a DNS name, or as its common name if it has no DNS names, so peers will refuse this node")
+	}
+	if !allows(client, x509.ExtKeyUsageClientAuth) {
 		warn("it lacks the extended key usage clientAuth, so peers will refuse the connections that this node makes")
 	}
-	if !config.InsecureSkipVerify && !allows(server, x509.ExtKeyUsageServerAuth) {
+	if !allows(server, x509.ExtKeyUsageServerAuth) {
 		warn("it lacks the extended key usage serverAuth, so peers will not connect to this node")
 	}
 	if expiry := earliestExpiry(server, client); !expiry.IsZero() && time.Now().After(expiry) && config.Time == nil {

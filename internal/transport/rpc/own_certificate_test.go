@@ -15,18 +15,20 @@ import (
 
 func certificateFor(t *testing.T, notAfter time.Time, usages ...x509.ExtKeyUsage) tls.Certificate {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: notAfter, ExtKeyUsage: usages}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"a"}, NotAfter: notAfter, ExtKeyUsage: usages}
 	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
 	require.NoError(t, err)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
 func TestUnfitCertificateIsNamed(t *testing.T) {
-	later := time.Now().Add(time.Hour).Truncate(time.Second)
+	later := time.Now().Add(30 * time.Minute).Truncate(time.Second)
 	serverOnly, clientOnly := certificateFor(t, later, x509.ExtKeyUsageServerAuth), certificateFor(t, later.Add(time.Hour), x509.ExtKeyUsageClientAuth)
 	mutual := func(c tls.Certificate) *tls.Config {
 		return &tls.Config{Certificates: []tls.Certificate{c}, ClientAuth: tls.RequireAndVerifyClientCert}
 	}
+	ofAnother := mutual(certificateFor(t, later))
+	ofAnother.GetConfigForClient = forClients(newAuthority(t).config(t, "b"))
 	separate, panicking := mutual(serverOnly), mutual(serverOnly)
 	separate.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &clientOnly, nil }
 	panicking.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { panic("it needs a peer") }
@@ -38,7 +40,9 @@ func TestUnfitCertificateIsNamed(t *testing.T) {
 		"only clientAuth":           {mutual(certificateFor(t, later, x509.ExtKeyUsageClientAuth)), "serverAuth"},
 		"expired":                   {mutual(certificateFor(t, later.Add(-2*time.Hour))), "expired"},
 		"no usages":                 {mutual(certificateFor(t, later)), ""},
-		"no peer asks for it":       {&tls.Config{Certificates: []tls.Certificate{serverOnly}}, ""},
+		"without ClientAuth":        {&tls.Config{Certificates: []tls.Certificate{serverOnly}}, "clientAuth"},
+		"none as a client":          {&tls.Config{GetConfigForClient: forClients(mutual(serverOnly))}, "neither Certificates nor"},
+		"of another node":           {ofAnother, "lacks the id a"},
 		"one for each side":         {separate, ""},
 		"the callback needs a peer": {panicking, ""},
 	} {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -12,20 +13,51 @@ import (
 	"github.com/raft/raft/internal/guard"
 )
 
-// With mutual TLS the name in a certificate must be that of the node, so that no member can
-// pose as another.
+// TLS is always mutual, whatever the application's config says. Each connection gets a config that is derived from it,
+// and that checks the peer's chain against authorities which the application has named. No session is resumed, because
+// that would skip checks. The name in a certificate must be that of the node, so that no member can pose as another.
 
-// checksNames reports whether a certificate must name the node that presents it. If dialing sides need no
-// certificate, the check would protect nothing.
-func (o *Options) checksNames(config *tls.Config) bool {
-	return !o.AnyName && config != nil && config.ClientAuth == tls.RequireAndVerifyClientCert
-}
+// checksNames reports whether a certificate must name the node that presents it. That of a key always can.
+func (o *Options) checksNames() bool { return !o.AnyName || o.Keys != nil }
 
 // ErrNoTLSConfig is returned if TLS is requested without a config.
 var ErrNoTLSConfig = errors.New("WithTLS was given no config, or WithCurrentTLS returned none: " +
-	"give it one, or leave it out if connections may be plain text")
+	"give it one, or use WithKey")
 
-// currentTLS returns the config for a new connection; nil: plain text.
+var errNoClientCAs = errors.New("the TLS config names no authority for clients, and those of the system would let strangers in: " +
+	"put the authority of the members into ClientCAs, or use WithKey")
+
+// namesAuthority reports whether a pool has any. For a nil pool, crypto/tls trusts those of the system.
+func namesAuthority(pool *x509.CertPool) bool { return pool != nil && !pool.Equal(x509.NewCertPool()) }
+
+// checkAuthorities returns an error if a config lacks the authorities for either direction. What GetConfigForClient
+// returns is checked when a peer connects.
+func checkAuthorities(config *tls.Config) error {
+	switch {
+	case namesAuthority(config.ClientCAs):
+		return nil
+	case config.GetConfigForClient == nil:
+		return errNoClientCAs
+	case !namesAuthority(config.RootCAs):
+		return errors.New("the TLS config names no authority for the peers that this node dials, and those of the system would vouch for strangers: " +
+			"put the authority of the members into RootCAs, or use WithKey")
+	}
+	return nil
+}
+
+// connectionTLS returns the config from which that of a new connection is derived; nil: plain text.
+func (t *Transport) connectionTLS() (*tls.Config, error) {
+	if config := t.service.Load().keyConfig; config != nil {
+		return config, nil
+	}
+	config, err := t.options.currentTLS()
+	if config == nil {
+		return nil, err
+	}
+	return config, checkAuthorities(config)
+}
+
+// currentTLS returns the application's config, or nil if it has asked for none.
 func (o *Options) currentTLS() (*tls.Config, error) {
 	if o.TLS == nil {
 		return nil, nil
@@ -61,6 +93,9 @@ func (o *Options) checkCertificate(id string, certificates []*x509.Certificate) 
 	if slices.Contains(names, id) {
 		return nil
 	}
+	if o.Keys != nil {
+		return &wrongCertificate{fmt.Sprintf("the peer is node %q, not %s: correct the address of %[2]s", strings.Join(names, ", "), id), o.Errors.WrongNode}
+	}
 	owner := "for nobody"
 	if len(names) > 0 {
 		owner = fmt.Sprintf("for %q", strings.Join(names, ", "))
@@ -77,23 +112,47 @@ func namesIn(certificate *x509.Certificate) []string {
 	return certificate.DNSNames
 }
 
+// acceptTLS derives the config for a connection from a peer from the current one.
+func acceptTLS(current *tls.Config) *tls.Config {
+	config := requireCertificate(current)
+	if get := current.GetConfigForClient; get != nil {
+		config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			inForce, err := get(hello)
+			if err != nil {
+				return nil, err
+			}
+			if inForce = cmp.Or(inForce, current); !namesAuthority(inForce.ClientCAs) {
+				return nil, errNoClientCAs
+			}
+			return requireCertificate(inForce), nil
+		}
+	}
+	return config
+}
+
+func requireCertificate(given *tls.Config) *tls.Config {
+	config := given.Clone()
+	config.ClientAuth, config.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, true
+	return config
+}
+
 // dialTLS derives the config for a connection to a peer from the current one.
 func (o *Options) dialTLS(current *tls.Config, peer string, address string) *tls.Config {
 	config := current.Clone()
-	usesHost := config.ServerName == "" && !config.InsecureSkipVerify
-	if usesHost {
+	config.SessionTicketsDisabled = true
+	if !namesAuthority(config.RootCAs) {
+		config.RootCAs = config.ClientCAs // peers present one certificate in both directions
+	}
+	if config.ServerName == "" && !config.InsecureSkipVerify {
 		config.ServerName, _, _ = net.SplitHostPort(address)
+		config.InsecureSkipVerify = o.checksNames() // the id replaces the host
 	}
-	if !o.checksNames(current) {
-		return config
-	}
-	if usesHost { // the id replaces the host: crypto/tls can skip only the checks of chain and host together
-		config.InsecureSkipVerify = true
+	if config.InsecureSkipVerify { // crypto/tls can skip only the checks of chain and host together
 		config.VerifyPeerCertificate = nil
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		if usesHost {
-			if err := verifyChain(current, &state); err != nil {
+		if config.InsecureSkipVerify {
+			if err := verifyChain(current, config.RootCAs, &state); err != nil {
 				return err
 			}
 		}
@@ -102,14 +161,17 @@ func (o *Options) dialTLS(current *tls.Config, peer string, address string) *tls
 				return err
 			}
 		}
+		if !o.checksNames() {
+			return nil
+		}
 		return o.checkCertificate(peer, state.PeerCertificates)
 	}
 	return config
 }
 
 // verifyChain checks the certificates of a server as crypto/tls does, except for its name.
-func verifyChain(config *tls.Config, state *tls.ConnectionState) (err error) {
-	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+func verifyChain(config *tls.Config, roots *x509.CertPool, state *tls.ConnectionState) (err error) {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
 	if config.Time != nil {
 		options.CurrentTime = config.Time()
 	}
@@ -119,7 +181,7 @@ func verifyChain(config *tls.Config, state *tls.ConnectionState) (err error) {
 	if state.VerifiedChains, err = state.PeerCertificates[0].Verify(options); err != nil {
 		return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 	}
-	if verify := config.VerifyPeerCertificate; verify != nil && !state.DidResume {
+	if verify := config.VerifyPeerCertificate; verify != nil {
 		var raw [][]byte
 		for _, certificate := range state.PeerCertificates {
 			raw = append(raw, certificate.Raw)

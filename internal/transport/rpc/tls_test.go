@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bufio"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -20,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/wire"
 )
 
 // authority signs the certificates of a cluster.
@@ -231,7 +233,7 @@ func TestNameCheckKeepsTheOtherChecks(t *testing.T) {
 			assert.Zero(t, reached.Load())
 		})
 	}
-	t.Run("the name, where the user verifies the rest", func(t *testing.T) {
+	t.Run("the id, where the host is not checked", func(t *testing.T) {
 		dialer := ca.config(t, "", "a")
 		dialer.InsecureSkipVerify = true
 		nodes, _ := securePair(t, "a", "b", [2]*tls.Config{dialer, ca.config(t, "", "c")})
@@ -239,16 +241,102 @@ func TestNameCheckKeepsTheOtherChecks(t *testing.T) {
 	})
 }
 
-// Without mutual TLS no id is checked, and the certificate must match the host as usual.
-func TestWithoutMutualTLSTheHostCounts(t *testing.T) {
+// With AnyName the certificate must match the host, as usual.
+func TestWithAnyNameTheHostCounts(t *testing.T) {
 	ca := newAuthority(t)
 	at := func(ip net.IP) *tls.Config {
 		certificate, key := ca.sign(t, &x509.Certificate{IPAddresses: []net.IP{ip}})
-		return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}}, RootCAs: ca.pool}
+		return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}}, ClientCAs: ca.pool}
 	}
-	nodes, _ := securePair(t, "a", "b", [2]*tls.Config{at(net.IPv4(127, 0, 0, 1)), at(net.IPv4(10, 0, 0, 1))})
+	nodes, _ := securePair(t, "a", "b", [2]*tls.Config{at(net.IPv4(127, 0, 0, 1)), at(net.IPv4(10, 0, 0, 1))}, func(o *Options) { o.AnyName = true })
 	assert.NoError(t, nodes[1].heartbeat(t, nodes[0]))
 	assert.ErrorContains(t, nodes[0].heartbeat(t, nodes[1]), "certificate is valid for 10.0.0.1, not 127.0.0.1")
+}
+
+// greet makes a handshake as the node "raw", with a config that is used as it is.
+func greet(t *testing.T, n *node, config *tls.Config) error {
+	session := tls.Client(dialRaw(t, n).Conn, config)
+	defer session.Close()
+	hello := helloFor(n, wire.PurposeControl)
+	if _, err := session.Write(hello.Append(nil)); err != nil {
+		return err
+	}
+	_, err := wire.ReadWelcome(bufio.NewReader(session))
+	assert.False(t, session.ConnectionState().DidResume)
+	return err
+}
+
+func forClients(config *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return func(*tls.ClientHelloInfo) (*tls.Config, error) { return config, nil }
+}
+
+// Whatever ClientAuth says, and whichever config says it, only the member with the right certificate gets in.
+func TestClientsAreCheckedWhicheverConfigIsInForce(t *testing.T) {
+	ca := newAuthority(t)
+	member := ca.config(t, "raw").Certificates
+	others := [][]tls.Certificate{nil, newAuthority(t).config(t, "raw").Certificates, ca.config(t, "c").Certificates}
+	for auth := tls.NoClientCert; auth <= tls.RequireAndVerifyClientCert; auth++ {
+		lax := ca.config(t, "b")
+		lax.ClientAuth = auth
+		lax.SetSessionTicketKeys([][32]byte{{1}})
+		declining := lax.Clone()
+		declining.GetConfigForClient = forClients(nil)
+		for name, config := range map[string]*tls.Config{
+			"fixed": lax, "declining": declining, "for the client": {RootCAs: ca.pool, GetConfigForClient: forClients(lax)},
+		} {
+			_, b := startPair(t, 5*time.Second, withTLS(config))
+			for _, certificates := range others {
+				require.Error(t, greet(t, b, &tls.Config{InsecureSkipVerify: true, Certificates: certificates}), "%s, %v", name, auth)
+			}
+			resuming := &tls.Config{InsecureSkipVerify: true, Certificates: member, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+			for range 2 {
+				require.NoError(t, greet(t, b, resuming), "%s, %v", name, auth)
+			}
+			require.Equal(t, auth, lax.ClientAuth, "the application's config is left as it is")
+		}
+	}
+}
+
+func TestConfigInForceMustNameAnAuthority(t *testing.T) {
+	ca := newAuthority(t)
+	good, open := ca.config(t, "b"), ca.config(t, "b")
+	open.ClientCAs = nil
+	returning, declining := good.Clone(), open.Clone()
+	returning.GetConfigForClient, declining.GetConfigForClient = forClients(open), forClients(nil)
+	for _, later := range []*tls.Config{open, returning, declining} {
+		var current atomic.Pointer[tls.Config]
+		current.Store(good)
+		a, b := startUnlike(t, []option{withTLS(ca.config(t, "a"))}, []option{func(o *Options) { o.TLS = current.Load }})
+		current.Store(later)
+		require.ErrorIs(t, a.heartbeat(t, b), errNotSent)
+		require.Contains(t, awaitLine(t, b, "refused a connection")["error"], "names no authority for clients")
+	}
+}
+
+// Whatever the config of the side that dials says, the peer needs a certificate of the named authority.
+func TestServersAreCheckedWhateverTheConfigSays(t *testing.T) {
+	ca, outsider := newAuthority(t), newAuthority(t)
+	for name, weaken := range map[string]func(*tls.Config){
+		"InsecureSkipVerify": func(c *tls.Config) { c.InsecureSkipVerify = true },
+		"with a ServerName":  func(c *tls.Config) { c.InsecureSkipVerify, c.ServerName = true, "elsewhere" },
+		"no RootCAs":         func(c *tls.Config) { c.RootCAs, c.ServerName = nil, "b" },
+		"callbacks that pass all": func(c *tls.Config) {
+			c.InsecureSkipVerify, c.RootCAs = true, nil
+			c.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return nil }
+			c.VerifyConnection = func(tls.ConnectionState) error { return nil }
+		},
+	} {
+		for _, anyName := range []bool{false, true} {
+			dialer, stranger := ca.config(t, "", "a"), outsider.config(t, "", "b")
+			weaken(dialer)
+			stranger.ClientCAs = ca.pool
+			naming := func(o *Options) { o.AnyName = anyName }
+			nodes, _ := securePair(t, "a", "b", [2]*tls.Config{dialer, stranger}, naming)
+			assert.ErrorContains(t, nodes[0].heartbeat(t, nodes[1]), "unknown authority", name)
+			nodes, _ = securePair(t, "a", "b", [2]*tls.Config{dialer, ca.config(t, "", "b")}, naming)
+			assert.NoError(t, nodes[0].heartbeat(t, nodes[1]), name)
+		}
+	}
 }
 
 // The authority can be replaced while the nodes run. The old one is then not trusted.

@@ -72,6 +72,20 @@ type Options struct {
 	Errors         *Errors
 }
 
+// Check returns what is wrong with the options, as far as that shows without a peer.
+func (o *Options) Check() error {
+	switch {
+	case o.Misuse != nil:
+		return o.Misuse
+	case o.Keys != nil && o.TLS != nil:
+		return errors.New("WithKey excludes WithTLS and WithCurrentTLS: give one of them")
+	}
+	if config, _ := o.currentTLS(); config != nil { // one that is missing now may come later
+		return checkAuthorities(config)
+	}
+	return nil
+}
+
 // Node is what a transport knows of the node that it serves.
 type Node struct {
 	ID          string
@@ -82,8 +96,9 @@ type Node struct {
 }
 
 type service struct {
-	local   Node
-	handler Handler
+	local     Node
+	handler   Handler
+	keyConfig *tls.Config // nil without Options.Keys
 }
 
 var errTransportClosed = errors.New("this node's transport is closed")
@@ -105,26 +120,34 @@ func New(peers map[string]string, options Options) *Transport {
 
 // Serve starts accepting connections and returns. It may be called once.
 func (t *Transport) Serve(local Node, handler Handler) error {
+	if err := t.options.Check(); err != nil {
+		return fmt.Errorf("%w: %w", t.errs.Config, err)
+	}
 	t.checkOwnCertificates(local)
+	service := &service{local: local, handler: handler}
+	if keys := t.options.Keys; keys != nil {
+		var err error
+		if service.keyConfig, err = keys.configFor(local.ID); err != nil {
+			return fmt.Errorf("%w: %w", t.errs.Config, err)
+		}
+	}
+	if err := t.listen(service); err != nil {
+		return err
+	}
+	t.options.warnOfPlainText(local.Logger)
+	return nil
+}
+
+func (t *Transport) listen(service *service) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return fmt.Errorf("raft: cannot serve: %w", errTransportClosed)
 	}
-	if t.options.Misuse != nil {
-		return fmt.Errorf("raft: cannot serve: %w", t.options.Misuse)
-	}
 	if t.listener != nil {
 		return errors.New("raft: Serve was called before: a transport serves one node, once")
 	}
-	if keys := t.options.Keys; keys != nil {
-		config, err := keys.configFor(local.ID)
-		if err != nil {
-			return fmt.Errorf("raft: cannot serve: %w", err)
-		}
-		t.options.TLS = func() *tls.Config { return config }
-	}
-	listener := t.options.Listener
+	local, listener := &service.local, t.options.Listener
 	if listener == nil {
 		var err error
 		address := cmp.Or(t.options.ListenAddress, local.Address)
@@ -133,9 +156,12 @@ func (t *Transport) Serve(local Node, handler Handler) error {
 				"check that it is an address of this machine and that no other program uses the port, "+
 				"or listen elsewhere with WithListenAddress or WithListener", address, local.ID, err)
 		}
+		if err := t.options.checkLoopback(listener.Addr()); err != nil {
+			listener.Close()
+			return fmt.Errorf("%w: cannot listen on %q: %w", t.errs.Config, address, err)
+		}
 	}
 	t.listener = listener
-	service := &service{local, handler}
 	t.SetIncarnation(local.Incarnation)
 	t.service.Store(service)
 	t.accepting.Go(func() { t.accept(listener, service) })

@@ -22,7 +22,7 @@ type Dialer struct {
 
 // NewDialer returns a dialer that looks up hosts with names.
 func NewDialer(names *Resolver) Dialer {
-	return Dialer{names.lookup, new(net.Dialer).DialContext}
+	return Dialer{names.Lookup, new(net.Dialer).DialContext}
 }
 
 // lookupHost returns the addresses of a host with their zones, which LookupNetIP leaves out.

@@ -49,7 +49,8 @@ func (r *Resolver) Close() {
 	r.lookups.Wait()
 }
 
-func (r *Resolver) lookup(ctx context.Context, name string) ([]netip.Addr, error) {
+// Lookup returns the addresses of a host.
+func (r *Resolver) Lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 	h, ended, isKnown := r.refresh(name)
 	var timeout <-chan time.Time
 	if wait := freshWait; isKnown {

@@ -26,7 +26,7 @@ func TestLookupOutlivesItsAttempt(t *testing.T) {
 			synctest.Wait()
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			defer cancel()
-			found, err := r.lookup(ctx, "node")
+			found, err := r.Lookup(ctx, "node")
 			require.Equal(t, found == nil, err != nil)
 			return found
 		}

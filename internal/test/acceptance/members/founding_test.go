@@ -241,8 +241,8 @@ func TestAddressesAreIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := fixture.NewMovingCluster(t)
 		m.Configure = func(c *raft.Config) { c.Storage, c.Join = fixture.NewDisk(), true }
-		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[fd00::1]:7000": "[fd00::1]:7000"}
-		leader := fixture.AwaitLeader(t, m.Start("db1:7000", peers), m.Start("[fd00::1]:7000", peers))
+		peers := map[raft.NodeID]string{"db1:7000": "db1:7000", "[::1]:7000": "[::1]:7000"}
+		leader := fixture.AwaitLeader(t, m.Start("db1:7000", peers), m.Start("[::1]:7000", peers))
 		_, err := leader.Propose(t.Context(), []byte("x"))
 		require.NoError(t, err)
 	})
