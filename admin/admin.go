@@ -1,7 +1,8 @@
 // Package admin serves a node or a host to its operators over HTTP: a live page, metrics for Prometheus, health
 // checks, events and, if allowed, changes. The command raftctl is its client.
 //
-// The handler has no authentication. Serve it on loopback, or wrap it in a handler that authenticates.
+// By default everybody who reaches the handler can read it, and only clients on its machine can make the changes that
+// [Options] allow. Set Options.Token to serve operators elsewhere.
 //
 // docs/reference/http.md lists the endpoints, and docs/reference/metrics.md the metrics.
 package admin
@@ -18,16 +19,27 @@ import (
 
 // Options are the settings of a [Handler] or a [HostHandler]. The zero value is read-only.
 type Options struct {
-	// AllowChanges lets every client change the members, transfer leadership, drain a host, stop and start its replicas, take
+	// Token is the secret that every request needs, also on loopback, as a bearer token or as the password of any user. Only
+	// /healthz and /readyz stay open. White space around it does not count. Serve the handler with TLS, or the token travels in clear.
+	//
+	// Without a Token, changes and backups are only for clients on loopback or on a Unix socket. A request that names a proxy
+	// in its headers, or comes under one of Hosts, does not count as theirs.
+	Token string
+
+	// Authenticated is the program's word that every request has been authenticated before it reaches the handler, as by
+	// middleware, a proxy or client certificates. Changes and backups are then for clients at any address. A Token is still checked.
+	Authenticated bool
+
+	// AllowChanges lets clients change the members, transfer leadership, drain a host, stop and start its replicas, take
 	// snapshots, run Actions and download the whole state. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
-	// AllowRestore lets every client replace the whole state of the cluster by a backup, see [raft.Node.Restore].
+	// AllowRestore lets clients replace the whole state of the cluster by a backup, see [raft.Node.Restore].
 	// It is independent of AllowChanges. Requests that a browser makes for another site are refused. The state machine
 	// must implement [raft.BackupChecker]. Otherwise the node or the host logs a warning, and refuses each restore.
 	AllowRestore bool
 
-	// AllowDelete lets every client delete any replica of a host, with its log and its snapshots. Without it a client can delete
+	// AllowDelete lets clients delete any replica of a host, with its log and its snapshots. Without it a client can delete
 	// only a replica that its group has removed. Both need AllowChanges.
 	AllowDelete bool
 
@@ -37,8 +49,8 @@ type Options struct {
 
 	// Hosts are the DNS names under which the handler is reached, without ports. They guard against a site that
 	// points its own name at the handler's address (DNS rebinding). IP addresses and localhost always work. If
-	// Hosts is set, every request under any other name is refused. If Hosts is empty, only the changes that
-	// browsers request under another name are refused.
+	// Hosts is set, every request under any other name is refused. If Hosts and Token are empty, only the changes
+	// that browsers request under another name are refused.
 	Hosts []string
 
 	// MaxReadyLag is how many committed entries a ready node may have left to apply. See [raft.ReadyOptions] for

@@ -24,7 +24,7 @@ func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
 		}
 		diverged := func() string {
 			w := httptest.NewRecorder()
-			s.ServeHTTP(w, httptest.NewRequest("POST", "/backup?diverged=true", nil))
+			s.ServeHTTP(w, localRequest("POST", "/backup?diverged=true", nil))
 			require.Equal(t, 200, w.Code)
 			return w.Header().Get("Raft-Diverged")
 		}

@@ -1,7 +1,6 @@
 package admin_test
 
 import (
-	"crypto/subtle"
 	"log"
 	"net/http"
 	"os"
@@ -27,16 +26,10 @@ func ExampleHandler() {
 }
 
 func ExampleHandler_authentication() {
-	password := os.Getenv("ADMIN_PASSWORD")
-	handler := admin.Handler(node, admin.Options{AllowChanges: true, Hosts: []string{"db1.example.com"}})
-	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		_, given, _ := r.BasicAuth()
-		if given == "" || subtle.ConstantTimeCompare([]byte(given), []byte(password)) != 1 {
-			w.Header().Set("WWW-Authenticate", `Basic realm="raft"`)
-			http.Error(w, "wrong password", http.StatusUnauthorized)
-			return
-		}
-		handler.ServeHTTP(w, r)
-	})
-	log.Fatal(http.ListenAndServeTLS(":8443", "cert.pem", "key.pem", nil))
+	token, err := os.ReadFile("admin.token")
+	if err != nil {
+		log.Fatal(err)
+	}
+	handler := admin.Handler(node, admin.Options{AllowChanges: true, Token: string(token)})
+	log.Fatal(http.ListenAndServeTLS(":8443", "cert.pem", "key.pem", handler))
 }

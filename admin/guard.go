@@ -22,35 +22,51 @@ func (o Options) guard(next http.Handler) http.Handler {
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("X-Frame-Options", "DENY")
-		if err := o.check(r); err != nil {
+		switch err := o.check(r); {
+		case err == nil:
+			next.ServeHTTP(w, r)
+		case errors.Is(err, errNoToken):
+			w.Header().Set("WWW-Authenticate", `Basic realm="raft", charset="UTF-8"`) // a browser then asks for the password
+			writeError(w, http.StatusUnauthorized, err)
+		default:
 			writeError(w, http.StatusForbidden, err)
-			return
 		}
-		next.ServeHTTP(w, r)
 	})
 }
 
 var restorePaths = regexp.MustCompile(`^(/groups/\d+)?` + restorePath + `$`)
 
 func (o Options) check(r *http.Request) error {
-	isChange := r.Method != http.MethodGet && r.Method != http.MethodHead
-	if own, _ := pathsOf(r); isChange && !o.AllowChanges && !restorePaths.MatchString(own) { // serveRestore checks its own option
-		return errors.New("this handler is read-only: the application must set admin.Options.AllowChanges")
-	}
-	isBrowserChange := isChange && r.Header.Get("Origin") != "" // browsers send it with every POST and DELETE
-	host := (&url.URL{Host: r.Host}).Hostname()
-	if (isBrowserChange || len(o.Hosts) > 0) && !o.isOwnHost(host) {
+	own, _ := pathsOf(r)
+	isChange := r.Method != http.MethodGet && r.Method != http.MethodHead // a backup is a POST too
+	isProbe := !isChange && (own == "/healthz" || own == "/readyz")
+	// Browsers send an Origin with every POST and DELETE. They send no password to a site that has rebound its name.
+	mayBeRebound := isChange && r.Header.Get("Origin") != "" && o.Token == ""
+	switch host := hostOf(r); {
+	case (mayBeRebound || len(o.Hosts) > 0) && !isFixedHost(host) && !o.lists(host):
 		return fmt.Errorf("the name %q is not in admin.Options.Hosts: add it, use an IP address, or have the reverse proxy pass the Host header on", host)
-	}
-	if http.NewCrossOriginProtection().Check(r) != nil {
+	case http.NewCrossOriginProtection().Check(r) != nil:
 		return fmt.Errorf("cross-origin request from %q to %q: a reverse proxy must pass the Host header on with its port "+
 			"(nginx: proxy_set_header Host $http_host)", r.Header.Get("Origin"), r.Host)
+	case o.Token != "" && !isProbe && !hasToken(r, o.Token):
+		return errNoToken
+	case isChange && !o.AllowChanges && !restorePaths.MatchString(own): // serveRestore checks its own option
+		return errors.New("this handler is read-only: the application must set admin.Options.AllowChanges")
+	case isChange && o.Token == "" && !o.Authenticated:
+		return o.checkLocal(r)
+	default:
+		return nil
 	}
-	return nil
 }
 
-func (o Options) isOwnHost(host string) bool {
+func hostOf(r *http.Request) string { return (&url.URL{Host: r.Host}).Hostname() }
+
+// isFixedHost reports whether no site can point a host at an address of its choice.
+func isFixedHost(host string) bool {
 	_, err := netip.ParseAddr(host)
-	matches := func(name string) bool { return strings.EqualFold(name, host) }
-	return err == nil || matches("localhost") || slices.ContainsFunc(o.Hosts, matches)
+	return err == nil || strings.EqualFold(host, "localhost")
+}
+
+func (o Options) lists(host string) bool {
+	return slices.ContainsFunc(o.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
 }

@@ -27,7 +27,7 @@ func TestOtherSitesAreRefused(t *testing.T) {
 	expect(t, h, 403, "POST http://rebound.test/", "Origin: http://rebound.test")
 	expect(t, h, 200, "POST http://[::1]:81/", "Origin: http://[::1]:81")
 	expect(t, h, 200, "POST http://db.test/")
-	h = Options{AllowChanges: true, Hosts: []string{"DB.test"}}.guard(ok)
+	h = Options{AllowChanges: true, Authenticated: true, Hosts: []string{"DB.test"}}.guard(ok)
 	expect(t, h, 200, "POST http://db.test:81/", "Origin: http://db.test:81")
 	expect(t, h, 403, "GET http://rebound.test/")
 	w := httptest.NewRecorder()

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -74,6 +75,9 @@ func startNode(t *testing.T, config raft.Config, machine raft.StateMachine, tran
 	return servedNode{Handler: handler, node: node, storage: storage}
 }
 
+// onLoopback is the address of the clients in these tests.
+const onLoopback = "127.0.0.1:1"
+
 // pipeClient runs a server on pipes, and returns a client that reaches it at pipe:1.
 func pipeClient(t *testing.T, server *http.Server) *http.Client {
 	pipes := testenv.NewPipeNetwork()
@@ -82,7 +86,7 @@ func pipeClient(t *testing.T, server *http.Server) *http.Client {
 		_ = server.Close()
 		time.Sleep(time.Second) // net/http keeps a connection for half a second if it has not read the whole request
 	})
-	dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer("client")(ctx, to) }
+	dial := func(ctx context.Context, _, to string) (net.Conn, error) { return pipes.Dialer(onLoopback)(ctx, to) }
 	return &http.Client{Transport: &http.Transport{DialContext: dial}}
 }
 
@@ -123,7 +127,7 @@ func withThreeNodes(t *testing.T, test func(*testing.T, map[raft.NodeID]servedNo
 func expect(t *testing.T, h http.Handler, status int, request string, headers ...string) string {
 	t.Helper()
 	parts := append(strings.SplitN(request, " ", 3), "")
-	r, w := httptest.NewRequest(parts[0], parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
+	r, w := localRequest(parts[0], parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
 		r.Header.Set(name, value)
@@ -131,4 +135,11 @@ func expect(t *testing.T, h http.Handler, status int, request string, headers ..
 	h.ServeHTTP(w, r)
 	assert.Equal(t, status, w.Code, "%.80s: %.200s", request, w.Body)
 	return w.Body.String()
+}
+
+// localRequest returns a request as a server gets it from loopback.
+func localRequest(method, target string, body io.Reader) *http.Request {
+	r := httptest.NewRequest(method, target, body)
+	r.RemoteAddr = onLoopback
+	return r
 }

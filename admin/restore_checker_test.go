@@ -62,7 +62,7 @@ func TestRestoreWithoutACheckerIsAnnouncedAndRefused(t *testing.T) {
 			assert.Equal(t, 1, warnings(uncheckedMachine{megabyteMachine{}}, Options{AllowRestore: true}, func(t *testing.T, h http.Handler, path string) {
 				assert.Contains(t, expect(t, h, 200, "GET /events?follow=false"), "AllowRestore is set, but the state machine does not implement")
 				w := httptest.NewRecorder()
-				h.ServeHTTP(w, httptest.NewRequest("POST", path, readerFunc(func([]byte) (int, error) { panic("the upload is read") })))
+				h.ServeHTTP(w, localRequest("POST", path, readerFunc(func([]byte) (int, error) { panic("the upload is read") })))
 				assert.Equal(t, http.StatusNotImplemented, w.Code)
 				assert.Contains(t, w.Body.String(), "add the method CheckBackup")
 			}))

@@ -128,7 +128,7 @@ func TestRefusedRestoreChangesNothing(t *testing.T) {
 		assert.Contains(t, expect(t, all["b"], 421, "POST /restore "+whole), `the leader is a: ask its admin handler"`)
 
 		broken, w := io.MultiReader(strings.NewReader(whole), iotest.ErrReader(io.ErrClosedPipe)), httptest.NewRecorder()
-		a.ServeHTTP(w, httptest.NewRequest("POST", "/restore", broken))
+		a.ServeHTTP(w, localRequest("POST", "/restore", broken))
 		assert.Equal(t, 400, w.Code, w.Body)
 
 		require.NoError(t, a.node.Stop(t.Context()))

@@ -37,7 +37,7 @@ func TestEndpointIsServedUnderOnePathOnly(t *testing.T) {
 
 // redirectOf returns where a client goes after it has posted to a target.
 func redirectOf(t *testing.T, h http.Handler, target string) string {
-	r, w := httptest.NewRequest("POST", target, nil), httptest.NewRecorder()
+	r, w := localRequest("POST", target, nil), httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	require.Equal(t, http.StatusTemporaryRedirect, w.Code, target)
 	next, err := r.URL.Parse(w.Header().Get("Location"))

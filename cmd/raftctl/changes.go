@@ -34,7 +34,7 @@ func inCluster(change func(*tool, context.Context) error) func(*tool, context.Co
 // handler, and the application may have its own /snapshot. Such a node qualifies only if its address has a
 // path and there are credentials, which may be valid for this change alone.
 func (t *tool) changeTargets(ctx context.Context) ([]node, error) {
-	hasCredentials := t.getenv("RAFTCTL_TOKEN")+t.getenv("RAFTCTL_USER")+t.cert != ""
+	hasCredentials := t.authorization() != "" || t.cert != ""
 	for {
 		nodes, err := t.oneCluster()
 		if err != nil {

@@ -35,7 +35,7 @@ func TestTokenForOneEndpointIsEnough(t *testing.T) {
 				s.run(c.line, 0, c.want)
 			}
 			s.run("promote a", exitFailed, "not for you")
-			s.run("members -addr pipe:2/raft,pipe:1/raft", 0, "no status from pipe:2: .*not for you")
+			s.run("members -addr http://pipe:2/raft,http://pipe:1/raft", 0, "no status from pipe:2: .*not for you")
 		})
 	}
 }
@@ -49,7 +49,7 @@ func TestApplicationThatDeniesItsStatusGetsNoChange(t *testing.T) {
 		go server.Serve(s.pipes.Listen("pipe:1"))
 		defer server.Close()
 		s.env["RAFTCTL_TOKEN"] = "secret"
-		s.run("snapshot -addr pipe:1", exitFailed, "the change is not sent")
+		s.run("snapshot -addr http://pipe:1", exitFailed, "the change is not sent")
 	})
 }
 

@@ -111,6 +111,8 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 	switch {
 	case err != nil && ctx.Err() != nil && !r.isChange():
 		return nil, context.Cause(ctx)
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return nil, failf(exitUnreachable, "%w (to do without TLS, and send any credentials in clear, begin the address with http://)", err)
 	case err != nil && !connected.Load():
 		return nil, exitError{err, exitUnreachable}
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -129,13 +131,5 @@ func (t *tool) send(ctx context.Context, base string, r request) (*http.Response
 		return nil, r.unanswered(fmt.Errorf("%s: %w", out.URL.Redacted(), errNoHandler))
 	default:
 		return response, nil
-	}
-}
-
-func (t *tool) authorize(out *http.Request) {
-	if token := strings.TrimSpace(t.getenv("RAFTCTL_TOKEN")); token != "" {
-		out.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(token, "Bearer "))
-	} else if name, password, _ := strings.Cut(strings.TrimRight(t.getenv("RAFTCTL_USER"), "\r\n"), ":"); name+password != "" {
-		out.SetBasicAuth(name, password)
 	}
 }

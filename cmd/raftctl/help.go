@@ -18,6 +18,7 @@ Examples:
 raftctl uses the first that can do the job. Changes and backups need AllowChanges there.
 On hosts, which serve admin.HostHandler, -group chooses the group of a command.
 Credentials come from $RAFTCTL_TOKEN (bearer) or $RAFTCTL_USER (NAME:PASSWORD).
+With them an address beyond loopback means https://, unless it begins with http://.
 
 Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 no node reached, 4 no leader,
 a member not ready, a troubled group or two clusters, 5 outcome of a change unknown,

@@ -219,13 +219,9 @@ func (t *tool) baseURLs() ([]string, error) {
 	if len(bases) == 0 {
 		return nil, errors.New("no node to ask: set -addr or $RAFTCTL_ADDR to the URL of an admin handler")
 	}
-	scheme := "http://"
-	if t.caCert != "" || t.cert != "" {
-		scheme = "https://"
-	}
 	for i, base := range bases {
 		if !strings.Contains(base, "://") {
-			base = scheme + base
+			base = t.schemeFor(base) + base
 		}
 		u, err := url.Parse(base)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(base, "?#") || strings.ContainsAny(u.Host, "=;") {

@@ -89,7 +89,7 @@ func (s *shell) run(line string, code int, want string) string {
 	t.getenv = func(name string) string { return s.env[name] }
 	t.connect = connectTCP
 	if s.pipes != nil {
-		t.connect = s.pipes.Dialer("tool")
+		t.connect = s.pipes.Dialer("127.0.0.1:1")
 		synctest.Wait()
 	}
 	ctx, cancel := context.WithCancel(s.Context())
@@ -112,7 +112,7 @@ func (s *shell) serve(handler http.HandlerFunc) {
 	address, server := fmt.Sprint("pipe:", s.servers), &http.Server{Handler: http.StripPrefix("/raft", handler)}
 	go server.Serve(s.pipes.Listen(address))
 	s.Cleanup(func() { _ = server.Close() })
-	s.env["RAFTCTL_ADDR"] = strings.TrimSuffix(address+"/raft/,"+s.env["RAFTCTL_ADDR"], ",")
+	s.env["RAFTCTL_ADDR"] = strings.TrimSuffix("http://"+address+"/raft/,"+s.env["RAFTCTL_ADDR"], ",")
 }
 
 // asAdmin adds the header by which raftctl recognizes an admin handler.
