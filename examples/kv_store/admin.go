@@ -9,11 +9,11 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// mountAdmin serves the live page, the metrics and the endpoints of raftctl below /raft/. Like the rest of
-// the API, they have no authentication.
+// mountAdmin serves the live page, the metrics and the endpoints of raftctl below /raft/. The guard of
+// package access stands in front of them, as of the rest of the API.
 func mountAdmin(server *http.Server, node *raft.Node, allowRestore bool) {
 	clients := server.Handler
-	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: allowRestore})
+	handler := admin.Handler(node, admin.Options{Authenticated: true, AllowChanges: true, AllowRestore: allowRestore})
 	operators := http.StripPrefix("/raft", handler)
 
 	// Shutdown waits for all requests, and a stream of events lasts as long as the node.

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func TestBrowsersMakeChangesUnderKnownNamesOnly(t *testing.T) {
+func TestBrowsersAreServedUnderKnownNamesOnly(t *testing.T) {
 	t.Parallel()
 	one, _, _ := strings.Cut(freePeers(t), ",")
 	fields := strings.Split(one, "=")
@@ -43,7 +43,6 @@ func TestBrowsersMakeChangesUnderKnownNamesOnly(t *testing.T) {
 			assert.Equal(t, 403, send("POST", path, host, "rebound.test"), "%s at %s, for another site", path, host)
 		}
 		assert.Equal(t, 403, send("POST", path, "rebound.test", "rebound.test"), path)
-		assert.Equal(t, 200, send("POST", path, "unknown.test", ""), "%s, not from a browser", path)
 	}
-	assert.Equal(t, 200, send("GET", "/raft/status", "unknown.test", "unknown.test"))
+	assert.Equal(t, 403, send("GET", "/kv/k", "rebound.test", ""), "a browser sends no Origin with a read")
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/examples/access"
 )
 
 const defaultPeers = "a=127.0.0.1:5001=127.0.0.1:8001,b=127.0.0.1:5002=127.0.0.1:8002,c=127.0.0.1:5003=127.0.0.1:8003"
@@ -26,7 +27,8 @@ const usage = `Usage:
   kv_store -id a -raft 127.0.0.1:5001 -http 127.0.0.1:8001 -peers a=127.0.0.1:5001=127.0.0.1:8001,...
   kv_store -id d -join a=127.0.0.1:5001
                             a fourth node, which joins the cluster of node a automatically
-  kv_store -id kv-0 -http kv-0:8001 -join kv-0=kv-0:5001,kv-1=kv-1:5001,kv-2=kv-2:5001
+  kv_store -id kv-0 -http kv-0:8001 -join kv-0=kv-0:5001,kv-1=kv-1:5001,kv-2=kv-2:5001 \
+           -key-file raft.key -token-file http.token
                             the same -join for all members: they create the cluster together,
                             or join it, with or without data
   kv_store -id d -raft 127.0.0.1:5004 -http 127.0.0.1:8004 -join
@@ -34,6 +36,9 @@ const usage = `Usage:
   kv_store -id c -witness -join a=127.0.0.1:5001,b=127.0.0.1:5002,c=127.0.0.1:5003
                             a witness: it votes and keeps the log, but no keys and values;
                             start a and b with the same -join, and without -witness
+
+Without -key-file only nodes on this machine reach the Raft port, and without
+-token-file only clients on this machine are served. "raftctl keygen" makes both.
 
 Each node keeps its data in its own directory, a.raft for node a, and resumes
 from there after a restart, however it stopped. The first start creates the
@@ -78,6 +83,7 @@ type options struct {
 	restore   bool                   // -allow-restore
 	mayMove   bool                   // -join without an address for this node, so it may use any port
 	hosts     []string               // -hosts
+	access    access.Rules           // -key-file, -token-file and -plain-text
 	listen    [2]string              // the hosts to listen on for nodes and for clients; empty: that of the address
 }
 
@@ -149,11 +155,14 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease from the leader's lease; a killed leader is then replaced\n"+
 		"only after an election timeout")
-	restore := flags.Bool("allow-restore", false, "let any client replace all keys and values by a backup, with raftctl replace-state")
+	restore := flags.Bool("allow-restore", false, "let clients replace all keys and values by a backup, with raftctl replace-state")
 	listen := flags.String("listen", "", "listen on this `host`, such as 0.0.0.0, instead of the hosts in the node's addresses")
-	hosts := flags.String("hosts", "", "additional DNS `names` under which browsers may make changes, such as kv-client,kv.example.com;\n"+
+	hosts := flags.String("hosts", "", "additional DNS `names` under which clients without a token are served, such as kv-client,kv.example.com;\n"+
 		"the host of -http, localhost and IP addresses always work")
 	peers := flags.String("peers", defaultPeers, "the nodes that create the cluster, the same on each: `id=raft=http,...`")
+	var rules access.Rules
+	rules.AddRaftFlags(flags)
+	rules.AddHTTPFlags(flags)
 	if err := flags.Parse(join.attach(args)); err != nil {
 		return options{}, err // the flag package has written it
 	}
@@ -174,6 +183,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 	o := options{
 		members: members, single: *id != "", join: join.isSet, joinPeers: join.members, witness: *witness, data: *data,
 		segment: *segment, entries: *entries, repair: *repair, leases: *leases, restore: *restore, listen: [2]string{*listen, *listen},
+		access: rules,
 	}
 	if _, _, err := net.SplitHostPort(*listen); err == nil {
 		problem("-listen %s: want a host without a port, such as 0.0.0.0", *listen)
@@ -203,7 +213,7 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		if config.Address == anyPort {
 			config.Address = "127.0.0.1:1" // a placeholder until the node listens
 		}
-		if _, err := raft.NewNode(config, machineFor(config, newStore()), raft.NewTCPTransport(nil, 0)); err != nil {
+		if _, err := raft.NewNode(config, machineFor(config, newStore()), raft.NewTCPTransport(nil, 0, o.access.TCPOptions()...)); err != nil {
 			problems = append(problems, err)
 		}
 	}

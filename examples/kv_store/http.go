@@ -117,10 +117,6 @@ type node interface {
 }
 
 func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if err := new(http.CrossOriginProtection).Check(r); err != nil { // any site could make a browser write here
-		refuse(w, http.StatusForbidden, err)
-		return
-	}
 	// No http.ServeMux here: it would clean "/kv/a//b" and "/kv/..", which
 	// are keys like any other.
 	if key, isKey := strings.CutPrefix(r.URL.Path, "/kv/"); isKey {

@@ -1,4 +1,4 @@
-# Three members of kv_store. docs/operations/kubernetes.md explains the settings.
+# Three members of kv_store. docs/operations/kubernetes.md explains the settings, and how to make the Secret kv.
 
 # Members find each other here, also before they are ready.
 apiVersion: v1
@@ -77,12 +77,16 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: RAFTCTL_TOKEN # for kubectl exec
+              valueFrom:
+                secretKeyRef: {name: kv, key: token}
           args:
             - -id=$(POD_NAME)
             - -raft=$(POD_NAME).kv.$(POD_NAMESPACE).svc:5001
             - -http=$(POD_NAME).kv.$(POD_NAMESPACE).svc:8001
             - -listen=0.0.0.0
-            - -hosts=kv-client,kv-client.$(POD_NAMESPACE),kv-client.$(POD_NAMESPACE).svc,kv-client.$(POD_NAMESPACE).svc.cluster.local
+            - -key-file=/secrets/key
+            - -token-file=/secrets/token
             - -join=kv-0=kv-0.kv.$(POD_NAMESPACE).svc:5001,kv-1=kv-1.kv.$(POD_NAMESPACE).svc:5001,kv-2=kv-2.kv.$(POD_NAMESPACE).svc:5001
             - -data=/data
             - -repair
@@ -105,6 +109,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+      volumes:
+        - name: secrets
+          secret: {secretName: kv, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -10,10 +10,10 @@
 //	redirect.go  followers send clients to the leader
 //	witness.go   a node without keys and values
 //	admin.go     /raft/: the live page, metrics, and what raftctl calls
-//	browsers.go  other sites cannot make changes through a browser
 //	main.go      the wiring of all that to raft, start and stop
 //	flags.go     the command line
 //	welcome.go   the hints that are printed at the start
+//	../access    who may use the two ports
 //
 // Without flags it runs a cluster of three nodes in one process:
 //
@@ -128,7 +128,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 	defer cancel()
 	var replicas []*replica
 	for _, m := range o.local {
-		transport := raft.NewTCPTransport(o.peers(), transportTimeout, raft.WithListener(listeners[m.id][0]))
+		transport := raft.NewTCPTransport(o.peers(), transportTimeout, o.access.TCPOptions(raft.WithListener(listeners[m.id][0]))...)
 		config := o.config(m.id)
 		config.Logger = logger.Named(string(m.id))
 		r, err := newReplica(config, o.members, transport)
@@ -136,7 +136,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 			return err // a bug, because parseFlags has checked the configuration
 		}
 		mountAdmin(r.server, r.node, o.restore)
-		r.server.Handler = guardBrowsers(append([]string{hostOf(m.http)}, o.hosts...), r.server.Handler)
+		r.server.Handler = o.access.Guard(r.server.Handler, append([]string{hostOf(m.http)}, o.hosts...)...)
 		replicas = append(replicas, r)
 	}
 	var running sync.WaitGroup

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"hash/crc32"
 	"log"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/examples/access"
 )
 
 const groups = 16
@@ -37,13 +39,13 @@ func (t *tally) Restore(snapshot []byte) error {
 }
 
 // start is what each machine does, under its own id.
-func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, listener net.Listener, dir string) *raft.Host {
+func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, dir string, options []raft.TCPOption) *raft.Host {
 	host := must(raft.NewHost(raft.HostConfig{
 		ID: id, Address: peers[id], Cluster: "words", DataDir: dir, ForwardProposals: true,
 		Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) {
 			return &tally{counts: map[string]int{}}, nil
 		},
-	}, raft.NewTCPTransport(peers, 500*time.Millisecond, raft.WithListener(listener))))
+	}, raft.NewTCPTransport(peers, 500*time.Millisecond, options...)))
 	if err := host.Start(ctx); err != nil {
 		log.Fatal(err)
 	}
@@ -51,6 +53,9 @@ func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, li
 }
 
 func main() {
+	var rules access.Rules
+	rules.AddRaftFlags(flag.CommandLine) // -key-file gives raft.WithKey, which hosts on several machines need
+	flag.Parse()
 	ctx, dir := context.Background(), must(os.MkdirTemp("", "words"))
 	defer os.RemoveAll(dir)
 	peers, listeners := map[raft.NodeID]string{}, map[raft.NodeID]net.Listener{}
@@ -60,7 +65,7 @@ func main() {
 	}
 	var hosts []*raft.Host
 	for id, listener := range listeners {
-		host := start(ctx, id, peers, listener, filepath.Join(dir, string(id)))
+		host := start(ctx, id, peers, filepath.Join(dir, string(id)), rules.TCPOptions(raft.WithListener(listener)))
 		defer host.Stop(ctx)
 		hosts = append(hosts, host)
 		for group := range raft.GroupID(groups) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/examples/access"
 )
 
 const (
@@ -29,19 +30,20 @@ var counterKey = []byte("counter")
 // demo has three hosts with all groups, and a fourth that takes over one replica of the first.
 type demo struct {
 	out     io.Writer
+	access  access.Rules
 	members []raft.Member
 	servers []*server
 }
 
 // runDemo keeps its files in a new directory below parent.
-func runDemo(ctx context.Context, parent string, out io.Writer) (err error) {
+func runDemo(ctx context.Context, parent string, rules access.Rules, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	dir, err := os.MkdirTemp(parent, "pebble_store")
 	if err != nil {
 		return err
 	}
-	d := &demo{out: out}
+	d := &demo{out: out, access: rules}
 	defer func() {
 		for _, s := range d.servers {
 			err = errors.Join(err, s.stop())
@@ -69,7 +71,7 @@ func (d *demo) startHost(ctx context.Context, id raft.NodeID, dir string) error 
 	config := raft.Config{ID: id, Address: listener.Addr().String(), Cluster: "pebble_store"}
 	// A short log and a low rate make this small state move as a large one does: in a snapshot that takes a while.
 	config.SnapshotBytes, config.TrailingEntries, config.SnapshotRate = mebibyte, 1, 4*mebibyte
-	s, err := startServer(ctx, dir, config, raft.NewTCPTransport(nil, 500*time.Millisecond, raft.WithListener(listener)))
+	s, err := startServer(ctx, dir, config, raft.NewTCPTransport(nil, 500*time.Millisecond, d.access.TCPOptions(raft.WithListener(listener))...))
 	if err != nil {
 		return err
 	}

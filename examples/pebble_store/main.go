@@ -14,20 +14,26 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/raft/raft/examples/access"
 )
 
 func main() {
-	if len(os.Args) > 1 {
-		fmt.Fprintln(os.Stderr, "pebble_store runs a demonstration, and takes no arguments")
+	var rules access.Rules
+	rules.AddRaftFlags(flag.CommandLine)
+	flag.Parse()
+	if flag.NArg() > 0 {
+		fmt.Fprintln(os.Stderr, "pebble_store runs a demonstration, and takes flags only")
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process
-	if err := runDemo(ctx, os.TempDir(), os.Stdout); err != nil {
+	if err := runDemo(ctx, os.TempDir(), rules, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "pebble_store:", err)
 		os.Exit(1)
 	}

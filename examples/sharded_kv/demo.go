@@ -13,6 +13,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/examples/access"
 )
 
 // demo is four hosts in one process. The fourth starts later.
@@ -22,14 +23,14 @@ type demo struct {
 	isFree   atomic.Bool // the tour has ended, so the buttons work
 }
 
-func runDemo(ctx context.Context, basePort int, exits bool, out io.Writer) (err error) {
+func runDemo(ctx context.Context, rules access.Rules, basePort int, exits bool, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "sharded_kv")
 	if err != nil {
 		return err
 	}
 	d := &demo{hosts: map[raft.NodeID]*machine{}}
 	defer func() { err = errors.Join(err, d.stopAll(), os.RemoveAll(dir)) }()
-	servers, err := d.listen(dir, basePort)
+	servers, err := d.listen(dir, rules, basePort)
 	if err != nil {
 		return fmt.Errorf("%w: try another -base-port", err)
 	}
@@ -44,7 +45,7 @@ func runDemo(ctx context.Context, basePort int, exits bool, out io.Writer) (err 
 	return nil
 }
 
-func (d *demo) listen(dir string, basePort int) (servers []*server, err error) {
+func (d *demo) listen(dir string, rules access.Rules, basePort int) (servers []*server, err error) {
 	address := func(offset int) string {
 		if basePort == 0 {
 			offset = 0
@@ -56,7 +57,7 @@ func (d *demo) listen(dir string, basePort int) (servers []*server, err error) {
 		id := raft.NodeID(fmt.Sprint("host", n))
 		s, err := listen(settings{
 			id: id, founders: founders, raftAddress: address(n), httpAddress: address(10 + n), dir: filepath.Join(dir, string(id)),
-			groups: defaultGroups, allowsDelete: true, log: slog.New(slog.DiscardHandler), actions: d.buttons(id),
+			access: rules, groups: defaultGroups, allowsDelete: true, log: slog.New(slog.DiscardHandler), actions: d.buttons(id),
 		})
 		if err != nil {
 			return nil, err

@@ -101,5 +101,5 @@ func TestHostWithAnotherNumberOfGroupsLosesNoWrite(t *testing.T) {
 	requireRefused(groups - 1)
 	requireRefused(groups + 1)
 	awaitWell(start("c", groups))
-	require.NoError(t, verify(t.Context(), at["a-http"], keys))
+	require.NoError(t, verify(t.Context(), plain, at["a-http"], keys))
 }

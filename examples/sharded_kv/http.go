@@ -23,7 +23,7 @@ const (
 
 var errNoReplica = fmt.Errorf("%w: this host has no replica of the group that knows a leader", raft.ErrNotAccepted)
 
-// routes returns the API for clients, for other hosts, and for operators. Only TLS authenticates anybody.
+// routes returns the API for clients, for other hosts, and for operators.
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()
 	methods := []string{"GET", "HEAD", "PUT", "DELETE"}
@@ -31,16 +31,16 @@ func (s *server) routes() http.Handler {
 		mux.Handle(method+" /kv/", endpoint(s.serveKey))
 		mux.Handle(method+" /local/kv", endpoint(s.serveLocalKey))
 	}
-	options := admin.Options{AllowChanges: true, AllowRestore: s.allowsRestore, AllowDelete: s.allowsDelete, Actions: s.actions}
+	options := admin.Options{Authenticated: true, AllowChanges: true, AllowRestore: s.allowsRestore, AllowDelete: s.allowsDelete, Actions: s.actions}
 	mux.Handle("/raft/", http.StripPrefix("/raft", admin.HostHandler(s.host, options)))
 	mux.Handle("GET /{$}", http.RedirectHandler("/raft/", http.StatusFound))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.access.Guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/kv/") && slices.Contains(methods, r.Method) {
 			endpoint(s.serveKey).ServeHTTP(w, r) // the mux would redirect the key "a//b" to "a/b"
 		} else {
 			mux.ServeHTTP(w, r)
 		}
-	})
+	}), (&url.URL{Host: s.httpAddress}).Hostname())
 }
 
 // endpoint gets the method and the body of a request. The method is never HEAD.

@@ -123,7 +123,7 @@ func (s *site) underLoad(ids string, job func()) {
 	for id := range strings.SplitSeq(ids, "") {
 		web = append(web, s.web(id))
 	}
-	writers := startLoad(s.Context(), web)
+	writers := startLoad(s.Context(), plain, web)
 	defer func() { s.keys = append(s.keys, writers.stop()...) }()
 	job()
 }
@@ -144,7 +144,7 @@ func (s *site) eachKey(do func(key string) error) {
 func (s *site) requireAllKeys(id string) {
 	s.Helper()
 	s.awaitHealth()
-	s.eachKey(func(key string) error { return verify(s.Context(), s.web(id), []string{key}) })
+	s.eachKey(func(key string) error { return verify(s.Context(), plain, s.web(id), []string{key}) })
 }
 
 func TestEachJobIsOneCommandAndOutlastsKills(t *testing.T) {
@@ -257,7 +257,7 @@ func TestHostsAndRaftctlUseMutualTLS(t *testing.T) {
 	s.start("abc")
 	s.run("groups -wait " + strings.Join(s.flags, " "))
 
-	c := newClient(config)
+	c := newClient(config, "")
 	require.Equal(t, http.StatusNoContent, c.send(t.Context(), s.web("a"), request{http.MethodPut, "/kv/colour", []byte("blue")}).status)
 	require.Equal(t, answer{http.StatusOK, []byte("blue")}, c.send(t.Context(), s.web("b"), request{method: http.MethodGet, path: "/kv/colour"}))
 	require.Error(t, s.command(t.Context(), "groups -cacert "+file).Run(), "without a certificate")

@@ -18,14 +18,14 @@ type load struct {
 	acknowledged [clients][]string
 }
 
-func startLoad(ctx context.Context, addresses []string) *load {
+func startLoad(ctx context.Context, web client, addresses []string) *load {
 	l := new(load)
 	ctx, l.cancel = context.WithCancel(ctx)
 	for c := range clients {
 		l.running.Go(func() {
 			for n := 0; pause(ctx, 10*time.Millisecond); n++ {
 				key := fmt.Sprintf("load/%d/%d", c, n)
-				if send(ctx, addresses[n%len(addresses)], request{http.MethodPut, "/kv/" + key, []byte(key)}).status == http.StatusNoContent {
+				if web.send(ctx, addresses[n%len(addresses)], request{http.MethodPut, "/kv/" + key, []byte(key)}).status == http.StatusNoContent {
 					l.acknowledged[c] = append(l.acknowledged[c], key)
 				}
 			}
@@ -42,9 +42,9 @@ func (l *load) stop() []string {
 }
 
 // verify reads the keys of a load from one host.
-func verify(ctx context.Context, address string, keys []string) error {
+func verify(ctx context.Context, web client, address string, keys []string) error {
 	for _, key := range keys {
-		if a := send(ctx, address, request{method: http.MethodGet, path: "/kv/" + key}); string(a.body) != key {
+		if a := web.send(ctx, address, request{method: http.MethodGet, path: "/kv/" + key}); string(a.body) != key {
 			return fmt.Errorf("cannot read %s back: status %d: %s", key, a.status, a.body)
 		}
 	}

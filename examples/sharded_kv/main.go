@@ -47,6 +47,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	key := flags.String("key", "", "with -cacert: the PEM `file` with its key")
 	basePort := flags.Int("base-port", 7100, "without -id: host N has this `port` plus N for Raft, and plus 10 plus N for HTTP; 0: any ports")
 	exits := flags.Bool("exit", false, "without -id: exit once the fourth host has its share")
+	s.access.AddRaftFlags(flags)
+	s.access.AddHTTPFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -70,7 +72,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	case len(needID) > 0:
 		return fmt.Errorf("the flags %v need -id", needID)
 	default:
-		return runDemo(ctx, *basePort, *exits, stdout)
+		return runDemo(ctx, s.access, *basePort, *exits, stdout)
 	}
 }
 

@@ -102,7 +102,7 @@ func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	}
 	killA, killB, killC := start("a"), start("b"), start("c")
 	awaitSettled(t, web[:3])
-	writers := startLoad(t.Context(), web)
+	writers := startLoad(t.Context(), plain, web)
 	defer writers.stop()
 	start("d")
 	require.Eventually(t, func() bool { return len(overviewAt(web[3]).Groups) > 5 }, settleTimeout, 5*time.Millisecond)
@@ -115,7 +115,7 @@ func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	awaitSettled(t, web)
 	keys := writers.stop()
 	require.NotEmpty(t, keys)
-	require.NoError(t, verify(t.Context(), web[0], keys))
+	require.NoError(t, verify(t.Context(), plain, web[0], keys))
 	checkKeys(t, web)
 
 	killC() // for good, and e takes its place
@@ -127,7 +127,7 @@ func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	}, settleTimeout, 100*time.Millisecond)
 	start("e")
 	awaitSettled(t, web)
-	require.NoError(t, verify(t.Context(), web[2], keys))
+	require.NoError(t, verify(t.Context(), plain, web[2], keys))
 }
 
 func checkKeys(t *testing.T, web []string) {
@@ -197,3 +197,8 @@ func awaitSettled(t *testing.T, web []string) {
 		require.Equal(t, (defaultGroups-1)*replicas+len(web), all)
 	}, settleTimeout, 100*time.Millisecond)
 }
+
+// plain is for hosts without TLS and without a token.
+var plain = newClient(nil, "")
+
+var send = plain.send

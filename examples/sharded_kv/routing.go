@@ -23,20 +23,18 @@ const (
 // client calls hosts over HTTP.
 type client struct {
 	scheme string
+	token  string // empty: none
 	http   *http.Client
 }
 
 // newClient uses TLS unless config is nil.
-func newClient(config *tls.Config) client {
-	c := client{"http://", &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, TLSClientConfig: config}}}
+func newClient(config *tls.Config, token string) client {
+	c := client{"http://", token, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, TLSClientConfig: config}}}
 	if config != nil {
 		c.scheme = "https://"
 	}
 	return c
 }
-
-// send is for hosts without TLS.
-var send = newClient(nil).send
 
 type request struct {
 	method, path string
@@ -100,6 +98,9 @@ func (c client) send(ctx context.Context, address string, r request) answer {
 	out, err := http.NewRequestWithContext(ctx, r.method, c.scheme+address+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return failure(r.method, err)
+	}
+	if c.token != "" {
+		out.Header.Set("Authorization", "Bearer "+c.token)
 	}
 	response, err := c.http.Do(out)
 	if err != nil {

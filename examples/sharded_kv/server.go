@@ -15,6 +15,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/examples/access"
 )
 
 const maxGroups = 16_384
@@ -26,6 +27,7 @@ type settings struct {
 	dir, zone                string
 	groups                   int
 	tls                      *tls.Config // nil: none
+	access                   access.Rules
 	allowsRestore            bool
 	allowsDelete             bool
 	log                      *slog.Logger
@@ -51,7 +53,7 @@ type server struct {
 
 // listen returns a server that has its ports. Call stop on it, even if start fails.
 func listen(given settings) (s *server, err error) {
-	s = &server{settings: given, peers: newClient(given.tls), failed: make(chan error, 1)}
+	s = &server{settings: given, peers: newClient(given.tls, given.access.Token), failed: make(chan error, 1)}
 	s.shards, s.servedAt = make([]atomic.Pointer[shard], s.groups+1), make([]atomic.Pointer[string], s.groups+1)
 	if s.raftListener, err = listenAt(&s.raftAddress); err != nil {
 		return nil, err
@@ -75,7 +77,7 @@ func listenAt(address *string) (net.Listener, error) {
 }
 
 func (s *server) start(ctx context.Context) (err error) {
-	options := []raft.TCPOption{raft.WithListener(s.raftListener)}
+	options := s.access.TCPOptions(raft.WithListener(s.raftListener))
 	if s.tls != nil {
 		options = append(options, raft.WithTLS(s.tls))
 	}

@@ -29,7 +29,7 @@ func tour(ctx context.Context, servers []*server, out io.Writer) error {
 	}
 
 	fmt.Fprintf(out, "\n%d clients write, and %s joins.\n", clients, added.id)
-	writers := startLoad(ctx, addresses)
+	writers := startLoad(ctx, added.peers, addresses)
 	defer writers.stop()
 	if err := added.start(ctx); err != nil {
 		return err
@@ -38,7 +38,7 @@ func tour(ctx context.Context, servers []*server, out io.Writer) error {
 		return err
 	}
 	keys := writers.stop()
-	if err := verify(ctx, added.httpAddress, keys); err != nil {
+	if err := verify(ctx, added.peers, added.httpAddress, keys); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "\n%d writes were acknowledged meanwhile, and %s has read them all back.\n", len(keys), added.id)

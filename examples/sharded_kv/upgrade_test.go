@@ -64,7 +64,7 @@ func changeProgram(t *testing.T, from, to string) {
 			require.Equal(t, incarnations[name], r.Incarnation, "%s has not found its data, and was added again", name)
 		}
 	}
-	writers := startLoad(t.Context(), web)
+	writers := startLoad(t.Context(), plain, web)
 	defer writers.stop()
 	for i, step := range []struct {
 		host    int
@@ -85,7 +85,7 @@ func changeProgram(t *testing.T, from, to string) {
 	written := writers.stop()
 	require.NotEmpty(t, written)
 	for _, address := range web {
-		require.NoError(t, verify(t.Context(), address, append(written, keys...)))
+		require.NoError(t, verify(t.Context(), plain, address, append(written, keys...)))
 	}
 	for host := range ids {
 		stop(host, os.Kill)

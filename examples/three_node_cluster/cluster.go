@@ -16,6 +16,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/examples/access"
 )
 
 // transportTimeout is how long a peer has to answer. It equals the default election timeout.
@@ -31,6 +32,7 @@ type cluster struct {
 	faults  *faults
 	events  *eventLog
 	options admin.Options
+	access  access.Rules
 
 	// mu guards what follows. While the tour lasts nothing else writes, so it reads without mu.
 	mu      sync.Mutex
@@ -100,7 +102,7 @@ func (c *cluster) start(id raft.NodeID) error {
 	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 	ctx, crash := context.WithCancel(context.Background())
 	m := &member{journal: new(journal), crash: crash}
-	transport := raft.NewTCPTransport(c.peers, transportTimeout, raft.WithListener(listener), c.faults.dialer(c.peers[id]))
+	transport := raft.NewTCPTransport(c.peers, transportTimeout, c.access.TCPOptions(raft.WithListener(listener), c.faults.dialer(c.peers[id]))...)
 	if m.node, err = raft.NewNode(config, m.journal, transport); err != nil {
 		crash()
 		listener.Close()

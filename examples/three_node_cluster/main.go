@@ -29,6 +29,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/examples/access"
 )
 
 const (
@@ -47,6 +48,8 @@ func main() {
 	once := flags.Bool("once", false, "run the tour without pauses and exit, with status 0 if all three nodes have the same state")
 	basePort := flags.Int("base-port", 5001, "`port` of the first node; the others take the next two, and the web page the one after those")
 	noTour := flags.Bool("no-tour", false, "start the nodes without the tour; control them with the buttons on the web page")
+	var rules access.Rules
+	rules.AddRaftFlags(flags)
 	flags.Parse(os.Args[1:])
 	if flags.NArg() > 0 || *basePort < 1 || *basePort > 65535-3 || *once && *noTour {
 		fmt.Fprintln(os.Stderr, "three_node_cluster: want flags only, a -base-port from 1 to 65532, and not both -once and -no-tour")
@@ -57,9 +60,9 @@ func main() {
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
 
-	p := plan{noTour: *noTour, pause: readingTime, pagePort: *basePort + 3}
+	p := plan{noTour: *noTour, pause: readingTime, pagePort: *basePort + 3, access: rules}
 	if *once {
-		p = plan{once: true}
+		p = plan{once: true, access: rules}
 	}
 	if err := run(ctx, addresses(*basePort), p, os.Stdout); err != nil {
 		fmt.Fprintf(os.Stderr, "three_node_cluster: %v\n", err)
@@ -81,6 +84,7 @@ type plan struct {
 	noTour   bool
 	pause    time.Duration // before each step of the tour but the first
 	pagePort int           // 0: any
+	access   access.Rules
 }
 
 // run starts the cluster and gives the tour. Unless p.once is set, it then continues until ctx ends.
@@ -107,6 +111,7 @@ func run(ctx context.Context, peers map[raft.NodeID]string, p plan, out io.Write
 	tour, cancel := context.WithTimeout(ctx, tourTimeout)
 	defer cancel()
 	buttons := newButtons(s.cluster, cancel)
+	s.access = p.access
 	s.options = admin.Options{AllowChanges: true, Actions: buttons.actions()}
 	if err := s.startNodes(); err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/url"
 	"strings"
 )
 
@@ -33,21 +32,13 @@ func (c *cluster) servePage(port int, endTour func()) (*http.Server, error) {
 			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "no node runs"})
 		}
 	})
-	server := &http.Server{Addr: listener.Addr().String(), Handler: localOnly(mux), ReadHeaderTimeout: stepTimeout}
+	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Raft-Admin", "1") // raftctl accepts no answer without it
+		mux.ServeHTTP(w, r)
+	})
+	server := &http.Server{Addr: listener.Addr().String(), Handler: c.access.Guard(page), ReadHeaderTimeout: stepTimeout}
 	go server.Serve(listener) // until Close
 	return server, nil
-}
-
-// localOnly refuses other host names, because any site can point its name at 127.0.0.1.
-func localOnly(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Raft-Admin", "1") // raftctl accepts no answer without it
-		if host := (&url.URL{Host: r.Host}).Hostname(); host != "127.0.0.1" && host != "localhost" {
-			reply(w, http.StatusForbidden, map[string]string{"error": "open this page at 127.0.0.1 or localhost"})
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
 }
 
 func reply(w http.ResponseWriter, status int, body any) {

@@ -40,8 +40,9 @@ func visit(t *testing.T) visitor {
 }
 
 func (v visitor) request(method, address string) *httptest.ResponseRecorder {
-	w := httptest.NewRecorder()
-	v.page.ServeHTTP(w, httptest.NewRequest(method, "http://"+address, nil))
+	r, w := httptest.NewRequest(method, "http://"+address, nil), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:1"
+	v.page.ServeHTTP(w, r)
 	return w
 }
 

@@ -84,7 +84,8 @@ func TestObjectsFitTogether(t *testing.T) {
 	require.Less(t, 2*m.budget.Spec.MaxUnavailable.IntVal, *set.Replicas)
 	require.Equal(t, set.VolumeClaimTemplates[0].Name, m.container().VolumeMounts[0].Name)
 	require.Contains(t, m.container().Args, "-data="+m.container().VolumeMounts[0].MountPath)
-	require.Contains(t, strings.Join(m.container().Args, " "), "-hosts="+m.clients.Name+",")
+	require.Equal(t, set.Template.Spec.Volumes[0].Name, m.container().VolumeMounts[1].Name)
+	require.Equal(t, set.Template.Spec.Volumes[0].Secret.SecretName, m.container().Env[2].ValueFrom.SecretKeyRef.Name)
 	require.Contains(t, readExample(t, "Dockerfile"), "-t "+m.container().Image)
 }
 

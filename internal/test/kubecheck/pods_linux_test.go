@@ -24,6 +24,7 @@ type pods struct {
 	manifest
 	image, entrypoint string
 	subnet            string
+	secrets, token    string // the directory of the Secret, and the token in it
 	volumes           map[int]string
 	running           map[int]*exec.Cmd
 }
@@ -39,6 +40,10 @@ func newPods(t *testing.T) *pods {
 	for _, run := range regexp.MustCompile(`(?m)^RUN (.*)`).FindAllStringSubmatch(dockerfile, -1) {
 		p.run("sh", "-c", "cd ../../.. && "+strings.ReplaceAll(run[1], "/out", p.image))
 	}
+	p.secrets, p.token = t.TempDir(), strings.TrimSpace(p.raftctl("keygen"))
+	require.NoError(t, os.WriteFile(p.secrets+"/key", []byte(p.raftctl("keygen")), 0o600))
+	require.NoError(t, os.WriteFile(p.secrets+"/token", []byte(p.token+"\n"), 0o600))
+	t.Setenv(p.container().Env[2].Name, p.token)
 	return p
 }
 
@@ -66,13 +71,15 @@ func (p *pods) start(i int) {
 	args := strings.Join(container.Args, "\n")
 	fields := map[string]string{"metadata.name": p.name(i), "metadata.namespace": "test"}
 	for _, env := range container.Env {
-		args = strings.ReplaceAll(args, "$("+env.Name+")", fields[env.ValueFrom.FieldRef.FieldPath])
+		if field := env.ValueFrom.FieldRef; field != nil {
+			args = strings.ReplaceAll(args, "$("+env.Name+")", fields[field.FieldPath])
+		}
 	}
 	for j := range int(*p.set.Spec.Replicas) + 1 {
 		args = strings.ReplaceAll(args, p.name(j)+"."+p.peers.Name+".test.svc", p.ip(j))
 	}
-	require.NotContains(p, strings.ReplaceAll(args, p.clients.Name+".test.svc", ""), ".svc", "a name that no pod or Service has")
-	args = strings.NewReplacer("0.0.0.0", p.ip(i), container.VolumeMounts[0].MountPath, p.volumes[i]).Replace(args)
+	require.NotContains(p, args, ".svc", "a name that no pod or Service has")
+	args = strings.NewReplacer("0.0.0.0", p.ip(i), container.VolumeMounts[0].MountPath, p.volumes[i], container.VolumeMounts[1].MountPath, p.secrets).Replace(args)
 	pod := exec.Command(p.image+p.entrypoint, strings.Split(args, "\n")...)
 	pod.Stderr = p.Output()
 	require.NoError(p, pod.Start())
@@ -90,7 +97,7 @@ func (p *pods) stop(i int) {
 }
 
 func (p *pods) passes(i int, probe *core.Probe) bool {
-	_, ok := request("GET", fmt.Sprint("http://", p.ip(i), ":", p.port(p.T, probe.HTTPGet.Port), probe.HTTPGet.Path), "")
+	_, ok := request("GET", fmt.Sprint("http://", p.ip(i), ":", p.port(p.T, probe.HTTPGet.Port), probe.HTTPGet.Path), "", "")
 	return ok
 }
 
@@ -101,12 +108,13 @@ func (p *pods) await(i int, probe *core.Probe) {
 // awaitServing requires that a pod has the first write as soon as it is ready.
 func (p *pods) awaitServing(i int) {
 	p.await(i, p.container().ReadinessProbe)
-	value, _ := request("GET", p.url(i, "/kv/hello?consistency=stale"), "")
+	value, _ := request("GET", p.url(i, "/kv/hello?consistency=stale"), p.token, "")
 	require.Equal(p, "world", value)
 }
 
-func request(method, url, body string) (answer string, ok bool) {
+func request(method, url, token, body string) (answer string, ok bool) {
 	r, _ := http.NewRequest(method, url, strings.NewReader(body))
+	r.SetBasicAuth("", token)
 	response, err := (&http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
 	if err != nil {
 		return "", false
@@ -129,8 +137,10 @@ func TestPodsStartRollScaleAndRestore(t *testing.T) {
 		p.await(i, p.container().ReadinessProbe)
 	}
 	for i := range replicas {
-		answer, ok := request("PUT", p.url(i, "/kv/hello"), "world")
+		answer, ok := request("PUT", p.url(i, "/kv/hello"), p.token, "world")
 		require.True(t, ok, "ready pod %d refuses a write: %s", i, answer)
+		answer, _ = request("GET", p.url(i, "/kv/hello"), "", "")
+		require.Contains(t, answer, "send the token")
 	}
 
 	for i := range replicas {
