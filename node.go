@@ -70,7 +70,7 @@ func newNode(given *Config, config Config, sm StateMachine, t *transport.Transpo
 // returns the fatal error. It returns nil if ctx ended or Stop was called, even if Stop was called before Run. Run
 // may be called once. Further calls return [ErrAlreadyRun].
 //
-// If ctx ends, the node stops without handing over leadership. When Run returns, every waiting call
+// If ctx ends, the node stops without handing over leadership. When Run returns, every waiting call and [Node.View]
 // has ended, and so has every goroutine of the node, except one that waits for a blocked logger.
 func (n *Node) Run(ctx context.Context) error { return n.engine.Run(ctx) }
 

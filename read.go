@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -57,7 +58,25 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 
 // Read is [Node.ReadIndex] with options, for reads that may be stale or must not rely on a clock. At every level,
 // Read waits while the state machine restores a snapshot or tries a backup for [Node.Restore]. On a [Host] it also
-// waits until the durable state of an earlier replica is discarded.
+// waits until the durable state of an earlier replica is discarded. A restore may begin as soon as Read has returned,
+// which [Node.View] rules out.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
 	return n.engine.Read(ctx, proto.ReadOptions(options))
+}
+
+// View is [Node.Read], and then calls read while no restore or deletion replaces the state. Commands are applied
+// meanwhile, so read still locks against Apply. A restore that waits ends read's context, and View then fails.
+//
+// View calls read at most once, on the caller's goroutine, and returns its error or that of Read. If a restore or the
+// stop of the node has ended read's context, View fails even if read returns nil: drop what it has found. That error
+// matches [ErrNotAccepted], and after a stop also [ErrStopped]. A node has not stopped, and so cannot be deleted, until
+// each read has returned.
+//
+// Any number of Views may run at once. read should return soon after its context has ended, because the node applies
+// nothing until then. It may call methods of the node, even View, if it passes them that context.
+func (n *Node) View(ctx context.Context, options ReadOptions, read func(context.Context) error) error {
+	if read == nil {
+		return errors.New("raft: View was given no function")
+	}
+	return n.engine.View(ctx, proto.ReadOptions(options), read)
 }

@@ -74,3 +74,19 @@ func (n *Node) cancelGroupRead(ctx context.Context, g *replica.ReadGroup) (proto
 	n.Replica.Inbox.LeaveGroup(g)
 	return 0, replica.ContextError(ctx)
 }
+
+// View is raft.Node.View.
+func (n *Node) View(ctx context.Context, options proto.ReadOptions, read func(context.Context) error) error {
+	for gate := &n.Replica.Gate; ; {
+		since, wasClosed := gate.Epoch()
+		if _, err := n.Read(ctx, options); err != nil {
+			return err
+		}
+		if isDone, err := gate.Pass(ctx, since, read); isDone {
+			return err
+		}
+		if epoch, _ := gate.Epoch(); wasClosed && epoch == since { // reads do not wait while a host discards a state that is not durable
+			n.Pause(ctx, n.settings.HeartbeatInterval/4)
+		}
+	}
+}

@@ -7,6 +7,7 @@
 //
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
+//     gate.go: how readers of the state are kept apart from its replacement.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
 //   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.

@@ -97,7 +97,7 @@ func (r *Replica) ReplaceMachine(m MachineFuncs) error {
 		return errors.New("its state machines differ in their extensions")
 	}
 	m.Errors = r.machine.Errors // they are among the settings
-	r.machine = m.guarded()
+	r.machine = m.guarded().behind(&r.Gate)
 	if r.applier != nil {
 		r.applier.machine = r.machine
 	}

@@ -35,6 +35,7 @@ type Replica struct {
 	share    *share // nil without a host; the turns own what it points to
 
 	Inbox Inbox
+	Gate  Gate
 
 	state     replicaState
 	tasks     tasks
@@ -163,9 +164,10 @@ type diskState struct {
 // New returns a replica without a disk. Start gives it one.
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
-		settings: settings, machine: machine.guarded(), env: env, lacksChecker: machine.CheckBackup == nil && !settings.Witness,
+		settings: settings, env: env, lacksChecker: machine.CheckBackup == nil && !settings.Witness,
 		last: proto.Status{ID: settings.Core.ID},
 	}
+	r.machine, r.Gate.left.L = machine.guarded().behind(&r.Gate), &r.Gate.mu
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)
 	if b := settings.Budgets; b != nil {
 		r.share, r.Inbox.proposed.Pool, r.Inbox.received.Pool = newShare(b, env.Wake, settings.PinLog), &b.Proposals, &b.Received

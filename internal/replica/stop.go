@@ -54,12 +54,14 @@ func (r *Replica) Stop(cause error) {
 		reason += ": " + cause.Error()
 	}
 	r.ShowInactive(r.finalStatus(cause), proto.CauseStopped, reason)
+	stopped := proto.StoppedError(r.ID(), cause)
 	r.mu.Lock()
 	r.cause = cause
+	r.Gate.stop(stopped) // at the same moment, so that no reader succeeds once the cause can be seen
 	r.mu.Unlock()
 	r.state = stateStopped
 	r.env.PublishLeadership(Leadership{Term: r.LastStatus().Term})
-	left := r.Inbox.close(proto.StoppedError(r.ID(), cause))
+	left := r.Inbox.close(stopped)
 	if wasServing {
 		r.endWork(cause) // first, because these requests came before those in the inbox
 	}

@@ -80,3 +80,22 @@ func TestOnlyGroupsWithLeasesReadWhileTheirHostIsCutOff(t *testing.T) {
 		})
 	})
 }
+
+func TestReplicaIsNotDeletedUnderAView(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.found(2)
+		n, deleted := f.node("c", 1), make(chan error, 1)
+		err := n.View(f.context(), raft.ReadOptions{Retry: true}, func(ctx context.Context) error {
+			require.ErrorContains(t, n.Stop(ctx), "still stopping")
+			go func() { deleted <- f.host("c").Delete(f.context(), 1) }()
+			_, err := f.node("c", 2).Execute(f.context(), []byte("in another group"))
+			require.NoError(t, err)
+			time.Sleep(electionTimeout)
+			require.Empty(t, deleted)
+			return nil
+		})
+		require.ErrorIs(t, err, raft.ErrStopped)
+		require.NoError(t, <-deleted)
+	})
+}
