@@ -160,9 +160,10 @@ type counterLoad struct {
 	executed atomic.Int64 // of these, increments that had certainly been executed
 	reads    atomic.Int64
 
-	mu   sync.Mutex // guards what follows
-	seen counterValue
-	sums []int64 // the answers to all increments
+	mu      sync.Mutex // guards what follows
+	seen    counterValue
+	sums    []int64       // the answers to all increments
+	slowest time.Duration // of an increment, with its retries
 }
 
 // counterValue is a lower bound of the counter at an index.
@@ -171,10 +172,10 @@ type counterValue struct {
 	index raft.Index
 }
 
-func startCounting(t *testing.T, members []member) *counterLoad {
+func startCounting(t *testing.T, members []member, more ...func(*http.Client)) *counterLoad {
 	c := &counterLoad{members: members, stop: make(chan struct{}), failed: make(chan error, countingClients+countingReaders)}
 	run := func(name string, client func(*http.Client) error) {
-		curl := shortTimeoutClient(t)
+		curl := shortTimeoutClient(t, more...)
 		c.running.Go(func() {
 			if err := client(curl); err != nil {
 				c.failed <- fmt.Errorf("%s: %w", name, err)
@@ -191,8 +192,8 @@ func startCounting(t *testing.T, members []member) *counterLoad {
 	return c
 }
 
-func shortTimeoutClient(t *testing.T) *http.Client {
-	return client(t, func(c *http.Client) { c.Timeout = shortTimeout })
+func shortTimeoutClient(t *testing.T, more ...func(*http.Client)) *http.Client {
+	return client(t, append(more, func(c *http.Client) { c.Timeout = shortTimeout })...)
 }
 
 // halt stops the clients, once their last increments have a final response.
@@ -314,6 +315,7 @@ func (c *counterLoad) count(curl *http.Client) error {
 	}
 	var last counterValue
 	for number := 1; c.awaitTurn(); number++ {
+		began := time.Now()
 		r, err := c.increment(curl, fmt.Sprint(session, "-", number))
 		if err != nil {
 			return err
@@ -327,7 +329,7 @@ func (c *counterLoad) count(curl *http.Client) error {
 		}
 		last = answer
 		c.mu.Lock()
-		c.sums = append(c.sums, answer.sum)
+		c.sums, c.slowest = append(c.sums, answer.sum), max(c.slowest, time.Since(began))
 		c.mu.Unlock()
 	}
 	return nil

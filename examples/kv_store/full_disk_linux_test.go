@@ -21,7 +21,7 @@ const (
 	volumeBytes = 8 << 20
 	bulkBytes   = 16 << 10 // of each value that makes the state large
 
-	// hasNamespaces is the environment variable of a test binary that may mount file systems.
+	// hasNamespaces is the environment variable of a test binary that runInNamespaces has started.
 	hasNamespaces = "KV_STORE_HAS_NAMESPACES"
 )
 
@@ -30,7 +30,7 @@ const (
 func TestProcessesOutliveFullDisks(t *testing.T) {
 	skipUnlessRequested(t)
 	if os.Getenv(hasNamespaces) == "" {
-		runInNamespaces(t)
+		runInNamespaces(t, syscall.CLONE_NEWNS)
 		return
 	}
 	c := startOnSmallDisks(t)
@@ -91,12 +91,12 @@ func TestProcessesOutliveFullDisks(t *testing.T) {
 	t.Log(load.summary())
 }
 
-// runInNamespaces runs the calling test in a process that may mount file systems, which only it and its children see.
-func runInNamespaces(t *testing.T) {
-	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m")
+// runInNamespaces runs the calling test in a process that is root in namespaces of its own, such as one for mounts.
+func runInNamespaces(t *testing.T, kinds uintptr, flags ...string) {
+	child := exec.Command(os.Args[0], append(flags, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m")...)
 	child.Env = append(os.Environ(), hasNamespaces+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
+		Cloneflags:  syscall.CLONE_NEWUSER | kinds,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
