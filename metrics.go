@@ -55,7 +55,7 @@ type Metrics struct {
 	PeerErrors map[NodeID]uint64 `json:"peer_errors"` // failed requests to each member
 
 	// CertificateExpiry is when the first of the certificates expires that a [TCPTransport] presents, intermediate ones
-	// included. It is zero without TLS.
+	// included. It is zero without [WithTLS] or [WithCurrentTLS], because those of [WithKey] never expire.
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
 }
 

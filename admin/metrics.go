@@ -73,7 +73,7 @@ func (e *exposition) leadership(s raft.Status, m raft.Metrics) {
 }
 
 func (e *exposition) certificate(m raft.Metrics) {
-	e.gauge("raft_certificate_expiry_timestamp_seconds", "When the first of the certificates expires that the node presents to its peers, absent without TLS.")
+	e.gauge("raft_certificate_expiry_timestamp_seconds", "When the first of the certificates expires that the node presents to its peers, absent with a key or without TLS.")
 	if !m.CertificateExpiry.IsZero() {
 		e.add(m.CertificateExpiry.Unix())
 	}
