@@ -116,7 +116,7 @@ func Open(settings Settings, env Env) (*Host, error) {
 		tenants: map[proto.GroupID]*Tenant{}, refusals: map[proto.GroupID]error{}, missed: map[proto.GroupID]time.Duration{},
 		heldBy: map[proto.GroupID][]proto.NodeID{}, outdated: map[proto.GroupID]identity{}, outdatedBy: "the host detected that before its last start",
 		pulses: pulses{
-			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}, settings.Random),
+			exchange: pulse.New(pulse.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout, MaxGroups: settings.MaxGroups}, settings.Random),
 			prober:   reach.New(reach.Settings{HeartbeatInterval: settings.HeartbeatInterval, ElectionTimeout: settings.ElectionTimeout}),
 			rolls:    map[proto.NodeID]*roll{}, lost: map[proto.NodeID]bool{}, shared: map[proto.NodeID]int{},
 		},

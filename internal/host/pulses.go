@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -46,6 +47,8 @@ func (h *Host) Pulse() (alarm time.Duration) {
 			p.hasOtherPeers, p.sharing = false, proto.SortedKeys(p.shared)
 			p.exchange.SetPeers(proto.SortedKeys(p.shared))
 			p.prober.SetPeers(now, proto.SortedKeys(p.shared))
+			maps.DeleteFunc(p.rolls, func(peer proto.NodeID, _ *roll) bool { return p.shared[peer] == 0 })
+			maps.DeleteFunc(p.lost, func(peer proto.NodeID, _ bool) bool { return p.shared[peer] == 0 })
 		}
 		sharing, isRunning = p.sharing, true
 		p.stall.sample(now, &h.writer, h.settings.ElectionTimeout)

@@ -29,7 +29,7 @@ func (t *Tenant) AwaitsUpdate(peer proto.NodeID) bool {
 // compareRosters renews the findings of all tenants, and tells the replicas of other clusters.
 func (h *Host) compareRosters() {
 	r := &h.rosters
-	others, failures := r.compare(h.settings.ID)
+	others, failures := r.compare(h.settings.ID, h.groups())
 	for _, t := range h.Tenants() {
 		found := rosterFindings{otherClusters: others[t.Group], isPoisoned: len(failures[t.Group]) > 0 && t.isPoisonedBy(failures[t.Group])}
 		for _, id := range proto.SortedKeys(failures[t.Group]) {
@@ -54,11 +54,11 @@ func (h *Host) compareRosters() {
 }
 
 // compare returns the hosts that serve another cluster under the number of a group, and the failures of each group's replicas
-// by host.
-func (r *rosters) compare(self proto.NodeID) (others map[proto.GroupID][]proto.NodeID, failures map[proto.GroupID]map[proto.NodeID]proto.Failure) {
+// by host. It leaves out the failures of groups that this host does not have.
+func (r *rosters) compare(self proto.NodeID, groups []proto.GroupID) (others map[proto.GroupID][]proto.NodeID, failures map[proto.GroupID]map[proto.NodeID]proto.Failure) {
 	others, failures = map[proto.GroupID][]proto.NodeID{}, map[proto.GroupID]map[proto.NodeID]proto.Failure{}
 	note := func(id proto.NodeID, e proto.RosterEntry) {
-		if e.Failure != proto.NotFailed {
+		if e.Failure != proto.NotFailed && isAmong(groups, e.Group) {
 			if failures[e.Group] == nil {
 				failures[e.Group] = map[proto.NodeID]proto.Failure{}
 			}

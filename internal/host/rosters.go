@@ -147,10 +147,11 @@ func (r *rosters) compose(p *peerRoster) []byte {
 }
 
 // absorb takes over the roster of a peer, in a call or in an answer. mu is held.
-func (h *Host) absorb(p *peerRoster, m proto.Roster) {
+func (h *Host) absorb(p *peerRoster, m proto.Roster, room rosterRoom) {
 	p.known, p.isRefused, p.validUntil = m.Known, false, h.env.Now()+3*rosterInterval*h.settings.ElectionTimeout
 	if m.HasEntries && m.Version != p.version {
-		p.entries, p.version, h.rosters.isChanged = m.Entries, m.Version, true
+		p.entries = nil
+		p.entries, p.version, h.rosters.isChanged = room.fit(m.Entries, h.rosters.held()), m.Version, true
 	}
 }
 
@@ -163,11 +164,12 @@ func (h *Host) sendRoster(request *proto.ForwardRequest) {
 		if isAnswered {
 			err = m.Unmarshal(answer.Payload)
 		}
+		room := h.roomFor(request.To, m)
 		r.mu.Lock()
 		p := r.peer(request.To)
 		p.isAsked, p.isRefused, p.askAt = false, true, h.env.Now()+rosterInterval*timeout
 		if err == nil {
-			h.absorb(p, m)
+			h.absorb(p, m, room)
 		} else if isAnswered || takesNoPulses(err) {
 			p.askAt += rosterBackOff * timeout
 		}
@@ -185,6 +187,7 @@ func (h *Host) answerRoster(request *proto.ForwardRequest) (proto.PeerResponse, 
 	if err := m.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
+	room := h.roomFor(from, m)
 	defer h.env.WakePulser()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -192,9 +195,6 @@ func (h *Host) answerRoster(request *proto.ForwardRequest) (proto.PeerResponse, 
 		return nil, fmt.Errorf("%w: host %s keeps the rosters of %d others", proto.ErrOverloaded, id, maxRosters)
 	}
 	p := r.peer(from)
-	h.absorb(p, m)
+	h.absorb(p, m, room)
 	return &proto.ForwardResponse{Payload: r.compose(p)}, nil
 }
-
-// maxRosters bounds the peers whose rosters a host takes.
-const maxRosters = 1024

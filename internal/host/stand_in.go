@@ -51,6 +51,9 @@ func (h *Host) groupsWith(peer proto.NodeID) (groups []proto.GroupID) {
 	return groups
 }
 
+// maxHolders bounds the peers that a host remembers for a group that it lacks. One is enough to keep it from bootstrapping that.
+const maxHolders = 16
+
 // noteGroupsOn records that a peer counts this host as a member of groups.
 func (h *Host) noteGroupsOn(peer proto.NodeID, groups []proto.GroupID) {
 	for _, group := range groups {
@@ -61,7 +64,7 @@ func (h *Host) noteGroupsOn(peer proto.NodeID, groups []proto.GroupID) {
 		known := h.heldBy[group]
 		if t := h.tenants[group]; t != nil && t.state == serving {
 			t.replica.GroupSeen(peer)
-		} else if !slices.Contains(known, peer) && len(known) < proto.MaxContacts && (known != nil || len(h.heldBy) < h.settings.MaxGroups) {
+		} else if !slices.Contains(known, peer) && len(known) < maxHolders && (known != nil || len(h.heldBy) < h.settings.MaxGroups) {
 			h.heldBy[group] = append(known, peer)
 		}
 		h.mu.Unlock()

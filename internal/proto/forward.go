@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/raft/raft/internal/wire"
 )
@@ -86,9 +87,12 @@ func ForwardedOutcome(r *ForwardResponse, from NodeID) (Result, error) {
 	case CodeConfigurationMismatch:
 		return Result{}, &ConfigurationMismatchError{Have: r.Index}
 	}
-	var err error = &RemoteError{Peer: from, Code: r.Code, Message: r.Message}
+	var err error = &RemoteError{Peer: from, Code: r.Code, Message: strings.Clone(wire.Clip(r.Message, maxRefusalBytes))}
 	if r.DiskFull && r.Code == CodeNotAccepted {
 		err = WithSentinel(err, ErrDiskFull)
 	}
 	return Result{}, err
 }
+
+// maxRefusalBytes bounds the text of a peer's refusal, which statuses and procedures keep.
+const maxRefusalBytes = 4 << 10

@@ -3,6 +3,7 @@ package raft
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/raft/raft/internal/wire"
 )
@@ -30,7 +31,7 @@ type Roster struct {
 	Version uint64 // of the sender's entries; never 0
 	Known   uint64 // the version of the receiver's entries that the sender has; 0: none
 
-	Entries    []RosterEntry // sorted by group
+	Entries    []RosterEntry // sorted by group, each once
 	HasEntries bool          // false if the receiver is known to have them
 }
 
@@ -56,11 +57,16 @@ func (r *Roster) Unmarshal(data []byte) error {
 	*r = Roster{Version: reader.Uint(), Known: reader.Uint(), HasEntries: reader.Bool()}
 	entries, get := reader.Bytes(), binary.BigEndian
 	reader.Skip(fields - 4)
+	r.Entries = slices.Grow(r.Entries, len(entries)/rosterEntryBytes)
 	for ; len(entries) >= rosterEntryBytes; entries = entries[rosterEntryBytes:] {
-		r.Entries = append(r.Entries, RosterEntry{GroupID(get.Uint64(entries)), get.Uint64(entries[8:]), get.Uint64(entries[16:]), Failure(entries[24])})
+		e := RosterEntry{GroupID(get.Uint64(entries)), get.Uint64(entries[8:]), get.Uint64(entries[16:]), Failure(entries[24])}
+		if n := len(r.Entries); n > 0 && e.Group <= r.Entries[n-1].Group {
+			break
+		}
+		r.Entries = append(r.Entries, e)
 	}
 	if fields < 4 || len(entries) > 0 {
-		reader.Fail("not a list of groups")
+		reader.Fail("not a sorted list of groups")
 	}
 	if reader.Err() != nil {
 		return fmt.Errorf("%w: roster: %w", ErrInvalidMessage, reader.Err())

@@ -39,3 +39,15 @@ func TestNodeThatMayAskToJoinKnowsItsPeers(t *testing.T) {
 		require.Equal(t, want, a.Update(View{Configurations: logged, MayAskToJoin: mayAsk}))
 	}
 }
+
+func TestStrangersThatClaimToLeadAreForgotten(t *testing.T) {
+	a := New(nil, false)
+	for _, stranger := range []proto.NodeID{"x", "y", "z"} {
+		for _, id := range []proto.NodeID{stranger, "last"} {
+			a.RecordNewLeader(id, "address")
+			a.RecordAdvertised(id, "address")
+		}
+		a.Update(View{Configurations: []proto.Configuration{{}}})
+	}
+	require.Equal(t, map[proto.NodeID]string{"last": "address"}, a.advertised)
+}

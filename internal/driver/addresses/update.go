@@ -47,11 +47,11 @@ func (a *Book) Update(v View) map[proto.NodeID]string {
 	for _, m := range v.Newcomers {
 		book[m.ID] = m.Address
 	}
+	defer a.forgetUnused() // also if the book is the same, because strangers may have come and gone since the last one
 	if maps.Equal(a.current, book) {
 		return nil
 	}
 	a.current, a.moved = book, a.moved || len(a.inUse) > 0
-	a.forgetUnused()
 	return book
 }
 

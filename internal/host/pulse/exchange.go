@@ -33,6 +33,7 @@ type Exchange struct {
 // Settings are those of the host.
 type Settings struct {
 	HeartbeatInterval, ElectionTimeout time.Duration
+	MaxGroups                          int
 }
 
 // Period is the time between the pulses of a link without notices: a whole number of heartbeat intervals, and one with

@@ -127,10 +127,10 @@ func TestCallToAForgottenPeerEndsNoLaterCall(t *testing.T) {
 func TestIdlePulsesKeepToTheHeartbeats(t *testing.T) {
 	const ms = time.Millisecond
 	for s, period := range map[Settings]time.Duration{
-		{100 * ms, 200 * ms}:  100 * ms,
-		{100 * ms, 500 * ms}:  100 * ms, // the defaults
-		{100 * ms, 900 * ms}:  200 * ms,
-		{100 * ms, 1000 * ms}: 300 * ms,
+		{100 * ms, 200 * ms, 0}:  100 * ms,
+		{100 * ms, 500 * ms, 0}:  100 * ms, // the defaults
+		{100 * ms, 900 * ms, 0}:  200 * ms,
+		{100 * ms, 1000 * ms, 0}: 300 * ms,
 	} {
 		p := &pair{t: t, a: New(s, 100), b: New(s, 200)}
 		p.a.SetPeers([]proto.NodeID{"b"})
@@ -146,7 +146,7 @@ func TestIdlePulsesKeepToTheHeartbeats(t *testing.T) {
 }
 
 func TestPulsesFollowTheShorterElectionTimeout(t *testing.T) {
-	p := &pair{t: t, a: New(Settings{time.Second, 40 * time.Second}, 100), b: New(settings, 200)}
+	p := &pair{t: t, a: New(Settings{time.Second, 40 * time.Second, 0}, 100), b: New(settings, 200)}
 	p.a.SetPeers([]proto.NodeID{"b"})
 	a, _ := p.complete(p.nextCall())
 	require.True(t, a.NeedsTick)
@@ -158,4 +158,17 @@ func TestPulsesFollowTheShorterElectionTimeout(t *testing.T) {
 	p.b.settings = p.a.settings
 	p.complete(p.nextCall())
 	require.Equal(t, p.a.settings.Period(), p.a.outboundTo("b").period)
+}
+
+func TestAnswersToStrangersAreBounded(t *testing.T) {
+	p := newSleepingPair(t)
+	for range 50 {
+		link := p.b.Receive(p.now, "stranger", proto.Pulse{}).Link
+		for group := range proto.GroupID(proto.MaxNotices) {
+			p.b.Send(proto.RoutedNotice{Peer: "stranger", Link: link, Group: group})
+		}
+	}
+	p.tick()
+	require.Len(t, p.b.Links().In, 1+noticesPerGroup)
+	require.True(t, p.b.HasFollowersOn("a", p.link), "an older link stays")
 }

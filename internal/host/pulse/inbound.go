@@ -73,11 +73,20 @@ func (x *Exchange) askingSince(now time.Duration, peer proto.NodeID) time.Durati
 	return now
 }
 
+// noticesPerGroup bounds the notices on all inbound links together. A follower answers every offer, even that of a stranger,
+// but only the few hosts that have led its group lately have a reason to make one.
+const noticesPerGroup = 4
+
+// tickInbound ends the silent links, and the newest of those whose notices exceed the bound.
 func (x *Exchange) tickInbound(now time.Duration) {
+	held := 0
 	x.in = slices.DeleteFunc(x.in, func(i inbound) bool {
-		ends := x.mustEnd(now, i.Link)
+		notices := len(i.mail.order) + len(i.answer.Notices)
+		ends := (held+notices)/noticesPerGroup > max(x.settings.MaxGroups, proto.MaxNotices) || x.mustEnd(now, i.Link)
 		if ends {
 			x.wakeSleepers(&i.mail)
+		} else {
+			held += notices
 		}
 		return ends
 	})
