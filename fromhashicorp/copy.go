@@ -106,7 +106,7 @@ func copyFiles(dir string, files ...string) error {
 		if err != nil {
 			return err
 		}
-		to, err := os.Create(filepath.Join(dir, filepath.Base(file)))
+		to, err := os.OpenFile(filepath.Join(dir, filepath.Base(file)), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 		if err == nil {
 			_, err = io.Copy(to, from)
 			err = errors.Join(err, to.Close())

@@ -67,7 +67,7 @@ func followLinks(name string) (string, error) {
 	return "", fmt.Errorf("%s: too many symbolic links", name)
 }
 
-// replaceFile writes a file that only its owner can read, and gives it the name once it is complete.
+// replaceFile writes a private file, and gives it the name once it is complete.
 func (t *tool) replaceFile(name string, write func(io.Writer) error) error {
 	name, err := followLinks(name)
 	if err != nil {

@@ -2,19 +2,13 @@ package vfs
 
 import "os"
 
-// OSForBackups is like [OS]. Only their owner can read the files that it creates, and it opens other files only for reading.
-func OSForBackups() FS { return privateFS{OS()} }
+// OSForBackups is like [OS], and opens existing files only for reading.
+func OSForBackups() FS { return backupFS{OS()} }
 
-type privateFS struct{ FS }
+type backupFS struct{ FS }
 
-func (privateFS) Create(name string) (File, error) {
-	return openPrivate(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
-}
-
-func (privateFS) Open(name string) (File, error) { return openPrivate(name, os.O_RDONLY) }
-
-func openPrivate(name string, flag int) (File, error) {
-	file, err := os.OpenFile(name, flag, 0o600)
+func (backupFS) Open(name string) (File, error) {
+	file, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}

@@ -17,9 +17,12 @@ type flock struct{ *os.File }
 // lock locks a file, and creates it unless flag says otherwise. Readers share the lock, because NFS
 // allows no exclusive lock on a file that is not open for writing.
 func lock(name string, flag int) (io.Closer, error) {
-	file, err := os.OpenFile(name, flag, 0o666)
+	file, err := openFile(name, flag)
 	if err != nil {
 		return nil, err
+	}
+	if flag&os.O_CREATE != 0 { // whoever can open it can keep the node from starting
+		setAccess(file, true)
 	}
 	how := syscall.LOCK_EX
 	if flag == os.O_RDONLY {

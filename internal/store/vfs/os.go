@@ -14,6 +14,12 @@ import (
 // LockName is the file inside a directory that Lock holds. Only [RemoveLock] removes it.
 const LockName = "LOCK"
 
+// The modes with which everything is created. access_unix.go has the rule by which a group gets access too.
+const (
+	privateDir  = 0o700
+	privateFile = 0o600
+)
+
 // OS returns the file system of this machine. Its errors are *os.PathError or,
 // for Rename, *os.LinkError.
 //
@@ -63,7 +69,7 @@ func (f *osFS) MkdirAll(dir string) error {
 	if err := syncDir(parent); err != nil {
 		return err // fail before creating a directory whose name cannot be made durable
 	}
-	if err := os.Mkdir(dir, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := makeDir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return syncDir(parent)
@@ -81,21 +87,24 @@ func syncExistingDir(dir string) error {
 }
 
 func (f *osFS) Create(name string) (File, error) {
-	return openOS(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+	return f.open(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
 }
 
 func (f *osFS) Open(name string) (File, error) {
-	file, err := openOS(name, os.O_RDWR)
+	file, err := f.open(name, os.O_RDWR)
 	if f.tolerates(err) {
-		return openOS(name, os.O_RDONLY)
+		return f.open(name, os.O_RDONLY)
 	}
 	return file, err
 }
 
-func openOS(name string, flag int) (File, error) {
+func (f *osFS) open(name string, flag int) (File, error) {
 	file, err := openFile(filepath.FromSlash(name), flag)
 	if err != nil {
 		return nil, err
+	}
+	if isNew := flag&os.O_CREATE != 0; isNew || !f.forReading {
+		setAccess(file, isNew)
 	}
 	return newOSFile(file), nil
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-func openFile(name string, flag int) (*os.File, error) { return os.OpenFile(name, flag, 0o666) }
+func openFile(name string, flag int) (*os.File, error) { return os.OpenFile(name, flag, privateFile) }
 
 func rename(from, to string) error { return os.Rename(from, to) }
 

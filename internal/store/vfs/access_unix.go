@@ -1,0 +1,79 @@
+//go:build unix
+
+package vfs
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// Who may use the files and directories of the library. They are for their owner, and for the group with which an operator
+// has shared the directory around them, as far as that grants. Others get nothing. A new directory passes the grant on.
+//
+// A failure to share is no error: the file stays private, or its file system has no modes.
+
+// sharing is what a directory grants its group.
+type sharing struct {
+	group int
+	mode  fs.FileMode // the bits of the group, and ModeSetgid; 0: it is not shared
+}
+
+// sharingAround returns that of the directory which holds a name. One that treats its group like everybody, as 0755 and 1777 do,
+// has not chosen a group, unless it has the setgid bit. Kubernetes sets that bit on the volumes of an fsGroup.
+func sharingAround(name string) sharing {
+	info, err := os.Stat(filepath.Dir(name))
+	if err != nil {
+		return sharing{}
+	}
+	mode := info.Mode()
+	if group, others := mode>>3&7, mode&7; group&^others == 0 && mode&fs.ModeSetgid == 0 {
+		return sharing{}
+	}
+	return sharing{group: int(info.Sys().(*syscall.Stat_t).Gid), mode: mode & (0o070 | fs.ModeSetgid)}
+}
+
+// setAccess applies the rule to a file that was just created, or that an earlier release has left open to others. The log
+// reuses its files, so those would otherwise stay open for ever.
+func setAccess(file *os.File, isNew bool) {
+	info, err := file.Stat()
+	if err != nil || !isNew && info.Mode()&0o007 == 0 {
+		return
+	}
+	if named, err := os.Lstat(file.Name()); err != nil || !os.SameFile(named, info) { // a link may lead to anybody's file
+		return
+	}
+	mode := info.Mode() & privateFile
+	if s := sharingAround(file.Name()); s.mode&0o060 != 0 && file.Chown(-1, s.group) == nil {
+		mode |= s.mode & 0o060
+	}
+	if mode != info.Mode() {
+		_ = file.Chmod(mode)
+	}
+}
+
+// makeDir creates one directory.
+func makeDir(dir string) error {
+	s := sharingAround(dir)
+	if s.mode&fs.ModeSetgid != 0 && !isInGroup(s.group) { // it inherits the group, and a chmod would clear the bit that passes that on
+		return os.Mkdir(dir, privateDir|s.mode.Perm())
+	}
+	if err := os.Mkdir(dir, privateDir); err != nil || s.mode == 0 {
+		return err
+	}
+	// Not by name, because a member of the group may have put a link in its place.
+	if made, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_DIRECTORY, 0); err == nil {
+		if made.Chown(-1, s.group) == nil {
+			_ = made.Chmod(privateDir | s.mode)
+		}
+		_ = made.Close() // nothing was written
+	}
+	return nil
+}
+
+func isInGroup(group int) bool {
+	groups, _ := os.Getgroups()
+	return os.Geteuid() == 0 || os.Getegid() == group || slices.Contains(groups, group)
+}
