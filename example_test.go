@@ -174,25 +174,6 @@ func start(ctx context.Context, id raft.NodeID) (*raft.Node, error) {
 	return node, nil
 }
 
-// submit proposes a command to a node of this process, and waits for a leader if
-// there is none.
-func submit(ctx context.Context, node *raft.Node, command string) (raft.Result, error) {
-	for {
-		result, err := node.Propose(ctx, []byte(command))
-		var notLeader *raft.NotLeaderError
-		if !errors.As(err, &notLeader) || notLeader.Leader != "" {
-			return result, err // done, or for the process of notLeader.Leader
-		}
-		watch, cancel := context.WithCancel(ctx)
-		for leadership := range node.WatchLeader(watch) {
-			if leadership.Leader != "" {
-				break
-			}
-		}
-		cancel()
-	}
-}
-
 // Three members that talk over TCP, here in one process. Each usually has its own.
 func ExampleNewTCPTransport() {
 	defer inTemporaryDirectory()() // which gets the data
@@ -207,12 +188,7 @@ func ExampleNewTCPTransport() {
 		nodes[id] = node
 	}
 
-	// Ask any node, and go where it points to.
-	result, err := submit(ctx, nodes["node1"], "42")
-	var notLeader *raft.NotLeaderError
-	for errors.As(err, &notLeader) && notLeader.Leader != "" {
-		result, err = submit(ctx, nodes[notLeader.Leader], "42")
-	}
+	result, err := nodes["node1"].Execute(ctx, []byte("42")) // on any of them
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -261,7 +237,7 @@ func ExampleConfig_restart() {
 			log.Fatal(err)
 		}
 		go node.Run(ctx)
-		result, err := submit(ctx, node, "21")
+		result, err := node.Execute(ctx, []byte("21"))
 		fmt.Printf("the sum is %s, %v\n", result.Response, err)
 		if err := node.Stop(ctx); err != nil {
 			log.Fatal(err)
@@ -314,11 +290,11 @@ func ExampleNode() {
 	go func() { stopped <- node.Run(ctx) }()
 
 	for _, command := range []string{"1", "2", "3"} {
-		result, err := submit(ctx, node, command)
+		result, err := node.Execute(ctx, []byte(command))
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Printf("entry %d: the sum is %s\n", result.Index, result.Response)
+		fmt.Printf("the sum is %s\n", result.Response)
 	}
 
 	if err := node.Stop(ctx); err != nil {
@@ -326,9 +302,9 @@ func ExampleNode() {
 	}
 	fmt.Println("Run returned", <-stopped)
 	// Output:
-	// entry 3: the sum is 1
-	// entry 4: the sum is 3
-	// entry 5: the sum is 6
+	// the sum is 1
+	// the sum is 3
+	// the sum is 6
 	// Run returned <nil>
 }
 
@@ -538,8 +514,65 @@ func ExampleNode_Propose() {
 	// not in the log, safe to propose again: raft: node stopped: solo
 }
 
-// A client that may retry without fear: in a session each command is executed once, whatever
-// happens to leaders and answers meanwhile.
+// Execute retries by itself, and its error says whether the command was executed.
+func ExampleNode_Execute() {
+	node := startSolo(new(counter))
+	ctx := context.Background()
+	execute := func(command string) {
+		result, err := node.Execute(ctx, []byte(command))
+		switch {
+		case err == nil:
+			fmt.Printf("executed: %s\n", result.Response)
+		case errors.As(err, new(*raft.ApplyError)):
+			fmt.Println("executed, and refused by the state machine")
+		case errors.Is(err, raft.ErrNotAccepted):
+			fmt.Println("not executed")
+		default:
+			fmt.Println("it may have been executed:", err)
+		}
+	}
+	execute("42")
+	execute("many")
+	node.Stop(ctx)
+	execute("1")
+	// Output:
+	// executed: 42
+	// executed, and refused by the state machine
+	// not executed
+}
+
+// sharedCounter is a counter that other goroutines read.
+type sharedCounter struct {
+	mu sync.Mutex
+	counter
+}
+
+func (c *sharedCounter) Apply(command []byte) ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counter.Apply(command)
+}
+
+// The function sees every earlier write. It locks against Apply, and View keeps Restore away.
+func ExampleNode_View() {
+	state := new(sharedCounter)
+	node, ctx := startSolo(state), context.Background()
+	if _, err := node.Execute(ctx, []byte("42")); err != nil {
+		log.Fatal(err)
+	}
+	var sum int
+	err := node.View(ctx, raft.ReadOptions{Retry: true}, func(context.Context) error {
+		state.mu.Lock() // as Apply does
+		defer state.mu.Unlock()
+		sum = state.sum
+		return nil
+	})
+	fmt.Println(sum, err)
+	node.Stop(ctx)
+	// Output: 42 <nil>
+}
+
+// A session of your own is not renewed: once it has ended, its commands are refused.
 func ExampleNode_OpenSession() {
 	node := startSolo(new(counter))
 	ctx := context.Background()

@@ -22,30 +22,25 @@
 //		return node, nil
 //	}
 //
-// A first program needs ten names:
+// A first program needs eight names:
 //
 //  1. [StateMachine] is your state, and how a command changes it.
-//  2. [NewConfig] names this node and the initial members.
-//  3. [NewTCPTransport] connects the members.
+//  2. [NewConfig] names this node and the initial members. Its settings are fit for production.
+//  3. [NewTCPTransport] connects the members. Beyond loopback it needs [WithKey].
 //  4. [NewNode] makes a node from these three.
-//  5. [Node.Start] runs the node in the background. [Node.Run] does the same and blocks.
-//  6. [Node.WaitForLeader] waits for the first election, which even a cluster of one needs.
-//  7. [Node.Propose] replicates a command, and returns the response of the state machine.
-//  8. [NotLeaderError] names the leader if another node leads. With Config.ForwardProposals the
-//     command is forwarded instead.
-//  9. [Node.ReadIndex] comes before a read of your state that must not be stale.
-//  10. [Node.Stop] hands leadership over and stops the node.
+//  5. [Node.Run] runs the node. [Node.Start] does the same in the background.
+//  6. [Node.Execute] runs a command from any member, and returns the response of the state machine.
+//  7. [Node.View] lets you read a state that has every earlier command.
+//  8. [Node.Stop] hands leadership over and stops the node.
 //
 // # Guarantees
 //
-//   - Every member applies the same commands in the same order, each of them once. If [Node.Propose] returned no
-//     error, or an [*ApplyError], its command is part of that order for good.
-//   - An error that matches [ErrNotAccepted] means that the command is not in the log and never will be. An error
-//     that matches [ErrOutcomeUnknown] means that this node does not know the outcome: call [Node.Resolve], or use
-//     a [Session], which retries a command and executes it once. No error matches both.
-//   - After [Node.ReadIndex], a read of the local state machine sees everything that was committed before the
-//     call.
-//   - A call that waits ends at the latest with its context, with the loss of leadership, or with the node.
+//   - Every member applies the same commands in the same order. [Node.Execute] adds its command to that order at
+//     most once, and for good if it returns no error or an [*ApplyError].
+//   - An error that matches [ErrNotAccepted] means that the command was not executed and never will be. An error
+//     that matches [ErrOutcomeUnknown] means that this node does not know. No error matches both.
+//   - By default, [Node.View] sees everything that was committed before the call.
+//   - A call that waits ends at the latest with its context or with the node.
 //   - A node stops if it cannot keep its votes and its log durable. The first failed write ends [Node.Run] with
 //     that error.
 //   - Damaged data is refused with a [*CorruptError] and left unchanged, unless Config.Repair lets the cluster
@@ -66,8 +61,9 @@
 // These are for special needs:
 //
 //   - large or stored states: [StreamingStateMachine], [DurableStateMachine], [BatchStateMachine]
-//   - retries that execute once: [Node.OpenSession], [Session], [Node.ProposeInSession]
-//   - reads that cost less: [Node.Read], [ReadOptions], [ReadLevel]
+//   - single attempts: [Node.Propose], [Node.ProposeAsync], [NotLeaderError], [Node.Resolve]
+//   - retries of clients in other processes: [Node.OpenSession], [Node.ProposeInSession]
+//   - reads that cost less: [ReadOptions], [ReadLevel], [Node.Read]
 //   - results, and work that only the leader does: Config.ApplyErrors, Result.Value, [Node.WhileLeading]
 //   - members: [Node.Found], [Node.EnsureMember], [Node.AddVoter], [Node.ChangeMembers], [Node.TransferLeadership], [Member]
 //   - a cheap third voter: Config.Witness

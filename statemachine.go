@@ -273,7 +273,7 @@ type BackupChecker interface {
 	CheckBackup(ctx context.Context, r io.Reader) (Index, error)
 }
 
-// Result is what [Node.Propose] returns for a command that was committed and applied.
+// Result is what [Node.Execute] and [Node.Propose] return for a command that was committed and applied.
 type Result struct {
 	Index    Index  // the index of its entry in the log
 	Term     Term   // the term of its entry

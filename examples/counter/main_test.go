@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -22,23 +23,23 @@ import (
 // of them restart.
 func TestProgram(t *testing.T) {
 	testenv.FullOnly(t, "builds and starts real processes")
+	if runtime.GOOS == "windows" {
+		t.Skip("no process can send another an interrupt")
+	}
 	program, dir := build(t), t.TempDir()
 	members := make([]*process, 3)
 	for _, numbers := range [][]string{{"5", "6"}, {"0"}} {
 		for i := range members {
 			members[i] = start(t, dir, program, fmt.Sprintf("node%d", i+1))
 		}
-		for _, m := range members {
-			require.Equal(t, "waiting for a second member", m.line(t))
-			require.Equal(t, "ready: type numbers", m.line(t))
-		}
 		var last string
 		for i, number := range numbers {
 			last = members[i].add(t, number)
 		}
-		require.Equal(t, "sum: 11", last)
+		require.Equal(t, "sum: 11, error: <nil>", last)
+		require.Contains(t, members[2].add(t, "many"), "sum: 11, error: raft: command")
 		for _, m := range members {
-			require.NoError(t, m.input.Close())
+			require.NoError(t, m.Process.Signal(os.Interrupt))
 			require.NoError(t, m.Wait())
 		}
 	}

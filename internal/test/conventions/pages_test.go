@@ -43,6 +43,7 @@ func TestReadmeShowsAProgram(t *testing.T) {
 	block := goBlock.FindStringSubmatch(read(t, "README.md"))
 	require.NotNil(t, block)
 	require.Equal(t, read(t, "examples/counter/main.go"), block[1])
+	require.Less(t, strings.Count(block[1], "\n"), 50, "lines")
 }
 
 // checkShown checks that code is part of the examples, at any indentation.
