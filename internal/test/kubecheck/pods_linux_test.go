@@ -115,7 +115,8 @@ func (p *pods) awaitServing(i int) {
 func request(method, url, token, body string) (answer string, ok bool) {
 	r, _ := http.NewRequest(method, url, strings.NewReader(body))
 	r.SetBasicAuth("", token)
-	response, err := (&http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
+	keepToken := func(next *http.Request, _ []*http.Request) error { next.Header = r.Header; return nil }
+	response, err := (&http.Client{Timeout: 10 * time.Second, CheckRedirect: keepToken, Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
 	if err != nil {
 		return "", false
 	}

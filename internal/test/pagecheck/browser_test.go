@@ -93,7 +93,7 @@ func (b *tab) observe(event any) {
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
 		b.requests++
-		if url := e.Request.URL; !strings.HasPrefix(url, b.address) && !strings.HasPrefix(url, "data:") {
+		if url := strings.Replace(e.Request.URL, "me:secret@", "", 1); !strings.HasPrefix(url, b.address) && !strings.HasPrefix(url, "data:") {
 			b.problems = append(b.problems, "request to "+url)
 		}
 	case *page.EventJavascriptDialogOpening:
