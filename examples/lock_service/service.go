@@ -11,22 +11,16 @@ import (
 
 // configure sets what the service needs on every member.
 func configure(config *raft.Config) {
-	config.ForwardProposals = true
 	config.ApplyErrors = []error{errHeld, errNotHeld, errInvalid}
 }
 
 // service offers locks on one member, to any number of goroutines.
 type service struct {
-	node    *raft.Node
-	table   *table
-	session chan *raft.Session // holds one, nil at first; unlike a mutex, it lets a wait end with its context
+	node  *raft.Node
+	table *table
 }
 
-func newService(node *raft.Node, t *table) *service {
-	s := &service{node: node, table: t, session: make(chan *raft.Session, 1)}
-	s.session <- nil
-	return s
-}
+func newService(node *raft.Node, t *table) *service { return &service{node: node, table: t} }
 
 // A lease is a lock as its holder sees it. Unless it is released, nobody else gets the lock before Until, as long
 // as clocks run at the same rate. A holder may pause for longer, so what the lock guards must check Token.
@@ -83,36 +77,15 @@ func (s *service) Holder(ctx context.Context, name string) (lock, error) {
 	return l, nil
 }
 
-// propose has a command executed at most once. It replaces an expired session.
+// propose has a command executed at most once.
 func (s *service) propose(ctx context.Context, c command) (l lock, err error) {
 	if !c.valid() {
 		return l, errInvalid
 	}
 	data, _ := json.Marshal(c)
-	for session := (*raft.Session)(nil); ; {
-		if session, err = s.sessionOtherThan(ctx, session); err != nil {
-			return l, err
-		}
-		result, err := session.Propose(ctx, data)
-		if err == nil {
-			err = json.Unmarshal(result.Response, &l)
-		}
-		if !errors.Is(err, raft.ErrSessionExpired) || !errors.Is(err, raft.ErrNotAccepted) {
-			return l, err
-		}
+	result, err := s.node.Execute(ctx, data)
+	if err == nil {
+		err = json.Unmarshal(result.Response, &l)
 	}
-}
-
-// sessionOtherThan returns the shared session. It opens one if there is none, or only the expired one.
-func (s *service) sessionOtherThan(ctx context.Context, expired *raft.Session) (session *raft.Session, err error) {
-	select {
-	case session = <-s.session:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if session == nil || session == expired {
-		session, err = s.node.OpenSession(ctx)
-	}
-	s.session <- session
-	return session, err
+	return l, err
 }

@@ -41,7 +41,7 @@ func (t *tally) Restore(snapshot []byte) error {
 // start is what each machine does, under its own id.
 func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, dir string, options []raft.TCPOption) *raft.Host {
 	host := must(raft.NewHost(raft.HostConfig{
-		ID: id, Address: peers[id], Cluster: "words", DataDir: dir, ForwardProposals: true,
+		ID: id, Address: peers[id], Cluster: "words", DataDir: dir,
 		Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) {
 			return &tally{counts: map[string]int{}}, nil
 		},
@@ -73,9 +73,8 @@ func main() {
 		}
 	}
 	for i, word := range []string{"to", "be", "or", "not", "to", "be"} {
-		node, _ := hosts[i%3].Node(groupOf(word)) // any host takes any word
-		session := must(node.OpenSession(ctx))    // it waits for a leader, and retries without counting twice
-		result := must(session.Propose(ctx, []byte(word)))
+		node, _ := hosts[i%3].Node(groupOf(word))       // any host takes any word
+		result := must(node.Execute(ctx, []byte(word))) // it waits for a leader, and retries without counting twice
 		fmt.Printf("%s: %s, in group %d\n", word, result.Response, groupOf(word))
 	}
 }

@@ -23,7 +23,6 @@ func (s *server) deleteReplica(ctx context.Context, group raft.GroupID) error {
 	if err := s.deleteLog(ctx, group); err != nil {
 		return err
 	}
-	s.sessions.forget(group)
 	return s.store.endDeletion(group)
 }
 

@@ -11,7 +11,6 @@ type machine struct {
 	raft.Unimplemented
 	db    *pebble.DB
 	group raft.GroupID
-	gate  gate
 }
 
 // The node finds these by type assertion, so it would ignore a method with a wrong signature.

@@ -7,7 +7,7 @@
 //	machine.go, commit.go            applying commands, Sync and the checksum
 //	snapshot.go, restore.go          streaming a state out and in
 //	store.go, server.go              opening the database, the replicas and the host
-//	write.go, read.go, gate.go       sessions, and reads that never see a partial state
+//	write.go, read.go                writes that run once, and reads that never see a partial state
 //	move.go, delete.go               moving a replica, and dropping its keys
 //	demo.go                          the demonstration
 package main

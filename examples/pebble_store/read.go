@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 
 	"github.com/raft/raft"
 )
@@ -19,20 +18,12 @@ func (s *server) get(ctx context.Context, group raft.GroupID, key []byte, option
 	return value, found, err
 }
 
-// read calls f once, on a complete state that is as current as options demand. Commands are applied meanwhile.
+// read calls f on a complete state that is as current as options demand. Commands are applied meanwhile. If a restore or a
+// stop comes in between, read fails with ErrNotAccepted.
 func (s *server) read(ctx context.Context, group raft.GroupID, options raft.ReadOptions, f func(*machine) error) error {
-	for {
-		node, hasNode := s.host.Node(group)
-		m, hasMachine := s.store.machine(group)
-		if !hasNode || !hasMachine {
-			return errNoReplica
-		}
-		since := m.gate.current()
-		if _, err := node.Read(ctx, options); err != nil {
-			return err
-		}
-		if err := m.gate.pass(since, func() error { return f(m) }); !errors.Is(err, errReplaced) {
-			return err
-		}
+	node, ok := s.host.Node(group)
+	if !ok {
+		return errNoReplica
 	}
+	return node.View(ctx, options, func(context.Context) error { return f(s.store.machine(group)) })
 }

@@ -26,7 +26,6 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	m.gate.close() // it stays closed after a failure
 	err = update(m.db, pebble.NoSync, func(b *pebble.Batch) error {
 		return errors.Join(clearGroup(b, m.group), b.Set(groupKey(kindHeader, m.group), header{applied: raft.PartialState}.encode(), nil))
 	})
@@ -36,12 +35,7 @@ func (m *machine) RestoreFrom(ctx context.Context, r io.Reader) error {
 	if err := m.load(ctx, in, h); err != nil {
 		return err
 	}
-	err = update(m.db, pebble.NoSync, func(b *pebble.Batch) error { return b.Set(groupKey(kindHeader, m.group), h.encode(), nil) })
-	if err != nil {
-		return err
-	}
-	m.gate.open()
-	return nil
+	return update(m.db, pebble.NoSync, func(b *pebble.Batch) error { return b.Set(groupKey(kindHeader, m.group), h.encode(), nil) })
 }
 
 // CheckBackup reads a state as RestoreFrom does, and stores nothing.

@@ -104,19 +104,18 @@ func TestBackupIsCheckedWithoutARestore(t *testing.T) {
 	t.Parallel()
 	s := startAlone(t, t.TempDir(), 1)
 	mustWrite(t, s, 1, put("key", "old"))
-	m, _ := s.store.machine(1)
-	good, state := backupOf(t, s, 1), snapshotOf(t, m)
+	good, state := backupOf(t, s, 1), snapshotOf(t, s.store.machine(1))
 	mustWrite(t, s, 1, put("key", "new"))
 
 	var bad bytes.Buffer
 	require.NoError(t, raft.WriteBackup(&bad, raft.EntryID{Index: 1, Term: 1}, bytes.NewReader(state[:len(state)-1])))
 	_, err := nodeOf(t, s, 1).Restore(testContext(t), &bad)
 	require.ErrorContains(t, err, "refuses the backup")
-	require.Zero(t, m.gate.current(), "restores")
+	require.Zero(t, nodeOf(t, s, 1).Metrics().SnapshotRestore.Count)
 	require.Equal(t, "new", mustGet(t, s, 1, "key"))
 
 	_, err = nodeOf(t, s, 1).Restore(testContext(t), good)
 	require.NoError(t, err)
-	require.EqualValues(t, 1, m.gate.current(), "restores")
+	require.EqualValues(t, 1, nodeOf(t, s, 1).Metrics().SnapshotRestore.Count)
 	require.Equal(t, "old", mustGet(t, s, 1, "key"))
 }

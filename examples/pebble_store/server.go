@@ -19,7 +19,6 @@ type server struct {
 	host  *raft.Host
 	store *store
 
-	sessions sessions
 	deleting sync.Mutex // held during a deletion, and while the database is closed
 	stopped  bool       // guarded by deleting
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,12 +16,7 @@ import (
 var errDeleting = errors.New("the replica is being deleted")
 
 // store is the database of a host, with the state machines of its replicas.
-type store struct {
-	db *pebble.DB
-
-	mu       sync.Mutex // guards machines
-	machines map[raft.GroupID]*machine
-}
+type store struct{ db *pebble.DB }
 
 // quietLogger passes on only errors.
 type quietLogger struct{ pebble.Logger }
@@ -40,7 +34,7 @@ func openStore(dir string, fs vfs.FS) (*store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the database in %s: %w", dir, err)
 	}
-	return &store{db: db, machines: map[raft.GroupID]*machine{}}, nil
+	return &store{db: db}, nil
 }
 
 // open is HostConfig.Open.
@@ -50,35 +44,17 @@ func (s *store) open(group raft.GroupID, isNew bool, _ *raft.Config) (raft.State
 	} else if isDeleting {
 		return nil, errDeleting
 	}
-	s.retire(group)
-	m := &machine{db: s.db, group: group}
+	m := s.machine(group)
 	if isNew {
 		if err := m.clear(pebble.Sync); err != nil {
 			return nil, fmt.Errorf("discard the old state of group %d: %w", group, err)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.machines[group] = m
 	return m, nil
 }
 
-func (s *store) machine(group raft.GroupID) (*machine, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m, ok := s.machines[group]
-	return m, ok
-}
-
-// retire ends the reads of a group's state machine, which the host must have stopped using.
-func (s *store) retire(group raft.GroupID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m, ok := s.machines[group]; ok {
-		m.gate.close()
-		delete(s.machines, group)
-	}
-}
+// machine returns the state machine of a group, which keeps nothing in memory.
+func (s *store) machine(group raft.GroupID) *machine { return &machine{db: s.db, group: group} }
 
 // beginDeletion durably marks a group. Until endDeletion, open refuses the group, so no new replica loses its keys.
 func (s *store) beginDeletion(group raft.GroupID) error {
@@ -87,7 +63,6 @@ func (s *store) beginDeletion(group raft.GroupID) error {
 
 // endDeletion drops the keys of a group together with its mark.
 func (s *store) endDeletion(group raft.GroupID) error {
-	s.retire(group)
 	return update(s.db, pebble.Sync, func(b *pebble.Batch) error {
 		return errors.Join(clearGroup(b, group), b.Delete(groupKey(kindDeletion, group), nil))
 	})
@@ -102,13 +77,5 @@ func (s *store) deletions() (groups []raft.GroupID, err error) {
 	return groups, err
 }
 
-// close must follow Host.Stop. It turns readers away first, because a closed database panics.
-func (s *store) close() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, m := range s.machines {
-		m.gate.close()
-	}
-	clear(s.machines)
-	return s.db.Close()
-}
+// close must follow Host.Stop, which waits for all readers. A closed database panics.
+func (s *store) close() error { return s.db.Close() }
