@@ -43,7 +43,7 @@ func TestGroupsShareConnectionsWithAndWithoutTLS(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var more []raft.TCPOption
 				if name == "TLS" {
-					more = append(more, raft.WithTLS(testenv.TLSConfig(t)))
+					more = append(more, raft.WithKey(make([]byte, 32)))
 				}
 				connect, transports := overPipes(testenv.NewPipeNetwork(), more...), map[raft.NodeID]*raft.TCPTransport{}
 				f := newFleet(t, 3, options{connect: func(c raft.Config) raft.Transport {
