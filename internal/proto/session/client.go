@@ -1,27 +1,34 @@
 package session
 
-import (
-	"container/list"
-	"sync"
-)
+import "sync"
 
 // Client numbers the commands of one session. Its methods may be called from any goroutine.
 type Client struct {
-	mu           sync.Mutex
+	spare sync.Pool // of *waiter; not global, because a channel made in a testing/synctest bubble must not leave it
+
+	mu           sync.Mutex   // guards what follows, and the waiters in line
 	next         uint64       // the sequence number of the next command
 	firstAwaited uint64       // every lower number has ended
 	ended        [Window]bool // a ring: which higher numbers have ended
-	line         list.List    // of *waiter; empty unless the window is full
+	line         waiter       // closes a ring of those that wait, which is empty unless the window is full
 }
 
 // waiter is a caller of Begin that waits for a number.
 type waiter struct {
-	served                 chan struct{} // closed once the numbers are set
+	ahead, behind          *waiter
+	served                 chan struct{} // gets a token once the numbers are set
 	sequence, firstAwaited uint64
 }
 
+func (w *waiter) leaveLine() { w.ahead.behind, w.behind.ahead = w.behind, w.ahead }
+
 // NewClient returns the client of a new session.
-func NewClient() *Client { return &Client{next: 1, firstAwaited: 1} }
+func NewClient() *Client {
+	c := &Client{next: 1, firstAwaited: 1}
+	c.line.ahead, c.line.behind = &c.line, &c.line
+	c.spare.New = func() any { return &waiter{served: make(chan struct{}, 1)} }
+	return c
+}
 
 // Begin assigns the next sequence number to a command. Members remember only [Window] numbers, so it waits in line
 // while the oldest pending command is that far back. It reports false if giveUp is closed before its turn.
@@ -31,17 +38,23 @@ func (c *Client) Begin(giveUp <-chan struct{}) (sequence, firstAwaited uint64, o
 		defer c.mu.Unlock()
 		return c.take(), c.firstAwaited, true
 	}
-	w := &waiter{served: make(chan struct{})}
-	place := c.line.PushBack(w)
+	w := c.spare.Get().(*waiter)
+	defer c.spare.Put(w)
+	*w = waiter{ahead: c.line.ahead, behind: &c.line, served: w.served}
+	w.ahead.behind, c.line.ahead = w, w
 	c.mu.Unlock()
 	select {
 	case <-w.served:
 	case <-giveUp:
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.line.Remove(place) // it may have been served meanwhile, and then has a number that it must end
+		if w.sequence == 0 {
+			w.leaveLine()
+			return 0, 0, false
+		}
+		<-w.served // meanwhile, so it has a number that it must end
 	}
-	return w.sequence, w.firstAwaited, w.sequence > 0
+	return w.sequence, w.firstAwaited, true
 }
 
 func (c *Client) hasRoom() bool { return c.next-c.firstAwaited < Window }
@@ -63,10 +76,11 @@ func (c *Client) End(sequence uint64) {
 	for ; c.ended[c.firstAwaited%Window]; c.firstAwaited++ {
 		c.ended[c.firstAwaited%Window] = false
 	}
-	for c.line.Len() > 0 && c.hasRoom() {
-		w := c.line.Remove(c.line.Front()).(*waiter)
+	for c.line.behind != &c.line && c.hasRoom() {
+		w := c.line.behind
+		w.leaveLine()
 		w.sequence, w.firstAwaited = c.take(), c.firstAwaited
-		close(w.served)
+		w.served <- struct{}{}
 	}
 }
 

@@ -32,3 +32,29 @@ func TestFreeNumberGoesToTheFirstInLine(t *testing.T) {
 		require.Equal(t, [2]uint64{Window + 3, 4}, got[3])
 	})
 }
+
+// Callers give up at the moment at which they are served. Each number must reach one of them, or the window would stand still.
+func TestNoNumberIsLostToACallerThatGivesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, giveUp := NewClient(), make(chan struct{})
+		for range Window {
+			c.Begin(nil)
+		}
+		for range 2 * Window {
+			go func() {
+				if sequence, _, ok := c.Begin(giveUp); ok {
+					c.End(sequence)
+				}
+			}()
+		}
+		synctest.Wait()
+		for sequence := uint64(2); sequence <= Window; sequence++ {
+			c.End(sequence)
+		}
+		close(giveUp)
+		c.End(1)
+		synctest.Wait()
+		sequence, firstAwaited, _ := c.Begin(nil)
+		require.Equal(t, sequence, firstAwaited)
+	})
+}
