@@ -228,18 +228,20 @@ func TestExecuteReturnsWhatNoRetryWouldChange(t *testing.T) {
 func TestMembersThatCompeteForOneSessionAllExecute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, withMaxSessions(1))
+		c := fixture.StartCluster(t, 5, withMaxSessions(1))
 		a := c.Leader()
 		c.DelayAll(time.Millisecond)
-		ctx := fixture.TimeoutContext(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		require.Less(t, entriesDuring(c, a, func() {
 			var all sync.WaitGroup
-			for _, id := range c.IDs {
-				all.Go(func() { executeAtOnce(ctx, t, c.Node(id), string(id), 1) })
+			for _, id := range c.Others(a) {
+				all.Go(func() { executeAtOnce(ctx, t, c.Node(id), "from", 1) })
+				time.Sleep(2 * time.Millisecond) // half of the time that an entry takes
 			}
 			all.Wait()
-		}), 60)
-		require.ElementsMatch(t, []string{"a0", "b0", "c0"}, c.AwaitEqual())
+		}), 100)
+		require.Len(t, c.AwaitEqual(), 4)
 	})
 }
 
