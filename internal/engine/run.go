@@ -209,7 +209,7 @@ func (n *Node) finish(err error) {
 	n.mu.Unlock()
 	n.watchers.close()
 	n.Replica.Gate.AwaitReaders() // the application may drop the state once the node is done
-	n.loop.calls.Wait() // their contexts have ended
+	n.loop.calls.Wait()           // their contexts have ended
 	n.loop.closingViews.Wait()
 	n.callbacks.close()
 	switch {
