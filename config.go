@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/raft/raft/internal/engine"
+	"github.com/raft/raft/internal/engine/logging"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
@@ -24,8 +26,8 @@ import (
 	"github.com/raft/raft/internal/transport"
 )
 
-// Config holds the settings of a node. Zero fields mean defaults. NewNode copies the Config, checks
-// it and reports every problem at once.
+// Config holds the settings of a node. Begin with [NewConfig]. Zero fields mean defaults. NewNode copies the
+// Config, checks it and reports every problem at once.
 type Config struct {
 	// ID names this node. A member is an ID together with an incarnation, the random number that identifies its
 	// data directory or Storage. A member that loses its data does not count under its ID until it has been
@@ -37,28 +39,28 @@ type Config struct {
 	Address string
 
 	// Peers are the initial members of the cluster, with their addresses. Without Join they must include this
-	// node. All initial members need the same Peers: nodes that were bootstrapped with different Peers refuse each
-	// other.
+	// node. All initial members need the same Peers.
+	//
+	// An empty node that is among its Peers bootstraps a cluster with them, once all of them run and none knows a
+	// cluster. Until then Status.Reason says for whom it waits. If one cannot come, see [Node.Found]. After the
+	// first start any majority is enough. A node that has met a cluster with members outside its Peers never
+	// bootstraps one.
 	//
 	// Peers determines the members only while the storage is empty. Its addresses are tried on every start, after
 	// the addresses in the log.
 	Peers map[NodeID]string
 
-	// Join makes the node join an existing cluster. The node starts empty. What it does next depends on Peers:
-	//
-	//   - Without Peers, it waits until a leader adds it, or until a call of [Node.Found] lists it.
-	//   - If Peers lists some members of the cluster, the node asks them to admit it as a voter, see Admit. So it
-	//     also rejoins by itself after it has lost its data. A member that was demoted stays a learner.
-	//   - If Peers includes the node itself, the node also bootstraps a cluster with these peers, once all of them
-	//     run and none of them knows a cluster. So all members may have the same Peers and Join. A node that has
-	//     met a cluster with members outside its Peers never bootstraps one.
+	// Join lets a node join an existing cluster. With Peers, the node asks them to admit it as a voter, see Admit.
+	// So it also rejoins by itself after it has lost its data. A member that was demoted stays a learner. Without
+	// Peers, it waits until a leader adds it, or until a call of [Node.Found] lists it.
 	//
 	// Run returns ErrRemoved once a leader reports that the node was removed. If the node is started again with
-	// Join, it waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start.
+	// Join, it waits or asks to be added again. Without Join, Run returns ErrRemoved on every later start, and
+	// [ErrOtherDisk] on a member that has lost its data.
 	Join bool
 
 	// Witness makes the node a voter that keeps the log and no state, so that two data members survive the loss of
-	// one machine. It needs Join, and nil as its state machine. Add it to a running cluster like any member. A cluster
+	// one machine. It needs Join, and nil as its state machine. List it in Peers, or add it like any member. A cluster
 	// has at most one witness. Reads, commands and Backup on it fail with [ErrWitness].
 	//
 	// The setting belongs to the incarnation: Run fails with [ErrConfig] on a storage that was begun with the other value.
@@ -75,7 +77,8 @@ type Config struct {
 	// keeps asking.
 	//
 	// Set Admit on every member, because any of them may lead. It may be called from several goroutines at once.
-	// If Admit is nil, the leader admits only an initial member that the cluster has never heard from.
+	// If Admit is nil, the leader admits an id that the cluster still lists, with the role that it has there, and no
+	// stranger or removed id. A member that has never run needs no Admit.
 	Admit func(ctx context.Context, request JoinRequest) error
 
 	// RemoveDeadAfter makes a leader remove members that have not answered it for this long, and for at least an
@@ -108,7 +111,7 @@ type Config struct {
 	RequireExisting bool
 
 	// Repair lets a node recover from damage to its log or its newest snapshot, without a restart. The node sets
-	// its data aside and rejoins with a new incarnation. Repair needs DataDir, not Storage.
+	// its data aside and rejoins with a new incarnation. With a Storage, Repair is off.
 	//
 	// The node first asks the leader. The leader consents if Admit agrees, if a majority works without the node,
 	// and if the leader's own files and state are intact. Only then does the node move its files to
@@ -267,14 +270,16 @@ type Config struct {
 	// 256 MiB.
 	SessionReplyBytes int
 
-	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil,
-	// nothing is logged.
+	// Logger receives what operators need to know. Nothing is logged per message. If Logger is nil, warnings
+	// and errors go to slog.Default(). zap.NewNop() logs nothing.
 	Logger *zap.Logger
 }
 
-// NewConfig returns a Config with default settings for one of the initial members of a cluster.
+// NewConfig returns the Config for production, with Join and Repair. Give all members the same peers, at every start.
+// A member then bootstraps the cluster at its first start, continues after a restart, and heals by itself after its data was
+// lost or damaged. A node that is not among peers, or was removed, waits to be added.
 func NewConfig(id NodeID, address string, peers map[NodeID]string) Config {
-	return Config{ID: id, Address: address, Peers: maps.Clone(peers)}
+	return Config{ID: id, Address: address, Peers: maps.Clone(peers), Join: true, Repair: true}
 }
 
 // JoinRequest is a node's request to join the cluster, as [Config.Admit] gets it.
@@ -322,7 +327,7 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.MaxSessions, 4096)
 	defaultTo(&c.SessionReplyBytes, 16<<20)
 	if c.Logger == nil {
-		c.Logger = zap.NewNop()
+		c.Logger = zap.New(logging.NewSlogCore(slog.Default().Handler(), zap.WarnLevel))
 	}
 	c.ForwardProposals = c.ForwardProposals || c.ForwardAll
 	return c
@@ -365,7 +370,6 @@ func (c Config) problems() problems {
 	check(c.Address != "", "Address is empty: want the address at which peers reach this node")
 	check(len(c.Address) <= proto.MaxAddressBytes, "Address has %d bytes: want at most %d", len(c.Address), proto.MaxAddressBytes)
 	check(c.Storage == nil || c.DataDir == "", "Storage is set, and DataDir is %q: want only one of them", c.DataDir)
-	check(c.Storage == nil || !c.Repair, "Storage is set, and so is Repair: only a DataDir can be set aside")
 	check(len(c.Peers) <= proto.MaxContacts, "Peers has %d members: want at most %d", len(c.Peers), proto.MaxContacts)
 	check(len(c.Peers) > 0 || c.Join, "Peers is empty: want the initial members, this node included, or Join")
 	check(!c.Witness || c.Join, "Witness is set, and Join is not: a witness joins a cluster of data members")
@@ -463,7 +467,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 	s := replica.Settings{
 		Core: replica.CoreSettings{
 			ID: c.ID, Address: c.Address, Cluster: c.Cluster,
-			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair,
+			Join: c.Join, AsksToJoin: c.asksToJoin(), Repairs: c.Repair && c.Storage == nil,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			Lease:         c.lease(),
 			MaxBatchBytes: c.MaxBatchBytes, MaxInflightBytes: c.MaxInflightBytes, MaxInflightMessages: 1,
@@ -484,7 +488,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },
 		},
-		InitialMembers: c.Peers, RequireExisting: c.RequireExisting, Witness: c.Witness,
+		RequireExisting: c.RequireExisting, Witness: c.Witness,
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
 	if admit := c.Admit; admit != nil {

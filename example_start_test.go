@@ -2,8 +2,7 @@ package raft_test
 
 import (
 	"context"
-	"errors"
-	"log/slog"
+	"crypto/rand"
 	"net"
 	"net/http"
 	"testing"
@@ -16,35 +15,21 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-// memberConfig is the configuration of every member, at every start. isOurs reports whether an id is one of your machines.
-func memberConfig(id raft.NodeID, address, dataDir string, isOurs func(raft.NodeID) bool) raft.Config {
-	return raft.Config{
-		ID:      id,
-		Address: address,
-		DataDir: dataDir,
-		Cluster: "orders", // another name for each cluster
-		Peers:   map[raft.NodeID]string{"db1": "db1:7000", "db2": "db2:7000", "db3": "db3:7000"},
-		Join:    true, // join the cluster, or bootstrap it if no peer knows one
-		Admit: func(_ context.Context, request raft.JoinRequest) error {
-			if !isOurs(request.Member.ID) {
-				return errors.New("not in the inventory")
-			}
-			return nil
-		},
-		Repair:     true, // replace damaged files with data from the leader
-		ForwardAll: true, // includes ForwardProposals: any member takes any call
-	}
+// memberConfig is the configuration of every member, at every start.
+func memberConfig(id raft.NodeID, address, dataDir string) raft.Config {
+	config := raft.NewConfig(id, address, map[raft.NodeID]string{"db1": "db1:7000", "db2": "db2:7000", "db3": "db3:7000"})
+	config.DataDir, config.Cluster = dataDir, "orders" // another name for each cluster
+	return config
 }
 
 // serve runs a member until ctx ends or the node fails. Take ctx from signal.NotifyContext, for SIGTERM.
-func serve(ctx context.Context, config raft.Config, machine raft.StateMachine, adminPort net.Listener) error {
-	config.Logger = raft.NewSlogLogger(slog.Default())
-	transport := raft.NewTCPTransport(config.Peers, 500*time.Millisecond) // the timeout for reaching a peer
+func serve(ctx context.Context, config raft.Config, machine raft.StateMachine, key []byte, adminPort net.Listener) error {
+	transport := raft.NewTCPTransport(config.Peers, 500*time.Millisecond, raft.WithKey(key)) // the timeout for reaching a peer
 	node, err := raft.NewNode(config, machine, transport)
 	if err != nil {
 		return err
 	}
-	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: true}) // on loopback, or behind authentication
+	handler := admin.Handler(node, admin.Options{AllowChanges: true, AllowRestore: true}) // for loopback, unless you set Token
 	go http.Serve(adminPort, http.StripPrefix("/raft", handler))
 	if err := node.Start(ctx); err != nil {
 		return err
@@ -66,11 +51,11 @@ func TestServeRunsUntilItsContextEnds(t *testing.T) {
 	require.NoError(t, err)
 	defer port.Close()
 	peers := freeAddresses("a")
-	config := raft.Config{ID: "a", Address: peers["a"], Peers: peers, Storage: raft.NewMemoryStorage()}
+	config := raft.Config{ID: "a", Address: peers["a"], Peers: peers, Storage: raft.NewMemoryStorage(), ElectionTimeout: 50 * time.Millisecond, DiskStallLimit: time.Minute}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- serve(ctx, config, new(counter), port) }()
+	go func() { ended <- serve(ctx, config, new(counter), []byte(rand.Text()+rand.Text()), port) }()
 	require.Eventually(t, func() bool {
 		response, err := http.Get("http://" + port.Addr().String() + "/raft/readyz")
 		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
@@ -84,23 +69,25 @@ func TestRecommendedConfigurationBootstrapsRejoinsAndGrows(t *testing.T) {
 		network, nodes := raft.NewMemoryNetwork(), map[raft.NodeID]*raft.Node{}
 		startEmpty := func(ids ...raft.NodeID) {
 			for _, id := range ids {
-				config := memberConfig(id, string(id)+":7000", t.TempDir(), func(id raft.NodeID) bool { return id != "stranger" })
+				config := memberConfig(id, string(id)+":7000", t.TempDir())
 				nodes[id] = startInTest(t, config, network)
 			}
 			time.Sleep(5 * time.Second)
 		}
 		startEmpty("db1", "db2", "db3")
-		_, err := nodes["db3"].Propose(t.Context(), []byte("40"))
+		_, err := nodes["db3"].Execute(t.Context(), []byte("40"))
 		require.NoError(t, err)
 
 		require.NoError(t, nodes["db3"].Stop(t.Context()))
 		startEmpty("db3")
 		startEmpty("db4", "stranger")
-		require.ErrorContains(t, nodes["stranger"].Status().Readiness(raft.ReadyOptions{}).Err(), "not in the inventory")
+		require.NoError(t, nodes["db1"].EnsureMember(t.Context(), raft.Member{ID: "db4", Address: "db4:7000"}))
+		time.Sleep(time.Second)
+		require.ErrorContains(t, nodes["stranger"].Status().Readiness(raft.ReadyOptions{}).Err(), "stranger is no member")
 		for _, id := range []raft.NodeID{"db3", "db4"} {
 			require.NoError(t, nodes[id].Status().Readiness(raft.ReadyOptions{}).Err())
 		}
-		result, err := nodes["db3"].Propose(t.Context(), []byte("2"))
+		result, err := nodes["db3"].Execute(t.Context(), []byte("2"))
 		require.NoError(t, err)
 		require.Equal(t, "42", string(result.Response))
 	})

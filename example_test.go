@@ -791,7 +791,7 @@ func ExampleCheckStorage() {
 
 // Everything that is wrong with a configuration is reported at once.
 func ExampleNewNode() {
-	config := raft.NewConfig("node1", "127.0.0.1:5001", map[raft.NodeID]string{"node2": "127.0.0.1:5002"})
+	config := raft.NewConfig("node1", "127.0.0.1:5001", map[raft.NodeID]string{"node1": "127.0.0.1:5002"})
 	config.HeartbeatInterval = 100 * time.Millisecond
 	config.ElectionTimeout = 200 * time.Millisecond
 	_, err := raft.NewNode(config, new(counter), raft.NewMemoryNetwork().Transport("node1"))
@@ -799,6 +799,6 @@ func ExampleNewNode() {
 	fmt.Println(err)
 	// Output:
 	// true
-	// raft: invalid configuration of node "node1": Peers has no entry for this node, "node1"
+	// raft: invalid configuration of node "node1": Peers has this node at "127.0.0.1:5002", Address is "127.0.0.1:5001": want them equal
 	// ElectionTimeout is 200ms: want at least 3 heartbeats, 300ms
 }

@@ -62,12 +62,15 @@ const (
 	ChangeRemove ChangeKind = proto.ChangeRemove // removes a member; only the ID of Member counts
 )
 
-// Found bootstraps a cluster with the given initial members, which must include this node. It is for programs that
-// discover their peers after they have started. Each listed node must run with Config.Join and without
-// Config.Peers. A member is a [Voter] by default.
+// Found bootstraps a cluster with the given members, which must include this node. It has two uses:
+//
+//   - One of Config.Peers cannot come to the first start. Call Found once, by hand, with a majority of Peers. Only
+//     their IDs are needed. The absent become learners that are meant to vote, and join when they start.
+//   - A program discovers its peers after it has started. Each listed node must run with Config.Join and without
+//     Config.Peers. A member is a [Voter] by default.
 //
 // Found returns once every listed node has durably consented and this node is a member. It does not wait for a
-// leader. After its start, a node waits 1 s by default (2 election timeouts) before it consents, so that an
+// leader. After its start, a node waits 1.5 s by default (3 election timeouts) before it consents, so that an
 // existing cluster that knows the node can reach it first. Found tries until ctx ends. If ctx has no deadline,
 // Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts).
 //
@@ -82,8 +85,8 @@ const (
 //     cluster, or a listed node that is waiting has another Config.Cluster.
 //   - [ErrOtherDisk]: the cluster exists, and a listed node has lost its data.
 //   - [ErrRemoved]: this node knows that it was removed.
-//   - [ErrInvalidChange]: the list is invalid.
-//   - [ErrConfig]: this node does not run with Config.Join and without Config.Peers.
+//   - [ErrInvalidChange]: the list is invalid, or is no majority of Config.Peers.
+//   - [ErrConfig]: this node has Config.Peers, and is not among them.
 func (n *Node) Found(ctx context.Context, members ...Member) error {
 	members = slices.Clone(members)
 	for i := range members {

@@ -112,5 +112,5 @@ func NewSlogLogger(logger *slog.Logger) *zap.Logger {
 	if logger == nil {
 		logger = slog.Default()
 	}
-	return zap.New(logging.NewSlogCore(logger.Handler()), zap.AddCaller())
+	return zap.New(logging.NewSlogCore(logger.Handler(), zap.DebugLevel), zap.AddCaller())
 }

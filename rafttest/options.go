@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/raft/raft"
 )
 
@@ -50,7 +52,7 @@ func addressOf(member int) string { return fmt.Sprintf("m%d.invalid:1", member) 
 
 // configOf returns the Config of an initial member, or of one that joins after losing its data.
 func configOf(member, members int, joins bool) raft.Config {
-	config := raft.Config{ID: idOf(member), Address: addressOf(member), Peers: map[raft.NodeID]string{}, Join: joins}
+	config := raft.Config{ID: idOf(member), Address: addressOf(member), Peers: map[raft.NodeID]string{}, Join: joins, Logger: zap.NewNop()}
 	for i := range members {
 		if i != member || !joins {
 			config.Peers[idOf(i)] = addressOf(i)

@@ -86,7 +86,7 @@ func (t *tool) restore(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s. Without Config.Join, its Peers must list only itself. %s", member.ID, dir, addTheOthers)
+	return t.printf(object{"id": member.ID}, "Restored. Start %s on %s. %s", member.ID, dir, addTheOthers)
 }
 
 func isHostPort(text string) bool {

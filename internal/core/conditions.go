@@ -36,6 +36,9 @@ type Conditions struct {
 	// Unheard is the fact. These nodes may belong to a cluster which knows this node, and have had no chance to contact it.
 	// Without it, a wiped node could consent to a second bootstrap.
 	Unheard []proto.NodeID
+
+	// HasListened is a fact too: this node's host has waited in its place for a cluster that may exist, and has heard from none.
+	HasListened bool
 }
 
 // Limit is what the driver allows a leader to send to one follower. The zero value allows everything.

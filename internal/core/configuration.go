@@ -203,9 +203,8 @@ func (c *Core) loadConfigurations(state proto.HardState) error {
 	if _, member := c.configuration.Member(c.settings.ID); c.settings.Join && !member {
 		c.belonged = false // it was removed, and waits until it is added again
 	}
-	if c.configuration.Index == 0 && !c.settings.Join {
-		return fmt.Errorf("raft: node %q has no configuration, and was waiting for an existing cluster to add it: start it with Join, or "+proto.DiscardData+" to bootstrap another cluster",
-			c.settings.ID)
+	if c.configuration.Index == 0 && !c.joined && !c.settings.Join {
+		return fmt.Errorf("raft: the storage of node %q has lost its first entry: "+proto.DiscardData+", then "+proto.AddAgain, c.settings.ID)
 	}
 	return nil
 }

@@ -8,17 +8,13 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// Node.Found, on each listed node. A node consents to one attempt at a time. The first member of the list decides
+// The bootstrap, on each node that takes part. A node consents to one attempt at a time. The first founder decides
 // an attempt: it commits once all have consented, unless the attempt was revoked there before. So a node gives
 // its consent to another attempt only if the first member can never commit the last one.
 
 // consentTimeouts is for how many election timeouts an attempt cannot be revoked. Otherwise rivals might revoke
 // each other for ever.
 const consentTimeouts = 2
-
-// listenTimeouts is for how many election timeouts after its start a node takes part in no attempt. It may have lost
-// the disk with which it has bootstrapped a cluster before. Within that time a leader or a candidate of that cluster contacts it.
-const listenTimeouts = 2
 
 // AfterFoundCall returns the state of a node after a call. The call is one that checkFoundCall has accepted. The
 // first member names a new attempt by drawn.
@@ -31,7 +27,7 @@ func AfterFoundCall(f proto.InitialMember, call proto.FoundCall, isFirst bool, d
 		f.Consent, f.Cluster = proto.Consent{}, proto.ClusterID{Fingerprint: held.Fingerprint, Founding: held.Attempt}
 	case call.Step == proto.FoundRevoke && isHeld:
 		f.Consent = proto.Consent{}
-	case f.IsBound && asked.Fingerprint != held.Fingerprint:
+	case f.IsBound && !asked.Covers(held):
 	case call.Step == proto.FoundConsent && (held.Attempt == 0 || held.Attempt == call.Replaces):
 		f.Consent, f.IsBound = asked, f.IsBound || call.Binds && held.Attempt != 0
 		if isFirst {
@@ -64,7 +60,7 @@ func (c *Core) handleFoundCall(now time.Duration, r *proto.ForwardRequest, respo
 }
 
 func (c *Core) initialMember() proto.InitialMember {
-	return proto.InitialMember{Incarnation: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound, FirstName: c.learned.FirstName,
+	return proto.InitialMember{Incarnation: c.settings.Incarnation, Consent: c.learned.Consent, IsBound: c.learned.IsBound, FirstName: c.learned.FirstName, IsWitness: c.IsWitness(),
 		Cluster: proto.ClusterID{Fingerprint: c.settings.Fingerprint, Founding: c.configuration.Founding}}
 }
 
@@ -82,29 +78,35 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		return call, false, nil
 	}
 	first, err := call.Consent.Configuration()
+	founders, hasPeers := proto.Founders(first), c.settings.AsksToJoin || c.settings.OfPeers != [16]byte{}
+	isFounder := func(id proto.NodeID) bool {
+		return slices.ContainsFunc(founders, func(m proto.Member) bool { return m.ID == id })
+	}
 	switch {
 	case err != nil:
 		return call, false, err
-	case c.IsWitness():
+	case !isFounder(id) || 2*len(founders) <= len(first.Members):
+		return call, false, fmt.Errorf("%w: a bootstrap must include %s and a majority of the initial members", proto.ErrInvalidMessage, id)
+	case c.IsWitness() && !hasPeers:
 		return call, false, fmt.Errorf("%w: %s is a witness: found the cluster with the data members, and then add it", proto.ErrInvalidChange, id)
-	case c.settings.AsksToJoin:
-		return call, false, fmt.Errorf("%w: %s has Peers, and so joins or bootstraps a cluster by itself", proto.ErrInvalidChange, id)
+	case hasPeers && call.Consent.Fingerprint != c.settings.OfPeers:
+		return call, false, fmt.Errorf("%w: %s has other Peers or another Cluster name than %s, and bootstraps only the cluster that they describe", proto.ErrInvalidChange, id, r.From)
 	case c.settings.OldState > 0:
 		return call, false, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, id, c.settings.Group, proto.StateWithoutLog(c.settings.OldState))
 	case c.settings.NeverBootstraps:
 		return call, false, fmt.Errorf("%w: host %s knows that group %d exists or has existed: have its leader add the host, or use another group number",
 			proto.ErrOtherDisk, id, c.settings.Group)
-	case len(c.learned.KnownMembers) > 0:
+	case slices.ContainsFunc(c.learned.KnownMembers, func(m proto.Contact) bool { return !hasPeers || !isFounder(m.ID) }):
 		return call, false, fmt.Errorf("%w: %s has lost its data, and its cluster has contacted it: have that cluster add it again. If that cluster is gone for good, "+proto.DiscardData,
 			proto.ErrOtherDisk, id)
-	case Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
+	case !hasPeers && Fingerprint(c.settings.Cluster, c.settings.Group, first.Members) != call.Consent.Fingerprint:
 		return call, false, fmt.Errorf("%w: %s has the Cluster name %q, and %s has another", proto.ErrWrongCluster, id, c.settings.Cluster, r.From)
-	case now < c.startedAt+listenTimeouts*c.settings.ElectionTimeout:
+	case now < c.ListensUntil():
 		return call, false, fmt.Errorf("%w: %s has just started, and waits in case an existing cluster contacts it", proto.ErrNotAccepted, id)
-	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Unheard, first.Votes):
+	case c.learned.Consent.Attempt == 0 && MayGetHeartbeatSoon(c.conditions.Unheard, isFounder):
 		return call, false, fmt.Errorf("%w: %s has just restarted, and groups on %v have not contacted it yet", proto.ErrNotAccepted, id, c.conditions.Unheard)
 	}
-	isFirst = first.Members[0].ID == id
+	isFirst = founders[0].ID == id
 	if first.Origins[id].Incarnation != c.settings.Incarnation || !isFirst && call.Consent.Attempt == 0 {
 		call.Step = proto.FoundAsk
 	}
@@ -127,8 +129,10 @@ func (c *Core) bootstrapByConsent(now time.Duration) {
 		return
 	}
 	c.beginLog(now, consent.Fingerprint, bootstrapEntries(first))
-	if len(first.Members) == 1 { // see [Core.IsLoneInitialMember]
-		c.beganAlone, c.learned.IsAlone = true, true
+	c.restartTimer(now, usualWait)
+	c.quietUntil = now           // it has promised nothing, and has listened
+	if len(first.Members) == 1 { // no voter could tell it of a living leader, see [Core.IsLoneInitialMember]
+		c.beganAlone, c.learned.IsAlone, c.quietUntil = true, true, now+c.settings.ElectionTimeout
 	}
-	c.Info("bootstrap cluster", "", "all initial members have consented: %s", c.configuration)
+	c.Info("bootstrap cluster", "", "its founders have consented: %s", c.configuration)
 }

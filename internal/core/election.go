@@ -27,8 +27,6 @@ func (c *Core) campaign(now time.Duration) {
 		c.restartTimer(now, reluctantWait)
 		c.Info("let others campaign first", "", "the election timeout has passed, but this node could not serve at once")
 	case !c.claimElection(): // it stays due, see Conditions.IsPostponed
-	case c.hasPreVotesOfInitialMembers(now): // they have just agreed to bootstrap the cluster
-		c.startElection(now)
 	default:
 		c.startPreElection(now)
 	}
@@ -112,7 +110,7 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 	request.LastLogIndex, request.LastLogTerm = c.log.Last(), c.log.LastTerm()
 	request.Address = c.settings.Address
 	request.Cluster = c.ClaimedName()
-	// After Node.Found, any request tells the receivers that the attempt is committed. So entry 1 must be durable first.
+	// After a bootstrap, any request tells the receivers that the attempt is committed. So entry 1 must be durable first.
 	if c.joined && c.log.Last() == BootstrapIndex {
 		p.index = BootstrapIndex
 	}
@@ -327,9 +325,6 @@ func (c *Core) countVotes(now time.Duration) {
 		if !c.givesWay(now) {
 			c.startElection(now)
 		}
-		return
-	}
-	if c.awaitsAllVotes(now) {
 		return
 	}
 	granted := 0

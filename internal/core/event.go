@@ -105,7 +105,6 @@ func (ClusterSeen) IsEvent()           {}
 func (ConfigurationProposed) IsEvent() {}
 func (IncarnationClaimed) IsEvent()    {}
 func (EntriesRead) IsEvent()           {}
-func (BootstrapRequested) IsEvent()    {}
 func (HandoverRequested) IsEvent()     {}
 func (LeaderEnded) IsEvent()           {}
 func (CommandsProposed) IsEvent()      {}

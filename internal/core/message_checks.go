@@ -15,7 +15,7 @@ import (
 // terms and logs decide what the request achieves (thesis §4.1).
 
 // ReceiveRequest handles a request if it is meant for this node and its incarnation. Otherwise it returns why not, and leaves the
-// answer to its caller. So it does with the forwarded calls that it accepts, except those of Node.Found.
+// answer to its caller. So it does with the forwarded calls that it accepts, except those of a bootstrap.
 //
 // response is the answer to entries, a heartbeat or a vote request that waits in the outbox, or nil. The driver may add reports to it.
 func (c *Core) ReceiveRequest(now time.Duration, e *RequestReceived) (response proto.PeerResponse, err error) {
@@ -75,6 +75,7 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 	}
 	if errors.Is(err, proto.ErrOtherDisk) && proto.ShowsElection(h) {
 		c.recordCluster(h.From, append(slices.Clip(membersIn(e.Request)), proto.Contact{ID: c.settings.ID, Incarnation: h.Disk}))
+		c.stopIfListed(h.From, membersIn(e.Request))
 	}
 	return err
 }
@@ -185,18 +186,18 @@ func (c *Core) checkHeader(h proto.Header) error {
 			proto.ErrWrongCluster, h.From, h.Founding, c.settings.ID, founding)
 	case otherIncarnation && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new data directory, and is asking to join the cluster of %s", proto.ErrOtherDisk, c.settings.ID, h.From)
-	case otherIncarnation && h.Disk == proto.AnyInitialMember && h.Founding == 0:
-		return fmt.Errorf("%w: %s expects node %s to bootstrap a cluster with it, but that node waits to be added: start all initial members with the same Join and Peers, or stop %s, "+proto.DiscardData+", and start it with only itself in Peers",
-			proto.ErrOtherDisk, h.From, c.settings.ID, h.From)
 	case otherIncarnation && h.Disk == proto.AnyInitialMember:
-		return fmt.Errorf("%w: the cluster of %s has not heard from node %s since its bootstrap, and that node waits to be added: add it again (raftctl add or EnsureMember)",
-			proto.ErrOtherDisk, h.From, c.settings.ID)
+		return fmt.Errorf("%w: %s has begun with version 0.4.0 and has never heard from node %s, which waits to be added", proto.ErrOtherDisk, h.From, c.settings.ID)
 	case otherIncarnation:
-		return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): mount its original directory (never a copy), or "+proto.AddAgain,
-			proto.ErrOtherDisk, c.settings.ID, c.settings.Incarnation, h.From, h.Disk)
+		return c.lostDataError(h.From, h.Disk)
 	default:
 		return nil
 	}
+}
+
+func (c *Core) lostDataError(peer proto.NodeID, expected uint64) error {
+	return fmt.Errorf("%w: node %s has lost its data, or has another data directory (incarnation %016x, but the cluster of %s expects %016x): mount its original directory (never a copy), or "+proto.AddAgain,
+		proto.ErrOtherDisk, c.settings.ID, c.settings.Incarnation, peer, expected)
 }
 
 // bootstrapsAgain reports whether this node has just bootstrapped a cluster of one, and a leader with the same name and another
@@ -219,7 +220,7 @@ func (c *Core) IsLoneInitialMember() bool {
 	if c.commitIndex > BootstrapIndex && !isFirst {
 		return false // others rely, or relied, on what it has committed
 	}
-	isAloneByCall := c.learned.IsAlone && c.configuration.Incarnation(c.settings.ID) == c.settings.Incarnation // it has waited for Node.Found
+	isAloneByCall := c.learned.IsAlone && c.configuration.Incarnation(c.settings.ID) == c.settings.Incarnation // it has waited for its own consent
 	return (!c.joined || c.isUndecided || isAloneByCall) && !c.namesOtherIncarnation()
 }
 

@@ -65,7 +65,6 @@ type Core struct {
 	ledUntil          time.Duration // when a majority last answered in its last term as a leader; 0: it has not led
 	quietUntil        time.Duration // no votes before, because a promise from before a restart may still hold
 	startedAt         time.Duration
-	unanimousUntil    time.Duration // an initial member expects all votes, see [BootstrapRequested]; 0: it does not
 	revocableAt       time.Duration // from when on its consent to bootstrap a cluster may be revoked
 	failover          failover
 	resumption        resumption
@@ -115,13 +114,16 @@ type Settings struct {
 	MaxBatchBytes       int
 	MaxInflightBytes    int
 	MaxInflightMessages int
-	Join                bool // the node may start without a configuration and wait until it is added
+	Join                bool // the node waits to be added even if it was removed, or has lost its data
 	IsInvited           bool // with Join: it runs only because a leader has asked for it, so it stops if that addition fails
 	AsksToJoin          bool // with a new incarnation it asks to be added
 	NeverBootstraps     bool // its cluster is known to exist, or to have existed
 	Repairs             bool // it replaces a damaged disk by itself
 	DurableMachine      bool // its state machine keeps its own state
 	ChunkBytes          int  // the size of a chunk of a snapshot
+
+	// OfPeers is the fingerprint that Config.Peers leads to; zero unless they include this node.
+	OfPeers [16]byte
 
 	// OldState is the last command in the state of an earlier replica, which the state machine held at the start; 0: none.
 	OldState proto.Index
@@ -162,7 +164,6 @@ func New(settings Settings, state proto.StorageState, seed uint64, now time.Dura
 		return nil, err
 	}
 	c.beginQuietPeriod(now)
-	c.noteBeginning()
 	if c.SoleVoter() && c.hasLedAlone() {
 		c.learned.Quiet = 0
 		c.restartTimer(now, noWait)
@@ -209,7 +210,7 @@ func (c *Core) Step(now time.Duration, event Event) {
 	case ViewCaptured:
 		c.handleViewCaptured(now, e)
 	case FirstTurnGiven:
-		c.handleFirstTurnGiven(now, e)
+		c.timer.hasten(c.quietUntil)
 	case HeartbeatsRequested:
 		c.sendHeartbeats(now)
 	case MarkProposed:
@@ -232,8 +233,8 @@ func (c *Core) Step(now time.Duration, event Event) {
 		c.handleChunkRead(now, e)
 	case ChunkStored:
 		c.handleChunkStored(now, e)
-	case BootstrapRequested:
-		c.handleBootstrapRequested(now, e)
+	case BlankEntryFound:
+		c.handleBlankEntryFound(now, e)
 	case ClusterSeen:
 		c.recordCluster(e.Peer, e.Members)
 	case IncarnationClaimed:
@@ -277,7 +278,6 @@ func (c *Core) tick(now time.Duration) {
 	c.timer.isPostponed = false // an election that is still due is claimed again below
 	c.advanceFailover(now)      // only after the leader's process has ended
 	c.resumeLeading(now)        // only after this node has led a restore
-	c.endUnanimity(now)         // only in the first election of a cluster
 	switch {
 	case c.role == proto.Leader:
 		c.tickAsLeader(now)
@@ -331,8 +331,6 @@ func (c *Core) Deadline() time.Duration {
 		return c.failover.heldUntil
 	case c.timer.isPostponed:
 		return Never
-	case c.role == proto.Candidate && c.unanimousUntil > 0:
-		return c.failover.before(c.unanimousUntil)
 	default:
 		return c.failover.before(c.timer.deadline)
 	}

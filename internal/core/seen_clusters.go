@@ -28,6 +28,15 @@ func (c *Core) recordCluster(peer proto.NodeID, members []proto.Contact) {
 	}
 }
 
+// stopIfListed stops a new node without Join once a list of members names another incarnation of it. It has lost its data, and
+// would wait for ever.
+func (c *Core) stopIfListed(peer proto.NodeID, members []proto.Contact) {
+	named, _ := proto.FindIncarnation(members, c.settings.ID)
+	if c.IsNew() && !c.settings.Join && c.ending == nil && proto.IncarnationsDiffer(named, c.settings.Incarnation) {
+		c.ending, c.endingAfter = c.lostDataError(peer, named), c.NoteChange()
+	}
+}
+
 // forgetLearned drops the learned facts that the log has superseded.
 func (c *Core) forgetLearned() {
 	l := &c.learned
@@ -37,11 +46,6 @@ func (c *Core) forgetLearned() {
 	}
 	if l.IsAlone && c.namesOtherIncarnation() {
 		l.IsAlone = false
-		c.NoteChange()
-	}
-	if l.Invited != nil && c.IsConfigurationFinal() &&
-		!slices.ContainsFunc(l.Invited, func(m proto.Contact) bool { return c.configuration.Incarnation(m.ID) == proto.AnyInitialMember }) {
-		l.Invited = nil
 		c.NoteChange()
 	}
 }

@@ -23,8 +23,7 @@ type View struct {
 	Terms           proto.TermStarts
 	Snapshot        proto.Index // the last entry that the newest snapshot covers
 	Saving          bool        // a write is under way
-	BeganAlone      bool
-	KeepsSessions   bool // see [proto.Learned]
+	KeepsSessions   bool        // see [proto.Learned]
 }
 
 // View returns what other layers may know of the core.
@@ -33,7 +32,7 @@ func (c *Core) View() View {
 		Role: c.role, Term: c.currentTerm, Leader: c.leader, LeaderIncarnation: c.leaderIncarnation,
 		Header: c.Header(c.leader, c.leaderIncarnation), Configuration: c.configuration, Reconfigured: c.reconfigured,
 		First: c.log.FirstKept(), Last: c.log.Last(), Durable: c.log.Durable(), Commit: c.commitIndex,
-		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting, BeganAlone: c.beganAlone,
+		Terms: c.log.Terms(), Snapshot: c.snapshot.Index, Saving: c.isWriting,
 		KeepsSessions: c.learned.KeepsSessions,
 	}
 }

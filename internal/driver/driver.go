@@ -123,6 +123,7 @@ type Settings struct {
 	TicketAddresses   map[proto.NodeID]string // the addresses in the ticket of a repair
 	ReturnsAs         proto.MemberRole        // if not 0, it replaces a damaged disk, so the state machine may be ahead of the log
 	StateFromDisk     uint64                  // the incarnation of that disk, if the state machine has kept its state from then
+	HostHasListened   func() bool             // see [core.Conditions]; nil: no host listens for this node
 	AsksToVote        bool                    // the node asks to become a voter
 	StatesAddress     bool                    // its own address is one that others can use
 	RemoveDeadAfter   time.Duration

@@ -90,8 +90,6 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.receiveResult(now, e)
 	case core.AppendLost:
 		d.handleAppendLost(now, e)
-	case core.BootstrapRequested:
-		d.handleBootstrapRequested(now, e)
 	case core.ProcessPaused:
 		d.excusePause(now, e.Late)
 		d.step(now, event)

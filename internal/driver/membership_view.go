@@ -26,11 +26,11 @@ type MembershipView struct {
 	Removals           core.Removals
 	FirstName          string // see [proto.Learned]
 
-	// This node knows no cluster. It waits to be added, or for the first candidate since the bootstrap.
-	KnowsNone bool
-	Survivors []proto.NodeID  // members of a cluster that it has seen, and that are not among its Peers
-	WasKnown  bool            // that cluster knows this node with another incarnation
-	Invited   []proto.Contact // the initial members that may still begin with these incarnations
+	// This node knows no cluster. It waits to be added, or has a blank entry 1 and has met no candidate.
+	KnowsNone    bool
+	Survivors    []proto.NodeID // members of a cluster that it has seen, and that are not among its Peers
+	WasKnown     bool           // that cluster knows this node with another incarnation
+	ListensUntil time.Duration  // see [core.Core.ListensUntil]
 }
 
 // MembershipView returns this node's relation to its cluster.
@@ -52,12 +52,9 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 		}
 	}
 	mayExist := c.Settings().NeverBootstraps || s.IsMissed || core.MayGetHeartbeatSoon(d.host.Unasked, d.isInPeers)
-	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 ||
-		c.AwaitsFirstElection()
-	for _, initialMember := range c.Learned().Invited {
-		if expectsInitialMember(c.Configuration(), initialMember) {
-			s.Invited = append(s.Invited, initialMember)
-		}
+	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 || c.AwaitsFirstElection()
+	if !d.hasListened() {
+		s.ListensUntil = c.ListensUntil()
 	}
 	return s
 }
@@ -71,16 +68,14 @@ func (d *Driver) HasLostDisk(now time.Duration) bool {
 
 func (d *Driver) isInPeers(id proto.NodeID) bool { return d.settings.Peers[id] != "" }
 
-// expectsInitialMember reports whether an initial member is still in its first generation, and has no other incarnation.
-func expectsInitialMember(c proto.Configuration, initialMember proto.Contact) bool {
-	s := c.Slot(initialMember.ID)
-	return s.IsMember() && s.Added == 0 && !proto.IncarnationsDiffer(s.Incarnation, initialMember.Incarnation)
+func (d *Driver) hasListened() bool {
+	return d.settings.HostHasListened != nil && d.core.IsNew() && d.settings.HostHasListened()
 }
 
-// isAboutToBootstrap reports whether this node has Join and is its only initial member, and only waits to
+// isAboutToBootstrap reports whether this node is its only initial member, and only waits to
 // hear from a cluster that may exist. The driver holds calls meanwhile, as it does for an only voter.
 func (d *Driver) isAboutToBootstrap(now time.Duration) bool {
 	c, peers := d.core, d.settings.Peers
-	return c.Settings().AsksToJoin && len(peers) == 1 && peers[c.ID()] != "" && c.Leader() == "" && c.Ending() == nil &&
+	return len(peers) == 1 && peers[c.ID()] != "" && c.Leader() == "" && c.Ending() == nil &&
 		c.IsNew() && d.MembershipView(now).KnowsNone
 }

@@ -21,6 +21,7 @@ func (d *Driver) conditions(now time.Duration) core.Conditions {
 		IsPostponed:  d.allowance.LacksElectionSlot,
 		Ahead:        d.currentOrder().ahead,
 		Unheard:      d.host.Unasked,
+		HasListened:  d.hasListened(),
 
 		// The leader may have chosen before it knew of a divergence.
 		DeclinesHandover: c.WithholdsState() && d.servingLeader() != "",

@@ -71,12 +71,10 @@ func (d *Driver) currentOrder() *order {
 	return &d.order
 }
 
-// handleBootstrapRequested lets the initial member with the first rank campaign early.
-func (d *Driver) handleBootstrapRequested(now time.Duration, e core.BootstrapRequested) {
-	c := d.core
-	wasNew := c.IsNew()
-	d.step(now, e)
-	if wasNew && !c.IsNew() && c.Settings().Group != 0 && !d.host.IsDraining && len(d.currentOrder().ahead) == 0 {
-		d.step(now, core.FirstTurnGiven{HasListened: e.HasListened})
+// giveFirstTurn lets the initial member with the first rank campaign as soon as it has entry 1.
+func (d *Driver) giveFirstTurn(now time.Duration) {
+	if d.core.Configuration().Index == core.BootstrapIndex && d.core.MayLead() && !d.core.IsWitness() && !d.host.IsDraining &&
+		!slices.ContainsFunc(d.currentOrder().ahead, d.core.Configuration().Votes) {
+		d.step(now, core.FirstTurnGiven{})
 	}
 }

@@ -34,9 +34,12 @@ func (d *Driver) receiveRequest(now time.Duration, e *core.RequestReceived) {
 
 // offer passes a request to the core, and answers it if the core refuses it.
 func (d *Driver) offer(now time.Duration, e *core.RequestReceived) (proto.PeerResponse, error) {
-	before := d.beginStep(now)
+	before, wasNew := d.beginStep(now), d.core.IsNew()
 	response, err := d.core.ReceiveRequest(now, e)
 	d.endStep(now, &before)
+	if _, isCall := e.Request.(*proto.ForwardRequest); wasNew && isCall { // a vote request shows that another has been faster
+		d.giveFirstTurn(now)
+	}
 	if err != nil {
 		d.refuse(now, proto.HeaderOf(e.Request).From, e.Respond, err)
 	}

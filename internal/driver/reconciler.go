@@ -41,6 +41,7 @@ func (d *Driver) reconcile(now time.Duration) {
 		d.advanceCatchUp(now, &r.catchUps[i])
 	}
 	d.removeDeadLearner(now)
+	d.awaitBlankMembers(now)
 	d.reconcileSessionNames(now)
 }
 

@@ -566,11 +566,13 @@ func TestMembersAreInstalledWithTheSnapshot(t *testing.T) {
 // After a crash, a node that has forgotten its cluster would take the snapshot for that of another.
 func TestSnapshotWaitsUntilTheClusterIsDurable(t *testing.T) {
 	for name, enter := range map[string]func(*rig){
-		"it joins":  func(r *rig) { r.ask("a", "b", &proto.Heartbeat{Term: 2}) },
-		"it founds": func(r *rig) { r.do("b", core.BootstrapRequested{First: r.firstBatch("a")}) },
+		"it joins": func(r *rig) { r.ask("a", "b", &proto.Heartbeat{Term: 2}) },
+		"it founds": func(r *rig) {
+			r.do("b", core.BlankEntryFound{Members: core.FirstMembers(r.founders())})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, "a c")
+			r := newFounding(t, "a c")
 			r.addJoiners("b")
 			r.start("b")
 			r.stall("b")

@@ -62,7 +62,6 @@ type home interface {
 type startedDisk struct {
 	fingerprint [16]byte
 	incarnation uint64
-	beganAlone  bool
 	peers       map[proto.NodeID]string
 }
 

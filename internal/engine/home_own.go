@@ -75,9 +75,6 @@ func (h *ownHome) listen(disk *startedDisk) error {
 	if disk != nil {
 		local.Fingerprint, local.Incarnation = disk.fingerprint, disk.incarnation
 	}
-	if tcp != nil && disk != nil && disk.beganAlone { // it may still join a cluster that has an initial member with its id
-		tcp.Connections.OpenToAnyCluster()
-	}
 	if !h.listening {
 		h.listening = true
 		if err := n.transport.Serve(local, n.Handler); err != nil {

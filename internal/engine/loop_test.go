@@ -29,9 +29,9 @@ func newStoppedLoop(t testing.TB, client transport.Client) *loop {
 			ScrubInterval: time.Hour, ScrubRate: bytes, Storage: store.NewMemoryStorage(), Logger: zap.NewNop(),
 		},
 		Replica: replica.Settings{
-			Core:           replica.CoreSettings{ID: "a", Address: "address", HeartbeatInterval: interval, ElectionTimeout: timeout},
-			Driver:         replica.DriverSettings{DiskStallLimit: time.Hour},
-			InitialMembers: peers, MaxPendingBytes: bytes, MaxBatchBytes: bytes,
+			Core:            replica.CoreSettings{ID: "a", Address: "address", HeartbeatInterval: interval, ElectionTimeout: timeout},
+			Driver:          replica.DriverSettings{DiskStallLimit: time.Hour},
+			MaxPendingBytes: bytes, MaxBatchBytes: bytes,
 		},
 		Machine: replica.NewMachineFuncs(sm.Apply, sm.Snapshot, sm.Restore),
 	}, transport.New(transport.Parts{Client: client, Serve: func(transport.Endpoint, transport.Handler) error { return nil }}))

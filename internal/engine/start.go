@@ -39,7 +39,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
 	n.home.setPeers(addresses)
-	if err := n.home.listen(&startedDisk{v.Header.Fingerprint, v.Header.Incarnation, v.BeganAlone, addresses}); err != nil {
+	if err := n.home.listen(&startedDisk{v.Header.Fingerprint, v.Header.Incarnation, addresses}); err != nil {
 		return err
 	}
 	n.log.Info("started", zap.Uint64("term", uint64(v.Term)), zap.Uint64("last_index", uint64(v.Last)), zap.Int("members", len(v.Configuration.Members)))

@@ -83,7 +83,7 @@ func (m *machine) hashOfReplica() uint64 {
 	return hash(s.Incarnation, binary.BigEndian.Uint64(s.Fingerprint[:]), flags(s.Join, s.AsksToJoin, s.NeverBootstraps, known.IsBound),
 		uint64(d.Term()), hashOfText(d.VotedFor()), hashOfText(d.Leader()), uint64(d.Role()),
 		uint64(d.Last()), uint64(d.TermAt(d.Last())), uint64(d.Commit()), uint64(d.Snapshot()),
-		uint64(len(known.Invited)), uint64(len(known.KnownMembers)), known.Consent.Attempt)
+		uint64(len(known.KnownMembers)), known.Consent.Attempt)
 }
 
 // classOf is equal for requests that differ only in rounds and the like. It is 0 for those that change nothing.

@@ -136,8 +136,10 @@ func (t *Tenant) Configure(s *replica.Settings) {
 	s.ReportOlderCopy, s.ReportCluster, s.Invitation, s.PinLog = t.reportOlderCopy, t.noteCluster, t.invitation, t.pinLog
 	s.Core.Group, s.Procedures.Group = t.Group, t.Group
 	s.Core.NeverBootstraps, s.Procedures.ReplacesLostDisk = t.label.exists, t.label.replacesLostDisk
-	if t.Group != 0 && t.IsNew() { // the host ignores requests for a stopped replica, and group 0 may have plain nodes
-		s.Procedures.HostHasListened = t.host.hasListened
+	// The host ignores requests for a stopped replica, group 0 may have plain nodes, and no answer shows a sole initial member
+	// that the network works.
+	if t.Group != 0 && t.IsNew() && len(t.label.peers) > 1 {
+		s.Driver.HostHasListened = t.host.hasListened
 	}
 	if t.isSettled() {
 		s.Core.Join, s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Join = false, false, false, false

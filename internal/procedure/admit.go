@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
@@ -79,14 +78,15 @@ func (p *admitMember) begin(m *StepContext) Action {
 		return fail(err)
 	}
 	id := p.joiner.Member.ID
-	switch isNew := p.request.Fingerprint == [16]byte{}; {
-	case len(p.joiner.Invitation) > 0:
-		return fail(acceptInvitation(m, p.request.From, proto.DecodeJoinResponse(p.joiner.Invitation)))
-	case isNew && !p.joiner.Declines && slices.Contains(m.Invited, proto.Contact{ID: id, Incarnation: p.joiner.Incarnation}), m.KnowsNone:
-		return Finish{proto.Result{Response: p.bootstrapAnswer(m).Marshal()}, &proto.NotLeaderError{}}
+	switch {
+	case m.KnowsNone:
+		answer := proto.JoinResponse{Fingerprint: cmp.Or(m.Header.Fingerprint, m.OfPeers()), Incarnation: m.Header.Incarnation}
+		return Finish{proto.Result{Response: answer.Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
 		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q",
 			proto.ErrWrongCluster, id, p.joiner.Cluster, m.Self.ID, m.Cluster))
+	case p.joiner.OnlyLooks:
+		return fail(fmt.Errorf("%w: a cluster exists, and %s has no Join", proto.ErrNotAccepted, id))
 	case m.Role == proto.Leader:
 		return p.decide(m)
 	case m.Leader != "" && p.request.From == id:
@@ -99,14 +99,6 @@ func (p *admitMember) begin(m *StepContext) Action {
 		m.emit(core.IncarnationClaimed{ID: id, Incarnation: p.joiner.Incarnation})
 		return fail(&proto.NotLeaderError{})
 	}
-}
-
-func (p *admitMember) bootstrapAnswer(m *StepContext) proto.JoinResponse {
-	a := proto.JoinResponse{Fingerprint: m.Header.Fingerprint, Incarnation: m.Header.Incarnation, Invited: m.Invited, HasListened: m.hasListened()}
-	if _, isInitialMember := m.Peers[m.Self.ID]; isInitialMember && a.Fingerprint == [16]byte{} {
-		a.Fingerprint = core.Fingerprint(m.Cluster, m.Group, core.FirstMembers(m.Peers))
-	}
-	return a
 }
 
 // decide runs on the leader. It chooses among waiting for a change that the log already grants, making the change,
@@ -127,7 +119,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	if j.IsReturning { // the log overrides the ticket
 		j.Member = proto.MergeMember(s.Intended(), proto.Member{Address: j.Member.Address, Role: returningRole(j, s, mayBeRemoved)})
 	}
-	if j.KeepsRole {
+	if j.KeepsRole || s.ID != "" && !m.HasAdmit { // only the application grants a vote
 		j.Member.Role = s.Intended().Role
 	}
 	if s.Intent.Role == proto.Learner { // a demotion holds
@@ -137,7 +129,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 	isSameAddress, isNewIncarnation := s.Address == j.Member.Address, s.IsVacant || proto.IncarnationsDiffer(s.Incarnation, j.Incarnation)
 	isGranted := isSameAddress && j.Member.Role >= s.Intended().Role
 	switch refusal := m.refuseIfStale(p.request, j.Member.ID); {
-	case isGranted && (s.IsMember() && s.Incarnation == j.Incarnation || s.IsVacant && s.Intent.Incarnation == j.Incarnation):
+	case isGranted && (s.IsMember() && (s.Incarnation == j.Incarnation || s.Incarnation == proto.AwaitedIncarnation) || s.IsVacant && s.Intent.Incarnation == j.Incarnation):
 		p.state = admitEnsuring
 		p.delegate = &OneAction{Begin: func(*StepContext) Action { return awaitIntent(driver.IntentAwaited{ID: s.ID, Role: s.Intended().Role}) }}
 		return p.stepDelegate(m)
@@ -145,8 +137,7 @@ func (p *admitMember) decide(m *StepContext) Action {
 		return refusal
 	case isGranted && j.IsReturning && s.Intent.Stage == proto.StageMayRepair:
 		return p.ensure(m)
-	case isSameAddress && s.Incarnation == proto.AnyInitialMember && !m.HasAdmit:
-		// No incarnation of that initial member has ever counted, and any could by bootstrapping.
+	case isSameAddress && s.Incarnation == proto.AnyInitialMember: // no incarnation of that initial member has ever counted
 		return p.ensure(m)
 	}
 	ask := proto.JoinRequest{Member: j.Member, NewDisk: isNewIncarnation}

@@ -3,37 +3,36 @@ package procedure
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
+	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// initialMembers are the nodes with which a node may bootstrap a cluster: those in its Config.Peers, if that includes the
-// node itself. They may do so once there was a moment at which none of them knew a cluster.
-//
-// To prove that, each of them must answer twice, with the same incarnation, that it knows no cluster. The answer then
-// held between the two, and all first answers came before all second ones. With a single answer, one of them could
-// have lost its disk after it had voted, and another could have voted after it was asked.
-//
-// A node that has bootstrapped the cluster invites the incarnations that it saw at that moment. They have
-// promised nothing since, so they may follow at any time, also when there is a leader.
+// initialMembers are the nodes in Config.Peers, and what they have answered to [joinCluster]. If this node is among them, and none
+// knows a cluster, it makes the attempt that a caller of Node.Found would. Each of them does so, because equal attempts become one.
+// The answers only say when an attempt is worth making: its safety rests on the consents.
 type initialMembers struct {
-	others       []proto.NodeID
-	first        proto.SaveBatch // the state to begin with; no HardState: the node cannot be an initial member
-	incarnations []proto.Contact // of the initial members that know no cluster
-	agreed       int             // consecutive answers that repeat an earlier one
-	listening    []proto.NodeID  // whose last answer lacks HasListened
-	isInvited    bool
-	round        []proto.NodeID // the nodes that are still to be asked in this round
+	others      []proto.NodeID
+	fingerprint [16]byte       // zero: this node is no initial member
+	round       []proto.NodeID // the nodes that are still to be asked in this round
+	answers     []peerAnswer   // the last one of each of the others
+	attempt     *foundAttempt  // nil: none is under way
+
+	beforeBlank []peerAnswer // see [initialMembers.followsBlank]
+}
+
+type peerAnswer struct {
+	incarnation  uint64 // 0 unless it knows no cluster, and would bootstrap the same
+	knowsCluster bool
+	trouble      string
 }
 
 func newInitialMembers(s *Settings) initialMembers {
-	f := initialMembers{others: driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)}
-	if len(f.others) < len(s.Peers) && !s.Self.Witness { // a witness lets the others begin, and joins them afterwards
-		f.first = core.Bootstrap(s.Self.ID, s.Cluster, s.Group, s.Peers, 0)
-	}
-	return f
+	others := driver.Without(proto.SortedKeys(s.Peers), s.Self.ID)
+	return initialMembers{others: others, fingerprint: s.OfPeers(), answers: make([]peerAnswer, len(others))}
 }
 
 // next returns the node to ask. Each round asks the initial members in the same order, then further contacts.
@@ -47,43 +46,107 @@ func (f *initialMembers) next(contacts []proto.NodeID) proto.NodeID {
 	return id
 }
 
-// record records a node's answer to self. The answer's incarnation is 0 if the node knows a cluster or did not answer.
-// record returns an error if the two cannot bootstrap a cluster together.
-func (f *initialMembers) record(self proto.Contact, id proto.NodeID, response proto.JoinResponse) error {
-	contact := proto.Contact{ID: id, Incarnation: response.Incarnation}
-	f.listening = driver.Without(f.listening, id)
-	if !response.HasListened {
-		f.listening = append(f.listening, id)
+// record records a node's answer, or the error in its place. It returns why that brings this node no nearer to a cluster, or nil.
+func (f *initialMembers) record(id proto.NodeID, response proto.JoinResponse, err error) error {
+	switch {
+	case response.Incarnation == 0:
+	case f.fingerprint == [16]byte{}:
+		err = fmt.Errorf("%s knows no cluster either: wait for one, or add this node to Peers", id)
+	case response.Fingerprint != f.fingerprint:
+		err = fmt.Errorf("%s knows no cluster either, and cannot bootstrap one with this node: its Peers, its addresses or its Cluster differ", id)
 	}
-	switch h := f.first.HardState; {
-	case h == nil && response.Incarnation > 0:
-		return fmt.Errorf("%s knows no cluster either: wait for one, or add this node to Peers", id)
-	case h == nil || !slices.Contains(f.others, id):
-	case response.Incarnation == 0 || !f.wouldBootstrap(response.Fingerprint):
-		f.incarnations, f.agreed = nil, 0
-		if response.Incarnation > 0 {
-			return fmt.Errorf("%s knows no cluster either, and cannot bootstrap one with this node: its Peers, its addresses or its Cluster differ", id)
+	if i := slices.Index(f.others, id); i >= 0 && f.fingerprint != [16]byte{} {
+		f.answers[i] = peerAnswer{incarnation: response.Incarnation, knowsCluster: len(response.Members) > 0}
+		if err != nil {
+			f.answers[i].incarnation, f.answers[i].trouble = 0, proto.ErrorText(err)
 		}
-	case slices.Contains(response.Invited, self):
-		f.incarnations, f.isInvited = withContact(response.Invited, contact), true
-	case !slices.Contains(f.incarnations, contact):
-		f.incarnations, f.agreed = withContact(f.incarnations, contact), 0
-	default:
-		f.agreed++
 	}
-	return nil
+	return err
 }
 
-func (f *initialMembers) wouldBootstrap(fingerprint [16]byte) bool {
-	return f.first.HardState != nil && f.first.HardState.Fingerprint == fingerprint
+// mayBootstrap reports whether this node is an initial member, and no other says that it knows a cluster.
+func (f *initialMembers) mayBootstrap() bool {
+	return f.fingerprint != [16]byte{} && !slices.ContainsFunc(f.answers, func(a peerAnswer) bool { return a.knowsCluster })
 }
 
-// agree reports whether none of the initial members knew a cluster at some moment.
-func (f *initialMembers) agree() bool {
-	return f.first.HardState != nil && f.agreed >= len(f.others)
+// areEmpty reports whether a whole round has found that all initial members run, and know no cluster.
+func (f *initialMembers) areEmpty() bool {
+	return f.mayBootstrap() && len(f.round) == 0 && !slices.ContainsFunc(f.answers, func(a peerAnswer) bool { return a.incarnation == 0 })
 }
 
-// withContact returns a copy of contacts in which an id has this incarnation.
-func withContact(contacts []proto.Contact, c proto.Contact) []proto.Contact {
-	return append(slices.DeleteFunc(slices.Clone(contacts), func(other proto.Contact) bool { return other.ID == c.ID }), c)
+// describeAbsent names the initial members that are not ready for a bootstrap, with the reasons.
+func (f *initialMembers) describeAbsent() string {
+	var absent []string
+	for i, a := range f.answers {
+		if a.incarnation == 0 {
+			absent = append(absent, fmt.Sprintf("%s (%s)", f.others[i], a.trouble))
+		}
+	}
+	return "the first start needs all of Peers, and waits for " + strings.Join(absent, " and ") +
+		"; if one cannot come, call Found once with a majority of Peers (raftctl found)"
+}
+
+// awaitInitialMembers follows an answer while no cluster is in sight. The member that starts last finds all the others in its first
+// round, so they need not ask often.
+func (p *joinCluster) awaitInitialMembers(m *StepContext) Action {
+	f := &p.initialMembers
+	if len(f.round) > 0 || f.areEmpty() {
+		return p.decide(m)
+	}
+	absent := f.describeAbsent()
+	m.setBlockedReason(absent)
+	p.warn(m, "wait for initial members", "", absent)
+	return p.rest(m, m.ElectionTimeout)
+}
+
+// beginAttempt makes the first call of an attempt, once this node has listened for a cluster that may exist.
+func (p *joinCluster) beginAttempt(m *StepContext) Action {
+	f := &p.initialMembers
+	m.setBlockedReason("")
+	switch members := core.FirstMembers(m.Peers); {
+	case m.Now < m.ListensUntil:
+		return p.rest(m, m.ListensUntil-m.Now)
+	case f.followsBlank():
+		m.emit(core.BlankEntryFound{Members: members})
+		return p.endAttempt(m)
+	default:
+		f.attempt = new(newFoundAttempt(m.Self.ID, f.fingerprint, members, nil))
+		return p.callForAttempt(m)
+	}
+}
+
+func (p *joinCluster) callForAttempt(m *StepContext) Action {
+	to, call := p.initialMembers.attempt.next()
+	return p.call(m, m.foundCall(to.ID, call))
+}
+
+func (p *joinCluster) continueAttempt(m *StepContext) Action {
+	f, asked := &p.initialMembers, p.asked
+	p.asked = ""
+	answer, err := initialMemberIn(m, asked)
+	if f.noteBlank(answer) {
+		return p.endAttempt(m)
+	}
+	progress, err := f.attempt.record(answer, err)
+	if progress == foundGoesOn {
+		return p.callForAttempt(m)
+	}
+	if err != nil && m.Header.Fingerprint == [16]byte{} {
+		m.setBlockedReason(fmt.Sprintf("the first start waits for %s: %s", asked, proto.ErrorText(err)))
+		p.warn(m, "wait for initial members", asked, proto.ErrorText(err))
+	}
+	return p.endAttempt(m)
+}
+
+// endAttempt has the initial members asked anew.
+func (p *joinCluster) endAttempt(m *StepContext) Action {
+	p.initialMembers.attempt = nil
+	clear(p.initialMembers.answers)
+	return p.rest(m, m.ElectionTimeout)
+}
+
+// isFirstByRank reports whether this initial member should lead. It passes the others in the queue for a slot, so the hosts begin
+// with different groups.
+func isFirstByRank(s *Settings) bool {
+	return slices.MinFunc(proto.SortedKeys(s.Peers), func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) }) == s.Self.ID
 }

@@ -5,10 +5,9 @@
 // returns the next. Like package core, it has no goroutine, lock, clock or file.
 //
 //   - procedure.go: steps and actions. step_names.go: the names of the steps, for the simulation.
-//   - join.go, join_pace.go, bootstrap.go, invite.go: a node joins or bootstraps a cluster.
-//     admit.go: the leader's side of a join.
-//   - found.go, found_attempt.go: waiting nodes bootstrap a cluster because a caller lists them.
-//     found_name.go: a member recognizes that list after a rename.
+//   - join.go: a node asks to join a cluster. admit.go: the leader's side of that.
+//   - found_attempt.go: the calls that bootstrap a cluster. bootstrap.go: an initial member makes them by itself.
+//     found.go: a caller has them made. found_name.go: a member recognizes the caller's list after a rename.
 //   - member_call.go: where calls about members run, and when they are retried. add.go, ensure.go,
 //     replace.go: these calls on the leader. forward.go: how they get there. forward_commands.go: how commands do.
 //     send_outcomes.go: how large responses come back.
@@ -21,10 +20,10 @@
 // so the member's votes and acknowledgements do not count.
 //
 //  1. With Config.Join and Config.Peers, the node asks its peers to admit it (join.go).
-//  2. The request reaches the leader, which calls Config.Admit (admit.go).
+//  2. The request reaches the leader, which calls Config.Admit if there is one (admit.go).
 //  3. The leader waits until the old incarnation is silent, and asks the node for its new one. It then removes
 //     the member, and leaves a vacancy for that incarnation (ensure.go).
-//  4. The reconciler of package core fills the vacancy with a learner, and promotes a former voter once it
+//  4. The reconciler of package driver fills the vacancy with a learner, and promotes a former voter once it
 //     has caught up. The vacancy is in the log, so a later leader can continue.
 //
 // A call of Node.EnsureMember takes the place of the first two steps.

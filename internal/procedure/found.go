@@ -37,10 +37,12 @@ func NewFound(members []proto.Member, hasDeadline bool) Procedure {
 
 func (p *bootstrapCluster) Step(m *StepContext) Action {
 	if p.giveUpAt == 0 {
-		if err := p.check(m); err != nil {
+		absent, err := p.absentPeers(m)
+		if err = cmp.Or(err, p.check(m)); err != nil {
 			return fail(err)
 		}
-		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, m.Cluster, m.Group, p.members), m.Now+10*m.ElectionTimeout
+		fingerprint := cmp.Or(m.OfPeers(), core.Fingerprint(m.Cluster, m.Group, p.members))
+		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, fingerprint, p.members, absent), m.Now+10*m.ElectionTimeout
 	}
 	switch own := m.Header.Fingerprint; {
 	case own != p.attempt.fingerprint && own != [16]byte{}:
@@ -132,11 +134,32 @@ func isFinalRefusal(err error) bool {
 		func(refusal error) bool { return errors.Is(err, refusal) })
 }
 
+// absentPeers returns the Peers that the list lacks, and gives the listed ones their addresses. Any two majorities share a node, which
+// takes part in one bootstrap only. So a list must be a majority.
+func (p *bootstrapCluster) absentPeers(m *StepContext) ([]proto.Member, error) {
+	switch {
+	case len(m.Peers) == 0 && (m.Join || m.HasWaited):
+		return nil, nil
+	case !m.isInitialMember():
+		return nil, fmt.Errorf("%w of node %q: Found needs a node that is among its own Peers, or has Join and no Peers", proto.ErrConfig, m.Self.ID)
+	}
+	absent := core.FirstMembers(m.Peers)
+	for i, member := range p.members {
+		address := m.Peers[member.ID]
+		if address == "" || cmp.Or(member.Address, address) != address || member.Role != proto.Voter {
+			return nil, fmt.Errorf("%w: Peers of %s has no %v %q at %q", proto.ErrInvalidChange, m.Self.ID, member.Role, member.ID, member.Address)
+		}
+		p.members[i].Address = address
+		absent = slices.DeleteFunc(absent, func(peer proto.Member) bool { return peer.ID == member.ID })
+	}
+	if listed := len(m.Peers) - len(absent); listed <= len(absent) {
+		return nil, fmt.Errorf("%w: the list has %d of the %d Peers: want a majority, so that the others cannot begin a second cluster", proto.ErrInvalidChange, listed, len(m.Peers))
+	}
+	return absent, nil
+}
+
 // check returns an error for a call that can never succeed.
 func (p *bootstrapCluster) check(m *StepContext) error {
-	if !m.Join && !m.HasWaited || len(m.Peers) > 0 {
-		return fmt.Errorf("%w of node %q: Found needs Join, and no Peers", proto.ErrConfig, m.Self.ID)
-	}
 	first := proto.Configuration{Members: p.members, Origins: map[proto.NodeID]proto.Origin{}}
 	var additions []proto.MemberChange
 	for _, member := range p.members {
@@ -170,6 +193,10 @@ func (p *bootstrapCluster) call(m *StepContext) Action {
 
 func (m *StepContext) askInitialMember(id proto.NodeID, call proto.FoundCall) Action {
 	m.Alarm = m.Now + 2*m.ElectionTimeout // the timeout does not apply if the caller has a deadline
+	return m.foundCall(id, call)
+}
+
+func (m *StepContext) foundCall(id proto.NodeID, call proto.FoundCall) AskPeer {
 	request := &proto.ForwardRequest{Header: m.headerTo(id), Kind: proto.ForwardFound, Payload: call.Marshal()}
 	return AskPeer{Request: request, Timeout: 2 * m.ElectionTimeout}
 }

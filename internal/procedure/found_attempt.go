@@ -8,7 +8,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// foundAttempt decides which call Node.Found makes next. It has no clock, so that a test can explore it.
+// foundAttempt decides which call of a bootstrap comes next. It has no clock, so that a test can explore it.
 //
 //  1. It asks each member for its incarnation. Nodes that are down thus leave no consent behind at the others.
 //  2. It asks each for its consent, in the order of their IDs, so that rivals cannot wait for each other. If a member
@@ -18,12 +18,14 @@ import (
 // If an answer is lost or does not fit, it begins again.
 type foundAttempt struct {
 	self        proto.NodeID
-	members     []proto.Member // sorted
+	members     []proto.Member // that take part, sorted
+	absent      []proto.Member // the other initial members
 	fingerprint [16]byte
 
 	step         proto.FoundStep
 	at           int             // the member whose turn it is
 	incarnations []proto.Contact // that have answered
+	witness      proto.NodeID    // among those
 	consent      proto.Consent
 	rival        proto.Consent // that holds the member
 	replaces     uint64        // that rival, once its first member will not commit it
@@ -33,8 +35,8 @@ type foundAttempt struct {
 	hasVoter       bool // a voter is known to have the first entry, so there will be an election
 }
 
-func newFoundAttempt(self proto.NodeID, cluster string, group proto.GroupID, members []proto.Member) foundAttempt {
-	return foundAttempt{self: self, members: members, fingerprint: core.Fingerprint(cluster, group, members), step: proto.FoundAsk}
+func newFoundAttempt(self proto.NodeID, fingerprint [16]byte, members, absent []proto.Member) foundAttempt {
+	return foundAttempt{self: self, members: members, absent: absent, fingerprint: fingerprint, step: proto.FoundAsk}
 }
 
 // next returns the next call, and its receiver.
@@ -52,21 +54,30 @@ func (a *foundAttempt) next() (proto.Member, proto.FoundCall) {
 	}
 }
 
+// proposal returns entry 1. An absent member is a learner that awaits its first incarnation, and is meant to vote.
 func (a *foundAttempt) proposal(incarnations []proto.Contact) proto.Consent {
-	first := proto.Configuration{Members: a.members, Origins: map[proto.NodeID]proto.Origin{}}
-	for _, c := range incarnations {
-		first.Origins[c.ID] = proto.Origin{Incarnation: c.Incarnation}
+	first := proto.Configuration{Members: slices.Clone(a.members), Origins: map[proto.NodeID]proto.Origin{}, Intents: map[proto.NodeID]proto.Intent{}}
+	for i, c := range incarnations {
+		first.Origins[c.ID], first.Members[i].Witness = proto.Origin{Incarnation: c.Incarnation}, c.ID == a.witness
 	}
+	for _, m := range a.absent {
+		m.Role = proto.Learner
+		first.Members = append(first.Members, m)
+		first.Origins[m.ID] = proto.Origin{Added: core.BootstrapIndex, Incarnation: proto.AwaitedIncarnation}
+		first.Intents[m.ID] = proto.Intent{Role: proto.Voter, Generation: core.BootstrapIndex}
+	}
+	slices.SortFunc(first.Members, proto.ByID)
 	return proto.Consent{Fingerprint: a.fingerprint, Members: string(first.Encode())}
 }
 
 // firstOf returns the member that decides an attempt, and its incarnation. The ID is empty if the attempt cannot be read.
 func firstOf(attempt proto.Consent) (proto.Member, uint64) {
 	first, err := attempt.Configuration()
-	if err != nil {
+	founders := proto.Founders(first)
+	if err != nil || len(founders) == 0 {
 		return proto.Member{}, 0
 	}
-	return first.Members[0], first.Origins[first.Members[0].ID].Incarnation
+	return founders[0], first.Origins[founders[0].ID].Incarnation
 }
 
 // foundProgress is what an answer leads to.
@@ -79,8 +90,14 @@ const (
 )
 
 func (a *foundAttempt) restart(reason error) (foundProgress, error) {
-	*a = foundAttempt{self: a.self, members: a.members, fingerprint: a.fingerprint, step: proto.FoundAsk}
+	*a = newFoundAttempt(a.self, a.fingerprint, a.members, a.absent)
 	return foundRestarts, reason
+}
+
+// complete tells the members of another attempt at the same cluster, which was faster.
+func (a *foundAttempt) complete(attempt uint64) (foundProgress, error) {
+	a.step, a.at, a.consent, a.isBootstrapped = proto.FoundCommit, 0, proto.Consent{Attempt: attempt}, true
+	return foundGoesOn, nil
 }
 
 // record takes the answer to the last call, or why there is none.
@@ -93,13 +110,16 @@ func (a *foundAttempt) record(answer proto.InitialMember, err error) (foundProgr
 		return a.restart(err)
 	case a.step == proto.FoundRevoke:
 		return a.afterRevoke(answer)
-	case answer.Cluster.Fingerprint == a.fingerprint: // a call with an equal list was faster
-		a.step, a.at, a.consent, a.isBootstrapped = proto.FoundCommit, 0, proto.Consent{Attempt: answer.Cluster.Founding}, true
-		return foundGoesOn, nil
+	case answer.Cluster.Fingerprint == a.fingerprint:
+		return a.complete(answer.Cluster.Founding)
 	case answer.Cluster != proto.ClusterID{}:
 		return foundEnds, fmt.Errorf("%w: %s belongs to a cluster with other initial members or another name", proto.ErrWrongCluster, asked.ID)
 	case a.step == proto.FoundConsent:
 		return a.afterConsent(answer)
+	case answer.IsWitness && a.witness != "":
+		return foundEnds, fmt.Errorf("%w: %s and %s are witnesses, and a cluster has at most one", proto.ErrInvalidChange, a.witness, asked.ID)
+	case answer.IsWitness:
+		a.witness = asked.ID
 	}
 	a.incarnations = append(slices.Clip(a.incarnations), proto.Contact{ID: asked.ID, Incarnation: answer.Incarnation})
 	if a.at++; a.at == len(a.members) {
@@ -116,7 +136,7 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 	switch first, _ := firstOf(held); {
 	case answer.Incarnation != a.incarnations[a.at].Incarnation || first.ID == "":
 		return a.restart(fmt.Errorf("%s has lost its data", a.members[a.at].ID))
-	case answer.IsBound && held.Fingerprint != a.fingerprint:
+	case answer.IsBound && !a.consent.Covers(held):
 		return foundEnds, boundError(a.members[a.at].ID, first.ID)
 	case held != a.consent:
 		a.step, a.rival = proto.FoundRevoke, held
@@ -130,16 +150,18 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 }
 
 // afterRevoke goes on if the rival can never be committed. If its first member has lost its disk, it may have been
-// committed before. Only an equal list may replace it then, because that needs the consent of all who could know.
+// committed before. Only a list that covers it may replace it then, because that needs the consent of all who could know.
 func (a *foundAttempt) afterRevoke(answer proto.InitialMember) (foundProgress, error) {
 	held := a.members[a.at].ID
 	first, incarnation := firstOf(a.rival)
 	switch {
-	case answer.Incarnation != incarnation && a.rival.Fingerprint != a.fingerprint:
+	case answer.Incarnation != incarnation && !a.consent.Covers(a.rival):
 		return foundEnds, boundError(held, first.ID)
 	case answer.Cluster.Founding == a.rival.Attempt && a.rival.Fingerprint != a.fingerprint:
 		return foundEnds, fmt.Errorf("%w: %s is an initial member of the cluster that %s has bootstrapped", proto.ErrWrongCluster, held, first.ID)
-	case answer.Cluster.Founding == a.rival.Attempt, answer.Consent.Attempt == a.rival.Attempt:
+	case answer.Cluster.Founding == a.rival.Attempt:
+		return a.complete(a.rival.Attempt)
+	case answer.Consent.Attempt == a.rival.Attempt:
 		return a.restart(fmt.Errorf("%s has consented to another call, which is still under way", held))
 	}
 	a.step, a.replaces, a.binds = proto.FoundConsent, a.rival.Attempt, answer.Incarnation != incarnation
@@ -156,6 +178,8 @@ func (a *foundAttempt) afterCommit(answer proto.InitialMember, err error) (found
 	asked := a.members[a.at]
 	hasJoined := err == nil && answer.Cluster.Fingerprint == a.fingerprint
 	switch {
+	case hasJoined && !a.isBootstrapped && answer.Cluster.Founding != a.consent.Attempt:
+		return a.complete(answer.Cluster.Founding) // another majority
 	case hasJoined:
 		a.isBootstrapped, a.hasVoter = true, a.hasVoter || proto.Votes(asked.Role)
 	case err != nil && (!a.isBootstrapped || asked.ID == a.self):
@@ -164,6 +188,8 @@ func (a *foundAttempt) afterCommit(answer proto.InitialMember, err error) (found
 		return a.restart(fmt.Errorf("%s has given its consent to another call", asked.ID))
 	case asked.ID == a.self && answer.Cluster != proto.ClusterID{}:
 		return foundEnds, fmt.Errorf("%w: another cluster has added %s meanwhile", proto.ErrWrongCluster, a.self)
+	case asked.ID == a.self && len(a.absent) > 0:
+		return a.restart(fmt.Errorf("another majority has bootstrapped the cluster, and its leader has yet to add %s", a.self))
 	case asked.ID == a.self:
 		return foundEnds, fmt.Errorf("%w: this cluster exists, and lists %s with another data directory: call EnsureMember on one of its members", proto.ErrOtherDisk, a.self)
 	}

@@ -21,6 +21,7 @@ type foundScope struct {
 	lists    []string
 	losses   int // of calls or answers; a lost call may arrive at any later time
 	wipes    int
+	keeps    byte // a node that is never wiped: nothing keeps two majorities apart if the only node in both forgets
 	attempts uint64
 	isFull   bool // only the full run explores it
 }
@@ -45,13 +46,18 @@ type foundWorld struct {
 	drawn         uint64
 }
 
+// newFoundCaller returns the caller of a list. The members after a slash are Peers that are absent.
 func newFoundCaller(list string) foundCaller {
-	var members []proto.Member
-	for _, id := range list {
-		members = append(members, proto.Member{ID: proto.NodeID(id), Address: string(id), Role: proto.Voter})
+	membersOf := func(ids string) (members []proto.Member) {
+		for _, id := range ids {
+			members = append(members, proto.Member{ID: proto.NodeID(id), Address: string(id), Role: proto.Voter})
+		}
+		slices.SortFunc(members, proto.ByID)
+		return members
 	}
-	slices.SortFunc(members, proto.ByID)
-	return foundCaller{foundAttempt: newFoundAttempt(proto.NodeID(list[:1]), "", 0, members)}
+	present, absent, _ := strings.Cut(list, "/")
+	fingerprint := core.Fingerprint("", 0, membersOf(present+absent))
+	return foundCaller{foundAttempt: newFoundAttempt(proto.NodeID(list[:1]), fingerprint, membersOf(present), membersOf(absent))}
 }
 
 func (w foundWorld) clone() foundWorld {
@@ -83,7 +89,7 @@ func (w *foundWorld) deliver(to proto.NodeID, call proto.FoundCall) proto.Initia
 	n, isFirst := &w.nodes[to[0]-'a'], false
 	if call.Step == proto.FoundConsent {
 		first, _ := call.Consent.Configuration()
-		isFirst = first.Members[0].ID == to
+		isFirst = proto.Founders(first)[0].ID == to
 		if first.Origins[to].Incarnation != n.Incarnation {
 			return *n
 		}
@@ -130,7 +136,7 @@ func (w foundWorld) successors(scope foundScope) (all []foundWorld) {
 		add(func(w *foundWorld) { w.deliver(l.to, l.call); w.late = slices.Delete(w.late, i, i+1) })
 	}
 	for i, n := range w.nodes {
-		if w.wipes < scope.wipes && n != (proto.InitialMember{Incarnation: n.Incarnation}) {
+		if w.wipes < scope.wipes && byte('a'+i) != scope.keeps && n != (proto.InitialMember{Incarnation: n.Incarnation}) {
 			add(func(w *foundWorld) {
 				w.wipes, w.nodes[i] = w.wipes+1, proto.InitialMember{Incarnation: n.Incarnation + 10}
 			})
@@ -157,8 +163,9 @@ func (w foundWorld) check(scope foundScope) error {
 	owners := map[proto.Contact]proto.Consent{}
 	for _, k := range w.committed {
 		first, _ := k.Configuration()
-		for _, disk := range first.MemberIncarnations() {
-			if other, isTaken := owners[disk]; isTaken && other.Fingerprint != k.Fingerprint {
+		for _, m := range proto.Founders(first) {
+			disk := proto.Contact{ID: m.ID, Incarnation: first.Incarnation(m.ID)}
+			if other, isTaken := owners[disk]; isTaken && !k.Covers(other) {
 				return fmt.Errorf("%s is in two clusters", disk.ID)
 			}
 			owners[disk] = k
@@ -176,10 +183,11 @@ func (w foundWorld) check(scope foundScope) error {
 		isFree := !slices.ContainsFunc(c.members, func(m proto.Member) bool {
 			return owners[proto.Contact{ID: m.ID, Incarnation: w.nodes[m.ID[0]-'a'].Incarnation}] != proto.Consent{}
 		})
+		isLeftOut := isFounded && owners[proto.Contact{ID: c.self, Incarnation: w.nodes[c.self[0]-'a'].Incarnation}] == proto.Consent{}
 		switch {
 		case c.hasEnded && c.err == nil && !isFounded:
 			return fmt.Errorf("%s succeeds without a cluster", scope.lists[i])
-		case w.wipes > 0:
+		case w.wipes > 0, isLeftOut: // a leader adds that caller
 		case c.err != nil && (isFounded || isFree):
 			return fmt.Errorf("%s fails without a rival: %w", scope.lists[i], c.err)
 		case (w.alone(scope.lists[i]) == nil) != (isFounded || isFree):
@@ -199,6 +207,10 @@ func TestExplorationOfFound(t *testing.T) {
 		{lists: []string{"ab", "cb"}, losses: 1, wipes: 1, attempts: 3, isFull: true},
 		{lists: []string{"abc", "cab"}, losses: 1, wipes: 1, attempts: 3, isFull: true},
 		{lists: []string{"ab", "bc", "ca"}, attempts: 3, isFull: true},
+		{lists: []string{"ab/c", "cb/a"}, losses: 1, attempts: 3},
+		{lists: []string{"abc", "cb/a"}, losses: 1, attempts: 3, isFull: true},
+		{lists: []string{"abc", "ab/c"}, wipes: 1, attempts: 3, isFull: true},
+		{lists: []string{"ab/c", "cb/a"}, losses: 1, wipes: 1, keeps: 'b', attempts: 3, isFull: true},
 	} {
 		if scope.isFull && testenv.Brief() {
 			continue

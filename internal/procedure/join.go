@@ -20,7 +20,7 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 	if returning != nil {
 		steps = append(steps, newRejoin(s, returning))
 	}
-	if s.Join && len(s.Peers) > 0 {
+	if s.Join && len(s.Peers) > 0 || s.isInitialMember() {
 		steps = append(steps, newJoinCluster(s))
 	}
 	if !hasPublishedMetadata && (s.Self.Priority > 0 || len(s.Self.Metadata) > 0) {
@@ -32,91 +32,90 @@ func ForStartup(s *Settings, returning *proto.Ticket, hasPublishedMetadata bool)
 	return &sequence{steps}
 }
 
-// joinCluster runs on a node with Config.Join and Config.Peers, such as a new node or a wiped member. It asks the
-// other nodes in turn to admit it, see [admitMember]. It ends when the node is the wanted member with its present
-// incarnation. Only the configuration of a living leader proves that, because the node's log may be old. If no node knows
-// a cluster, it bootstraps one, see [initialMembers].
+// joinCluster runs on a node with Config.Peers, such as a new node or a wiped member. It asks the other nodes in turn to admit it,
+// see [admitMember]. It ends when the node is the wanted member with its present incarnation. Only the configuration of a living
+// leader proves that, because the node's log may be old. If no node knows a cluster, it bootstraps one, see [initialMembers].
+// Without Config.Join it does only that.
 type joinCluster struct {
 	request        proto.JoinCall
 	founding       uint64 // of the cluster that it returns to
 	initialMembers initialMembers
-	pace           joinPace
-
-	uninvited  []proto.NodeID // by rank; nil unless it sends invitations
-	accepted   int            // how many of those
-	hasInvited bool           // it tries that only once, so an initial member that refuses holds up no other
 
 	turns     int
-	isGranted bool          // the last answer says that the node is the wanted member
-	asked     proto.NodeID  // whose answer it waits for; empty: it pauses
-	silent    proto.NodeID  // it has not answered the last question
-	notBefore time.Duration // the earliest time to bootstrap a cluster without an invitation
+	hasSlot   bool         // one of its host's, until its next pause
+	isGranted bool         // the last answer says that the node is the wanted member
+	asked     proto.NodeID // whose answer it waits for; empty: it pauses
+	silent    proto.NodeID // it has not answered the last question
 	warnAt    time.Duration
 }
 
-// bootstrapTimeouts is how many election timeouts an initial member waits. A cluster that misses it elects a leader meanwhile,
-// which sends it a heartbeat.
-const bootstrapTimeouts = 3
-
 func newJoinCluster(s *Settings) *joinCluster {
 	return &joinCluster{
-		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk, Declines: s.Self.Witness},
+		request:        proto.JoinCall{Member: proto.MergeMember(s.Self, proto.Member{Role: proto.Voter}), Cluster: s.Cluster, KeepsRole: s.ReplacesLostDisk, OnlyLooks: !s.Join},
 		initialMembers: newInitialMembers(s),
-		pace:           joinPace{isOn: s.Group != 0 && s.Peers[s.Self.ID] != ""},
 	}
 }
 
 func (p *joinCluster) Step(m *StepContext) Action {
-	if p.turns == 0 {
-		p.notBefore = m.Now + bootstrapTimeouts*m.ElectionTimeout
+	if p.warnAt == 0 {
 		p.warnAt = m.Now + 10*m.ElectionTimeout // the others may start a little later
 	}
 	switch {
 	case m.Ended != nil:
 		return fail(m.Ended)
-	case p.asked != "" && m.Result.IsDue:
+	case p.asked != "" && m.Result.IsDue: // so it returns its slot
 		return KeepWaiting{}
-	case p.uninvited != nil:
-		return p.handleInvitationAnswer(m)
+	case p.asked != "" && p.initialMembers.attempt != nil:
+		return p.continueAttempt(m)
 	case p.asked != "":
 		return p.handleResponse(m)
 	}
-	p.noteCall(m)
 	return p.decide(m)
 }
 
 // decide ends the procedure, bootstraps the cluster, asks a node, or waits.
 func (p *joinCluster) decide(m *StepContext) Action {
 	p.turns++
-	p.noteBeginning(m)
+	isNew := m.Header.Fingerprint == [16]byte{}
+	if isNew { // an election may have to wait for those of other groups, so the turns count from entry 1
+		p.turns = 0
+	}
 	f, own := &p.initialMembers, m.Configuration.Slot(m.Self.ID)
 	isJoined := m.Counts && (proto.Votes(own.Role) || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
 		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
 	switch {
-	case isJoined && m.IsSettled && m.IsCurrent:
+	case isJoined && m.IsSettled && m.IsCurrent, p.request.OnlyLooks && !isNew:
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
-	case !isJoined && (f.isInvited || m.KnowsNone && f.agree() && p.hasWaited(m)):
-		f.isInvited = false
-		if m.KnowsNone && p.isPrompt(m) {
-			p.uninvited, p.hasInvited = initialMembersByRank(m.Settings), true
-			return p.inviteNext(m)
-		}
-		if !m.WasKnown || len(m.Survivors) == 0 { // otherwise the inviter has bootstrapped a second cluster
-			m.emit(core.BootstrapRequested{First: f.first, Invited: f.incarnations})
-		}
-	case !isJoined || p.turns > 10: // after a start it learns from the leader what is committed
+	case isJoined && p.turns <= 10: // after a start it learns from the leader what is committed
+		m.setBlockedReason("")
+	case m.Group != 0 && m.isInitialMember() && !p.hasSlot:
+		p.hasSlot = true
+		return Await{Slot: true, First: m.Now >= m.ListensUntil && isFirstByRank(m.Settings)}
+	case isNew && m.KnowsNone && f.areEmpty():
+		return p.beginAttempt(m)
+	default:
 		if contacts := p.contacts(m); len(f.others)+len(contacts) > 0 {
-			return p.askNext(m, contacts)
+			return p.ask(m, p.nextToAsk(m, contacts))
 		}
 	}
-	p.pace.mayAsk = false
-	return m.pause(m.ElectionTimeout)
+	return p.rest(m, m.ElectionTimeout)
 }
 
-// hasWaited reports whether a cluster that misses the initial members has had time to send them heartbeats.
-func (p *joinCluster) hasWaited(m *StepContext) bool { return m.Now >= p.notBefore || p.isPrompt(m) }
+// rest pauses, and so gives up the slot.
+func (p *joinCluster) rest(m *StepContext, d time.Duration) Action {
+	p.hasSlot = false
+	return m.pause(d)
+}
+
+// call makes a call. An initial member on a host gives up its slot if the answer is late, so that a silent host cannot keep it.
+func (p *joinCluster) call(m *StepContext, a AskPeer) Action {
+	if p.asked = a.Request.To; p.hasSlot {
+		m.Alarm = m.Now + 2*m.HeartbeatInterval
+	}
+	return a
+}
 
 // nextToAsk prefers the leader of a member, because the initial members may be gone.
 func (p *joinCluster) nextToAsk(m *StepContext, contacts []proto.NodeID) proto.NodeID {
@@ -138,11 +137,11 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 	header := m.headerTo(peer)
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
-	p.asked, p.request.Incarnation, p.request.MayBeCopy = peer, header.Incarnation, m.MayBeCopy
+	p.request.Incarnation, p.request.MayBeCopy = header.Incarnation, m.MayBeCopy
 	if !p.request.IsReturning { // the leader refuses the request if the node was removed since
 		p.request.Generation = m.LedSince
 	}
-	return AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Marshal()}, Timeout: 10 * m.ElectionTimeout}
+	return p.call(m, AskPeer{Request: &proto.ForwardRequest{Header: header, Kind: proto.ForwardJoin, Payload: p.request.Marshal()}, Timeout: 10 * m.ElectionTimeout})
 }
 
 func (p *joinCluster) handleResponse(m *StepContext) Action {
@@ -156,7 +155,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	if errors.Is(err, proto.ErrWrongCluster) {
 		m.emit(driver.JoinAsked{Peer: peer, Err: err})
 	} else {
-		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err})
+		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err, IsGranted: err == nil})
 	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
@@ -164,9 +163,6 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 			err = nil
 		} else if r.Code != proto.CodeWrongCluster {
 			m.emit(core.ClusterSeen{Peer: peer, Members: response.Members})
-		}
-		if response.Incarnation == 0 && !slices.Contains(f.others, peer) { // the cluster lives on without the initial members
-			p.notBefore = m.Now + 10*m.ElectionTimeout
 		}
 	}
 	if errors.Is(err, proto.ErrUnknownMember) {
@@ -178,20 +174,25 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 		return fail(err)
 	}
 	p.isGranted = err == nil && response.Incarnation == 0
+	err = f.record(peer, response, err)
+	if m.Header.Fingerprint == [16]byte{} && m.KnowsNone && f.mayBootstrap() {
+		return p.awaitInitialMembers(m)
+	}
 	m.setBlockedReason("")
-	self := proto.Contact{ID: m.Self.ID, Incarnation: m.Header.Incarnation}
-	p.request.Declines = p.request.Declines || slices.Contains(response.Invited, self) && !f.wouldBootstrap(response.Fingerprint)
-	if err = cmp.Or(f.record(self, peer, response), err); err != nil {
+	if err != nil {
 		m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 	}
-	if len(f.incarnations) > 0 {
-		return p.continueBootstrap(m, peer)
-	}
-	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) && m.Now >= p.warnAt {
-		p.warnAt = m.Now + driver.LogInterval
-		m.warn("ask to join again", peer, proto.ErrorText(err))
+	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) {
+		p.warn(m, "ask to join again", peer, proto.ErrorText(err))
 	}
 	return p.rest(m, m.ElectionTimeout)
+}
+
+func (p *joinCluster) warn(m *StepContext, action string, peer proto.NodeID, fact string) {
+	if m.Now >= p.warnAt {
+		p.warnAt = m.Now + driver.LogInterval
+		m.warn(action, peer, fact)
+	}
 }
 
 // publishMetadata has the leader record this node's Priority and Metadata, once the node is a member.

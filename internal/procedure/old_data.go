@@ -1,6 +1,10 @@
 package procedure
 
-import proto "github.com/raft/raft/internal/proto"
+import (
+	"slices"
+
+	proto "github.com/raft/raft/internal/proto"
+)
 
 // What only the stored data of earlier releases needs.
 
@@ -11,4 +15,19 @@ func returningRole(j *proto.JoinCall, s proto.Slot, mayBeRemoved bool) proto.Mem
 		return s.Intended().Role
 	}
 	return min(j.Member.Role, s.Intended().Role)
+}
+
+// noteBlank reports whether an initial member has answered an attempt with the blank entry 1 of version 0.4.0. It cannot consent.
+func (f *initialMembers) noteBlank(answer proto.InitialMember) bool {
+	isBlank := answer.Cluster == proto.ClusterID{Fingerprint: f.fingerprint}
+	if isBlank {
+		f.beforeBlank = slices.Clone(f.answers)
+	}
+	return isBlank
+}
+
+// followsBlank reports whether this node may begin with that entry too. Each initial member must have answered in two rounds, with
+// the same incarnation, that it knows of no election. Between the rounds there was a moment at which that held for all.
+func (f *initialMembers) followsBlank() bool {
+	return f.beforeBlank != nil && slices.Equal(f.beforeBlank, f.answers)
 }

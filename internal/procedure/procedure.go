@@ -40,11 +40,17 @@ type Settings struct {
 	// SharedAddress returns where the host sends all calls to a peer, and whether one has succeeded there lately. The
 	// address is empty if this replica decides it. The function is nil without a host.
 	SharedAddress func(peer proto.NodeID) (address string, hasAnswered bool)
-
-	// HostHasListened reports whether the host has done an initial member's waits for a cluster that may exist. It is nil if
-	// no host has listened for this node.
-	HostHasListened func() bool
 }
+
+// OfPeers returns the fingerprint of the cluster that Peers describe, or zero if this node is not among them.
+func (s *Settings) OfPeers() [16]byte {
+	if !s.isInitialMember() {
+		return [16]byte{}
+	}
+	return core.Fingerprint(s.Cluster, s.Group, core.FirstMembers(s.Peers))
+}
+
+func (s *Settings) isInitialMember() bool { return s.Peers[s.Self.ID] != "" }
 
 // StepContext holds the input of one step, and collects the step's output other than its next action. It is
 // valid only during the step.

@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // The payloads of the calls by which waiting nodes agree to bootstrap a cluster. docs/internals/identity.md has the rules.
@@ -10,7 +11,7 @@ import (
 // Consent is what a waiting node has agreed to. It is comparable, and zero if there is none.
 type Consent struct {
 	Fingerprint [16]byte
-	Members     string // an encoded [Configuration] that names the incarnation of each member
+	Members     string // an encoded [Configuration] that names the incarnation of each member that takes part
 	Attempt     uint64 // drawn by the first member; it becomes the Founding number
 }
 
@@ -30,6 +31,19 @@ func (k Consent) Configuration() (Configuration, error) {
 	first, err := DecodeConfiguration(1, []byte(k.Members))
 	first.Founding = k.Attempt
 	return first, err
+}
+
+// Founders returns the members of a first configuration that take part in its bootstrap. The first of them decides it.
+func Founders(first Configuration) []Member {
+	return slices.DeleteFunc(slices.Clone(first.Members), func(m Member) bool { return first.Incarnation(m.ID) == AwaitedIncarnation })
+}
+
+// Covers reports whether k is for the same cluster as other, and needs the consent of each member that other needed.
+func (k Consent) Covers(other Consent) bool {
+	own, _ := k.Configuration()
+	theirs, _ := other.Configuration()
+	return k.Fingerprint == other.Fingerprint &&
+		!slices.ContainsFunc(Founders(theirs), func(m Member) bool { return own.Incarnation(m.ID) == AwaitedIncarnation })
 }
 
 // FoundStep says what a [FoundCall] asks for. The numbers are part of the protocol.
@@ -77,10 +91,11 @@ func (f *FoundCall) Unmarshal(data []byte) error {
 type InitialMember struct {
 	Incarnation uint64
 	Consent     Consent
-	IsBound     bool      // a cluster of that list may exist, so the node consents to no other list
+	IsBound     bool      // a cluster of that list may exist, so the node consents to no list that does not cover it
 	Cluster     ClusterID // zero while the node waits
 
 	FirstName string // see [Learned]
+	IsWitness bool
 }
 
 func (f *InitialMember) fields(c *codec) {
@@ -90,9 +105,8 @@ func (f *InitialMember) fields(c *codec) {
 	c.fingerprint(&f.Cluster.Fingerprint)
 	number(c, &f.Cluster.Founding)
 	c.optionalFields()
-	if c.reading || f.FirstName != "" {
-		c.text(&f.FirstName, math.MaxInt)
-	}
+	c.text(&f.FirstName, math.MaxInt)
+	c.flag(&f.IsWitness)
 }
 
 // Marshal returns the payload of the answer.

@@ -64,13 +64,6 @@ func (h *HardState) fields(c *codec) {
 	}
 }
 
-// IsUnused reports whether the node has waited to be added, and has never known a cluster. Its
-// storage is as good as empty.
-func IsUnused(h *HardState) bool {
-	var l Learned
-	return h.Joined && h.Term == 0 && h.Fingerprint == [16]byte{} && l.Unmarshal(h.Learned) == nil && len(l.KnownMembers) == 0
-}
-
 // HardState holds the promises of a node (thesis §3.8).
 // The root package documents its fields.
 type HardState struct {

@@ -18,27 +18,21 @@ type JoinCall struct {
 	Generation  Index // of that ticket; without one, a configuration since which it has had a slot, or 0
 
 	MayBeCopy bool // so its cluster must have exactly that name
-	Declines  bool // an invitation to bootstrap, because its Config no longer leads to that cluster
 	KeepsRole bool // it asks for the role that its id has, and for none if that is no member
-
-	Invitation []byte // if not empty, it asks for nothing: this is the JoinResponse that invites the receiver as an initial member
+	OnlyLooks bool // it has no Join, and only wants to know whether a cluster exists
 }
 
-// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, Declines, KeepsRole,
-// Invitation]. An empty Invitation is left out.
+// Marshal encodes it as a [MemberCall], whose further fields are [Cluster, IsReturning, Generation, MayBeCopy, true, KeepsRole,
+// no bytes, OnlyLooks]. To version 0.4.0 the two constants say that it neither takes nor gives an invitation to bootstrap.
 func (r JoinCall) Marshal() []byte {
 	change := MemberChange{Member: r.Member}
 	if r.Member.Role == Learner {
 		change.Kind = ChangeUpdate
 	}
-	invites := len(r.Invitation) > 0
-	b := MemberCall{Expected: Index(r.Incarnation), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(make([]byte, 0, 64+len(r.Invitation)), 9+int(BoolToUint(invites))))
+	b := MemberCall{Expected: Index(r.Incarnation), Changes: []MemberChange{change}}.appendFields(wire.AppendArrayLen(make([]byte, 0, 64), 11))
 	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, r.Cluster), r.IsReturning), uint64(r.Generation))
-	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), r.Declines), r.KeepsRole)
-	if invites {
-		b = wire.AppendBytes(b, r.Invitation)
-	}
-	return b
+	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, r.MayBeCopy), true), r.KeepsRole)
+	return wire.AppendBool(wire.AppendBytes(b, nil), r.OnlyLooks)
 }
 
 // DecodeJoinCall reads what Marshal wrote, and ignores further fields.
@@ -50,9 +44,9 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 		r.Fail("a field is missing")
 	}
 	request.Cluster, request.IsReturning, request.Generation = r.String(len(data)), r.Bool(), Index(r.Uint())
-	request.MayBeCopy, request.Declines, request.KeepsRole = r.Bool(), r.Bool(), r.Bool()
-	if left > 0 {
-		request.Invitation, left = r.Bytes(), left-1
+	request.MayBeCopy, _, request.KeepsRole = r.Bool(), r.Bool(), r.Bool()
+	if left >= 2 {
+		_, request.OnlyLooks, left = r.Bytes(), r.Bool(), left-2
 	}
 	r.Skip(left)
 	if len(c.Changes) == 0 {
@@ -68,23 +62,19 @@ func DecodeJoinCall(data []byte) (request JoinCall, err error) {
 	return request, nil
 }
 
-// JoinResponse is the payload of the answer to a join request. A node that knows no cluster, or invites
-// the sender as an initial member, states its incarnation. Any other lists the members.
+// JoinResponse is the payload of the answer to a join request. A node that knows no cluster states its incarnation. Any other
+// lists the members.
 type JoinResponse struct {
-	Fingerprint [16]byte // of the cluster that it has bootstrapped, or would bootstrap
+	Fingerprint [16]byte // of the cluster that it would bootstrap
 	Incarnation uint64
-	Invited     []Contact
 	Members     []Contact
-	HasListened bool // its host has waited to hear from a cluster, and has heard from none
 }
 
 func (a *JoinResponse) fields(c *codec) {
 	c.fingerprint(&a.Fingerprint)
 	number(c, &a.Incarnation)
-	c.contacts(&a.Invited)
+	c.contacts(new([]Contact)) // the invitations of version 0.4.0
 	c.contacts(&a.Members)
-	c.optionalFields()
-	c.flag(&a.HasListened)
 }
 
 // Marshal returns the payload of the response.

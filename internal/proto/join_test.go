@@ -7,22 +7,15 @@ import (
 )
 
 func TestJoinResponsesAreChecked(t *testing.T) {
-	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, []Contact{{"c", 6}}, true}
+	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}}
 	require.Equal(t, response, DecodeJoinResponse(response.Marshal()))
 	for n := range len(response.Marshal()) {
 		require.Equal(t, JoinResponse{}, DecodeJoinResponse(response.Marshal()[:n]), "%d bytes", n)
 	}
 }
 
-func TestJoinCallCarriesAnInvitation(t *testing.T) {
-	call := JoinCall{Member: Member{ID: "a", Role: Voter}, Incarnation: 9, Invitation: JoinResponse{Incarnation: 9}.Marshal()}
-	got, err := DecodeJoinCall(call.Marshal())
-	require.NoError(t, err)
-	require.Equal(t, call, got)
-}
-
 func TestJoinCallsAreChecked(t *testing.T) {
-	call := JoinCall{Member: Member{ID: "a", Address: "a:1", Role: Learner, Priority: 7, Metadata: []byte("x")}, Incarnation: 9, Cluster: "prod", IsReturning: true, Generation: 7}
+	call := JoinCall{Member: Member{ID: "a", Address: "a:1", Role: Learner, Priority: 7, Metadata: []byte("x")}, Incarnation: 9, Cluster: "prod", IsReturning: true, Generation: 7, OnlyLooks: true}
 	got, err := DecodeJoinCall(call.Marshal())
 	require.NoError(t, err)
 	require.Equal(t, call, got)

@@ -10,7 +10,6 @@ import (
 // HardState.Learned. Its slices never change.
 type Learned struct {
 	KnownMembers []Contact // members of a cluster that this incarnation knew of before it belonged to one
-	Invited      []Contact // the incarnations with which the other initial members may still begin
 
 	LastUse       NameAndAddress
 	FormerCluster FormerCluster
@@ -61,7 +60,7 @@ type Learned struct {
 func (l *Learned) fields(c *codec) {
 	c.optionalFields()
 	c.contacts(&l.KnownMembers)
-	c.contacts(&l.Invited)
+	c.contacts(new([]Contact)) // the initial members that version 0.4.0 has invited; they need no invitation any more
 	l.LastUse.fields(c)
 	l.FormerCluster.fields(c)
 	l.Divergence.fields(c)

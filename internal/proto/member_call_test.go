@@ -25,7 +25,7 @@ func TestMemberCallsAreChecked(t *testing.T) {
 
 func FuzzCallsAboutMembers(f *testing.F) {
 	f.Add(NewMemberCall(Member{ID: "a", Address: "a:1"}).Marshal())
-	f.Add(JoinResponse{Incarnation: 3, Invited: []Contact{{"a", 4}}}.Marshal())
+	f.Add(JoinResponse{Incarnation: 3, Members: []Contact{{"a", 4}}}.Marshal())
 	f.Add(JoinCall{Member: Member{ID: "a"}, Incarnation: 3, IsReturning: true}.Marshal())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c MemberCall

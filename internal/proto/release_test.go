@@ -106,9 +106,9 @@ func releasedSamples() []sample {
 		payloadSample("full", MemberCall{Expected: 17, Timeout: time.Second, Changes: []MemberChange{
 			{Kind: ChangeUpdate, Member: member, Force: true}, {Kind: ChangeRemove, Member: Member{ID: "node-2"}}}}, (*MemberCall).unmarshal),
 		payloadSample("full", JoinCall{Member: member, Incarnation: 301, Cluster: "production", IsReturning: true, Generation: 17,
-			MayBeCopy: true, Declines: true, KeepsRole: true, Invitation: []byte("invitation")}, decodeJoinCall),
+			MayBeCopy: true, KeepsRole: true}, decodeJoinCall),
 		payloadSample("short", JoinCall{Member: Member{ID: "a", Role: Voter}}, decodeJoinCall),
-		payloadSample("full", JoinResponse{Fingerprint: fingerprint, Incarnation: 301, Invited: contacts[:1], Members: contacts, HasListened: true}, decodeJoinResponse),
+		payloadSample("full", JoinResponse{Fingerprint: fingerprint, Incarnation: 301, Members: contacts}, decodeJoinResponse),
 		payloadSample("short", JoinResponse{Incarnation: 1}, decodeJoinResponse),
 		payloadSample("full", FoundCall{Step: FoundConsent, Consent: consent, Replaces: 76, Binds: true}, (*FoundCall).Unmarshal),
 		payloadSample("full", InitialMember{Incarnation: 301, Consent: consent, IsBound: true, Cluster: ClusterID{Fingerprint: fingerprint, Founding: 77},
@@ -178,8 +178,13 @@ func TestTheLastReleaseReadsOurMessages(t *testing.T) {
 		sent, err := s.encode()
 		require.NoError(t, err)
 		ours, theirs := splitFields(t, sent), splitFields(t, released)
-		if _, ok := s.value.(MemberCall); ok {
+		switch s.value.(type) {
+		case MemberCall:
 			theirs = theirs[:3] // it can do without the others
+		case JoinCall: // we decline its invitations, and send none
+			theirs = append(theirs[:7], wire.AppendBool(nil, true), theirs[8], wire.AppendBytes(nil, nil))
+		case JoinResponse:
+			theirs = append(theirs[:2], wire.AppendArrayLen(nil, 0), theirs[3])
 		}
 		require.GreaterOrEqual(t, len(ours), len(theirs))
 		require.Equal(t, theirs, ours[:len(theirs)])

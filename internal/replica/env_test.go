@@ -80,13 +80,15 @@ func startManualReplica(t testing.TB) (*Replica, *manualEnv) {
 	settings := Settings{
 		Core: core.Settings{ID: "a", Address: "a:1", Repairs: true, HeartbeatInterval: heartbeat,
 			ElectionTimeout: timeout},
-		Driver:         driver.Settings{SkipsProbes: true, Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
-		Procedures:     procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
-		InitialMembers: peers, MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
+		Driver:          driver.Settings{SkipsProbes: true, Peers: peers, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * timeout},
+		Procedures:      procedure.Settings{Self: proto.Member{ID: "a", Address: "a:1"}, Peers: peers, HeartbeatInterval: heartbeat, ElectionTimeout: timeout},
+		MaxPendingBytes: 1 << 20, MaxBatchBytes: 1 << 20,
 	}
 	e, machine := new(manualEnv), new(journal)
 	r := New(settings, machine.Funcs(), e)
-	_, err := r.Start(t.Context(), store.NewMemoryStorage(), nil)
+	storage := store.NewMemoryStorage()
+	require.NoError(t, storage.Save(core.Bootstrap("a", "", 0, peers, 7)))
+	_, err := r.Start(t.Context(), storage, nil)
 	require.NoError(t, err)
 	return r, e
 }

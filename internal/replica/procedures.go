@@ -374,11 +374,14 @@ func (r *Replica) executeAction(t *Task, next procedure.Action) {
 	}
 }
 
-// admit asks the application whether a node may join or come back.
+// admit asks the application whether a node may join or come back. Without Config.Admit, only an id that the cluster lists may.
 func (r *Replica) admit(ctx context.Context, ask proto.JoinRequest) error {
-	if r.settings.Admit == nil {
-		return fmt.Errorf("%w: node %s admits no node that asks to join: set Config.Admit on all members, or add %s with AddVoter",
-			proto.ErrNotAccepted, r.ID(), ask.Member.ID)
+	switch {
+	case r.settings.Admit == nil && ask.Current != nil:
+		return nil
+	case r.settings.Admit == nil:
+		return fmt.Errorf("%w: %s is no member, and node %s admits only members: add it (raftctl add or AddVoter), or set Config.Admit on all members",
+			proto.ErrNotAccepted, ask.Member.ID, r.ID())
 	}
 	err := errors.New("Config.Admit panicked")
 	if panicked := guard.Do("Config.Admit", func() { err = guard.Error(r.settings.Admit(ctx, ask)) }); panicked != nil {

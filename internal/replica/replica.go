@@ -87,7 +87,6 @@ type Settings struct {
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
-	InitialMembers  map[proto.NodeID]string // with whom an empty storage bootstraps a cluster, unless Core.Join is set
 	RequireExisting bool
 	Witness         bool
 	MaxPendingBytes int

@@ -32,6 +32,7 @@ func (r *Replica) Start(ctx context.Context, storage store.Storage, returning *p
 	settings.Core.Fingerprint, settings.Core.Incarnation = state.HardState.Fingerprint, state.HardState.Incarnation
 	settings.Core.DurableMachine, settings.Core.OldState = r.machine.isDurable(), r.machine.oldState
 	settings.Core.NeverBootstraps = settings.Core.NeverBootstraps || r.machine.oldState > 0 // the state shows that the group has existed
+	settings.Core.OfPeers = settings.Procedures.OfPeers()
 	c, err := core.New(settings.Core, state, r.env.Random(), 0)
 	if err != nil {
 		return nil, err
@@ -124,8 +125,8 @@ func (s Settings) withTicket(returning *proto.Ticket) Settings {
 	return s
 }
 
-// loadState returns the state in the storage. An empty storage first gets the state of an initial member, or of a
-// node that waits to be added. That is durable before this node sends any message.
+// loadState returns the state in the storage. An empty storage first gets the state of a node that
+// belongs to no cluster. That is durable before this node sends any message.
 func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (proto.StorageState, error) {
 	state, err := storage.Load()
 	switch id := state.HardState.ID; {
@@ -137,8 +138,6 @@ func (r *Replica) loadState(storage store.Storage, returning *proto.Ticket) (pro
 		return state, fmt.Errorf("raft: node %s was given the storage of node %s: each node needs its own", r.ID(), id)
 	case proto.IsOfWitness(&state.HardState) != r.settings.Witness:
 		return state, r.otherKindError()
-	case !r.settings.Core.Join && returning == nil && proto.IsUnused(&state.HardState):
-		return r.saveFirstState(storage, nil)
 	default:
 		return state, nil
 	}
@@ -170,16 +169,13 @@ func (r *Replica) saveFirstState(storage store.Storage, returning *proto.Ticket)
 		known.LastUse = r.settings.Core.NameAndAddress() // so that a copy does not return in its place
 	case r.settings.Core.IsInvited && r.settings.Invitation != nil: // so that it knows whom to ask, even if it crashes before it answers
 		known = *r.settings.Invitation
-	case !r.settings.Core.Join:
-		batch = core.Bootstrap(r.ID(), r.settings.Core.Cluster, r.settings.Core.Group, r.settings.InitialMembers, incarnation)
 	}
 	known.IsWitness = r.settings.Witness
 	batch.HardState.Learned = known.Marshal()
 	if err := storage.Save(batch); err != nil {
 		return state, fmt.Errorf("raft: node %s cannot save its first state: %w", r.ID(), err)
 	}
-	return proto.StorageState{HardState: *batch.HardState, Commit: batch.Commit, Last: proto.LastIndex(batch.Entries),
-		Terms: proto.TermStartsOf(batch.Entries)}, nil
+	return proto.StorageState{HardState: *batch.HardState}, nil
 }
 
 // resumeState finds the sessions that belong to the state machine, unless both have outlived a damaged disk.

@@ -167,7 +167,7 @@ func (r *Replica) execute(w *driver.Work, v *driver.View) error {
 // and which kinds of entries all members understand.
 func (r *Replica) publishIdentity(v *driver.View) {
 	if v.Header.Fingerprint != r.fingerprint {
-		r.fingerprint = v.Header.Fingerprint
+		r.fingerprint, r.blockedReason = v.Header.Fingerprint, "" // what kept it from a cluster is over
 		r.snapshots.SetFingerprint(r.fingerprint)
 	}
 	if common := uint32(v.CommonKind); common != r.commonKind.Load() {

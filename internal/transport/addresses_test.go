@@ -91,7 +91,7 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, listening, logs := startAt(t, test.address, map[raft.NodeID]string{"a": test.address, "b": test.other})
-			testenv.Eventually(t, func() bool { return n.Status().Term > 0 }, "the start")
+			testenv.Eventually(t, func() bool { return len(n.Status().Causes) > 1 }, "the start")
 			require.NoError(t, n.Stop(t.Context()))
 			lines := logs.FilterMessage("listen where not every peer looks").All()
 			if test.because == "" {

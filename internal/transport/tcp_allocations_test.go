@@ -10,6 +10,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/wire"
@@ -97,6 +98,8 @@ func newScriptedLeader(t *testing.T) *scriptedLeader {
 	transport := observedTransport{raft.NewTCPTransport(addresses, silence, raft.WithListener(listener)), make(chan raft.Local, 1)}
 	config := raft.NewConfig("b", addresses["b"], addresses)
 	config.DataDir, config.ElectionTimeout, config.HeartbeatInterval = t.TempDir(), silence, silence/10
+	fixture.BeginBlank(t, config)
+	config.Join, config.Repair = false, false
 	runNode(t, config, testenv.NoMachine{}, transport)
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)

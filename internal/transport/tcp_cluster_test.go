@@ -19,6 +19,7 @@ import (
 
 	"github.com/raft/raft"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -45,6 +46,8 @@ func startOverPipes(t *testing.T, name string, peers map[raft.NodeID]string, lis
 		zapCore, logs := observer.New(zapcore.WarnLevel)
 		config := raft.NewConfig(id, peers[id], peers)
 		config.Cluster, config.Storage, config.Logger = name, raft.NewMemoryStorage(), zap.New(zapCore)
+		fixture.BeginBlank(t, config) // so that a majority begins
+		config.Join = false
 		tcp := raft.NewTCPTransport(peers, pipeTimeout, raft.WithListener(listen(id)), raft.WithDialer(dialer(id)))
 		state := new(countingMachine)
 		nodes[id] = &pipeNode{runNode(t, config, state, tcp), tcp, logs, state}

@@ -10,17 +10,22 @@ import (
 )
 
 // slogCore is a zapcore.Core over a handler.
-type slogCore struct{ handler slog.Handler }
+type slogCore struct {
+	handler slog.Handler
+	least   zapcore.Level
+}
 
-// NewSlogCore returns a core that gives every line to the handler.
-func NewSlogCore(handler slog.Handler) zapcore.Core { return slogCore{handler} }
+// NewSlogCore returns a core that gives the handler the lines from a level on.
+func NewSlogCore(handler slog.Handler, least zapcore.Level) zapcore.Core {
+	return slogCore{handler, least}
+}
 
 // slogLevel converts a level. Those of zap count up from -1 for debug, and those of slog are four times as
 // large.
 func slogLevel(level zapcore.Level) slog.Level { return slog.Level(4 * level) }
 
 func (c slogCore) Enabled(level zapcore.Level) bool {
-	return c.handler.Enabled(context.Background(), slogLevel(level))
+	return level >= c.least && c.handler.Enabled(context.Background(), slogLevel(level))
 }
 
 func (c slogCore) With(fields []zapcore.Field) zapcore.Core {

@@ -17,7 +17,7 @@ import (
 // loggedLines returns the lines that a function logs, as a JSON handler writes them.
 func loggedLines(t *testing.T, options *slog.HandlerOptions, write func(*zap.Logger)) []map[string]any {
 	var b bytes.Buffer
-	write(zap.New(NewSlogCore(slog.NewJSONHandler(&b, options)), zap.AddCaller()))
+	write(zap.New(NewSlogCore(slog.NewJSONHandler(&b, options), zap.DebugLevel), zap.AddCaller()))
 	var lines []map[string]any
 	for decoder := json.NewDecoder(&b); decoder.More(); {
 		var line map[string]any

@@ -47,7 +47,16 @@ func (n *Node) Turn() (time.Duration, error) { return n.replica.Turn() }
 func (n *Node) Status() proto.Status         { return n.replica.Status(n.Now()) }
 
 func (n *Node) Receive(request proto.PeerRequest, respond func(proto.PeerResponse, error)) {
-	n.replica.Receive(request, respond)
+	n.replica.Receive(request, func(response proto.PeerResponse, err error) {
+		call, _ := request.(*proto.ForwardRequest)
+		if accepted, ok := response.(*proto.ForwardResponse); ok && call.Kind == proto.ForwardJoin {
+			n.replica.Begin(context.Background(), procedure.ForRequest(call, accepted), func(result proto.Result, err error) {
+				respond(proto.NewForwardResponse(result, err), nil)
+			})
+			return
+		}
+		respond(response, err)
+	})
 }
 
 func (n *Node) Propose(command []byte, done func(proto.Result, error)) {

@@ -57,7 +57,7 @@ var mayImport = map[string]string{
 	"health":    "raft proto quorum finding",
 	"rafttest":  "raft stepped proto sim vfs testenv",
 	"mutants":   "testenv",
-	"fixture":   "raft core proto vfs testenv",
+	"fixture":   "raft core proto store wal vfs testenv",
 	"testhosts": "raft vfs",
 }
 

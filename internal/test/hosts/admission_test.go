@@ -130,6 +130,10 @@ func (l *ledgers) of(id raft.NodeID, group raft.GroupID) *ledger {
 	return l.kept[key]
 }
 
+func admitNone(c *raft.HostConfig) {
+	c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("Admit says no") }
+}
+
 var written = []string{"1", "2", "3", "4", "5"}
 
 // begin founds a group, and waits until the founders have applied the commands in written.
@@ -171,16 +175,12 @@ func foreignLedger() *ledger {
 
 func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 	t.Parallel()
-	refuses := func(c *raft.HostConfig) {
-		c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
-	}
 	for name, test := range map[string]struct {
 		configure func(*raft.HostConfig)
 		isCutOff  bool
 		meanwhile func(*ledgers)
 	}{
-		"without Admit":          {meanwhile: func(*ledgers) {}},
-		"Admit refuses":          {configure: refuses, meanwhile: func(*ledgers) {}},
+		"Admit refuses":          {meanwhile: func(*ledgers) {}},
 		"Create with founders":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...); l.network.Heal() }},
 		"Create without peers":   {isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1); l.network.Heal() }},
 		"Create while cut off":   {configure: admitAll, isCutOff: true, meanwhile: func(l *ledgers) { l.create("c", 1, abc...) }},
@@ -207,6 +207,9 @@ func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if test.configure == nil {
+				test.configure = admitNone
+			}
 			withLedgers(t, 3, test.configure, func(t *testing.T, l *ledgers) {
 				l.begin(1, abc...)
 				l.makeLeader(1, "a")

@@ -259,8 +259,7 @@ func TestAdoptionAfterADeletion(t *testing.T) {
 func TestFounderWithoutALeaderIsNotAdoptedOverATombstone(t *testing.T) {
 	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
-		require.NoError(t, s.startPlain(s.plainConfig("a", abc...), s.network.Transport("a")))
-		require.NoError(t, s.plain["a"].Stop(t.Context()))
+		fixture.BeginBlank(t, s.plainConfig("a", abc...))
 		s.start("a")
 		s.create("a", 0, abc...)
 		s.remove("a", 0)
@@ -295,8 +294,7 @@ func TestFoundersThatHaveNeverHadALeaderAreAdopted(t *testing.T) {
 	for _, founders := range [][]raft.NodeID{abc, {"a"}} {
 		inTempSite(t, options{}, func(t *testing.T, s *site) {
 			for _, id := range founders {
-				require.NoError(t, s.startPlain(s.plainConfig(id, founders...), s.network.Transport(id)))
-				require.NoError(t, s.plain[id].Stop(t.Context()))
+				fixture.BeginBlank(t, s.plainConfig(id, founders...))
 				require.NoError(t, s.adopt(id, 1))
 			}
 			s.start(founders...)

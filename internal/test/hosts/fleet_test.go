@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
@@ -120,7 +121,7 @@ func (f *fleet) build(id raft.NodeID) *raft.Host {
 	m := f.machines[id]
 	config := raft.HostConfig{
 		ID: id, Address: m.address, Cluster: "fleet", Storage: disk{fs: m.disk}, SegmentBytes: 64 << 10,
-		HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout,
+		HeartbeatInterval: heartbeat, ElectionTimeout: electionTimeout, Logger: zap.NewNop(),
 	}
 	config.Open = func(group raft.GroupID, isNew bool, config *raft.Config) (raft.StateMachine, error) {
 		r := new(recorder)

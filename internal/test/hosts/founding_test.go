@@ -37,15 +37,6 @@ func (f *fleet) requireFoundersWait(group raft.GroupID, founders ...raft.NodeID)
 	f.leader(group)
 }
 
-func isInvitation(message any) bool {
-	r, ok := message.(*raft.ForwardRequest)
-	if !ok || r.Kind != raft.ForwardJoin {
-		return false
-	}
-	call, _ := proto.DecodeJoinCall(r.Payload)
-	return len(call.Invitation) > 0
-}
-
 func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 	t.Parallel()
 	const groups = 48
@@ -66,7 +57,7 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 	}
 }
 
-func TestLastFounderInvitesThoseThatHaveWaitedForIt(t *testing.T) {
+func TestGroupBeginsAsSoonAsItsLastFounderComes(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -158,38 +149,22 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 	})
 }
 
-func TestFirstLeaderWaitsOnlyAMomentForTheLastVote(t *testing.T) {
-	t.Parallel()
-	for _, isLost := range []bool{false, true} {
-		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-			f.listen(f.ids...)
-			f.create("a", 3, abc...)
-			f.create("b", 3, abc...)
-			time.Sleep(heartbeat)
-			f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-				if _, isVote := message.(*raft.VoteRequest); isVote && to == "b" {
-					return raft.Verdict{Drop: isLost, Delay: heartbeat}
-				}
-				return raft.Verdict{}
-			})
-			n := f.create("c", 3, abc...) // the first by rank
-			time.Sleep(5 * heartbeat / 2)
-			require.True(t, n.Leader().IsSelf)
-			require.EqualValues(t, 2+proto.BoolToUint(isLost), n.Status().LastIndex, "only a missing vote costs another entry")
-		})
-	}
+func isCommit(message any) bool {
+	r, ok := message.(*raft.ForwardRequest)
+	var call proto.FoundCall
+	return ok && r.Kind == raft.ForwardFound && call.Unmarshal(r.Payload) == nil && call.Step == proto.FoundCommit
 }
 
-func TestFoundersFetchInvitationsThatWereLost(t *testing.T) {
+func TestFoundersLearnOfALostCommitFromACandidate(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
-		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isInvitation(message)} })
+		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isCommit(message)} })
 		f.found(6)
 	})
 }
 
-func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
+func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, abc...)
@@ -199,14 +174,15 @@ func TestOldInvitationMakesNoLaterReplicaAFounder(t *testing.T) {
 		f.crash("b", "c")
 		f.wipe("a")
 		f.create("a", 1, abc...)
-		invitations := 0
+		time.Sleep(convergeTime)
+		calls := 0
 		for _, request := range sent.all() {
-			if isInvitation(request) {
-				invitations++
+			if r, ok := request.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardFound && r.Incarnation != 0 {
+				calls++
 				require.NoError(t, f.deliver("a", request))
 			}
 		}
-		require.Positive(t, invitations)
+		require.Positive(t, calls)
 		f.requireNoGroup(1, "a")
 	})
 }

@@ -265,9 +265,9 @@ func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
 	})
 }
 
-func TestWipedHostDoesNotCountWithoutAdmit(t *testing.T) {
+func TestWipedHostDoesNotCountIfAdmitRefuses(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+	inBubble(t, 3, options{configure: admitNone}, func(t *testing.T, f *fleet) {
 		f.found(1)
 		f.makeLeader(1, "a")
 		f.wipe("c")

@@ -289,6 +289,7 @@ func TestStateAheadOfAnEmptyLogIsRepaired(t *testing.T) {
 		}
 		l.eventually("c follows", func() bool { return l.node("c", 1).Status().Leader != "" })
 		l.stop("c")
+		l.propose(1, "1")
 		l.network.Intercept(nil)
 		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 3}}, nil)
 		l.start("c")

@@ -2,6 +2,7 @@ package hosts_test
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -91,7 +92,7 @@ func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
 	t.Parallel()
 	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
 		if group > 1 {
-			c.Admit = nil
+			c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
 		}
 		return r, nil
 	}}

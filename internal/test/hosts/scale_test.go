@@ -56,9 +56,9 @@ func TestFoundersAskEachOtherTwiceAndElectSoon(t *testing.T) {
 				f.create(id, group+1, abc...)
 			}
 		}
-		time.Sleep(3*electionTimeout + 3*heartbeat - time.Millisecond)
+		time.Sleep(3*electionTimeout - time.Millisecond)
 		require.Equal(t, groups, f.host("a").Status().Leaderless, "a living cluster has its time to call")
-		time.Sleep(3 * heartbeat / 2)
+		time.Sleep(heartbeat / 10)
 		require.Zero(t, f.host("a").Status().Leaderless)
 		require.LessOrEqual(t, j.asked.Load(), int64(4*groups))
 	})
@@ -78,18 +78,6 @@ func TestFewFoundersAskAtOnceAndASilentHostKeepsNoPlace(t *testing.T) {
 		require.EqualValues(t, 32, j.underWay.Load())
 		f.leader(1)
 		require.Less(t, time.Since(began), 4*electionTimeout)
-	})
-}
-
-func TestLateFounderBeginsWhenItsGroupCalls(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.create("a", 1, abc...)
-		f.create("b", 1, abc...)
-		time.Sleep(3*electionTimeout - heartbeat/2)
-		late := f.create("c", 1, abc...)
-		time.Sleep(3*electionTimeout - heartbeat)
-		require.NotEmpty(t, late.Leader().Leader, "before its own wait is over")
 	})
 }
 

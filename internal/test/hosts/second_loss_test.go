@@ -105,7 +105,7 @@ func TestReplicaThatWaitsToBeAddedHealsIfALeaderMissesIt(t *testing.T) {
 
 func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+	inBubble(t, 3, options{configure: admitNone}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.network.Isolate("c")
 		f.wipe("c")

@@ -138,6 +138,7 @@ func newCluster(w *sim.World, name string, settings runSettings) *simulation {
 			salts:   w.Random(name + "salts of " + string(id)),
 		}
 		n.isWitness = settings.isWitnessAt(i)
+		n.beginsBlank = founds && settings.hasBlanks && !settings.waits && !n.isWitness && (i == 0 || s.random.IntN(4) > 0)
 		n.awaitsUpdate = n.awaitsUpdate && !n.isWitness
 		n.clock.Bound = s.settings.clockBound()
 		n.disk.KeepAfterFailedSync(s.random.IntN(2) == 0)
@@ -191,6 +192,7 @@ func (s *simulation) begin() {
 		after := time.Duration(s.random.Int64N(int64(100 * time.Millisecond)))
 		if len(founders) > 1 && i == late && s.settings.snapshots > 0 {
 			after += 2 * time.Second
+			s.world.After(4*electionTimeout, func() { s.foundWithout(n) })
 		}
 		s.world.After(after, n.start)
 	}

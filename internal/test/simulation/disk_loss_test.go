@@ -15,7 +15,8 @@ func (m injector) Wipe(i int, seed uint64) {
 	isMisled := m.twin != nil && m.twin.listeners[n.address] == n // the other cluster would admit a founder without entries
 	isOver := len(m.members.recovered) > 0                        // after a recovery, Peers would found another cluster
 	joins := seed%2 == 1 || i >= m.settings.nodes || isMisled || isOver || m.settings.allJoin
-	if !m.mayLose(n, joins) {
+	isNeeded := i < m.settings.nodes && !m.hasBegun() && !m.settings.allJoin // with its Peers, for the first start
+	if joins && isNeeded || !m.mayLose(n, joins) {
 		m.world.Count("disks that were not lost")
 		return
 	}
@@ -33,7 +34,7 @@ func (m injector) Wipe(i int, seed uint64) {
 // mayLose reports whether the cluster survives if a member loses its disk now.
 func (s *simulation) mayLose(n *node, joins bool) bool {
 	isVital := slices.ContainsFunc(s.possibleConfigurations(), func(one proto.Configuration) bool {
-		return !s.isQuorum(one, func(other *node) bool { return other != n && !other.isUnsound() })
+		return !s.isQuorum(one, func(other *node) bool { return other != n && !other.isUnsound() && !other.isBlankIn(one) })
 	})
 	maySwap := s.settings.removeDeadAfter > 0 && len(s.possibleConfigurations()) > len(s.inForce()) // which may remove any voter
 	return !s.faultsOver && n.inUse && !n.retired && !n.lost && s.mayBelong(n) && !isVital && !maySwap && !s.changing() && s.mayForget(n, joins)
@@ -106,6 +107,9 @@ func (n *node) recordOtherDisk(from *node, request proto.PeerRequest) {
 		epoch := n.epoch
 		n.world.After(heartbeatInterval, func() { heard[n] = heard[n] || n.epoch == epoch }) // it is on its disk by then
 	}
+	if n.driver != nil && n.last == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation && n.driver.IsNew() {
+		n.calledIn = n.epoch
+	}
 	if n.driver != nil && n.otherDiskTerm == 0 && h.Disk%2 == 1 && h.Disk != n.durable.Incarnation {
 		n.otherDiskTerm = n.driver.Term() + proto.Term(proto.BoolToUint(n.driver.VotedFor() != "")) // no vote is taken back
 	}
@@ -159,4 +163,9 @@ func (n *node) forgetDisk() {
 func (n *node) markLost() {
 	n.lost, n.lostAt = true, n.members.committedIndex
 	n.judge.Exclude(n.number, true)
+}
+
+// isBlankIn reports whether a leader of the configuration may take the vote of this member, because it has not heard from it.
+func (n *node) isBlankIn(one proto.Configuration) bool {
+	return one.Index > core.BootstrapIndex && one.Incarnation(n.id) == proto.AnyInitialMember
 }

@@ -62,7 +62,8 @@ func (n *node) checkFounding() {
 	if n.members.heardFromCluster[n] {
 		n.judge.Failf("a node that has heard from its cluster founds no other", "%s does", n.id)
 	}
-	if n.members.heardFromCluster != nil || n.committed() > core.BootstrapIndex && len(n.members.recovered) > 0 { // it could not know
+	isAloneAgain := n.settings.nodes == 1 && n.host == nil && n.emptied && n.hasBegun() && n.calledIn != n.epoch
+	if n.members.heardFromCluster != nil || isAloneAgain || n.committed() > core.BootstrapIndex && len(n.members.recovered) > 0 { // it could not know
 		n.members.foundedTwice = true
 	}
 }
@@ -76,5 +77,34 @@ func (n *node) recordFounding() {
 	if n.lost && len(n.members.named[n.id]) == 0 { // its lost disk never counted
 		n.lost = false
 		n.judge.Exclude(n.number, false)
+	}
+}
+
+// foundWithout is the operator who calls Found with the other initial members, because one has not come. A call that is slow races
+// with that member's own attempt.
+func (s *simulation) foundWithout(late *node) {
+	var members []proto.Member
+	for _, n := range s.nodes[:s.settings.nodes] {
+		if n != late {
+			members = append(members, proto.Member{ID: s.settings.firstID(n.number)})
+		}
+	}
+	caller := s.nodes[(late.number+1)%s.settings.nodes]
+	if len(members) < 2 || caller.driver == nil || caller.joins && !s.settings.allJoin || s.random.IntN(4) == 0 {
+		return
+	}
+	caller.runProcedure(procedure.NewFound(members, true), 6*electionTimeout, func(_ proto.Result, err error) {
+		caller.count(err, "calls of Found with a majority that succeeded", "calls of Found with a majority that failed")
+	})
+}
+
+// emptyMisledFounders does what their status advises for initial members that the other cluster has contacted before their own began.
+func (s *simulation) emptyMisledFounders() {
+	for _, n := range s.nodes[:s.settings.nodes] {
+		if s.twin != nil && !s.hasBegun() && n.driver != nil && n.driver.Last() == 0 && len(n.driver.Learned().KnownMembers) > 0 {
+			n.eraseDisk()
+			n.joins = false
+			n.start()
+		}
 	}
 }

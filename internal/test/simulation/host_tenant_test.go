@@ -100,7 +100,7 @@ func (n *node) runTenant() {
 	}
 	s, peers := n.replicaSettings(), t.Peers()
 	s.Core.AsksToJoin, s.Driver.AsksToVote = len(peers) > 0, len(peers) > 0
-	s.InitialMembers, s.Driver.Peers, s.Procedures.Peers = peers, peers, peers
+	s.Driver.Peers, s.Procedures.Peers = peers, peers
 	t.Configure(&s)
 	e := tenantEnv{env{n}}
 	n.run(replica.New(s, machine, e), e)

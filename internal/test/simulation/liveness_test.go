@@ -21,6 +21,7 @@ func (s *simulation) checkLiveness(stop func() bool) error {
 		n.retired = n.retired && !s.mayBelong(n)
 		n.start()
 	}
+	s.emptyMisledFounders()
 	s.undoHopelessDamage()
 	var away []*node
 	if s.random.IntN(2) == 0 && s.wardCheck == nil && !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.isDamaged() || n.ticket != nil }) {
@@ -95,7 +96,7 @@ func (s *simulation) awaitFreshCommand(stop func() bool) (fresh string, err erro
 			end += time.Duration(s.floodDone-before) * floodCommandTime
 		}
 	}
-	if s.settings.allJoin && (s.committed() <= core.BootstrapIndex || !s.isFounded()) {
+	if s.committed() <= core.BootstrapIndex || s.settings.allJoin && !s.isFounded() {
 		try(time.Duration(s.settings.nodes+1) * 11 * electionTimeout) // a founder waits ten timeouts for each silent node
 	}
 	tryAfterStart := func() {

@@ -54,7 +54,9 @@ type memberState struct {
 	noted  proto.Index // the commit index at the last check
 	known  []sim.Configuration
 
-	foundsWith uint64 // the incarnation whose founding is not durable yet; 0: none
+	beginsBlank bool   // its first disk has the entry 1 of version 0.4.0
+	calledIn    int    // the last epoch in which it has answered a request for another disk
+	foundsWith  uint64 // the incarnation whose founding is not durable yet; 0: none
 }
 
 // recordMembers records the configurations that the node knows.

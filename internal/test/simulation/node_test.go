@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
@@ -256,7 +257,7 @@ func (n *node) turnOnDisk() (time.Duration, error) {
 		n.world.Count("clusters that were founded twice")
 		n.members.foundedTwice = true
 	}
-	isUndecided := n.settings.waits && n.last == 0 // a commit of Found counts once it is durable
+	isUndecided := n.last == 0 && (n.settings.waits || n.driver.Last() == core.BootstrapIndex) // a bootstrap counts once it is durable
 	if err == nil && !n.members.foundedTwice && !isUndecided {
 		n.observe()
 		n.checkWitnessRules()

@@ -72,14 +72,17 @@ func (n *node) replicaSettings() replica.Settings {
 			Join: n.joins, ForwardsAll: n.settings.forwards, HasAdmit: true,
 			HeartbeatInterval: heartbeatInterval, ElectionTimeout: electionTimeout, CheckAddress: checkAddress,
 		},
-		Admit:          n.admit,
-		InitialMembers: n.simulation.peers, MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes, Witness: n.isWitness,
+		Admit:           n.admit,
+		MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes, Witness: n.isWitness,
 	}
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
 	}
 	if n.settings.waits && n.host == nil {
 		n.varyWaitingNode(&s)
+	}
+	if !n.joins {
+		s.Procedures.Peers = n.simulation.peers
 	}
 	if n.settings.allJoin {
 		s.Core.AsksToJoin, s.Driver.AsksToVote, s.Procedures.Peers = true, true, n.simulation.peers
@@ -107,6 +110,11 @@ func (e env) OpenDisk(ctx context.Context) error {
 		return err
 	}
 	state, _ := storage.Load()
+	if n.beginsBlank && !n.emptied && returning == nil && state.HardState.Incarnation == 0 {
+		if err := storage.Save(core.Bootstrap(n.id, n.settings.cluster, 0, n.simulation.peers, e.Random())); err != nil {
+			return errors.Join(err, storage.Abandon())
+		}
+	}
 	n.ticket = returning
 	if returning != nil && state.HardState.Incarnation == 0 && n.durable.Incarnation > 0 {
 		n.recordSetAside()

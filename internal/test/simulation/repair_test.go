@@ -146,9 +146,6 @@ func (n *node) isDamaged() bool {
 
 // isUnsound reports whether the disk is lost, has missed the founding, or may be given up at any moment.
 func (n *node) isUnsound() bool {
-	if n.isWitness && n.last == 0 && n.simulation.peers[n.id] != "" && !n.hasBegun() { // it takes no part in the founding
-		return true
-	}
 	awaitsAdmission := n.durable.Joined && n.last == 0 && n.committed() > core.BootstrapIndex && n.members.committed.Incarnation(n.id) == proto.AnyInitialMember
 	return n.lost || awaitsAdmission || n.isDamaged() || n.world.Now() < n.repairAskedUntil && !n.faultsOver
 }
@@ -257,7 +254,7 @@ func (n *node) isSilenced() bool { return n.damage != nil && n.driver == nil && 
 // without it, one of which can lead and has a good copy.
 func (s *simulation) mayBeRepaired(damaged *node) bool {
 	works := func(n *node) bool {
-		return n != damaged && !n.lost && n.driver != nil && !(n.isWitness && n.hasMissedFounding()) && (damaged.driver == nil || !n.driver.IsDiverged())
+		return n != damaged && !n.lost && n.driver != nil && (n.last > 0 || s.hasBegun()) && (damaged.driver == nil || !n.driver.IsDiverged())
 	}
 	isGood := func(n *node) bool {
 		return works(n) && !n.isWitness && n.driver.MayLead() && n.last >= s.committed() && !n.driver.WithholdsState() &&

@@ -55,6 +55,7 @@ type runSettings struct {
 	verifies      bool // drivers check their invariants after every step
 
 	repairs         bool   // Config.Repair
+	hasBlanks       bool   // version 0.4.0 has begun the cluster
 	allJoin         bool   // all nodes have Join and the same Peers
 	waits           bool   // see [foundingRun]
 	onlyMembers     bool   // Admit refuses every node that is not a member
@@ -108,8 +109,8 @@ func drawSettings(random *rand.Rand) runSettings {
 	isPlain := !settings.twins && !settings.turnover
 	settings.repairs, settings.allJoin = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
 	settings.onlyMembers, settings.labels, settings.disturbs = random.IntN(2) == 0, random.IntN(5) == 0, random.IntN(3) == 0
-	if settings.allJoin {
-		settings.faultPhase += 6 * electionTimeout // for the founding
+	if settings.hasBlanks = random.IntN(4) == 0; !settings.hasBlanks {
+		settings.faultPhase += 4 * electionTimeout // for the founding
 	}
 	if isPlain && random.IntN(5) == 0 {
 		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * electionTimeout

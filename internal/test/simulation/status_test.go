@@ -40,7 +40,7 @@ func (n *node) checkStatus(s proto.Status, r *replica.Replica, returned proto.In
 		{serves || !r.Probe().IsServing(), "a node that serves says so"},
 		{s.AppliedIndex >= returned, "it covers the results that were returned"},
 		{s.CommitIndex <= s.LastIndex && s.DurableIndex <= s.LastIndex, "its indexes are in the log"},
-		{n.replica != r || n.members.foundedTwice || s.CommitIndex <= n.committed(), "only committed entries count as committed"},
+		{n.replica != r || n.members.foundedTwice || s.CommitIndex <= max(n.committed(), core.BootstrapIndex), "only committed entries count as committed"},
 		{(s.Role == proto.Leader) == (s.Leader == s.ID), "a leader names itself"},
 		{(s.Leader == "") == s.LeaderSince.IsZero(), "it says since when a leader is known"},
 		{!serves || (s.Leader == "") == slices.Contains(s.Causes, proto.CauseNoLeader), "it says when there is no leader"},

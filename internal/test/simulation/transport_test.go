@@ -102,7 +102,6 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 			return
 		}
 		arrived = true
-		n.countInvitation(message)
 		theirs := to.listener()
 		arrive(request, func(response proto.PeerResponse, err error) {
 			if to.listener() != theirs {
@@ -120,14 +119,6 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 			})
 		})
 	})
-}
-
-func (n *node) countInvitation(request proto.PeerRequest) {
-	if r, ok := request.(*proto.ForwardRequest); ok && r.Kind == proto.ForwardJoin {
-		if call, _ := proto.DecodeJoinCall(r.Payload); len(call.Invitation) > 0 {
-			n.world.Count("invitations sent to founders")
-		}
-	}
 }
 
 // asReceived returns what a transport makes of the error with which a peer has refused a request.

@@ -100,7 +100,7 @@ func (t *Transport) checkHello(hello *wire.Hello, local *Node) (version uint64, 
 	case hello.From == "" || hello.From == local.ID:
 		return 0, fmt.Errorf("%w: the peer calls itself %q, and this is %s: every node needs a unique ID",
 			t.errs.WrongNode, hello.From, local.ID)
-	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none && !t.acceptsAnyCluster.Load():
+	case hello.Fingerprint != local.Fingerprint && hello.Fingerprint != none && local.Fingerprint != none:
 		return 0, fmt.Errorf("%w: peer %s has fingerprint %x, node %s has %x: "+
 			"they were bootstrapped with other names, Peers or addresses, or one of them was recovered",
 			t.errs.WrongCluster, hello.From, hello.Fingerprint, local.ID, local.Fingerprint)

@@ -32,15 +32,14 @@ type Transport struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 
-	service           atomic.Pointer[service] // nil before Serve
-	incarnation       atomic.Uint64           // of the node's current storage
-	acceptsAnyCluster atomic.Bool             // set by OpenToAnyCluster
-	isShared          atomic.Bool             // set by Share
-	isCrowded         atomic.Bool             // set by SetCrowded
-	stats             counters
-	reports           reportLimiter
-	tasks             sync.WaitGroup // all goroutines except that of the listener, and handlers, for which their connection waits
-	accepting         sync.WaitGroup // the goroutine of the listener
+	service     atomic.Pointer[service] // nil before Serve
+	incarnation atomic.Uint64           // of the node's current storage
+	isShared    atomic.Bool             // set by Share
+	isCrowded   atomic.Bool             // set by SetCrowded
+	stats       counters
+	reports     reportLimiter
+	tasks       sync.WaitGroup // all goroutines except that of the listener, and handlers, for which their connection waits
+	accepting   sync.WaitGroup // the goroutine of the listener
 
 	mu        sync.Mutex // guards what follows; never held across I/O
 	closed    bool
@@ -170,9 +169,6 @@ func (t *Transport) listen(service *service) error {
 
 // SetIncarnation records that the node's storage was replaced after Serve.
 func (t *Transport) SetIncarnation(incarnation uint64) { t.incarnation.Store(incarnation) }
-
-// OpenToAnyCluster lets the nodes of any cluster connect, so that their requests are checked above this package.
-func (t *Transport) OpenToAnyCluster() { t.acceptsAnyCluster.Store(true) }
 
 // Share prepares a transport for the requests of many groups, before Serve. Their handler bounds each group, so a
 // connection may have far more requests running.

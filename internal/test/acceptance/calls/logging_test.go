@@ -160,6 +160,6 @@ func TestSlogLogger(t *testing.T) {
 	_, err := n.WaitForLeader(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, n.Stop(t.Context()))
-	require.Regexp(t, `(?m)^time=\S+ level=INFO source=\S+\.go:\d+ msg=started app=test node=a logger=raft .*members=1$`, b.String())
+	require.Regexp(t, `(?m)^time=\S+ level=INFO source=\S+\.go:\d+ msg=started app=test node=a logger=raft .*members=0$`, b.String())
 	require.NotNil(t, raft.NewSlogLogger(nil))
 }

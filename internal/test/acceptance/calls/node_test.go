@@ -36,7 +36,7 @@ func TestANodeAtAnotherAddressThanItsPeersKnow(t *testing.T) {
 			node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
 			require.NoError(t, err)
 			go node.Run(t.Context())
-			synctest.Wait()
+			time.Sleep(fixture.ConvergeTime)
 			require.NoError(t, node.Stop(t.Context()))
 			if address == "here" {
 				require.Zero(t, logs.FilterMessage(moved).Len())
@@ -57,11 +57,11 @@ func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
 		for _, peers := range []map[raft.NodeID]string{{"a": "a"}, {"a": "a"}, {"a": "a", "b": "b"}} {
 			require.Zero(t, logs.FilterMessage("pass over Peers").Len())
 			config := raft.NewConfig("a", "a", peers)
-			config.Storage, config.Logger = storage, zap.New(core)
+			config.Storage, config.Logger, config.Join = storage, zap.New(core), false
 			node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
 			require.NoError(t, err)
 			go node.Run(t.Context())
-			synctest.Wait()
+			time.Sleep(fixture.ConvergeTime)
 			require.NoError(t, node.Stop(t.Context()))
 		}
 		lines := logs.FilterMessage("pass over Peers").All()

@@ -43,45 +43,22 @@ func TestNodesFoundAClusterTogether(t *testing.T) {
 	}
 }
 
-// foundWithoutC has a and b found a cluster of three. c answers them, and its own calls are lost.
+// foundWithoutC has a and b begin a cluster of three. c has never run.
 func foundWithoutC(t *testing.T, admit func(context.Context, raft.JoinRequest) error) *fixture.Cluster {
 	c := fixture.NewCluster(t, 3, fixture.WithSameConfig(3, admit))
-	c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-		_, asks := fixture.ForwardedCallIn(message)
-		return raft.Verdict{Drop: asks && from == "c"}
-	})
-	c.Start(c.IDs...)
-	c.LeaderOf("a", "b")
+	c.StartWith("a", "b")
 	return c
 }
 
-// c starts once the others have a leader. If c has lost its disk since the founding, the leader admits it without
-// Admit, because it is expected. If b has lost its disk, c is needed for a majority.
-func TestLateFounderIsAdmitted(t *testing.T) {
-	t.Parallel()
-	for lost, admit := range map[raft.NodeID]func(context.Context, raft.JoinRequest) error{"b": fixture.AdmitAll, "c": nil} {
-		synctest.Test(t, func(t *testing.T) {
-			c := foundWithoutC(t, admit)
-			require.Empty(t, c.Status("c").Members)
-			require.Contains(t, c.Status("c").Reason, "Peers")
-			c.Wipe(lost)
-			c.Network.Intercept(nil)
-			c.AwaitVoters("abc")
-		})
-	}
-}
-
-// The late founder has lost its disk, so it is a learner first. It needs no Admit under the next leader either.
+// The late founder is a learner first. It needs no Admit under the next leader either.
 func TestLateFounderOutlastsItsLeader(t *testing.T) {
 	t.Parallel()
 	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := foundWithoutC(t, nil)
-		c.Kill("c")
+		c := foundWithoutC(t, admitNone)
 		c.Restart("a", "b")
 		c.MakeLeader("a")
 		c.Propose("a", "x")
 		c.DropEntriesTo("c")
-		c.Members["c"].Disk = fixture.NewDisk()
 		c.Start("c")
 		c.AwaitRoles("a:voter b:voter c:learner")
 		succeed(c)
@@ -89,22 +66,6 @@ func TestLateFounderOutlastsItsLeader(t *testing.T) {
 		c.AwaitVoters("abc")
 		c.AwaitApplied("x")
 	})
-}
-
-// An invitation outlasts the processes of both founders. Without it the two would never be a majority.
-func TestLateFounderMakesAMajority(t *testing.T) {
-	t.Parallel()
-	for _, restarted := range fixture.FirstOf(1, [][]raft.NodeID{{"a"}, {"a", "c"}}) {
-		synctest.Test(t, func(t *testing.T) {
-			c := foundWithoutC(t, nil)
-			c.Propose(c.AnyLeader(), "x")
-			c.Kill("b")
-			c.Restart(restarted...)
-			c.Network.Intercept(nil)
-			c.AnyLeader()
-			c.AwaitApplied("x")
-		})
-	}
 }
 
 // All nodes in Peers return empty and are contacted by the two other members, which then stop, as for a recovery.
@@ -345,7 +306,7 @@ func startWithSameConfig(t *testing.T, n int, admit func(context.Context, raft.J
 	return c
 }
 
-// c goes down before its first entry, and returns with a Config that does not match the cluster that invited it.
+// c comes with a Config that does not lead to the fingerprint of its cluster.
 func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 	t.Parallel()
 	for name, change := range fixture.Sample(map[string]func(*raft.Config){
@@ -356,8 +317,6 @@ func TestLateFounderWithAnotherConfigJoins(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := foundWithoutC(t, fixture.AdmitAll)
 				c.Propose(c.AnyLeader(), "x")
-				c.Kill("c")
-				c.Network.Intercept(nil)
 				c.Options.Each = func(_ raft.NodeID, config *raft.Config) { change(config) }
 				c.Restart("a", "b")
 				c.Start("c")

@@ -47,6 +47,7 @@ func TestFoundersDisagree(t *testing.T) {
 			}}
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.NewCluster(t, 3, options)
+				c.BeginBlank(c.IDs...)
 				c.Start(c.IDs...)
 				leader := c.LeaderOf("a", "b")
 				c.Propose(leader, "without c")
@@ -77,6 +78,7 @@ func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 				config.Cluster = "another"
 			}
 		}})
+		c.BeginBlank(c.IDs...)
 		c.Start(c.IDs...)
 		leader := c.LeaderOf("a", "b")
 		c.RequireStableLeader(leader, 20*electionTimeout, "without c")
@@ -338,7 +340,9 @@ func TestReplacementsAreNoFounders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 5, keepingFounderPeers(5))
-		c.StartWith("a", "b", "c", "d")
+		c.BeginBlank(c.IDs...)
+		c.Start("a", "b", "c", "d")
+		c.MakeLeader("a")
 		for _, id := range []raft.NodeID{"c", "d"} {
 			c.Kill(id)
 			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), true

@@ -328,7 +328,10 @@ func TestNodeOfAnotherClusterBecomesNoAwaitedLearner(t *testing.T) {
 		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("b")))
 		before := c.Status("a").ConfigurationIndex
 		c.Propose("a", "x")
+		c.Network.Isolate("b")
 		c.Start("b")
+		c.LeaderOf("b")
+		c.Network.Heal()
 		time.Sleep(convergeTime)
 		require.Equal(t, before, c.Status("a").ConfigurationIndex)
 		require.Equal(t, "b:voter ", c.Roles("b"))

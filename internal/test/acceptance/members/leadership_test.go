@@ -85,7 +85,11 @@ func TestNodeOfALowTermHelpsToElect(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 3, fixture.Options{})
-		c.Network.Isolate("c")
+		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict { // c takes part only in the bootstrap
+			_, isCall := message.(*raft.ForwardRequest)
+			_, isAnswer := message.(*raft.ForwardResponse)
+			return raft.Verdict{Drop: (from == "c" || to == "c") && !isCall && !isAnswer}
+		})
 		c.Start(c.IDs...)
 		leader := c.LeaderOf("a", "b")
 		for c.Status(leader).Term < 6 {
@@ -98,6 +102,7 @@ func TestNodeOfALowTermHelpsToElect(t *testing.T) {
 		require.EqualValues(t, 1, c.Status("c").Term)
 
 		c.Network.Heal()
+		c.Network.Intercept(nil)
 		c.Kill(leader)
 		survivor := raft.NodeID("a")
 		if leader == "a" {
@@ -166,7 +171,9 @@ func TestElectionTimerStartsWhenTheNodeListens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const slowLoad = 10 * time.Second
 		config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a", "b": "b", "c": "c"})
-		config.Storage = fixture.SlowStorage{Storage: raft.NewMemoryStorage(), LoadTakes: slowLoad}
+		config.Storage = raft.NewMemoryStorage()
+		fixture.BeginBlank(t, config)
+		config.Storage = fixture.SlowStorage{Storage: config.Storage, LoadTakes: slowLoad}
 		node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
 		require.NoError(t, err)
 		go node.Run(t.Context())

@@ -32,6 +32,7 @@ func TestLateFounderStaysAVoterAfterALostRemoval(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 3, fixture.Options{})
+		c.BeginBlank(c.IDs...)
 		c.Start("a", "b")
 		c.MakeLeader("a")
 		c.Propose("a", "x")

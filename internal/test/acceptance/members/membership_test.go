@@ -589,8 +589,7 @@ func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
 		t.Run(role, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.NewCluster(t, 3, fixture.Options{})
-				c.Start("a", "b")
-				c.MakeLeader("a")
+				c.StartWith("a", "b")
 				c.Join("d")
 				require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
 				c.Disk("a").Slow(heartbeat)

@@ -63,8 +63,7 @@ func TestDemotionOfALateFounderHolds(t *testing.T) {
 				config.Join, config.Metadata = true, []byte("rack 7")
 			}
 		}})
-		c.Start("a", "b")
-		c.MakeLeader("a")
+		c.StartWith("a", "b")
 		c.Start("c")
 		c.Eventually(convergeTime, "the first entry", func() bool { return c.Status("a").Members[2].Metadata != nil })
 		time.Sleep(heartbeat)

@@ -239,6 +239,7 @@ func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 					require.NoError(t, os.RemoveAll(c.Config(id).DataDir))
 					c.Start(id)
 				}
+				fixture.FoundWith(t, c.Node("a"), "a", "b")
 				c.ProposeMany(c.Leader(), 100, 40)
 				c.Options.Machine = options.Machine
 				c.Start("c")

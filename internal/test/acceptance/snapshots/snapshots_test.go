@@ -115,6 +115,7 @@ func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 3, fixture.Options{})
+		c.BeginBlank("a")
 		a := c.Build("a")
 		taken := make(chan raft.Index, 1)
 		go func() {

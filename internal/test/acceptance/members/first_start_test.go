@@ -1,0 +1,280 @@
+package members_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
+)
+
+// The first start, with and without Join, and what NewConfig does afterwards.
+
+const listenTime = 3 * electionTimeout
+
+func admitNone(context.Context, raft.JoinRequest) error { return errors.New("no") }
+
+// asNewConfig gives all nodes what NewConfig returns for the first n of them.
+func asNewConfig(n int) fixture.Options {
+	options := fixture.WithSameConfig(n, nil)
+	options.Each = func(id raft.NodeID, c *raft.Config) {
+		production := raft.NewConfig(id, c.Address, c.Peers)
+		c.Join, c.Repair = production.Join, production.Repair
+	}
+	return options
+}
+
+func withAndWithoutJoin(t *testing.T, n int, test func(*testing.T, *fixture.Cluster)) {
+	for _, options := range []fixture.Options{asNewConfig(n), keepingFounderPeers(n)} {
+		synctest.Test(t, func(t *testing.T) { test(t, fixture.NewCluster(t, n, options)) })
+	}
+}
+
+func TestFirstCommandFollowsTheWaitForALivingCluster(t *testing.T) {
+	t.Parallel()
+	for n, within := range map[int]time.Duration{1: electionTimeout + heartbeat, 2: heartbeat, 3: heartbeat, 5: heartbeat} {
+		withAndWithoutJoin(t, n, func(t *testing.T, c *fixture.Cluster) {
+			for _, id := range c.IDs {
+				time.Sleep(170 * time.Millisecond)
+				c.Start(id)
+			}
+			last, began := c.IDs[n-1], time.Now()
+			time.Sleep(listenTime - time.Millisecond)
+			for _, id := range c.IDs {
+				require.Zero(t, c.Status(id).LastIndex, id)
+			}
+			_, err := c.Node(last).Execute(fixture.TimeoutContext(t), []byte("x"))
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), listenTime+within, "%d members", n)
+		})
+	}
+}
+
+func TestFirstStartSaysForWhomItWaits(t *testing.T) {
+	t.Parallel()
+	withAndWithoutJoin(t, 5, func(t *testing.T, c *fixture.Cluster) {
+		core, logs := observer.New(zap.WarnLevel)
+		each := c.Options.Each
+		c.Options.Each = func(id raft.NodeID, config *raft.Config) { each(id, config); config.Logger = zap.New(core) }
+		c.Start("a", "b", "d")
+		time.Sleep(3 * convergeTime)
+		const waits = `waits for c \(.*\) and e \(.*Found`
+		require.Regexp(t, waits, c.Status("a").Reason)
+		require.Zero(t, c.Status("a").LastIndex)
+		lines := logs.FilterMessage("wait for initial members").All()
+		require.Len(t, lines, 3, "one for each node")
+		require.Regexp(t, waits, lines[0].ContextMap()["because"])
+
+		c.Start("c", "e")
+		c.Propose(c.Leader(), "x")
+		require.Empty(t, c.Status("a").Causes)
+		c.Kill("a", "b")
+		c.Restart("c", "d", "e")
+		c.Propose(c.Leader(), "any majority is enough")
+	})
+}
+
+func TestMajorityOfPeersBeginsWithoutTheAbsent(t *testing.T) {
+	t.Parallel()
+	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+		each := c.Options.Each
+		c.Options.Each = func(id raft.NodeID, config *raft.Config) { each(id, config); config.Admit = admitNone }
+		c.StartWith("c", "b")
+		c.Propose("c", "x")
+		require.Equal(t, "a:learner b:voter c:voter ", c.Roles("b"))
+		fixture.FoundWith(t, c.Node("b"), "b", "c")
+		c.Restart("b", "c")
+		c.Start("a")
+		c.AwaitRoles("a:voter b:voter c:voter")
+		c.AwaitApplied("x")
+		c.AwaitReady("a")
+	})
+}
+
+func TestFoundTakesOnlyAMajorityOfPeers(t *testing.T) {
+	t.Parallel()
+	withAndWithoutJoin(t, 4, func(t *testing.T, c *fixture.Cluster) {
+		c.Start("a", "b", "c")
+		a, b := fixture.Member("a"), fixture.Member("b")
+		for name, list := range map[string][]raft.Member{
+			"alone":           {a},
+			"half":            {a, b},
+			"twice":           {a, b, b},
+			"a stranger":      {a, b, fixture.Member("x")},
+			"another address": {a, b, {ID: "c", Address: "elsewhere"}},
+			"a learner":       {a, b, {ID: "c", Role: raft.Learner}},
+			"not the caller":  {b, {ID: "c"}, {ID: "d"}},
+		} {
+			require.ErrorIs(t, c.Node("a").Found(t.Context(), list...), raft.ErrInvalidChange, name)
+		}
+		time.Sleep(convergeTime)
+		require.Zero(t, c.Status("a").LastIndex)
+	})
+}
+
+// Two members are wiped, and have heard from the third before it went down.
+func TestFoundBeginsNoSecondClusterWithoutAMemberThatWasMet(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, asNewConfig(3))
+		c.Propose(c.Leader(), "x")
+		c.AwaitApplied("x")
+		c.Network.Isolate("c")
+		c.Wipe("a")
+		c.Wipe("b")
+		c.Network.Heal()
+		time.Sleep(electionTimeout * 5 / 2)
+		c.Kill("c")
+		require.ErrorIs(t, c.Node("a").Found(fixture.TimeoutContext(t), raft.Member{ID: "a"}, raft.Member{ID: "b"}), raft.ErrOtherDisk)
+		require.Zero(t, c.Status("a").LastIndex)
+	})
+}
+
+func TestTwoEmptyMembersBeginNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+		c.Start(c.IDs...)
+		c.Propose(c.Leader(), "x")
+		c.Kill(c.IDs...)
+		c.Members["a"].Disk, c.Members["b"].Disk = fixture.NewDisk(), fixture.NewDisk()
+		c.Start("a", "b")
+		fixture.Idle(time.Minute)
+		require.Zero(t, c.Status("a").LastIndex+c.Status("b").LastIndex)
+	})
+}
+
+func TestWitnessAmongPeersVotesFromTheStart(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		n       int
+		witness raft.NodeID
+	}{{2, "a"}, {2, "b"}, {3, "a"}} {
+		synctest.Test(t, func(t *testing.T) {
+			options := fixture.WithSameConfig(test.n, admitNone)
+			options.Each = func(id raft.NodeID, c *raft.Config) { c.Witness = id == test.witness }
+			c := fixture.NewCluster(t, test.n, options)
+			c.Start(c.IDs...)
+			time.Sleep(listenTime + heartbeat)
+			data := c.Others(test.witness)[0]
+			s := c.Status(data)
+			require.NotContains(t, []raft.NodeID{"", test.witness}, s.Leader)
+			require.Len(t, fixture.Voters(s), test.n)
+			require.True(t, s.Members[test.witness[0]-'a'].Witness)
+			c.Propose(s.Leader, "x")
+		})
+	}
+}
+
+func TestTwoWitnessesAmongPeersAreNamed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := fixture.WithSameConfig(3, nil)
+		options.Each = func(id raft.NodeID, c *raft.Config) { c.Witness = id != "a" }
+		c := fixture.NewCluster(t, 3, options)
+		c.Start(c.IDs...)
+		time.Sleep(convergeTime + heartbeat)
+		require.Contains(t, c.Status("a").Reason, "b and c are witnesses")
+	})
+}
+
+func TestInitialMemberThatTheLastReleaseNeverHeardFromNeedsNoAdmit(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	for _, absence := range []time.Duration{0, 2 * convergeTime} {
+		withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+			each := c.Options.Each
+			c.Options.Each = func(id raft.NodeID, config *raft.Config) { each(id, config); config.Admit = admitNone }
+			c.BeginBlank("a", "b")
+			c.Start("a", "b")
+			c.Propose(c.Leader(), "x")
+			if time.Sleep(absence); absence > 0 {
+				require.Equal(t, "a:voter b:voter c:learner ", c.Roles("a"))
+			}
+			c.Start("c")
+			c.Eventually(2*convergeTime, "c to get the log", func() bool { return len(c.Applied("c")) == 1 })
+			c.AwaitRoles("a:voter b:voter c:voter")
+		})
+	}
+}
+
+func TestFirstStartThatTheLastReleaseBeganIsCompleted(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+		c.BeginBlank("b")
+		c.Start("a", "b")
+		fixture.Idle(time.Minute)
+		require.Zero(t, c.Status("a").LastIndex, "c may know a cluster")
+		c.Start("c")
+		c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("a").Leader != "" && c.Status("c").Leader != "" })
+		c.AwaitRoles("a:voter b:voter c:voter")
+	})
+}
+
+func TestWithoutAdmitOnlyListedIDsGetIn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, asNewConfig(3))
+		c.MakeLeader("a")
+		c.Propose("a", "x")
+		c.Wipe("c")
+		c.AwaitApplied("x")
+		c.AwaitRoles("a:voter b:voter c:voter")
+
+		c.Join("d")
+		time.Sleep(convergeTime)
+		require.Contains(t, c.Status("d").Reason, "d is no member")
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
+		for _, disturb := range []func(){func() {}, func() { c.Restart("d") }, func() { c.Wipe("d") }} {
+			disturb()
+			time.Sleep(convergeTime)
+			require.Equal(t, "a:voter b:voter c:voter d:learner ", c.Roles("a"), "a learner gives itself no vote")
+			require.Empty(t, c.FailedChecks("d", raft.ReadyOptions{}))
+		}
+
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
+		c.AwaitEnd("c")
+		for _, disturb := range []func(){func() { c.Restart("c") }, func() { c.Wipe("c") }} {
+			disturb()
+			time.Sleep(2 * convergeTime)
+			require.Equal(t, "a:voter b:voter d:learner ", c.Roles("a"))
+		}
+	})
+}
+
+func TestNewConfigRepairsADamagedMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options, directories := asNewConfig(3), fixture.Directories(t)
+		each := options.Each
+		options.Each = func(id raft.NodeID, c *raft.Config) { each(id, c); directories.Each(id, c) }
+		c := fixture.StartFilled(t, 3, options)
+		c.Stop("c")
+		c.Corrupt("c", fixture.LogFiles, "command 7")
+		c.Start("c")
+		c.Eventually(4*convergeTime, "the repair", func() bool { return c.Status("c").Repairs == 1 && len(c.Applied("c")) == 30 })
+		c.AwaitRoles("a:voter b:voter c:voter")
+	})
+}
+
+func TestWithoutALoggerWarningsGoToSlog(t *testing.T) {
+	var b bytes.Buffer
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&b, nil)))
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 2, fixture.Options{Configure: func(c *raft.Config) { c.Logger = nil }})
+		c.Start("a")
+		time.Sleep(2 * convergeTime)
+	})
+	require.Contains(t, b.String(), `level=WARN msg="wait for initial members"`)
+	require.NotContains(t, b.String(), "level=INFO")
+}
