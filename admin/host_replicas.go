@@ -69,7 +69,8 @@ func (h *hostHandler) deleteReplica(r *http.Request, group raft.GroupID) error {
 		return statusError{errors.New("the replica does not know of a removal"), http.StatusConflict}
 	case !h.options.AllowDelete:
 		return errDeleteNotAllowed
-	case ok:
+	}
+	if ok { // a replica that has failed may still have readers
 		if err := node.Stop(ctx); err != nil {
 			return err
 		}

@@ -125,8 +125,8 @@ func serveInBackground(t *testing.T, o options) (out *safeBuffer, stop func()) {
 	t.Cleanup(stop)
 	for _, m := range o.local {
 		await(t, "node "+string(m.id), func() bool {
-			_, err := status(m.http)
-			return err == nil
+			s, err := status(m.http)
+			return err == nil && (o.join || s.Applied > 0 || len(o.local) < len(o.members) && s.Role != "") // a first start needs all
 		})
 	}
 	return out, stop
