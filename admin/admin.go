@@ -30,8 +30,8 @@ type Options struct {
 	// middleware, a proxy or client certificates. Changes and backups are then for clients at any address. A Token is still checked.
 	Authenticated bool
 
-	// AllowChanges lets clients change the members, transfer leadership, drain a host, stop and start its replicas, take
-	// snapshots, run Actions and download the whole state. Requests that a browser makes for another site are refused.
+	// AllowChanges lets clients begin a cluster, change the members, transfer leadership, drain a host, stop and start its
+	// replicas, take snapshots, run Actions and download the whole state. Requests that a browser makes for another site are refused.
 	AllowChanges bool
 
 	// AllowRestore lets clients replace the whole state of the cluster by a backup, see [raft.Node.Restore].
@@ -115,6 +115,7 @@ func (h *handler) routes(group string, events http.Handler) *http.ServeMux {
 	mux.Handle("GET /summary", view(func(ctx context.Context) any { return h.summarize(ctx) }))
 	mux.Handle("GET /metrics.json", view(func(context.Context) any { return node.Metrics() }))
 	mux.Handle("GET /options", h.options.view(group))
+	mux.Handle("POST /found", change(h.found))
 	mux.Handle("POST /members", change(h.ensureMember))
 	mux.Handle("DELETE /members/{id}", change(h.removeMember))
 	mux.Handle("POST /transfer", change(h.transfer))

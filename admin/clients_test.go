@@ -57,7 +57,7 @@ func withBothHandlers(t *testing.T, options Options, test func(t *testing.T, h h
 
 func TestStrangersOnlyReadByDefault(t *testing.T) {
 	withBothHandlers(t, Options{}, func(t *testing.T, h http.Handler, prefix string) {
-		for _, path := range []string{"/backup", "/restore", "/members", "/snapshot", "/transfer", "/actions/x", "/drain", "/stop"} {
+		for _, path := range []string{"/backup", "/restore", "/found", "/members", "/snapshot", "/transfer", "/actions/x", "/drain", "/stop"} {
 			assert.Contains(t, expect(t, from(elsewhere, h), 403, "POST "+prefix+path), "admin.Options.Token")
 		}
 		expect(t, from(elsewhere, h), 403, "DELETE "+prefix+"/members/a")

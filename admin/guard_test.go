@@ -10,7 +10,7 @@ import (
 
 func TestReadOnlyByDefault(t *testing.T) {
 	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
-		for _, request := range []string{"POST /members", "DELETE /members/a", "POST /transfer", "POST /snapshot", "POST /backup", "POST /actions/x"} {
+		for _, request := range []string{"POST /found", "POST /members", "DELETE /members/a", "POST /transfer", "POST /snapshot", "POST /backup", "POST /actions/x"} {
 			assert.Contains(t, expect(t, s, 403, request), "AllowChanges")
 		}
 		expect(t, s, 405, "GET /backup")

@@ -1,11 +1,8 @@
 package admin
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -29,20 +26,8 @@ type memberRequest struct {
 }
 
 func readMember(r *http.Request) (m memberRequest, err error) {
-	if _, err := parseQuery(r, memberForm); err != nil {
+	if err := readJSON(r, memberForm, &m); err != nil {
 		return m, err
-	}
-	data, err := io.ReadAll(r.Body)
-	if err != nil {
-		return m, fmt.Errorf("%w: want a member of at most %d bytes: %w", errBadRequest, maxBodyBytes, err)
-	}
-	body := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff"))))
-	body.DisallowUnknownFields() // a misspelt "role" would make a voter of a learner
-	if err := body.Decode(&m); err != nil {
-		return m, fmt.Errorf("%w: want %s: %w", errBadRequest, memberForm, err)
-	}
-	if _, err := body.Token(); err != io.EOF {
-		return m, fmt.Errorf("%w: want nothing after the member", errBadRequest)
 	}
 	if m.Replaces != "" && (m.Role != 0 || m.ClearPriority || m.ClearMetadata) {
 		return m, fmt.Errorf("%w: a member that replaces another gets that one's role, and clears nothing", errBadRequest)

@@ -81,6 +81,26 @@ func parseBody(r *http.Request) (url.Values, error) {
 	return fields, nil
 }
 
+// readJSON decodes the body of a change that takes all its arguments from there.
+func readJSON(r *http.Request, form string, into any) error {
+	if _, err := parseQuery(r, form); err != nil {
+		return err
+	}
+	data, err := io.ReadAll(r.Body)
+	if err != nil {
+		return fmt.Errorf("%w: want a body of at most %d bytes: %w", errBadRequest, maxBodyBytes, err)
+	}
+	body := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff"))))
+	body.DisallowUnknownFields() // a misspelt "role" would make a voter of a learner
+	if err := body.Decode(into); err != nil {
+		return fmt.Errorf("%w: want %s: %w", errBadRequest, form, err)
+	}
+	if _, err := body.Token(); err != io.EOF {
+		return fmt.Errorf("%w: want nothing after the object in the body", errBadRequest)
+	}
+	return nil
+}
+
 // boolParameter reads a boolean parameter. A parameter without a value is true.
 func boolParameter(query url.Values, name string, otherwise bool) (bool, error) {
 	if !query.Has(name) {

@@ -40,10 +40,19 @@ or the addresses belong to different clusters.`,
 		example: "members -addr http://127.0.0.1:8001/raft -o json",
 	},
 	{
+		names: []string{"found"}, args: "ID...", flags: "yes", online: true, run: (*tool).found,
+		summary: "begin a new cluster although some of its Peers cannot come",
+		details: `Name a majority of Peers, all of them running. -addr must include one of them. The others
+join when they start. IF THE CLUSTER EXISTS ON THE OTHERS, THIS BEGINS A SECOND, EMPTY ONE.
+So it asks first, and refuses if a node of -addr knows a cluster. If a majority has lost its
+data, see "raftctl help recover" instead. See docs/guide/starting-a-cluster.md.`,
+		example: "found db1 db2",
+	},
+	{
 		names: []string{"add", "member add"}, args: "ID ADDRESS", flags: "learner priority metadata replaces", online: true, run: inCluster((*tool).add),
 		summary: "add or change a member, or replace one that lost its data",
 		details: `ADDRESS is the Raft address, not that of the admin handler. First start the new node,
-with Config.Join and no data. A host opens a new replica by itself, and keeps its other
+with no data. A host opens a new replica by itself, and keeps its other
 groups. The command may be repeated. A member that lost its data need not be removed
 first: the command does that. If it fails afterwards, start the node and repeat it.
 -priority 0 and -metadata "" clear those settings. With -replaces it takes the place of another

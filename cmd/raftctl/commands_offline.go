@@ -25,8 +25,8 @@ that a recovery has set aside come first. DIR may also be their file, even while
 		details: `Changes nothing. Lists every damaged file, and then exits with 6. Given a file, it
 checks it as a backup. It checks all groups in the directory of a host, and all backups in a
 set or a folder. It exits with 1 after an unfinished restore or adoption. What to do about damage:
-  - The others have a leader: with Config.Repair, start the node and it heals. Otherwise
-    set a plain node's data aside, start it with Config.Join and "add" it. On a host,
+  - The others have a leader: start the node, and it heals. With Config.Repair off,
+    set a plain node's data aside and start it, and it rejoins. On a host,
     keep the directory, delete only that replica with "replica delete", and "add" it.
   - They can never elect one: "recover" an undamaged member, or "restore" a backup.
   - This is the last copy: "salvage" its snapshot.
@@ -42,7 +42,7 @@ For nodes, with the arguments DIR ID:
   1. Stop all remaining nodes, and copy their directories.
   2. "inspect" all directories in one command. It says which to recover.
   3. Recover that one only, and start it as before.
-  4. Start other plain nodes with Config.Join and no data, and "add" them.
+  4. Start other plain nodes without their data, and "add" them.
 For hosts, stop all remaining ones and name all their directories, without an ID:
   raftctl recover host1.raft host4.raft
 Any other host counts as lost. The plan is shown first. It recovers each group without a

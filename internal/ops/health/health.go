@@ -43,7 +43,10 @@ func Of(own raft.Status, members []raft.MemberStatus, options raft.ReadyOptions)
 		r.Advice = "The cluster may be fine: ask another member. The log of this node says why it stopped."
 	case len(members) == 0:
 		r.Headline = fmt.Sprintf("%s knows no members yet", own.ID)
-		r.Advice = "At the first start, all of its Peers must run. If the cluster exists, ask another member, or add this node."
+		r.Advice = "If the cluster exists, ask another member, or add this node."
+		if _, awaited, isFirst := strings.Cut(own.Reason, "the first start "); isFirst {
+			r.Advice = "The first start " + awaited + ". " + r.Advice
+		}
 	case t.leader.ID == "":
 		r.Headline, r.Advice = t.ofVoters(t.running, "runs", "run")+", and none leads", t.adviceWithoutLeader(own)
 		if t.running < needed {
