@@ -101,15 +101,10 @@ func ExampleNode_Commands() {
 	for id := range peers {
 		config := raft.NewConfig(id, string(id), peers)
 		config.Storage, config.TrailingEntries, config.ElectionTimeout = raft.NewMemoryStorage(), 1, 150*time.Millisecond
-		config.ForwardProposals = true
 		nodes[id] = mustRun(ctx, config, new(counter), network)
 	}
 	add := func(id raft.NodeID, number string) {
-		session, err := nodes[id].OpenSession(ctx)
-		if err == nil {
-			_, err = session.Propose(ctx, []byte(number))
-		}
-		if err != nil {
+		if _, err := nodes[id].Execute(ctx, []byte(number)); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -150,7 +145,7 @@ func ExampleConfig_witness() {
 	for id := range peers {
 		config := raft.NewConfig(id, string(id), peers)
 		config.Storage, config.ElectionTimeout = raft.NewMemoryStorage(), 100*time.Millisecond
-		config.Join, config.Witness = true, id == "w"
+		config.Witness = id == "w"
 		var machine raft.StateMachine // nil on the witness
 		if !config.Witness {
 			machine = new(counter)

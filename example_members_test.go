@@ -26,7 +26,7 @@ import (
 // join starts a node that waits until a leader adds it, and learns from that leader where
 // the other members are.
 func join(ctx context.Context, id raft.NodeID, address string) (*raft.Node, error) {
-	config := raft.Config{ID: id, Address: address, Join: true} // data in <id>.raft, empty at first
+	config := raft.NewConfig(id, address, nil) // data in <id>.raft, empty at first
 	node, err := raft.NewNode(config, new(counter), raft.NewTCPTransport(nil, 500*time.Millisecond))
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func join(ctx context.Context, id raft.NodeID, address string) (*raft.Node, erro
 	return node, nil
 }
 
-// A node joins: it runs with Join, and the leader adds it.
+// A node joins: it starts empty, and the leader adds it.
 func ExampleNode_AddVoter() {
 	defer inTemporaryDirectory()() // which gets the data
 	addresses := freeAddresses("node1", "node4")
@@ -81,7 +81,7 @@ func ExampleConfig_admit() {
 	first := mustStart(ctx, config)
 	defer first.Stop(ctx)
 
-	newcomer := mustStart(ctx, raft.Config{ID: "node4", Address: addresses["node4"], Join: true, Peers: founders})
+	newcomer := mustStart(ctx, raft.NewConfig("node4", addresses["node4"], founders))
 	defer newcomer.Stop(ctx)
 	leadership, err := newcomer.WaitForLeader(ctx)
 	fmt.Println(leadership.Leader, err)
@@ -90,7 +90,7 @@ func ExampleConfig_admit() {
 
 // mustStart runs a node with a counter, over TCP.
 func mustStart(ctx context.Context, config raft.Config) *raft.Node {
-	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // a sole voter leads after one timeout
+	config.ElectionTimeout, config.DiskStallLimit = 100*time.Millisecond, time.Minute // so that the example begins soon
 	node, err := raft.NewNode(config, new(counter), raft.NewTCPTransport(config.Peers, 500*time.Millisecond))
 	if err != nil {
 		log.Fatal(err)
@@ -224,7 +224,7 @@ func growAndShrink() (lines []string) {
 	grow := func(ids ...raft.NodeID) {
 		var changes []raft.MemberChange
 		for _, id := range ids {
-			start(raft.Config{ID: id, Address: string(id), Join: true})
+			start(raft.NewConfig(id, string(id), nil))
 			changes = append(changes, raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: id, Address: string(id), Role: raft.Voter}})
 		}
 		lines = append(lines, change(nodes["n1"], changes...))
@@ -336,7 +336,8 @@ func startOn(ctx context.Context, dir string, network *raft.MemoryNetwork) *raft
 
 // joiner starts a node that waits to be added.
 func joiner(ctx context.Context, id raft.NodeID, network *raft.MemoryNetwork) raft.Member {
-	config := raft.Config{ID: id, Address: string(id), Join: true, Storage: raft.NewMemoryStorage()}
+	config := raft.NewConfig(id, string(id), nil)
+	config.Storage = raft.NewMemoryStorage()
 	node, err := raft.NewNode(config, new(counter), network.Transport(id))
 	if err != nil {
 		log.Fatal(err)
@@ -359,7 +360,7 @@ func ExampleWithListener() {
 	for id, listener := range listeners {
 		forRaft, forHTTP := split(listener)
 		config := raft.NewConfig(id, peers[id], peers)
-		config.Storage, config.ForwardProposals = raft.NewMemoryStorage(), true
+		config.Storage = raft.NewMemoryStorage()
 		node, err := raft.NewNode(config, new(board), raft.NewTCPTransport(peers, time.Second, raft.WithListener(forRaft)))
 		if err != nil {
 			log.Fatal(err)
@@ -385,14 +386,9 @@ func ExampleWithListener() {
 func pinTo(node *raft.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-		var session *raft.Session
-		if err == nil {
-			session, err = node.OpenSession(r.Context())
-		}
 		var result raft.Result
 		if err == nil {
-			defer session.Close(r.Context())
-			result, err = session.Propose(r.Context(), text)
+			result, err = node.Execute(r.Context(), text)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)

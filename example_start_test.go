@@ -64,7 +64,7 @@ func TestServeRunsUntilItsContextEnds(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-func TestRecommendedConfigurationBootstrapsRejoinsAndGrows(t *testing.T) {
+func TestOneConfigurationBootstrapsRejoinsAndGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, nodes := raft.NewMemoryNetwork(), map[raft.NodeID]*raft.Node{}
 		startEmpty := func(ids ...raft.NodeID) {
@@ -107,7 +107,9 @@ func TestDiscoveredNodesBootstrap(t *testing.T) {
 		network, discovered := raft.NewMemoryNetwork(), []raft.Member{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}}
 		var nodes []*raft.Node
 		for _, m := range discovered {
-			nodes = append(nodes, startInTest(t, raft.Config{ID: m.ID, Address: m.Address, Join: true, Storage: raft.NewMemoryStorage()}, network))
+			config := raft.NewConfig(m.ID, m.Address, nil)
+			config.Storage = raft.NewMemoryStorage()
+			nodes = append(nodes, startInTest(t, config, network))
 		}
 		for _, node := range nodes {
 			require.NoError(t, bootstrap(t.Context(), node, discovered))

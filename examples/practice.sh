@@ -39,11 +39,11 @@ stop() {
 	done
 }
 
-# With peers=none, the node gets Join without Peers, and so waits to be added.
+# With peers=none, the node gets no Peers, and so waits to be added.
 start_node() {
 	local join=-join=a=127.0.0.1:5001,b=127.0.0.1:5002,c=127.0.0.1:5003
 	[ "${peers:-}" != none ] || join=-join
-	launch "$1" kv_store -id "$1" -raft "$2" -http "$3" -data "$practice/$1.raft" -repair -allow-restore "$join"
+	launch "$1" kv_store -id "$1" -raft "$2" -http "$3" -data "$practice/$1.raft" -allow-restore "$join"
 }
 
 # With groups=1000, the store has that many groups.

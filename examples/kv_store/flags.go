@@ -42,9 +42,9 @@ Without -key-file only nodes on this machine reach the Raft port, and without
 
 Each node keeps its data in its own directory, a.raft for node a, and resumes
 from there after a restart, however it stopped. The first start creates the
-directory, and -peers lists the nodes that create the cluster. Later starts need
-the same directory and the same -peers. A node that loses its directory stops
-counting as a member: start it with -join and another member, and it rejoins.
+directory, and waits for all nodes of -peers, which create the cluster. Later
+starts need the same directory and the same -peers. A node whose directory is lost
+or damaged gets the data from the others, and rejoins by itself.
 The process of a removed node exits with status 0. Periodically, or on request,
 a node writes all keys and values to a snapshot in its directory, and discards
 the commands that the snapshot covers.
@@ -93,9 +93,10 @@ func (o options) config(id raft.NodeID) raft.Config {
 	config := raft.NewConfig(id, peers[id], peers)
 	if o.join {
 		m := o.local[0]
-		config = raft.Config{ID: id, Address: m.raft, Join: true, Peers: o.joinPeers, Metadata: []byte(m.http), Witness: o.witness}
+		config = raft.NewConfig(id, m.raft, o.joinPeers)
+		config.Metadata, config.Witness = []byte(m.http), o.witness
 	}
-	config.Admit = func(context.Context, raft.JoinRequest) error { return nil } // admits any node that reaches the port
+	config.Admit = admit
 	config.DataDir = o.dataDir(id)
 	config.Repair = o.repair
 	config.ForwardAll = true     // for the page and raftctl on a follower
@@ -105,6 +106,15 @@ func (o options) config(id raft.NodeID) raft.Config {
 	config.TrailingEntries = (o.entries + 9) / 10
 	config.MaxCommandBytes = maxCommandBytes
 	return config
+}
+
+// admit lets in the members, and also any node with -join, which shows in the HTTP address that it announces. So a removed
+// node of -peers stays out if something restarts it.
+func admit(_ context.Context, r raft.JoinRequest) error {
+	if r.Current == nil && len(r.Member.Metadata) == 0 {
+		return errors.New("it is no member: start it with -join, or add it")
+	}
+	return nil
 }
 
 // dataDir returns a node's data directory. With -id that is -data itself, and otherwise <id>.raft below -data.
@@ -152,7 +162,8 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		"without -id, the parent of each node's <id>.raft, by default the working directory")
 	segment := flags.Int("segment-bytes", 32<<20, "maximum `size` of a log segment file")
 	entries := flags.Int("snapshot-entries", 100_000, "take a snapshot and compact the log after this many `commands`, and keep a tenth of them")
-	repair := flags.Bool("repair", false, "set a damaged log or snapshot aside, and get the data from the other members")
+	repair := flags.Bool("repair", true, "set a damaged log or snapshot aside, and get the data from the other members;\n"+
+		"with -repair=false the node stops instead")
 	leases := flags.Bool("lease-reads", false, "answer ?consistency=lease from the leader's lease; a killed leader is then replaced\n"+
 		"only after an election timeout")
 	restore := flags.Bool("allow-restore", false, "let clients replace all keys and values by a backup, with raftctl replace-state")

@@ -158,10 +158,23 @@ func TestHelp(t *testing.T) {
 	require.Contains(t, stderr.String(), "-peers")
 }
 
-func TestRepairIsOptional(t *testing.T) {
-	for want, args := range map[bool][]string{false: nil, true: {"-repair"}} {
+func TestRepairIsOnUnlessTurnedOff(t *testing.T) {
+	for want, args := range map[bool][]string{true: nil, false: {"-repair=false"}} {
 		o, err := parseFlags(args, t.Output())
 		require.NoError(t, err)
 		require.Equal(t, want, o.config("a").Repair)
 	}
+}
+
+func TestOnlyMembersAndNodesWithJoinAreAdmitted(t *testing.T) {
+	request := func(args ...string) raft.JoinRequest {
+		o, err := parseFlags(args, t.Output())
+		require.NoError(t, err)
+		return raft.JoinRequest{Member: raft.Member{ID: "a", Metadata: o.config("a").Metadata}}
+	}
+	require.NoError(t, admit(t.Context(), request("-id", "a", "-join", "b=127.0.0.1:5002")))
+	restarted := request("-id", "a")
+	require.ErrorContains(t, admit(t.Context(), restarted), "-join")
+	restarted.Current = &restarted.Member
+	require.NoError(t, admit(t.Context(), restarted))
 }

@@ -89,7 +89,6 @@ spec:
             - -token-file=/secrets/token
             - -join=kv-0=kv-0.kv.$(POD_NAMESPACE).svc:5001,kv-1=kv-1.kv.$(POD_NAMESPACE).svc:5001,kv-2=kv-2.kv.$(POD_NAMESPACE).svc:5001
             - -data=/data
-            - -repair
           ports:
             - {name: raft, containerPort: 5001}
             - {name: http, containerPort: 8001}

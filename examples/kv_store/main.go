@@ -41,7 +41,7 @@
 //
 //	curl -X POST http://127.0.0.1:8001/snapshot
 //
-// With -join and a member it runs a further node, which joins automatically. It also rejoins if its data is lost:
+// With -join and a member it runs a further node, which joins automatically:
 //
 //	go run ./examples/kv_store -id d -join a=127.0.0.1:5001
 //
@@ -147,7 +147,7 @@ func serve(ctx context.Context, o options, logger *zap.Logger, stdout io.Writer)
 			err := r.run(ctx, listeners[m.id][1])
 			if errors.Is(err, raft.ErrRemoved) {
 				fmt.Fprintf(stdout, "Node %s was removed from the cluster and has stopped. Its data is in %s.\n"+
-					"Started with -join and members, it joins again by itself. With -join alone it waits to be added.\n", m.id, o.dataDir(m.id))
+					"Started with -join and members, it joins again by itself. Otherwise it waits to be added.\n", m.id, o.dataDir(m.id))
 				return
 			}
 			errs[i] = withAdvice(err, m.id, o.dataDir(m.id))
@@ -210,8 +210,8 @@ func withAdvice(err error, id raft.NodeID, dir string) error {
 	case errors.Is(err, raft.ErrDataDirInUse):
 		return fmt.Errorf("%w\nanother process has this directory open: end that one, or name another directory with -data", err)
 	case errors.Is(err, raft.ErrCorrupt):
-		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node with -repair.\n"+
-			"If that was refused, move its directory away and start it with -join and the members. Otherwise see \"raftctl help verify\"", err)
+		return fmt.Errorf("%w\nnothing was changed there. Check the disk. While the others have a leader, start this node without -repair=false.\n"+
+			"If that was refused, move its directory away and start it again. Otherwise see \"raftctl help verify\"", err)
 	default:
 		return err
 	}

@@ -40,8 +40,10 @@ func (t *tally) Restore(snapshot []byte) error {
 
 // start is what each machine does, under its own id.
 func start(ctx context.Context, id raft.NodeID, peers map[raft.NodeID]string, dir string, options []raft.TCPOption) *raft.Host {
+	config := raft.NewConfig(id, peers[id], peers)
+	config.Cluster, config.DataDir = "words", dir
 	host := must(raft.NewHost(raft.HostConfig{
-		ID: id, Address: peers[id], Cluster: "words", DataDir: dir,
+		Config: config,
 		Open: func(raft.GroupID, bool, *raft.Config) (raft.StateMachine, error) {
 			return &tally{counts: map[string]int{}}, nil
 		},

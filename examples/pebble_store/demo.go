@@ -68,7 +68,8 @@ func (d *demo) startHost(ctx context.Context, id raft.NodeID, dir string) error 
 	if err != nil {
 		return err
 	}
-	config := raft.Config{ID: id, Address: listener.Addr().String(), Cluster: "pebble_store"}
+	config := raft.NewConfig(id, listener.Addr().String(), nil) // each group names its own peers
+	config.Cluster = "pebble_store"
 	// A short log and a low rate make this small state move as a large one does: in a snapshot that takes a while.
 	config.SnapshotBytes, config.TrailingEntries, config.SnapshotRate = mebibyte, 1, 4*mebibyte
 	s, err := startServer(ctx, dir, config, raft.NewTCPTransport(nil, 500*time.Millisecond, d.access.TCPOptions(raft.WithListener(listener))...))

@@ -83,10 +83,11 @@ func (s *server) start(ctx context.Context) (err error) {
 	}
 	known := maps.Clone(s.founders) // the host reports it if they have another cluster under the number of a group
 	known[s.id] = s.raftAddress
+	config := raft.NewConfig(s.id, s.raftAddress, known)
+	config.Cluster, config.DataDir, config.Metadata = "sharded_kv", s.dir, []byte(s.httpAddress)
+	config.ForwardAll, config.Logger = true, raft.NewSlogLogger(s.log)
 	s.host, err = raft.NewHost(raft.HostConfig{
-		ID: s.id, Address: s.raftAddress, Metadata: []byte(s.httpAddress), Cluster: "sharded_kv", DataDir: s.dir,
-		Peers: known, ForwardAll: true, Repair: true, Logger: raft.NewSlogLogger(s.log),
-		Open: s.open, BalanceLeaders: true, Zone: s.zone, MaxGroups: maxGroups,
+		Config: config, Open: s.open, BalanceLeaders: true, Zone: s.zone, MaxGroups: maxGroups,
 	}, raft.NewTCPTransport(nil, time.Second, options...))
 	if err != nil {
 		return err
@@ -114,11 +115,8 @@ func (s *server) open(group raft.GroupID, _ bool, config *raft.Config) (raft.Sta
 	if group < 1 || group > maxGroups {
 		return nil, errors.New("the store has no such group")
 	}
-	config.Admit = func(_ context.Context, r raft.JoinRequest) error {
-		if group != rosterGroup && r.Current == nil {
-			return errors.New("only its leader adds members to this group")
-		}
-		return nil // a new host, or one that has lost its disk
+	if group == rosterGroup { // a new host joins it by itself; the other groups get their members from their leaders
+		config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 	}
 	fresh := &shard{values: map[string][]byte{}}
 	if group > raft.GroupID(s.groups) {

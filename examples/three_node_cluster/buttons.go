@@ -111,7 +111,7 @@ func (b *buttons) startNode(id raft.NodeID) error {
 	return b.start(id)
 }
 
-// wipeNode restarts a node with an empty disk. Config.Join and Config.Admit do the rest.
+// wipeNode restarts a node with an empty disk. It rejoins by itself.
 func (b *buttons) wipeNode(id raft.NodeID) error {
 	if err := b.ensureStopped(id); err != nil {
 		return err

@@ -97,8 +97,7 @@ func (c *cluster) start(id raft.NodeID) error {
 	config.SegmentBytes = 1 << 20 // each node preallocates two segments, and a tour needs little
 	config.TrailingEntries = 1    // kept behind a snapshot
 	config.Logger = c.nodeLog.Named(string(id))
-	// A node that was wiped or removed asks to join, and the leader admits it.
-	config.Join = c.latest[id] != nil
+	// The page can start a node that was removed. Without Admit, it would wait to be added.
 	config.Admit = func(context.Context, raft.JoinRequest) error { return nil }
 	ctx, crash := context.WithCancel(context.Background())
 	m := &member{journal: new(journal), crash: crash}

@@ -93,7 +93,7 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 		config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
 	}
 	if o.Witness {
-		config.Join, config.Witness = true, o.Node == o.Members-1
+		config.Witness = o.Node == o.Members-1
 	}
 	if o.NoRateLimit {
 		config.SnapshotRate = math.MaxInt

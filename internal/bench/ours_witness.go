@@ -45,7 +45,7 @@ func openOurDatabaseNode(o options, d *database) (*ourDatabaseNode, error) {
 	if config.Witness {
 		config.Peers = nil // it waits to be added
 	} else {
-		config.Join, applier, sum = false, ourDatabase{database: d}, &d.sum
+		applier, sum = ourDatabase{database: d}, &d.sum
 	}
 	n, err := runOurNode(config, applier, transport, sum)
 	return &ourDatabaseNode{n, o.Addresses}, err
