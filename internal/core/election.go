@@ -27,6 +27,8 @@ func (c *Core) campaign(now time.Duration) {
 		c.restartTimer(now, reluctantWait)
 		c.Info("let others campaign first", "", "the election timeout has passed, but this node could not serve at once")
 	case !c.claimElection(): // it stays due, see Conditions.IsPostponed
+	case c.timer.isFirstTurn && c.currentTerm == BootstrapTerm: // a campaign for the first term deposes no leader
+		c.startElection(now)
 	default:
 		c.startPreElection(now)
 	}

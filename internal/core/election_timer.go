@@ -12,6 +12,7 @@ import (
 type electionTimer struct {
 	deadline    time.Duration
 	isPostponed bool // the last tick has found an election due, and the conditions against it
+	isFirstTurn bool // the present wait is that of [FirstTurnGiven]
 
 	extendedTo   time.Duration // the deadline that was set because this process was paused
 	askedAgainBy time.Duration // the latest end of a refused candidate's next wait
@@ -32,7 +33,7 @@ const (
 
 // restartTimer begins a wait.
 func (c *Core) restartTimer(now time.Duration, wait electionWait) {
-	c.timer.deadline = now + c.lengthOf(now, wait)
+	c.timer.deadline, c.timer.isFirstTurn = now+c.lengthOf(now, wait), false
 }
 
 func (c *Core) lengthOf(now time.Duration, wait electionWait) time.Duration {
@@ -67,9 +68,6 @@ func (c *Core) drawElectionWait() time.Duration {
 	}
 	return timeout + time.Duration(share*float64(timeout))
 }
-
-// hasten ends the wait at a time, unless it ends before.
-func (t *electionTimer) hasten(at time.Duration) { t.deadline = min(t.deadline, at) }
 
 // StartClock shifts the waits of a core that was made at time 0, so that they begin now.
 func (c *Core) StartClock(now time.Duration) {

@@ -13,7 +13,7 @@ import (
 
 // initialMembers are the nodes in Config.Peers, and what they have answered to [joinCluster]. If this node is among them, and none
 // knows a cluster, it makes the attempt that a caller of Node.Found would. Each of them does so, because equal attempts become one.
-// The answers only say when an attempt is worth making: its safety rests on the consents.
+// The answers of one round stand for the first step of the attempt.
 type initialMembers struct {
 	others      []proto.NodeID
 	fingerprint [16]byte       // zero: this node is no initial member
@@ -26,6 +26,8 @@ type initialMembers struct {
 
 type peerAnswer struct {
 	incarnation  uint64 // 0 unless it knows no cluster, and would bootstrap the same
+	hasListened  bool
+	isWitness    bool
 	knowsCluster bool
 	trouble      string
 }
@@ -56,7 +58,7 @@ func (f *initialMembers) record(id proto.NodeID, response proto.JoinResponse, er
 		err = fmt.Errorf("%s knows no cluster either, and cannot bootstrap one with this node: its Peers, its addresses or its Cluster differ", id)
 	}
 	if i := slices.Index(f.others, id); i >= 0 && f.fingerprint != [16]byte{} {
-		f.answers[i] = peerAnswer{incarnation: response.Incarnation, knowsCluster: len(response.Members) > 0}
+		f.answers[i] = peerAnswer{incarnation: response.Incarnation, hasListened: response.HasListened, isWitness: response.IsWitness, knowsCluster: len(response.Members) > 0}
 		if err != nil {
 			f.answers[i].incarnation, f.answers[i].trouble = 0, proto.ErrorText(err)
 		}
@@ -99,20 +101,32 @@ func (p *joinCluster) awaitInitialMembers(m *StepContext) Action {
 	return p.rest(m, m.ElectionTimeout)
 }
 
-// beginAttempt makes the first call of an attempt, once this node has listened for a cluster that may exist.
+// beginAttempt asks for the first consent, once all have listened for a cluster that may exist. The last one to do so finds that.
 func (p *joinCluster) beginAttempt(m *StepContext) Action {
-	f := &p.initialMembers
+	f, members := &p.initialMembers, core.FirstMembers(m.Peers)
 	m.setBlockedReason("")
-	switch members := core.FirstMembers(m.Peers); {
+	switch {
 	case m.Now < m.ListensUntil:
+		clear(f.answers)
 		return p.rest(m, m.ListensUntil-m.Now)
+	case slices.ContainsFunc(f.answers, func(a peerAnswer) bool { return !a.hasListened }):
+		return p.endAttempt(m, nil)
 	case f.followsBlank():
 		m.emit(core.BlankEntryFound{Members: members})
-		return p.endAttempt(m)
-	default:
-		f.attempt = new(newFoundAttempt(m.Self.ID, f.fingerprint, members, nil))
-		return p.callForAttempt(m)
+		return p.endAttempt(m, nil)
 	}
+	f.attempt = new(newFoundAttempt(m.Self.ID, f.fingerprint, members, nil))
+	for _, member := range members {
+		a := peerAnswer{incarnation: m.Header.Incarnation, isWitness: m.Self.Witness}
+		if i := slices.Index(f.others, member.ID); i >= 0 {
+			a = f.answers[i]
+		}
+		if _, err := f.attempt.record(proto.InitialMember{Incarnation: a.incarnation, IsWitness: a.isWitness}, nil); err != nil {
+			return p.endAttempt(m, err)
+		}
+	}
+	f.attempt.candidate = firstByRank(m.Settings, f.attempt.witness)
+	return p.callForAttempt(m)
 }
 
 func (p *joinCluster) callForAttempt(m *StepContext) Action {
@@ -125,28 +139,31 @@ func (p *joinCluster) continueAttempt(m *StepContext) Action {
 	p.asked = ""
 	answer, err := initialMemberIn(m, asked)
 	if f.noteBlank(answer) {
-		return p.endAttempt(m)
+		return p.endAttempt(m, nil)
 	}
 	progress, err := f.attempt.record(answer, err)
 	if progress == foundGoesOn {
 		return p.callForAttempt(m)
 	}
-	if err != nil && m.Header.Fingerprint == [16]byte{} {
-		m.setBlockedReason(fmt.Sprintf("the first start waits for %s: %s", asked, proto.ErrorText(err)))
-		p.warn(m, "wait for initial members", asked, proto.ErrorText(err))
+	if err != nil {
+		err = fmt.Errorf("at %s: %s", asked, proto.ErrorText(err))
 	}
-	return p.endAttempt(m)
+	return p.endAttempt(m, err)
 }
 
 // endAttempt has the initial members asked anew.
-func (p *joinCluster) endAttempt(m *StepContext) Action {
+func (p *joinCluster) endAttempt(m *StepContext, err error) Action {
+	if err != nil && m.Header.Fingerprint == [16]byte{} {
+		reason := "the first start is held up: " + proto.ErrorText(err)
+		m.setBlockedReason(reason)
+		p.warn(m, "wait for initial members", "", reason)
+	}
 	p.initialMembers.attempt = nil
 	clear(p.initialMembers.answers)
 	return p.rest(m, m.ElectionTimeout)
 }
 
-// isFirstByRank reports whether this initial member should lead. It passes the others in the queue for a slot, so the hosts begin
-// with different groups.
-func isFirstByRank(s *Settings) bool {
-	return slices.MinFunc(proto.SortedKeys(s.Peers), func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) }) == s.Self.ID
+// firstByRank returns the initial member that should lead.
+func firstByRank(s *Settings, witness proto.NodeID) proto.NodeID {
+	return slices.MinFunc(driver.Without(proto.SortedKeys(s.Peers), witness), func(a, b proto.NodeID) int { return fitness.CompareRanks(s.Group, a, b) })
 }

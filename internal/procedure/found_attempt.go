@@ -21,6 +21,7 @@ type foundAttempt struct {
 	members     []proto.Member // that take part, sorted
 	absent      []proto.Member // the other initial members
 	fingerprint [16]byte
+	candidate   proto.NodeID // if set, the only one to be told of the commit: its request for votes tells the others
 
 	step         proto.FoundStep
 	at           int             // the member whose turn it is
@@ -193,7 +194,10 @@ func (a *foundAttempt) afterCommit(answer proto.InitialMember, err error) (found
 	case asked.ID == a.self:
 		return foundEnds, fmt.Errorf("%w: this cluster exists, and lists %s with another data directory: call EnsureMember on one of its members", proto.ErrOtherDisk, a.self)
 	}
-	switch a.at++; {
+	for a.at++; a.candidate != "" && a.at < len(a.members) && a.members[a.at].ID != a.candidate; {
+		a.at++
+	}
+	switch {
 	case a.at < len(a.members):
 		return foundGoesOn, nil
 	case !a.hasVoter:

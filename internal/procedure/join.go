@@ -92,7 +92,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		m.setBlockedReason("")
 	case m.Group != 0 && m.isInitialMember() && !p.hasSlot:
 		p.hasSlot = true
-		return Await{Slot: true, First: m.Now >= m.ListensUntil && isFirstByRank(m.Settings)}
+		return Await{Slot: true, First: m.Now >= m.ListensUntil && firstByRank(m.Settings, "") == m.Self.ID} // so the hosts begin with different groups
 	case isNew && m.KnowsNone && f.areEmpty():
 		return p.beginAttempt(m)
 	default:

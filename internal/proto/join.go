@@ -68,6 +68,9 @@ type JoinResponse struct {
 	Fingerprint [16]byte // of the cluster that it would bootstrap
 	Incarnation uint64
 	Members     []Contact
+
+	HasListened bool // for a cluster that may exist, so it would consent to a bootstrap
+	IsWitness   bool
 }
 
 func (a *JoinResponse) fields(c *codec) {
@@ -75,6 +78,9 @@ func (a *JoinResponse) fields(c *codec) {
 	number(c, &a.Incarnation)
 	c.contacts(new([]Contact)) // the invitations of version 0.4.0
 	c.contacts(&a.Members)
+	c.optionalFields()
+	c.flag(&a.HasListened)
+	c.flag(&a.IsWitness)
 }
 
 // Marshal returns the payload of the response.

@@ -108,7 +108,7 @@ func releasedSamples() []sample {
 		payloadSample("full", JoinCall{Member: member, Incarnation: 301, Cluster: "production", IsReturning: true, Generation: 17,
 			MayBeCopy: true, KeepsRole: true}, decodeJoinCall),
 		payloadSample("short", JoinCall{Member: Member{ID: "a", Role: Voter}}, decodeJoinCall),
-		payloadSample("full", JoinResponse{Fingerprint: fingerprint, Incarnation: 301, Members: contacts}, decodeJoinResponse),
+		payloadSample("full", JoinResponse{Fingerprint: fingerprint, Incarnation: 301, Members: contacts, HasListened: true}, decodeJoinResponse),
 		payloadSample("short", JoinResponse{Incarnation: 1}, decodeJoinResponse),
 		payloadSample("full", FoundCall{Step: FoundConsent, Consent: consent, Replaces: 76, Binds: true}, (*FoundCall).Unmarshal),
 		payloadSample("full", InitialMember{Incarnation: 301, Consent: consent, IsBound: true, Cluster: ClusterID{Fingerprint: fingerprint, Founding: 77},
@@ -184,7 +184,7 @@ func TestTheLastReleaseReadsOurMessages(t *testing.T) {
 		case JoinCall: // we decline its invitations, and send none
 			theirs = append(theirs[:7], wire.AppendBool(nil, true), theirs[8], wire.AppendBytes(nil, nil))
 		case JoinResponse:
-			theirs = append(theirs[:2], wire.AppendArrayLen(nil, 0), theirs[3])
+			theirs[2] = wire.AppendArrayLen(nil, 0)
 		}
 		require.GreaterOrEqual(t, len(ours), len(theirs))
 		require.Equal(t, theirs, ours[:len(theirs)])

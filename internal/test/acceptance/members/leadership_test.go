@@ -99,7 +99,7 @@ func TestNodeOfALowTermHelpsToElect(t *testing.T) {
 			leader = c.LeaderOf("a", "b")
 		}
 		c.Propose(leader, "in a late term")
-		require.EqualValues(t, 1, c.Status("c").Term)
+		require.LessOrEqual(t, c.Status("c").Term, raft.Term(1))
 
 		c.Network.Heal()
 		c.Network.Intercept(nil)
