@@ -24,15 +24,31 @@ type sharing struct {
 // sharingAround returns that of the directory which holds a name. One that treats its group like everybody, as 0755 and 1777 do,
 // has not chosen a group, unless it has the setgid bit. Kubernetes sets that bit on the volumes of an fsGroup.
 func sharingAround(name string) sharing {
-	info, err := os.Stat(filepath.Dir(name))
+	dir := filepath.Dir(name)
+	info, err := os.Stat(dir)
 	if err != nil {
 		return sharing{}
 	}
 	mode := info.Mode()
 	if group, others := mode>>3&7, mode&7; group&^others == 0 && mode&fs.ModeSetgid == 0 {
-		return sharing{}
+		return sharingOfDataDir(dir, mode&0o070)
 	}
 	return sharing{group: int(info.Sys().(*syscall.Stat_t).Gid), mode: mode & (0o070 | fs.ModeSetgid)}
+}
+
+// sharingOfDataDir returns that of the data directory around dir, as far as dir grants it too. Version 0.4.0 has made its
+// subdirectories with 0755, down to groups/N/snapshots, so the operator's choice shows only above them.
+func sharingOfDataDir(dir string, granted fs.FileMode) sharing {
+	for depth := 0; granted != 0 && depth < 3 && filepath.Dir(dir) != dir; depth++ {
+		dir = filepath.Dir(dir)
+		lock := filepath.Join(dir, LockName)
+		if _, err := os.Lstat(lock); err == nil {
+			s := sharingAround(lock)
+			s.mode &= granted
+			return s
+		}
+	}
+	return sharing{}
 }
 
 // setAccess applies the rule to a file that was just created, or that an earlier release has left open to others. The log

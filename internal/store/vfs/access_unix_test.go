@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -112,4 +113,26 @@ func TestFileBehindALinkKeepsItsMode(t *testing.T) {
 	require.NoError(t, lock.Close())
 	mode, _ := accessOf(t, elsewhere)
 	require.EqualValues(t, 0o644, mode)
+}
+
+func TestGroupKeepsAccessBelowTheSubdirectoriesOfAnEarlierRelease(t *testing.T) {
+	for given, want := range map[fs.FileMode]fs.FileMode{0o750: 0o640, 0o770: 0o640, 0o755: 0o600} {
+		root := t.TempDir()
+		inner := filepath.Join(root, "groups", "1.1", "snapshots")
+		require.NoError(t, os.MkdirAll(inner, 0o700))
+		for dir := inner; dir != root; dir = filepath.Dir(dir) {
+			require.NoError(t, os.Chmod(dir, 0o755))
+		}
+		require.NoError(t, errors.Join(os.Chown(root, -1, otherGroup()), os.Chmod(root, given)))
+		create := func(name string) fs.FileMode {
+			file, err := OS().Create(filepath.Join(inner, name))
+			require.NoError(t, errors.Join(err, file.Close()))
+			mode, _ := accessOf(t, filepath.Join(inner, name))
+			return mode
+		}
+		require.Equal(t, fs.FileMode(0o600), create("outside a data directory"))
+		lock, err := OS().Lock(root)
+		require.NoError(t, errors.Join(err, lock.Close()))
+		require.Equal(t, want, create("snapshot"), given)
+	}
 }
