@@ -23,7 +23,7 @@ type home interface {
 	// These are called by Run, and by the jobs between two disks. They may block.
 
 	// checkTransport reports why the transport cannot serve this node, before anything is stored.
-	checkTransport(ctx context.Context) error
+	checkTransport(context.Context, []proto.Member) error
 	// openStorage also returns the ticket of a repair that has not ended, or nil.
 	openStorage() (store.Storage, *proto.Ticket, error)
 	// closeStorage closes what openStorage has opened. With isAbandoned it leaves the files as they are.

@@ -162,7 +162,7 @@ func (h *hostedHome) newRunner(l *loop) runner {
 func (h *hostedHome) directory() replica.Directory { return h.tenant.Directory() }
 
 // checkTransport has nothing to do, because the transport of the host serves already.
-func (h *hostedHome) checkTransport(context.Context) error { return nil }
+func (h *hostedHome) checkTransport(context.Context, []proto.Member) error { return nil }
 
 func (h *hostedHome) openStorage() (store.Storage, *proto.Ticket, error) {
 	storage, returning, err := h.tenant.OpenStorage()

@@ -31,12 +31,12 @@ func (h *ownHome) directory() replica.Directory {
 	return replica.Directory{FS: vfs.OS(), Path: h.node.settings.DataDir}
 }
 
-func (h *ownHome) checkTransport(ctx context.Context) error {
+func (h *ownHome) checkTransport(ctx context.Context, members []proto.Member) error {
 	if h.listening {
 		return nil
 	}
 	c := &h.node.settings
-	return h.node.transport.CheckStart(ctx, c.ID, c.Address, c.Peers)
+	return h.node.transport.CheckStart(ctx, c.ID, c.Address, c.Peers, members)
 }
 
 func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err error) {

@@ -105,7 +105,7 @@ func (h *Host) Start(ctx context.Context) error {
 // run serves until the host stops, and closes started once its replicas have started.
 func (h *Host) run(started chan<- struct{}) (err error) {
 	c := &h.settings
-	if err := h.transport.CheckStart(h.ctx, c.ID, c.Address, c.Peers); err != nil {
+	if err := h.transport.CheckStart(h.ctx, c.ID, c.Address, c.Peers, nil); err != nil {
 		return joinClose(err, h.transport.Close())
 	}
 	if h.shared, err = host.Open(h.sharing, hostEnv{h}); err != nil {
@@ -115,6 +115,13 @@ func (h *Host) run(started chan<- struct{}) (err error) {
 		h.log.Error("repair all replicas", zap.String("because", proto.ErrorText(damage)))
 	}
 	tenants := h.shared.Tenants()
+	var members []proto.Member
+	for _, t := range tenants {
+		members = append(members, t.Configuration().Members...)
+	}
+	if err := h.transport.CheckStart(h.ctx, c.ID, c.Address, c.Peers, members); err != nil {
+		return joinClose(joinClose(err, h.transport.Close()), h.shared.Close())
+	}
 	homes := make([]*hostedHome, len(tenants))
 	for i, t := range tenants {
 		homes[i] = h.homeOf(t)

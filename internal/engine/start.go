@@ -17,7 +17,7 @@ import (
 
 // start opens the storage, starts the replica on it, and has the transport serve.
 func (n *Node) start(ctx context.Context) error {
-	if err := n.home.checkTransport(ctx); err != nil {
+	if err := n.home.checkTransport(ctx, nil); err != nil {
 		return err
 	}
 	opened, returning, err := n.home.openStorage()
@@ -36,6 +36,9 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	v := n.Replica.View()
+	if err := n.home.checkTransport(ctx, v.Configuration.Members); err != nil {
+		return err
+	}
 	n.checkAddress(v.Configuration)
 	n.comparePeers(v.Configuration)
 	n.home.setPeers(addresses)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -16,12 +17,20 @@ import (
 // that the call which brings an address fails, and before anything is stored.
 
 // CheckStart returns an error that matches ErrConfig if a node or a host cannot work with the options of its
-// transport. A name that does not resolve within the timeout passes.
-func (t *Transport) CheckStart(ctx context.Context, id proto.NodeID, address string, peers map[proto.NodeID]string) error {
-	if !t.parts.IsBareTCP { // a wrapper may serve and dial in other ways
-		return nil
+// transport. members are those that its storage lists, unless peers has a newer address. A name that does not resolve within the timeout passes.
+func (t *Transport) CheckStart(ctx context.Context, id proto.NodeID, address string, peers map[proto.NodeID]string, members []proto.Member) error {
+	all := map[proto.NodeID]string{}
+	for _, m := range members {
+		all[m.ID] = m.Address
 	}
-	if err := t.TCP().checkStart(ctx, id, address, peers); err != nil {
+	maps.Copy(all, peers)
+	switch {
+	case t.TCP() == nil:
+		return nil
+	case !t.parts.IsBareTCP: // a wrapper may pass on other addresses, so only those count that the TCP was made with
+		address, all = "", nil
+	}
+	if err := t.TCP().checkStart(ctx, id, address, all); err != nil {
 		return fmt.Errorf("%w of node %q: %w", proto.ErrConfig, id, err)
 	}
 	return nil
@@ -34,7 +43,7 @@ func (t *TCP) checkStart(ctx context.Context, id proto.NodeID, address string, p
 	ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 	defer cancel()
 	address = cmp.Or(t.options.ListenAddress, address)
-	if t.options.Listener == nil && (isWildcard(address) || t.leadsBeyondLoopback(ctx, address)) {
+	if t.options.Listener == nil && address != "" && (isWildcard(address) || t.leadsBeyondLoopback(ctx, address)) {
 		return fmt.Errorf("it would listen on %q, and %w", address, rpc.ErrBeyondLoopback)
 	}
 	for _, peers := range []map[proto.NodeID]string{peers, t.firstPeers} {

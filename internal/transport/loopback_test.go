@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/transport"
 )
@@ -154,4 +155,42 @@ func TestAddressesThatComeLaterStayOnLoopback(t *testing.T) {
 			assert.ErrorContains(t, err, want)
 		}
 	})
+}
+
+func TestStartChecksTheMembersInTheStorage(t *testing.T) {
+	t.Parallel()
+	const here = "127.0.0.1:7000"
+	for _, isHost := range []bool{false, true} {
+		for peer, want := range map[string]error{"": raft.ErrConfig, "near:7001": nil} {
+			config := raft.NewConfig("a", here, map[raft.NodeID]string{"a": here, "b": "far:7000"})
+			config.DataDir, config.Logger = t.TempDir(), zap.NewNop()
+			fixture.BeginBlank(t, config)
+			if config.Peers["b"] = peer; peer == "" {
+				config.Peers = nil
+			}
+			tcp := raft.NewTCPTransport(nil, 20*time.Millisecond, offline, onPipes())
+			var member starter
+			var err error
+			if isHost {
+				dir := t.TempDir()
+				require.NoError(t, raft.AdoptDataDir(dir, config.DataDir, 1))
+				config.DataDir = dir
+				member, err = raft.NewHost(raft.HostConfig{Config: config, Open: openNoMachine}, tcp)
+			} else {
+				member, err = raft.NewNode(config, testenv.NoMachine{}, tcp)
+			}
+			require.NoError(t, err)
+			require.ErrorIs(t, member.Start(t.Context()), want)
+			require.NoError(t, member.Stop(t.Context()))
+		}
+	}
+}
+
+func TestStartChecksThePeersOfAnEmbeddedTransport(t *testing.T) {
+	t.Parallel()
+	config := raft.NewConfig("a", "127.0.0.1:7000", map[raft.NodeID]string{"a": "127.0.0.1:7000", "b": "far:7000"})
+	config.Storage, config.Logger = raft.NewMemoryStorage(), zap.NewNop()
+	node, err := raft.NewNode(config, testenv.NoMachine{}, struct{ *raft.TCPTransport }{raft.NewTCPTransport(config.Peers, 0, offline, onPipes())})
+	require.NoError(t, err)
+	require.ErrorIs(t, node.Start(t.Context()), raft.ErrConfig)
 }
