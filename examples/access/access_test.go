@@ -52,6 +52,7 @@ func TestGuard(t *testing.T) {
 		{near, "PUT http://127.0.0.1/kv/k", "", [...]int{200, 200, 200, 401, 401}},
 		{near, "PUT http://OWN.test/kv/k", "Origin: http://OWN.test", [...]int{200, 200, 200, 401, 401}},
 		{near, "GET http://localhost/raft/", "Sec-Fetch-Site: cross-site", [...]int{200, 200, 200, 401, 401}},
+		{near, "GET http://localhost/kv/k", "Via: 1.1 proxy", [...]int{403, 403, 200, 401, 401}},
 		{near, "GET http://localhost/kv/k", "X-Forwarded-For: 192.0.2.1", [...]int{403, 403, 200, 401, 401}},
 		{far, "GET http://localhost/kv/k", "", [...]int{403, 403, 200, 401, 401}},
 		{far, "GET http://other.test/kv/k", "", [...]int{403, 403, 200, 401, 401}},

@@ -61,19 +61,25 @@ func isFromBrowser(r *http.Request) bool {
 	return r.Header.Get("Origin")+r.Referer()+r.Header.Get("Accept-Language") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 }
 
-// isLocal is false behind a proxy that names its client, because that client may be anywhere.
+// isLocal is false at any sign of a proxy, as in package admin, because its client may be anywhere.
 func isLocal(r *http.Request) bool {
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
-	return remote.Addr().IsLoopback() && r.Header.Get("Forwarded")+r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Real-Ip") == ""
+	signs := []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "True-Client-Ip"}
+	return remote.Addr().IsLoopback() && !slices.ContainsFunc(signs, func(name string) bool { return len(r.Header.Values(name)) > 0 })
 }
 
-// hasToken takes the same time however much of the token is right.
-func hasToken(r *http.Request, token string) bool {
+// TokenOf returns the bearer token or the password of a request.
+func TokenOf(r *http.Request) string {
 	_, given, _ := r.BasicAuth()
 	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		given = rest
 	}
-	got, want := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(token))
+	return given
+}
+
+// hasToken takes the same time however much of the token is right.
+func hasToken(r *http.Request, token string) bool {
+	got, want := sha256.Sum256([]byte(TokenOf(r))), sha256.Sum256([]byte(token))
 	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
 }
 

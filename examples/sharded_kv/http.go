@@ -13,6 +13,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/examples/access"
 )
 
 const (
@@ -68,7 +69,7 @@ func (s *server) serveKey(r *http.Request, method string, value []byte) answer {
 	if key == "" || len(key) > maxKeyBytes {
 		return answer{http.StatusBadRequest, fmt.Appendf(nil, "the key has %d bytes: want 1 to %d\n", len(key), maxKeyBytes)}
 	}
-	return s.route(r.Context(), groupOf(key, s.groups), request{method, "/local/kv?key=" + url.QueryEscape(key), value})
+	return s.route(r.Context(), groupOf(key, s.groups), request{method, "/local/kv?key=" + url.QueryEscape(key), value}, access.TokenOf(r))
 }
 
 // serveLocalKey uses the replica on this host, which passes the call on to its leader.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -56,12 +57,14 @@ func failure(method string, err error) answer {
 }
 
 // route sends a request to the hosts in turn, until one with a replica of the group takes it. It never repeats a write
-// that may have happened.
-func (s *server) route(ctx context.Context, group raft.GroupID, r request) answer {
+// that may have happened. A host without a token passes on that of its client, because other hosts may have one already.
+func (s *server) route(ctx context.Context, group raft.GroupID, r request, token string) answer {
+	peers := s.peers
+	peers.token = cmp.Or(peers.token, token)
 	last := answer{http.StatusServiceUnavailable, []byte("no host with a leader of the group answers\n")}
 	for end := time.Now().Add(requestTimeout); ; {
 		for _, address := range s.candidates(group) {
-			if last = s.peers.send(ctx, address, r); last.status != http.StatusServiceUnavailable {
+			if last = peers.send(ctx, address, r); last.status != http.StatusServiceUnavailable {
 				s.servedAt[group].Store(&address)
 				return last
 			}
