@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/raft/raft"
 )
 
@@ -81,6 +83,7 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	}
 	config := raft.NewConfig(ourID(o.Node), o.Addresses[o.Node], addresses)
 	config.DataDir = o.Dir
+	config.Logger = zap.NewNop() // the other libraries log nothing either
 	config.LeaseReads = o.LeaseReads
 	config.ForwardProposals = o.Forward
 	if o.ShortTimeouts {
