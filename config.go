@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -111,7 +110,8 @@ type Config struct {
 	RequireExisting bool
 
 	// Repair lets a node recover from damage to its log or its newest snapshot, without a restart. The node sets
-	// its data aside and rejoins with a new incarnation. With a Storage, Repair is off.
+	// its data aside and rejoins with a new incarnation. With a Storage, damage is not repaired. With Join and
+	// without Peers, Repair also has a wiped member ask the leader that contacts it to let it in again.
 	//
 	// The node first asks the leader. The leader consents if Admit agrees, if a majority works without the node,
 	// and if the leader's own files and state are intact. Only then does the node move its files to
@@ -327,7 +327,7 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.MaxSessions, 4096)
 	defaultTo(&c.SessionReplyBytes, 16<<20)
 	if c.Logger == nil {
-		c.Logger = zap.New(logging.NewSlogCore(slog.Default().Handler(), zap.WarnLevel))
+		c.Logger = zap.New(logging.NewSlogCore(logging.DefaultHandler{}, zap.WarnLevel))
 	}
 	c.ForwardProposals = c.ForwardProposals || c.ForwardAll
 	return c
@@ -484,6 +484,7 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 		Procedures: procedure.Settings{
 			Self:    Member{ID: c.ID, Address: c.Address, Priority: c.Priority, Metadata: c.Metadata, Witness: c.Witness},
 			Cluster: c.Cluster, Peers: c.Peers, Join: c.Join, ForwardsAll: c.ForwardAll, HasAdmit: c.Admit != nil,
+			MayHaveLostDisk:   c.Join && c.Repair && len(c.Peers) == 0,
 			ApplyErrors:       c.ApplyErrors,
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },

@@ -497,7 +497,7 @@ func TestNewCommandIsHeldBackUntilAllMembersKnowIt(t *testing.T) {
 		}
 		storage := raft.NewMemoryStorage()
 		a, b := start("a", "2", raft.NewMemoryStorage()), start("b", "", storage)
-		time.Sleep(2 * time.Second) // for the first start
+		time.Sleep(3 * time.Second) // for the first start
 		require.False(t, allRun(t.Context(), a, 2))
 		require.NoError(t, b.Stop(t.Context()))
 		require.False(t, allRun(t.Context(), a, 2))

@@ -70,7 +70,7 @@ const (
 //     Config.Peers. A member is a [Voter] by default.
 //
 // Found returns once every listed node has durably consented and this node is a member. It does not wait for a
-// leader. After its start, a node waits 1.5 s by default (3 election timeouts) before it consents, so that an
+// leader. After its start, a node waits 1.5 s by default (3 election timeouts), or with Peers 2 s, before it consents, so that an
 // existing cluster that knows the node can reach it first. Found tries until ctx ends. If ctx has no deadline,
 // Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts).
 //

@@ -43,16 +43,18 @@ func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// listenTimeouts is for how many election timeouts after its start a node takes part in no bootstrap. It may have lost the
-// disk with which it has belonged to a cluster. Within that time that cluster elects a leader, which contacts it.
-const listenTimeouts = 3
-
-// ListensUntil returns from when a new node takes part in a bootstrap.
+// ListensUntil returns from when a new node takes part in a bootstrap. It may have lost the disk with which it has belonged to a
+// cluster. Within three election timeouts that cluster elects a leader, which contacts it. A node with Peers begins
+// without anybody's call, so it allows one more.
 func (c *Core) ListensUntil() time.Duration {
-	if c.conditions.HasListened {
+	switch {
+	case c.conditions.HasListened:
 		return 0
+	case c.settings.OfPeers == [16]byte{}:
+		return c.startedAt + 3*c.settings.ElectionTimeout
+	default:
+		return c.startedAt + 4*c.settings.ElectionTimeout
 	}
-	return c.startedAt + listenTimeouts*c.settings.ElectionTimeout
 }
 
 // FirstTurnGiven makes an initial member that has just got entry 1 campaign before the others. They keep their election waits, so

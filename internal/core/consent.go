@@ -131,8 +131,8 @@ func (c *Core) bootstrapByConsent(now time.Duration) {
 	c.beginLog(now, consent.Fingerprint, bootstrapEntries(first))
 	c.restartTimer(now, usualWait)
 	c.quietUntil = now           // it has promised nothing, and has listened
-	if len(first.Members) == 1 { // no voter could tell it of a living leader, see [Core.IsLoneInitialMember]
-		c.beganAlone, c.learned.IsAlone, c.quietUntil = true, true, now+c.settings.ElectionTimeout
+	if len(first.Members) == 1 { // see [Core.IsLoneInitialMember]
+		c.beganAlone, c.learned.IsAlone = true, true
 	}
 	c.Info("bootstrap cluster", "", "its founders have consented: %s", c.configuration)
 }

@@ -187,7 +187,7 @@ func (c *Core) checkHeader(h proto.Header) error {
 	case otherIncarnation && c.settings.AsksToJoin && c.joined && !c.Counts(c.configuration):
 		return fmt.Errorf("%w: node %s has a new data directory, and is asking to join the cluster of %s", proto.ErrOtherDisk, c.settings.ID, h.From)
 	case otherIncarnation && h.Disk == proto.AnyInitialMember:
-		return fmt.Errorf("%w: %s has begun with version 0.4.0 and has never heard from node %s, which waits to be added", proto.ErrOtherDisk, h.From, c.settings.ID)
+		return fmt.Errorf("%w: %s has begun with version 0.4.0 and has never heard from node %s, which counts only once a leader has added it; if no majority is left for that, use RecoverCluster", proto.ErrOtherDisk, h.From, c.settings.ID)
 	case otherIncarnation:
 		return c.lostDataError(h.From, h.Disk)
 	default:

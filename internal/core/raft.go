@@ -210,7 +210,7 @@ func (c *Core) Step(now time.Duration, event Event) {
 	case ViewCaptured:
 		c.handleViewCaptured(now, e)
 	case FirstTurnGiven:
-		c.timer.deadline, c.timer.isFirstTurn = min(c.timer.deadline, c.quietUntil), true
+		c.timer.deadline, c.timer.isFirstTurn = now, true
 	case HeartbeatsRequested:
 		c.sendHeartbeats(now)
 	case MarkProposed:

@@ -41,10 +41,10 @@ func (d *Driver) recordReportedLeader(from proto.NodeID, r *proto.VoteResponse) 
 }
 
 // recordLeaderOfHeartbeat records a leader that addresses an empty node by its lost incarnation. The node asks that leader to add
-// it, because Config.Peers may name no other member. A replica without peers heeds only a heartbeat that could have opened it.
+// it, because Config.Peers may name no other member. A node without peers heeds only a heartbeat that lists it, and has its cluster name.
 func (d *Driver) recordLeaderOfHeartbeat(h proto.Header, address string, isInvitation bool) {
 	a, c := &d.addresses, d.core
-	mayAsk := len(d.settings.Peers) > 0 || d.isHosted && isInvitation
+	mayAsk := len(d.settings.Peers) > 0 || isInvitation
 	if mayAsk && c.Configuration().Index == 0 && (c.IsNew() || h.Fingerprint == c.Settings().Fingerprint) {
 		a.RecordNewLeader(h.From, address)
 		a.RecordAdvertised(h.From, address) // in case it is in Peers with another address

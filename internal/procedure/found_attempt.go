@@ -107,10 +107,14 @@ func (a *foundAttempt) record(answer proto.InitialMember, err error) (foundProgr
 	switch {
 	case a.step == proto.FoundCommit:
 		return a.afterCommit(answer, err)
+	case err != nil && a.step == proto.FoundRevoke:
+		return a.restart(fmt.Errorf("%w; %s has consented to an earlier attempt, which only that node can give up: start it, or stop %[2]s and "+proto.DiscardData, err, asked.ID))
 	case err != nil:
 		return a.restart(err)
 	case a.step == proto.FoundRevoke:
 		return a.afterRevoke(answer)
+	case answer.Cluster == proto.ClusterID{Fingerprint: a.fingerprint}:
+		return foundEnds, blankError(asked.ID)
 	case answer.Cluster.Fingerprint == a.fingerprint:
 		return a.complete(answer.Cluster.Founding)
 	case answer.Cluster != proto.ClusterID{}:

@@ -1,7 +1,7 @@
 package procedure
 
-// HealIfMissed runs on a hosted replica that waits to be added. Its host may have lost an earlier replica, and then no
-// caller will add this one. So once a leader addresses another incarnation, it asks to join as the member that it was.
+// HealIfMissed runs on a node that waits to be added. It may have lost an earlier disk, and then no
+// caller will add it. So once a leader addresses another incarnation, it asks to join as the member that it was.
 type HealIfMissed struct{ join *joinCluster }
 
 func (p *HealIfMissed) Step(m *StepContext) Action {

@@ -1,6 +1,7 @@
 package procedure
 
 import (
+	"fmt"
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -30,4 +31,8 @@ func (f *initialMembers) noteBlank(answer proto.InitialMember) bool {
 // the same incarnation, that it knows of no election. Between the rounds there was a moment at which that held for all.
 func (f *initialMembers) followsBlank() bool {
 	return f.beforeBlank != nil && slices.Equal(f.beforeBlank, f.answers)
+}
+
+func blankError(id proto.NodeID) error {
+	return fmt.Errorf("%w: %s has begun the first start with version 0.4.0, and cannot consent: start all of Peers, or stop %[2]s and "+proto.DiscardData, proto.ErrOtherDisk, id)
 }

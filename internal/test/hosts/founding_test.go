@@ -30,7 +30,7 @@ func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
 func (f *fleet) requireFoundersWait(group raft.GroupID, founders ...raft.NodeID) {
 	f.t.Helper()
 	f.createOnAll(group, founders...)
-	time.Sleep(3*electionTimeout - time.Millisecond)
+	time.Sleep(4*electionTimeout - time.Millisecond)
 	for _, id := range founders {
 		require.Zero(f.t, f.node(id, group).Status().LastIndex, id)
 	}

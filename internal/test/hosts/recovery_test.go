@@ -143,7 +143,7 @@ func TestRecoveryChoosesBetweenNoTwoClusters(t *testing.T) {
 	inBubble(t, 2, options{}, func(t *testing.T, f *fleet) {
 		f.create("a", 1, "a")
 		f.create("b", 1, "b")
-		time.Sleep(4 * electionTimeout)
+		time.Sleep(5 * electionTimeout)
 		f.stop("a", "b")
 		plan, err := raft.PlanRecovery(f.describe("a", "b")...)
 		require.NoError(t, err)

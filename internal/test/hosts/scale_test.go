@@ -56,7 +56,7 @@ func TestFoundersAskEachOtherTwiceAndElectSoon(t *testing.T) {
 				f.create(id, group+1, abc...)
 			}
 		}
-		time.Sleep(3*electionTimeout - time.Millisecond)
+		time.Sleep(4*electionTimeout - time.Millisecond)
 		require.Equal(t, groups, f.host("a").Status().Leaderless, "a living cluster has its time to call")
 		time.Sleep(heartbeat / 10)
 		require.Zero(t, f.host("a").Status().Leaderless)
@@ -77,7 +77,7 @@ func TestFewFoundersAskAtOnceAndASilentHostKeepsNoPlace(t *testing.T) {
 		time.Sleep(heartbeat)
 		require.EqualValues(t, 32, j.underWay.Load())
 		f.leader(1)
-		require.Less(t, time.Since(began), 4*electionTimeout)
+		require.Less(t, time.Since(began), 5*electionTimeout)
 	})
 }
 

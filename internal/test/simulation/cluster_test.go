@@ -192,7 +192,7 @@ func (s *simulation) begin() {
 		after := time.Duration(s.random.Int64N(int64(100 * time.Millisecond)))
 		if len(founders) > 1 && i == late && s.settings.snapshots > 0 {
 			after += 2 * time.Second
-			s.world.After(4*electionTimeout, func() { s.foundWithout(n) })
+			s.world.After(9*electionTimeout/2, func() { s.foundWithout(n) })
 		}
 		s.world.After(after, n.start)
 	}

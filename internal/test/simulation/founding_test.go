@@ -66,15 +66,21 @@ func (n *node) checkFounding() {
 	if n.members.heardFromCluster != nil || isAloneAgain || n.committed() > core.BootstrapIndex && len(n.members.recovered) > 0 { // it could not know
 		n.members.foundedTwice = true
 	}
+	own := n.driver.Configuration().Founding
+	for _, other := range n.nodes {
+		if !n.members.foundedTwice && len(n.members.recovered) == 0 && other.driver != nil && !core.IsSameBootstrap(own, other.driver.Configuration().Founding) {
+			n.judge.Failf("there is one bootstrap", "%s begins another than %s", n.id, other.id)
+		}
+	}
 }
 
 // recordFounding lets a founder count again once its first entry is durable. If that write is lost, it must be added.
 func (n *node) recordFounding() {
-	if n.last == 0 || n.foundsWith != n.durable.Incarnation || n.durable.Joined {
+	if n.last == 0 || n.foundsWith != n.durable.Incarnation {
 		return
 	}
 	n.foundsWith = 0
-	if n.lost && len(n.members.named[n.id]) == 0 { // its lost disk never counted
+	if n.lost && !n.hasBegun() { // its lost disk never counted
 		n.lost = false
 		n.judge.Exclude(n.number, false)
 	}

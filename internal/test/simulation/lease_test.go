@@ -35,8 +35,8 @@ func (s runSettings) clockBound() sim.Bound {
 // newLeaseRun returns a run of three data members with leases, in which the same faults hit each leader again and again.
 func newLeaseRun(seed uint64, faults ...sim.Fault) *simulation {
 	var plan sim.Plan
-	length := 3*electionTimeout + testenv.Size(4*time.Second, 10*time.Second) // the first start takes three timeouts
-	for at := 5 * electionTimeout; at < length; at += 3 * time.Second {
+	length := 4*electionTimeout + testenv.Size(4*time.Second, 10*time.Second) // the first start takes four timeouts
+	for at := 6 * electionTimeout; at < length; at += 3 * time.Second {
 		for _, f := range faults {
 			f.At, f.Leader = at+f.At, true
 			plan = append(plan, f)

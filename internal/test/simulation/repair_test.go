@@ -254,7 +254,7 @@ func (n *node) isSilenced() bool { return n.damage != nil && n.driver == nil && 
 // without it, one of which can lead and has a good copy.
 func (s *simulation) mayBeRepaired(damaged *node) bool {
 	works := func(n *node) bool {
-		return n != damaged && !n.lost && n.driver != nil && (n.last > 0 || s.hasBegun()) && (damaged.driver == nil || !n.driver.IsDiverged())
+		return n != damaged && !n.lost && n.driver != nil && (n.last > 0 || s.hasBegun() && !n.isBlankIn(s.members.committed)) && (damaged.driver == nil || !n.driver.IsDiverged())
 	}
 	isGood := func(n *node) bool {
 		return works(n) && !n.isWitness && n.driver.MayLead() && n.last >= s.committed() && !n.driver.WithholdsState() &&

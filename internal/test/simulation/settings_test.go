@@ -110,7 +110,7 @@ func drawSettings(random *rand.Rand) runSettings {
 	settings.repairs, settings.allJoin = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
 	settings.onlyMembers, settings.labels, settings.disturbs = random.IntN(2) == 0, random.IntN(5) == 0, random.IntN(3) == 0
 	if settings.hasBlanks = random.IntN(4) == 0; !settings.hasBlanks {
-		settings.faultPhase += 4 * electionTimeout // for the founding
+		settings.faultPhase += 5 * electionTimeout // for the founding
 	}
 	if isPlain && random.IntN(5) == 0 {
 		settings.removeDeadAfter = time.Duration(1+random.IntN(4)) * electionTimeout

@@ -14,12 +14,13 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 )
 
 // The first start, with and without Join, and what NewConfig does afterwards.
 
-const listenTime = 3 * electionTimeout
+const listenTime = 4 * electionTimeout
 
 func admitNone(context.Context, raft.JoinRequest) error { return errors.New("no") }
 
@@ -41,7 +42,7 @@ func withAndWithoutJoin(t *testing.T, n int, test func(*testing.T, *fixture.Clus
 
 func TestFirstCommandFollowsTheWaitForALivingCluster(t *testing.T) {
 	t.Parallel()
-	for n, within := range map[int]time.Duration{1: electionTimeout + heartbeat, 2: heartbeat, 3: heartbeat, 5: heartbeat} {
+	for _, n := range []int{1, 2, 3, 5} {
 		withAndWithoutJoin(t, n, func(t *testing.T, c *fixture.Cluster) {
 			for _, id := range c.IDs {
 				time.Sleep(170 * time.Millisecond)
@@ -54,7 +55,7 @@ func TestFirstCommandFollowsTheWaitForALivingCluster(t *testing.T) {
 			}
 			_, err := c.Node(last).Execute(fixture.TimeoutContext(t), []byte("x"))
 			require.NoError(t, err)
-			require.Less(t, time.Since(began), listenTime+within, "%d members", n)
+			require.Less(t, time.Since(began), listenTime+heartbeat, "%d members", n)
 		})
 	}
 }
@@ -214,6 +215,9 @@ func TestFirstStartThatTheLastReleaseBeganIsCompleted(t *testing.T) {
 		c.Start("a", "b")
 		fixture.Idle(time.Minute)
 		require.Zero(t, c.Status("a").LastIndex, "c may know a cluster")
+		for _, id := range c.Running() {
+			require.ErrorContains(t, c.Node(id).Found(t.Context(), raft.Member{ID: "a"}, raft.Member{ID: "b"}), "b has begun the first start")
+		}
 		c.Start("c")
 		c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("a").Leader != "" && c.Status("c").Leader != "" })
 		c.AwaitRoles("a:voter b:voter c:voter")
@@ -251,6 +255,43 @@ func TestWithoutAdmitOnlyListedIDsGetIn(t *testing.T) {
 	})
 }
 
+func TestWipedMemberWithoutPeersHeals(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, asNewConfig(0))
+		c.Start(c.IDs...)
+		require.NoError(t, c.Node("a").Found(t.Context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")))
+		c.Propose(c.Leader(), "x")
+		c.Wipe("a")
+		c.AwaitApplied("x")
+		c.AwaitRoles("a:voter b:voter c:voter")
+	})
+}
+
+// Only the first member of an attempt can give it up, because it may have committed it.
+func TestFoundNamesAConsentThatTheAbsentMemberHolds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, asNewConfig(3))
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			var call proto.FoundCall
+			r, ok := message.(*raft.ForwardRequest)
+			return raft.Verdict{Drop: ok && r.Kind == raft.ForwardFound && call.Unmarshal(r.Payload) == nil && call.Step == proto.FoundCommit}
+		})
+		c.Start("a", "b")
+		time.Sleep(convergeTime + heartbeat)
+		c.Start("c")
+		time.Sleep(listenTime + time.Millisecond)
+		c.Kill("a")
+		c.Network.Intercept(nil)
+		require.ErrorContains(t, c.Node("b").Found(t.Context(), raft.Member{ID: "b"}, raft.Member{ID: "c"}), "start it, or stop b and discard its data")
+		c.Wipe("b")
+		c.Wipe("c")
+		fixture.FoundWith(t, c.Node("b"), "b", "c")
+		c.Propose(c.Leader(), "x")
+	})
+}
+
 func TestNewConfigRepairsADamagedMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -269,12 +310,12 @@ func TestNewConfigRepairsADamagedMember(t *testing.T) {
 func TestWithoutALoggerWarningsGoToSlog(t *testing.T) {
 	var b bytes.Buffer
 	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(&b, nil)))
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 2, fixture.Options{Configure: func(c *raft.Config) { c.Logger = nil }})
 		c.Start("a")
+		slog.SetDefault(slog.New(slog.NewTextHandler(&b, nil)))
 		time.Sleep(2 * convergeTime)
 	})
-	require.Contains(t, b.String(), `level=WARN msg="wait for initial members"`)
+	require.Contains(t, b.String(), `level=WARN msg="wait for initial members" node=a`)
 	require.NotContains(t, b.String(), "level=INFO")
 }
