@@ -156,7 +156,8 @@ func (d *Driver) admit(now time.Duration, b *CommandBatch) bool {
 
 // advanceAdmission decides what happens to the next commands. They wait for a moment if there is no space, and
 // longer while a snapshot, another leader or the report of a witness may bring some. The wait begins again whenever entries are
-// committed or compacted, because space follows both. That ends, since no command is appended meanwhile.
+// committed or compacted, because space follows both. That ends, since no command is appended meanwhile. For a witness that
+// only lags they wait as for any slow majority.
 func (d *Driver) advanceAdmission(now time.Duration) {
 	c, a := d.core, &d.admission
 	wasBlocked, timeout := a.isBlocked, c.ElectionTimeout()
@@ -169,7 +170,8 @@ func (d *Driver) advanceAdmission(now time.Duration) {
 		}
 		return
 	}
-	if progress := c.Commit() + c.Log().Compacted().Index; !wasBlocked || progress != a.progress {
+	awaitsWitness := d.care.marks.OnlyLags(a.next) && min(d.measuredSpace(now), d.space.BelowCeiling()) >= max(1, a.next)
+	if progress := c.Commit() + c.Log().Compacted().Index; !wasBlocked || progress != a.progress || awaitsWitness {
 		a.blockedAt, a.progress = now, progress
 	}
 	d.space.Want(a.next)

@@ -74,3 +74,9 @@ func (m *Marks) Allowed(maxWindow, next int64) int64 {
 	}
 	return allowed
 }
+
+// OnlyLags reports whether the witness has said that it has room for all that it lacks, and for the next batch. It is then not full,
+// even if its window is.
+func (m *Marks) OnlyLags(next int64) bool {
+	return m.Room.Window > 0 && m.unreported() > 0 && m.Room.Left >= m.unreported()+max(1, next)
+}

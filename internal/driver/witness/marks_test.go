@@ -63,3 +63,13 @@ func TestWitnessThatKeepsNothingTakesABatchOfAnySize(t *testing.T) {
 	m.Room = Room{Last: 2, Window: 1}
 	require.EqualValues(t, 1<<30, m.Allowed(10_000, 1<<30))
 }
+
+func TestWitnessWithRoomForAllThatItLacksOnlyLags(t *testing.T) {
+	m := marked(t, 1000)
+	lacks := m.unreported()
+	require.Positive(t, lacks)
+	require.False(t, m.OnlyLags(10), "it has not reported")
+	m.Room = Room{Left: lacks + 10, Window: 1}
+	require.True(t, m.OnlyLags(10))
+	require.False(t, m.OnlyLags(11))
+}
