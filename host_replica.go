@@ -3,7 +3,7 @@ package raft
 import (
 	"context"
 	"fmt"
-	"reflect"
+	"maps"
 	"strings"
 	"sync/atomic"
 
@@ -71,12 +71,6 @@ func (l *latestAdmit) follow(config *Config) {
 	}
 }
 
-// hostFields are the fields of Config that HostConfig.Open must not change.
-var hostFields = []string{
-	"ID", "Address", "Cluster", "DataDir", "Storage", "RequireExisting", "SegmentBytes", "Peers", "Join",
-	"HeartbeatInterval", "ElectionTimeout", "DiskStallLimit", "ScrubInterval", "ScrubRate", "SnapshotRate",
-}
-
 // groupConfig returns the Config that Open gets for a replica.
 func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
 	config := c.Config.clone()
@@ -87,12 +81,26 @@ func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
 // checkOpened returns an error if Open has changed a setting of the host.
 func checkOpened(before, after Config) error {
 	var changed []string
-	was, is := reflect.ValueOf(before), reflect.ValueOf(after)
-	for _, name := range hostFields {
-		if !isSameSetting(was.FieldByName(name), is.FieldByName(name)) {
+	keep := func(name string, isSame bool) {
+		if !isSame {
 			changed = append(changed, name)
 		}
 	}
+	keep("ID", before.ID == after.ID)
+	keep("Address", before.Address == after.Address)
+	keep("Cluster", before.Cluster == after.Cluster)
+	keep("DataDir", before.DataDir == after.DataDir)
+	keep("Storage", after.Storage == nil)
+	keep("RequireExisting", before.RequireExisting == after.RequireExisting)
+	keep("SegmentBytes", before.SegmentBytes == after.SegmentBytes)
+	keep("Peers", maps.Equal(before.Peers, after.Peers))
+	keep("Join", before.Join == after.Join)
+	keep("HeartbeatInterval", before.HeartbeatInterval == after.HeartbeatInterval)
+	keep("ElectionTimeout", before.ElectionTimeout == after.ElectionTimeout)
+	keep("DiskStallLimit", before.DiskStallLimit == after.DiskStallLimit)
+	keep("ScrubInterval", before.ScrubInterval == after.ScrubInterval)
+	keep("ScrubRate", before.ScrubRate == after.ScrubRate)
+	keep("SnapshotRate", before.SnapshotRate == after.SnapshotRate)
 	if len(changed) > 0 {
 		return fmt.Errorf("%w of host %q: Open has changed %s, which a group cannot choose", ErrConfig, before.ID, strings.Join(changed, ", "))
 	}

@@ -334,11 +334,24 @@ func (p *ReplaceDisk) giveUp(err error) Action {
 // SaveRecord writes a [proto.ClusterRecord] to the data directory.
 type SaveRecord struct {
 	proto.ClusterRecord
-	hasBegun bool
+	NotBefore time.Duration
+
+	hasBegun, isWithdrawn bool
+}
+
+// Withdraw reports whether it has yet to begin its write, and then never does.
+func (p *SaveRecord) Withdraw() bool {
+	p.isWithdrawn = !p.hasBegun
+	return p.isWithdrawn
 }
 
 func (p *SaveRecord) Step(m *StepContext) Action {
-	if !p.hasBegun {
+	switch {
+	case p.isWithdrawn:
+		return Finish{}
+	case !p.hasBegun && m.Ended == nil && m.Now < p.NotBefore:
+		return m.pause(p.NotBefore - m.Now)
+	case !p.hasBegun:
 		p.hasBegun = true
 		return WriteRecord{p.ClusterRecord}
 	}

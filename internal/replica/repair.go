@@ -57,10 +57,31 @@ func (r *Replica) reportCluster(v *driver.View) {
 // renewClusterRecord writes the cluster record once the bootstrap is committed, and whenever it changes.
 func (r *Replica) renewClusterRecord(v *driver.View) {
 	c, last := r.core, r.recording
-	if v.Commit <= core.BootstrapIndex || last != nil && (!last.isOver || last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence()) {
+	if v.Commit <= core.BootstrapIndex || last != nil && last.procedure.(*procedure.SaveRecord).Divergence == c.Divergence() {
 		return
 	}
-	r.recording = r.beginOwn(&procedure.SaveRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()})
+	switch record := (proto.ClusterRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()}); {
+	case last == nil && record.Divergence.At == 0:
+		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record, NotBefore: r.recordTime()})
+	case last == nil || last.isOver || last.procedure.(*procedure.SaveRecord).Withdraw():
+		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record})
+	}
+}
+
+// recordsPerTimeout is how many replicas of a host write their first cluster record in an election timeout. Each costs a
+// directory and several syncs, which would double the time to create thousands of groups.
+const recordsPerTimeout = 16
+
+// recordTime returns when this replica has its turn for that.
+func (r *Replica) recordTime() time.Duration {
+	for r.share != nil {
+		next := r.share.nextRecord.Load()
+		at := max(r.env.Now(), time.Duration(next))
+		if r.share.nextRecord.CompareAndSwap(next, int64(at+r.settings.Core.ElectionTimeout/recordsPerTimeout)) {
+			return at
+		}
+	}
+	return 0
 }
 
 // requestRepair begins a [procedure.RequestRepair], unless one is under way.

@@ -27,6 +27,8 @@ type Budgets struct {
 
 	Host atomic.Pointer[HostState] // never nil
 
+	nextRecord atomic.Int64 // see [Replica.recordTime]
+
 	IsBusy atomic.Bool // several groups write at a time
 
 	snapshotRate int

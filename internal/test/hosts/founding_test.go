@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -184,5 +185,27 @@ func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 		}
 		require.Positive(t, calls)
 		f.requireNoGroup(1, "a")
+	})
+}
+
+func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
+	t.Parallel()
+	const groups = 40
+	inBubble(t, 2, options{configure: func(c *raft.HostConfig) { c.Repair = true }}, func(t *testing.T, f *fleet) {
+		recorded := func() (n int) {
+			for group := range groups {
+				names, _ := f.machines["a"].disk.List(fmt.Sprintf("host/groups/%d.1", group+1))
+				n += len(names)
+			}
+			return n
+		}
+		for group := range raft.GroupID(groups) {
+			f.createOnAll(group+1, f.ids...)
+		}
+		time.Sleep(4*electionTimeout + heartbeat)
+		require.Positive(t, recorded())
+		require.Less(t, recorded(), groups/2)
+		time.Sleep(3 * electionTimeout)
+		require.Equal(t, groups, recorded())
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/sim"
@@ -106,7 +107,8 @@ func TestHostProcess(t *testing.T) {
 		s.registers[group] = &registers{group: group, trace: trace, store: sim.NewStore()}
 	}
 	s.host, err = raft.NewHost(raft.HostConfig{
-		ID: settings.ID, Address: settings.Peers[settings.ID], Cluster: "killed", DataDir: settings.Dir,
+		Logger: zap.NewNop(), // any output counts as a failure
+		ID:     settings.ID, Address: settings.Peers[settings.ID], Cluster: "killed", DataDir: settings.Dir,
 		SegmentBytes: 128 << 10, HeartbeatInterval: 2 * heartbeat, ElectionTimeout: 2 * electionTimeout, ForwardProposals: true,
 		Admit:    func(context.Context, raft.JoinRequest) error { return nil },
 		LogBytes: 2 << 20,
