@@ -77,7 +77,7 @@ func (p *bootstrapCluster) Step(m *StepContext) Action {
 		p.lastError = err
 	}
 	if !p.hasDeadline && m.Now >= p.giveUpAt {
-		return p.giveUp(proto.ErrCannotFollow)
+		return p.giveUp(proto.WithSentinel(errors.New("not all listed nodes have consented in time"), proto.ErrCannotFollow))
 	}
 	return m.pause(m.HeartbeatInterval / 2)
 }

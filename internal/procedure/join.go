@@ -46,6 +46,7 @@ type joinCluster struct {
 	isGranted bool         // the last answer says that the node is the wanted member
 	asked     proto.NodeID // whose answer it waits for; empty: it pauses
 	silent    proto.NodeID // it has not answered the last question
+	answered  proto.NodeID // the status shows its answer
 	warnAt    time.Duration
 }
 
@@ -178,9 +179,14 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	if m.Header.Fingerprint == [16]byte{} && m.KnowsNone && f.mayBootstrap() {
 		return p.awaitInitialMembers(m)
 	}
-	m.setBlockedReason("")
-	if err != nil {
-		m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
+	if p.answered == "" || p.answered == peer || m.Result.Response != nil { // silence does not hide what another has answered
+		m.setBlockedReason("")
+		if err != nil {
+			m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
+		}
+		if p.answered = peer; m.Result.Response == nil {
+			p.answered = ""
+		}
 	}
 	if err != nil && !errors.Is(err, proto.ErrChangeInProgress) {
 		p.warn(m, "ask to join again", peer, proto.ErrorText(err))

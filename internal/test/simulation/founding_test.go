@@ -106,11 +106,15 @@ func (s *simulation) foundWithout(late *node) {
 
 // emptyMisledFounders does what their status advises for initial members that the other cluster has contacted before their own began.
 func (s *simulation) emptyMisledFounders() {
+	if s.twin == nil || s.hasBegun() {
+		return
+	}
 	for _, n := range s.nodes[:s.settings.nodes] {
-		if s.twin != nil && !s.hasBegun() && n.driver != nil && n.driver.Last() == 0 && len(n.driver.Learned().KnownMembers) > 0 {
+		if n.driver != nil && n.driver.IsNew() && slices.ContainsFunc(n.driver.Learned().KnownMembers, func(m proto.Contact) bool { return s.peers[m.ID] == "" }) {
 			n.eraseDisk()
 			n.joins = false
 			n.start()
 		}
 	}
+	s.world.After(electionTimeout, s.emptyMisledFounders)
 }

@@ -332,9 +332,7 @@ func TestHeartbeatsUnderWayAreBounded(t *testing.T) {
 			Transport: func(inner raft.Transport) raft.Transport { return ignoresDeadlines{inner, &calls, &most, end} },
 		})
 		c.Start(c.IDs...)
-		if fixture.IsHosted() {
-			time.Sleep(3 * c.Config("a").ElectionTimeout) // founders with Join wait that long
-		}
+		time.Sleep(4 * c.Config("a").ElectionTimeout) // the wait of a first start
 		c.Eventually(3*time.Minute, "a leader", func() bool { return c.IsLeader("a") || c.IsLeader("b") })
 		const bound = 16                  // for each peer
 		time.Sleep(3 * bound * heartbeat) // as many are due

@@ -281,7 +281,7 @@ func TestDemotedMemberLosesItsDisk(t *testing.T) {
 func TestLearnerIsAddedBeforeItRuns(t *testing.T) {
 	t.Parallel()
 	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: func(c *raft.Config) { c.Admit = admitNone }})
 		c.MakeLeader("a")
 		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("d")))
 		c.Propose("a", "x")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -499,7 +500,9 @@ func TestSlowRestoreCostsNoLeadership(t *testing.T) {
 func TestEmptyDiskIsSentNoSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, leader, other, behind := startBehind(t, 1<<20, func(*raft.Config) {})
+		c, leader, other, behind := startBehind(t, 1<<20, func(c *raft.Config) {
+			c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
+		})
 		c.Options.Ended = fixture.MayLoseDisk
 		c.Start(behind)
 		awaitCaughtUp(c, convergeTime, behind, leader)
