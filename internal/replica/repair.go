@@ -68,17 +68,18 @@ func (r *Replica) renewClusterRecord(v *driver.View) {
 	}
 }
 
-// recordsPerTimeout is how many replicas of a host write their first cluster record in an election timeout. Each costs a
-// directory and several syncs, which would double the time to create thousands of groups.
-const recordsPerTimeout = 16
+// The replicas of a host write their first cluster records at a bounded rate, after a burst. Each costs a directory and several
+// syncs, which would double the time to create thousands of groups.
+const recordsPerTimeout, recordBurst = 16, 128
 
 // recordTime returns when this replica has its turn for that.
 func (r *Replica) recordTime() time.Duration {
+	step := r.settings.Core.ElectionTimeout / recordsPerTimeout
 	for r.share != nil {
 		next := r.share.nextRecord.Load()
 		at := max(r.env.Now(), time.Duration(next))
-		if r.share.nextRecord.CompareAndSwap(next, int64(at+r.settings.Core.ElectionTimeout/recordsPerTimeout)) {
-			return at
+		if r.share.nextRecord.CompareAndSwap(next, int64(at+step)) {
+			return at - recordBurst*step
 		}
 	}
 	return 0

@@ -189,8 +189,9 @@ func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 }
 
 func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
-	const groups = 40
+	const groups = 150
 	inBubble(t, 2, options{configure: func(c *raft.HostConfig) { c.Repair = true }}, func(t *testing.T, f *fleet) {
 		recorded := func() (n int) {
 			for group := range groups {
@@ -203,8 +204,8 @@ func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 			f.createOnAll(group+1, f.ids...)
 		}
 		time.Sleep(4*electionTimeout + heartbeat)
-		require.Positive(t, recorded())
-		require.Less(t, recorded(), groups/2)
+		require.GreaterOrEqual(t, recorded(), 128)
+		require.Less(t, recorded(), groups)
 		time.Sleep(3 * electionTimeout)
 		require.Equal(t, groups, recorded())
 	})
