@@ -46,6 +46,7 @@ func inStreamCluster(t *testing.T, change func(*fixture.Options), test func(*tes
 		c := streamCluster{fixture.StartCluster(t, 3, options)}
 		c.MakeLeader("a")
 		c.ProposeMany("a", 0, 30)
+		time.Sleep(heartbeat) // a follower's first report may say that it cannot serve yet
 		test(t, c)
 	})
 }
