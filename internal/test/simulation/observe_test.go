@@ -86,7 +86,7 @@ type cachedDigest struct {
 func (n *node) entry(index uint64) (term, digest uint64) {
 	i, log := proto.Index(index), n.driver
 	t := log.TermAt(i)
-	if i == core.BootstrapIndex && !n.settings.waits { // it may be blank, or be lost with its only disk; checkFounding compares it
+	if i == core.BootstrapIndex && !n.settings.waits && n.settings.cluster == "" { // without hosts it may be blank, or be lost with its only disk; checkFounding compares it
 		return uint64(t), 1
 	}
 	if n.lastDigest.id == (proto.EntryID{Index: i, Term: t}) && n.lastDigest.epoch == n.epoch { // the judge asks for the last entry in each turn
