@@ -60,7 +60,7 @@ type Learned struct {
 func (l *Learned) fields(c *codec) {
 	c.optionalFields()
 	c.contacts(&l.KnownMembers)
-	c.contacts(new([]Contact)) // the initial members that version 0.4.0 has invited; they need no invitation any more
+	c.contacts(new([]Contact)) // unused; data of version 0.4.0 has invitations here
 	l.LastUse.fields(c)
 	l.FormerCluster.fields(c)
 	l.Divergence.fields(c)
