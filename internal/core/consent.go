@@ -65,7 +65,8 @@ func (c *Core) initialMember() proto.InitialMember {
 }
 
 // checkFoundCall returns the call in a request, and whether this node is the first of its members. A consent
-// for another incarnation of this node becomes a question, whose answer tells the caller.
+// for another incarnation of this node becomes a question, whose answer tells the caller. The first member commits only
+// what it would still consent to, because a cluster may have contacted it since.
 func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call proto.FoundCall, isFirst bool, err error) {
 	id := c.settings.ID
 	if r.To != id || proto.GroupID(r.Group) != c.settings.Group {
@@ -74,7 +75,9 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	if err := call.Unmarshal(r.Payload); err != nil || !c.IsNew() {
 		return proto.FoundCall{Step: proto.FoundAsk}, false, err
 	}
-	if call.Step != proto.FoundAsk && call.Step != proto.FoundConsent {
+	if decider, _ := c.learned.Consent.Decider(); call.Step == proto.FoundCommit && decider.ID == id && call.Consent.Attempt == c.learned.Consent.Attempt {
+		call.Consent = c.learned.Consent
+	} else if call.Step != proto.FoundAsk && call.Step != proto.FoundConsent {
 		return call, false, nil
 	}
 	first, err := call.Consent.Configuration()

@@ -48,7 +48,7 @@ func (a *foundAttempt) next() (proto.Member, proto.FoundCall) {
 	case proto.FoundConsent:
 		return a.members[a.at], proto.FoundCall{Step: a.step, Consent: a.consent, Replaces: a.replaces, Binds: a.binds}
 	case proto.FoundRevoke:
-		first, _ := firstOf(a.rival)
+		first, _ := a.rival.Decider()
 		return first, proto.FoundCall{Step: a.step, Consent: proto.Consent{Attempt: a.rival.Attempt}}
 	default:
 		return a.members[a.at], proto.FoundCall{Step: a.step, Consent: proto.Consent{Attempt: a.consent.Attempt}}
@@ -69,16 +69,6 @@ func (a *foundAttempt) proposal(incarnations []proto.Contact) proto.Consent {
 	}
 	slices.SortFunc(first.Members, proto.ByID)
 	return proto.Consent{Fingerprint: a.fingerprint, Members: string(first.Encode())}
-}
-
-// firstOf returns the member that decides an attempt, and its incarnation. The ID is empty if the attempt cannot be read.
-func firstOf(attempt proto.Consent) (proto.Member, uint64) {
-	first, err := attempt.Configuration()
-	founders := proto.Founders(first)
-	if err != nil || len(founders) == 0 {
-		return proto.Member{}, 0
-	}
-	return founders[0], first.Origins[founders[0].ID].Incarnation
 }
 
 // foundProgress is what an answer leads to.
@@ -138,7 +128,7 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 	if a.at == 0 && held.Members == a.consent.Members && held.Fingerprint == a.fingerprint {
 		a.consent = held
 	}
-	switch first, _ := firstOf(held); {
+	switch first, _ := held.Decider(); {
 	case answer.Incarnation != a.incarnations[a.at].Incarnation || first.ID == "":
 		return a.restart(fmt.Errorf("%s has lost its data", a.members[a.at].ID))
 	case answer.IsBound && !a.consent.Covers(held):
@@ -158,7 +148,7 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 // committed before. Only a list that covers it may replace it then, because that needs the consent of all who could know.
 func (a *foundAttempt) afterRevoke(answer proto.InitialMember) (foundProgress, error) {
 	held := a.members[a.at].ID
-	first, incarnation := firstOf(a.rival)
+	first, incarnation := a.rival.Decider()
 	switch {
 	case answer.Incarnation != incarnation && !a.consent.Covers(a.rival):
 		return foundEnds, boundError(held, first.ID)

@@ -38,6 +38,16 @@ func Founders(first Configuration) []Member {
 	return slices.DeleteFunc(slices.Clone(first.Members), func(m Member) bool { return first.Incarnation(m.ID) == AwaitedIncarnation })
 }
 
+// Decider returns the member that decides the attempt, and its incarnation. The ID is empty if there is no readable attempt.
+func (k Consent) Decider() (Member, uint64) {
+	first, err := k.Configuration()
+	founders := Founders(first)
+	if err != nil || len(founders) == 0 {
+		return Member{}, 0
+	}
+	return founders[0], first.Origins[founders[0].ID].Incarnation
+}
+
 // Covers reports whether k is for the same cluster as other, and needs the consent of each member that other needed.
 func (k Consent) Covers(other Consent) bool {
 	own, _ := k.Configuration()
