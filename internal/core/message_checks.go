@@ -139,9 +139,13 @@ func membersIn(request proto.PeerRequest) []proto.Contact {
 
 // joinCluster gives a node that waits to be added the fingerprint of its cluster. It comes from the
 // first leader or candidate that addresses this node's incarnation. The leader that adds the node may fail
-// before it sends anything, and the node's vote may be needed.
+// before it sends anything, and the node's vote may be needed. A vote request without a log is only a question, from a node
+// that looks for its leader.
 func (c *Core) joinCluster(now time.Duration, h proto.Header, request proto.PeerRequest) {
 	if c.settings.Fingerprint != ([16]byte{}) || h.To != c.settings.ID || h.From == c.settings.ID || !proto.IsValidID(h.From) || !c.isFor(h.Disk) {
+		return
+	}
+	if vote, isVote := request.(*proto.VoteRequest); isVote && vote.LastLogIndex == 0 {
 		return
 	}
 	k := c.learned.Consent

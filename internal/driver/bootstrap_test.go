@@ -59,6 +59,15 @@ func TestFoundersAreNamedAsTheyAnswer(t *testing.T) {
 	r.requireHealthy()
 }
 
+// A node that looks for its leader may ask any incarnation. That is no sign that its cluster has added this one.
+func TestPingGivesANewNodeNoCluster(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.addJoiners("d")
+	r.start("d")
+	require.ErrorIs(t, r.askAndDrain("a", "d", &proto.VoteRequest{Term: 2, PreVote: true}).err, proto.ErrWrongCluster)
+	require.True(t, r.core("d").IsNew())
+}
+
 // W3: a wrong address leads the first candidate to a founder of another cluster, which refuses its
 // vote. That does not put its disk into the log, in the place of the one that never started.
 //

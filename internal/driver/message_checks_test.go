@@ -45,7 +45,7 @@ func TestJoinerBelongsToOneCluster(t *testing.T) {
 	refused(proto.ErrWrongCluster, proto.Header{Fingerprint: other, From: "a", To: "d", Incarnation: 1}, &proto.Heartbeat{Term: 0})
 
 	r.stall("d")
-	first := r.ask("a", "d", &proto.VoteRequest{Term: 2, PreVote: true})
+	first := r.ask("a", "d", &proto.VoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
 	require.False(t, first.done, "its fingerprint must be durable first")
 	r.resume("d")
 	require.True(t, first.done)
