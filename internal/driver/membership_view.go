@@ -26,7 +26,7 @@ type MembershipView struct {
 	Removals           core.Removals
 	FirstName          string // see [proto.Learned]
 
-	// This node knows no cluster. It waits to be added, or has a blank entry 1 and has met no candidate.
+	// This node knows no cluster. It waits to be added, or has a blank entry 1 and has got nothing from a leader.
 	KnowsNone    bool
 	Survivors    []proto.NodeID // members of a cluster that it has seen, and that are not among its Peers
 	WasKnown     bool           // that cluster knows this node with another incarnation
@@ -52,7 +52,7 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 		}
 	}
 	mayExist := c.Settings().NeverBootstraps || s.IsMissed || core.MayGetHeartbeatSoon(d.host.Unasked, d.isInPeers)
-	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 || c.AwaitsFirstElection()
+	s.KnowsNone = c.IsNew() && !mayExist && len(s.Survivors) == 0 || c.AwaitsFirstLeader()
 	if !d.hasListened() {
 		s.ListensUntil = c.ListensUntil()
 	}

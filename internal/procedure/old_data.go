@@ -28,9 +28,16 @@ func (f *initialMembers) noteBlank(answer proto.InitialMember) bool {
 }
 
 // followsBlank reports whether this node may begin with that entry too. Each initial member must have answered in two rounds, with
-// the same incarnation, that it knows of no election. Between the rounds there was a moment at which that held for all.
+// the same incarnation, that it knows of no leader. Between the rounds there was a moment at which that held for all.
 func (f *initialMembers) followsBlank() bool {
 	return f.beforeBlank != nil && slices.Equal(f.beforeBlank, f.answers)
+}
+
+func (f *initialMembers) latestTerm() (latest proto.Term) {
+	for _, a := range f.answers {
+		latest = max(latest, a.term)
+	}
+	return latest
 }
 
 func blankError(id proto.NodeID) error {

@@ -71,6 +71,7 @@ type JoinResponse struct {
 
 	HasListened bool // for a cluster that may exist, so it would consent to a bootstrap
 	IsWitness   bool
+	Term        Term // 0 unless it has the blank entry 1 of version 0.4.0
 }
 
 func (a *JoinResponse) fields(c *codec) {
@@ -81,6 +82,7 @@ func (a *JoinResponse) fields(c *codec) {
 	c.optionalFields()
 	c.flag(&a.HasListened)
 	c.flag(&a.IsWitness)
+	number(c, &a.Term)
 }
 
 // Marshal returns the payload of the response.

@@ -7,7 +7,7 @@ import (
 )
 
 func TestJoinResponsesAreChecked(t *testing.T) {
-	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, true, true}
+	response := JoinResponse{[16]byte{1, 2}, 3, []Contact{{"a", 4}, {"b", 5}}, true, true, 6}
 	require.Equal(t, response, DecodeJoinResponse(response.Marshal()))
 	for n := range len(response.Marshal()) {
 		require.Equal(t, JoinResponse{}, DecodeJoinResponse(response.Marshal()[:n]), "%d bytes", n)

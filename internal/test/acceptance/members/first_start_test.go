@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 )
@@ -220,6 +221,23 @@ func TestFirstStartThatTheLastReleaseBeganIsCompleted(t *testing.T) {
 		}
 		c.Start("c")
 		c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("a").Leader != "" && c.Status("c").Leader != "" })
+		c.AwaitRoles("a:voter b:voter c:voter")
+	})
+}
+
+// The others may have voted in that election before they lost their disks, so they begin in a later term.
+func TestFirstStartOfTheLastReleaseIsCompletedAfterALostElection(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+		config := c.Config("b")
+		begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
+		begun.HardState.Term = 7
+		_, err := config.Storage.Load()
+		require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
+		c.Start(c.IDs...)
+		c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("b").Leader != "" })
+		require.Greater(t, c.Status("b").Term, raft.Term(8))
 		c.AwaitRoles("a:voter b:voter c:voter")
 	})
 }
