@@ -93,7 +93,8 @@ func newEmptyCluster(w *sim.World, name string, settings runSettings) *simulatio
 		name: name, world: w, judge: sim.NewJudge(), oracle: sim.NewOracle(),
 		peers: map[proto.NodeID]string{}, listeners: map[string]*node{}, directory: map[proto.NodeID]string{},
 		members: memberRecords{
-			added: map[proto.NodeID]proto.Index{}, named: map[proto.NodeID][]uint64{}, acked: map[proto.NodeID]ackedChange{},
+			firstEntries: map[uint64]string{},
+			added:        map[proto.NodeID]proto.Index{}, named: map[proto.NodeID][]uint64{}, acked: map[proto.NodeID]ackedChange{},
 			permitted: map[proto.NodeID]time.Duration{}, permitting: map[proto.NodeID]int{},
 		},
 		stepsSeen: map[replica.TaskStep]bool{}, stepCounts: map[string]int{},

@@ -67,6 +67,12 @@ func (n *node) checkFounding() {
 		n.members.foundedTwice = true
 	}
 	own := n.driver.Configuration().Founding
+	if first := n.driver.Configuration(); own != 0 && first.Index == core.BootstrapIndex {
+		if known, ok := n.members.firstEntries[own]; ok && known != string(first.Data) {
+			n.judge.Failf("a bootstrap has one first entry", "%s has another", n.id)
+		}
+		n.members.firstEntries[own] = string(first.Data)
+	}
 	for _, other := range n.nodes {
 		if !n.members.foundedTwice && len(n.members.recovered) == 0 && other.driver != nil && !core.IsSameBootstrap(own, other.driver.Configuration().Founding) {
 			n.judge.Failf("there is one bootstrap", "%s begins another than %s", n.id, other.id)

@@ -167,7 +167,7 @@ func (m *hostMachine) startWithoutDirectory(lasts time.Duration, random *rand.Ra
 	m.wipe()
 	m.lacksDirectory = true
 	for _, n := range m.replicas {
-		n.wasAdmitted = false
+		n.wasAdmitted = n.settings.lacksAdmit // then nothing holds an admission back
 		if random.IntN(4) > 0 {
 			n.refusedUntil = m.settings.faultPhase
 		}

@@ -32,6 +32,7 @@ type memberRecords struct {
 	permitted        map[proto.NodeID]time.Duration // until when a finished call, or Admit, may give an id a slot or a vote
 	permitting       map[proto.NodeID]int           // such calls that are under way
 	heardFromCluster map[*node]bool                 // see [simulation.loseFounders]; nil before that
+	firstEntries     map[uint64]string              // by bootstrap number
 }
 
 // memberState is the relation of a machine to the cluster.

@@ -75,6 +75,9 @@ func (n *node) replicaSettings() replica.Settings {
 		Admit:           n.admit,
 		MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes, Witness: n.isWitness,
 	}
+	if n.settings.lacksAdmit {
+		s.Admit, s.Procedures.HasAdmit = nil, false
+	}
 	if n.settings.labels && n.number%2 == 0 {
 		s.Procedures.Self.Metadata = []byte("of " + n.id)
 	}

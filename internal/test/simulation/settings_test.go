@@ -59,6 +59,7 @@ type runSettings struct {
 	allJoin         bool   // all nodes have Join and the same Peers
 	waits           bool   // see [foundingRun]
 	onlyMembers     bool   // Admit refuses every node that is not a member
+	lacksAdmit      bool   // with onlyMembers: Admit is nil
 	labels          bool   // some nodes have Config.Metadata
 	updates         bool   // see [runSettings.withRollingUpdate]
 	disturbs        bool   // see [node.disturbSteps]
@@ -109,6 +110,7 @@ func drawSettings(random *rand.Rand) runSettings {
 	isPlain := !settings.twins && !settings.turnover
 	settings.repairs, settings.allJoin = isPlain && random.IntN(5) > 0, isPlain && random.IntN(4) == 0
 	settings.onlyMembers, settings.labels, settings.disturbs = random.IntN(2) == 0, random.IntN(5) == 0, random.IntN(3) == 0
+	settings.lacksAdmit = settings.onlyMembers && random.IntN(2) == 0
 	if settings.hasBlanks = random.IntN(4) == 0; !settings.hasBlanks {
 		settings.faultPhase += 5 * electionTimeout // for the founding
 	}
