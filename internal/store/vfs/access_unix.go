@@ -11,7 +11,8 @@ import (
 )
 
 // Who may use the files and directories of the library. They are for their owner, and for the group with which an operator
-// has shared the directory around them, as far as that grants. Others get nothing. A new directory passes the grant on.
+// has shared the directory around them, as far as that grants. Others get nothing. A new directory passes the grant on
+// inside a data directory, or by the setgid bit. Any other parent may be shared by chance, as a working directory with 0775 is.
 //
 // A failure to share is no error: the file stays private, or its file system has no modes.
 
@@ -39,17 +40,32 @@ func sharingAround(name string) sharing {
 // sharingOfDataDir returns that of the data directory around dir, as far as dir grants it too. Version 0.4.0 has made its
 // subdirectories with 0755, down to groups/N/snapshots, so the operator's choice shows only above them.
 func sharingOfDataDir(dir string, granted fs.FileMode) sharing {
-	for depth := 0; granted != 0 && depth < 3 && filepath.Dir(dir) != dir; depth++ {
+	lock := ""
+	if granted != 0 {
+		lock = lockAbove(dir)
+	}
+	if lock == "" {
+		return sharing{}
+	}
+	s := sharingAround(lock)
+	s.mode &= granted
+	return s
+}
+
+// lockAbove returns the lock of the data directory that dir lies in, or "".
+func lockAbove(dir string) string {
+	for depth := 0; depth < maxDepth && filepath.Dir(dir) != dir; depth++ {
 		dir = filepath.Dir(dir)
 		lock := filepath.Join(dir, LockName)
 		if _, err := os.Lstat(lock); err == nil {
-			s := sharingAround(lock)
-			s.mode &= granted
-			return s
+			return lock
 		}
 	}
-	return sharing{}
+	return ""
 }
+
+// maxDepth is that of groups/N/quarantine/snapshots in a data directory.
+const maxDepth = 4
 
 // setAccess applies the rule to a file that was just created, or that an earlier release has left open to others. The log
 // reuses its files, so those would otherwise stay open for ever.
@@ -62,7 +78,11 @@ func setAccess(file *os.File, isNew bool) {
 		return
 	}
 	mode := info.Mode() & privateFile
-	if s := sharingAround(file.Name()); s.mode&0o060 != 0 && file.Chown(-1, s.group) == nil {
+	s := sharingAround(file.Name())
+	if !isNew {
+		s.mode &= info.Mode() // nobody gains access
+	}
+	if s.mode&0o060 != 0 && file.Chown(-1, s.group) == nil {
 		mode |= s.mode & 0o060
 	}
 	if mode != info.Mode() {
@@ -73,6 +93,9 @@ func setAccess(file *os.File, isNew bool) {
 // makeDir creates one directory.
 func makeDir(dir string) error {
 	s := sharingAround(dir)
+	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && lockAbove(dir) == "" {
+		s = sharing{}
+	}
 	if s.mode&fs.ModeSetgid != 0 && !isInGroup(s.group) { // it inherits the group, and a chmod would clear the bit that passes that on
 		return os.Mkdir(dir, privateDir|s.mode.Perm())
 	}

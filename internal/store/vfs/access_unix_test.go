@@ -51,9 +51,12 @@ func TestOnlyTheOwnerAndAChosenGroupGetAccess(t *testing.T) {
 			root := t.TempDir()
 			require.NoError(t, os.Chown(root, -1, otherGroup()))
 			require.NoError(t, os.Chmod(root, test.given))
-			inner := filepath.Join(root, "parent", "inner")
-			require.NoError(t, OS().MkdirAll(inner))
-			want := map[string]fs.FileMode{root: test.given, filepath.Dir(inner): test.dir, inner: test.dir}
+			inner, early := filepath.Join(root, "parent", "inner"), filepath.Join(root, "before it is a data directory")
+			require.NoError(t, OS().MkdirAll(early))
+			want := map[string]fs.FileMode{root: test.given, filepath.Dir(inner): test.dir, inner: test.dir, early: 0o700}
+			if test.given&setgid != 0 {
+				want[early] = test.dir
+			}
 			for _, dir := range []string{root, inner} {
 				require.NoError(t, OS().MkdirAll(dir))
 				lock, err := OS().Lock(dir)
@@ -86,6 +89,7 @@ func TestFileOfAnEarlierReleaseIsClosedToOthers(t *testing.T) {
 	}{
 		{OS(), 0o755, 0o644, 0o600},
 		{OS(), 0o750, 0o644, 0o640},
+		{OS(), 0o775, 0o644, 0o640},
 		{OS(), 0o755, 0o640, 0o640},
 		{OSForReading(), 0o755, 0o644, 0o644},
 		{OSForBackups(), 0o755, 0o644, 0o644},

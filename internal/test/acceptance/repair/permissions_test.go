@@ -19,7 +19,7 @@ import (
 // The files are those of a log, snapshots, a repair, a recovery and a restore, and the parents of their directories.
 func TestEverythingCreatedIsPrivateOrForTheGroupOfTheVolume(t *testing.T) {
 	t.Parallel()
-	for _, modes := range []struct{ volume, dir, file fs.FileMode }{{0o755, 0o700, 0o600}, {0o770, 0o770, 0o660}} {
+	for _, modes := range []struct{ volume, dir, file fs.FileMode }{{0o755, 0o700, 0o600}, {0o775, 0o700, 0o600}, {0o770 | fs.ModeSetgid, 0o770, 0o660}} {
 		synctest.Test(t, func(t *testing.T) {
 			volume, options := t.TempDir(), fixture.Repairing(t)
 			require.NoError(t, os.Chmod(volume, modes.volume))
@@ -45,7 +45,7 @@ func TestEverythingCreatedIsPrivateOrForTheGroupOfTheVolume(t *testing.T) {
 				require.NoError(t, err)
 				want := modes.file
 				if name == volume {
-					want = modes.volume
+					want = modes.volume.Perm()
 				} else if info.IsDir() {
 					want = modes.dir
 				}
