@@ -23,6 +23,7 @@ import (
 
 // beginMaintenance begins the procedures of a disk that is served.
 func (r *Replica) beginMaintenance() {
+	r.hasBegunEmpty = r.core.IsNew()
 	if p := procedure.ForStartup(&r.settings.Procedures, r.ticket, r.hasPublishedMetadata); p != nil {
 		r.Begin(r.jobs, p, func(_ proto.Result, err error) { r.hasPublishedMetadata = r.hasPublishedMetadata || err == nil })
 	}
@@ -61,14 +62,14 @@ func (r *Replica) renewClusterRecord(v *driver.View) {
 		return
 	}
 	switch record := (proto.ClusterRecord{Cluster: r.committedCluster(v), Divergence: c.Divergence(), LastUse: c.NameAndAddress()}); {
-	case last == nil && record.Divergence.At == 0:
+	case last == nil && r.hasBegunEmpty && record.Divergence.At == 0:
 		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record, NotBefore: r.recordTime()})
 	case last == nil || last.isOver || last.procedure.(*procedure.SaveRecord).Withdraw():
 		r.recording = r.beginOwn(&procedure.SaveRecord{ClusterRecord: record})
 	}
 }
 
-// The replicas of a host write their first cluster records at a bounded rate, after a burst. Each costs a directory and several
+// The new replicas of a host write their first cluster records at a bounded rate, after a burst. Each costs a directory and several
 // syncs, which would double the time to create thousands of groups.
 const recordsPerTimeout, recordBurst = 16, 128
 
@@ -312,5 +313,6 @@ type repairState struct {
 	directoryLock        io.Closer                 // owned by the jobs between two disks
 	lastIncarnation      uint64                    // the incarnation by which leaders address this node; 0: not known
 	lastCluster          proto.ClusterID
+	hasBegunEmpty        bool // the present disk had no cluster when this process began to serve it
 	hasPublishedMetadata bool // see [procedure.ForStartup]
 }

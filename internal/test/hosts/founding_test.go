@@ -191,7 +191,7 @@ func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	const groups = 150
+	const groups = 300
 	inBubble(t, 2, options{configure: func(c *raft.HostConfig) { c.Repair = true }}, func(t *testing.T, f *fleet) {
 		recorded := func() (n int) {
 			for group := range groups {
@@ -206,7 +206,16 @@ func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 		time.Sleep(4*electionTimeout + heartbeat)
 		require.GreaterOrEqual(t, recorded(), 128)
 		require.Less(t, recorded(), groups)
-		time.Sleep(3 * electionTimeout)
+		time.Sleep(12 * electionTimeout)
 		require.Equal(t, groups, recorded())
+
+		f.stop("a")
+		f.start("a")
+		f.createOnAll(groups+1, f.ids...)
+		f.propose(groups+1, "x")
+		time.Sleep(2 * heartbeat)
+		names, err := f.machines["a"].disk.List(fmt.Sprintf("host/groups/%d.1", groups+1))
+		require.NoError(t, err, "records that exist take no turn")
+		require.NotEmpty(t, names)
 	})
 }
