@@ -43,18 +43,16 @@ func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// ListensUntil returns from when a new node takes part in a bootstrap. It may have lost the disk with which it has belonged to a
-// cluster. Within three election timeouts that cluster elects a leader, which contacts it. A node with Peers begins
-// without anybody's call, so it allows one more.
+// ListenTimeouts is for how many election timeouts after its start a new node takes part in no bootstrap. It may have lost the disk
+// with which it has belonged to a cluster. Within three that cluster elects a leader, which then contacts it.
+const ListenTimeouts = 4
+
+// ListensUntil returns the end of that time.
 func (c *Core) ListensUntil() time.Duration {
-	switch {
-	case c.conditions.HasListened:
+	if c.conditions.HasListened {
 		return 0
-	case c.settings.OfPeers == [16]byte{}:
-		return c.startedAt + 3*c.settings.ElectionTimeout
-	default:
-		return c.startedAt + 4*c.settings.ElectionTimeout
 	}
+	return c.startedAt + ListenTimeouts*c.settings.ElectionTimeout
 }
 
 // FirstTurnGiven makes an initial member that has just got entry 1 campaign before the others. They keep their election waits, so
