@@ -54,14 +54,15 @@ func (d *Driver) recordLeaderOfHeartbeat(h proto.Header, address string, isInvit
 // JoinAsked reports the end of a join request. Err is set if the peer did not answer or belongs to another
 // cluster.
 type JoinAsked struct {
-	Peer      proto.NodeID
-	Err       error
-	IsGranted bool // the leader says that this node has the role that it is to have
+	Peer proto.NodeID
+	Err  error
 }
+
+// JoinEnded reports that this node asks for no other role than it has.
+type JoinEnded struct{}
 
 // handleJoinAsked lets a node without a log try another address. Other nodes learn that from their vote requests.
 func (d *Driver) handleJoinAsked(e JoinAsked) {
-	d.reconfiguration.isGranted = e.IsGranted
 	if d.core.Configuration().Index == 0 {
 		d.addresses.RecordResult(e.Peer, e.Err, 1)
 	}

@@ -57,6 +57,7 @@ func (NodeFailed) IsEvent()           {}
 func (*IntentAwaited) IsEvent()       {}
 func (IntentWaitCancelled) IsEvent()  {}
 func (JoinAsked) IsEvent()            {}
+func (JoinEnded) IsEvent()            {}
 func (LeaveRequested) IsEvent()       {}
 func (ObservationRequested) IsEvent() {}
 func (EntriesCompacted) IsEvent()     {}
@@ -173,6 +174,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleDamageReplaced(now, e)
 	case JoinAsked:
 		d.handleJoinAsked(e)
+	case JoinEnded:
+		d.reconfiguration.hasJoined = true
 	case AddressInUse:
 		d.addresses.RecordInUse(e.ID, e.Address)
 	case InitialMembersNamed:

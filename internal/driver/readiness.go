@@ -80,7 +80,7 @@ func (d *Driver) wasElectedBehind() bool {
 }
 
 // awaitsPromotion reports whether this node is meant to vote, and no committed configuration has made
-// its present incarnation a voter. Where the log states no intent, the node's own settings decide, until a leader has answered them.
+// its present incarnation a voter. Where the log states no intent, the node's own settings decide, for as long as it asks.
 func (d *Driver) awaitsPromotion() bool {
 	c, asks := d.core, d.settings.AsksToVote || proto.Votes(d.settings.ReturnsAs)
 	committed, own := c.ConfigurationAt(c.Commit()), c.Configuration().Origins[c.ID()]
@@ -95,7 +95,7 @@ func (d *Driver) awaitsPromotion() bool {
 	case s.Intent.Role != 0:
 		return proto.Votes(s.Intent.Role)
 	default: // the log overrides a ticket, and an initial member that does not vote was demoted
-		return d.settings.AsksToVote && s.Added > 0 && !d.reconfiguration.isGranted
+		return d.settings.AsksToVote && s.Added > 0 && !d.reconfiguration.hasJoined
 	}
 }
 

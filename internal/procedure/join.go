@@ -81,11 +81,10 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	if isNew { // an election may have to wait for those of other groups, so the turns count from entry 1
 		p.turns = 0
 	}
-	f, own := &p.initialMembers, m.Configuration.Slot(m.Self.ID)
-	isJoined := m.Counts && (proto.Votes(own.Role) || p.isGranted || p.request.KeepsRole || own.Intent.Role == proto.Learner ||
-		own.Intent.Role == 0 && p.request.Member.Role == proto.Learner)
+	f, isJoined := &p.initialMembers, m.Counts && p.isContentWith(m.Configuration.Slot(m.Self.ID))
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent, p.request.OnlyLooks && !isNew:
+		m.emit(driver.JoinEnded{})
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again
@@ -102,6 +101,18 @@ func (p *joinCluster) decide(m *StepContext) Action {
 		}
 	}
 	return p.rest(m, m.ElectionTimeout)
+}
+
+// isContentWith reports whether a member with this slot has nothing more to ask for.
+func (p *joinCluster) isContentWith(own proto.Slot) bool {
+	switch {
+	case proto.Votes(own.Role) || p.isGranted || p.request.KeepsRole:
+		return true
+	case own.Intent.Role == 0:
+		return p.request.Member.Role == proto.Learner
+	default: // a repair gives back only a vote that it has taken
+		return own.Intent.Role == proto.Learner || p.request.IsReturning && !own.HoldsVote()
+	}
 }
 
 // rest pauses, and so gives up the slot.
@@ -156,7 +167,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	if errors.Is(err, proto.ErrWrongCluster) {
 		m.emit(driver.JoinAsked{Peer: peer, Err: err})
 	} else {
-		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err, IsGranted: err == nil})
+		m.emit(driver.JoinAsked{Peer: peer, Err: m.Result.Err})
 	}
 	if r := m.Result.Response; r != nil {
 		response = proto.DecodeJoinResponse(r.Payload)
@@ -179,12 +190,13 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	if m.Header.Fingerprint == [16]byte{} && m.KnowsNone && f.mayBootstrap() {
 		return p.awaitInitialMembers(m)
 	}
-	if p.answered == "" || p.answered == peer || m.Result.Response != nil { // silence does not hide what another has answered
+	isTelling := m.Result.Response != nil && response.Incarnation == 0 // neither silence nor an empty node hides what a member has answered
+	if p.answered == "" || p.answered == peer || isTelling {
 		m.setBlockedReason("")
 		if err != nil {
 			m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 		}
-		if p.answered = peer; m.Result.Response == nil {
+		if p.answered = peer; !isTelling {
 			p.answered = ""
 		}
 	}
