@@ -70,7 +70,7 @@ const (
 //     Config.Peers. A member is a [Voter] by default.
 //
 // Found returns once every listed node has durably consented and this node is a member. It does not wait for a
-// leader. After its start, a node waits 1.5 s by default (3 election timeouts), or with Peers 2 s, before it consents, so that an
+// leader. After its start, a node waits 2 s by default (4 election timeouts) before it consents, so that an
 // existing cluster that knows the node can reach it first. Found tries until ctx ends. If ctx has no deadline,
 // Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts).
 //
@@ -83,7 +83,8 @@ const (
 //   - [*OutcomeUnknownError]: the cluster may have been bootstrapped. Call Found again with the same list.
 //   - [ErrWrongCluster]: a different list with one of these nodes has succeeded, a listed node belongs to another
 //     cluster, or a listed node that is waiting has another Config.Cluster.
-//   - [ErrOtherDisk]: the cluster exists, and a listed node has lost its data.
+//   - [ErrOtherDisk]: the cluster exists, and a listed node has lost its data. A node of [NewConfig] without Peers
+//     first waits 5 s by default, in case it heals.
 //   - [ErrRemoved]: this node knows that it was removed.
 //   - [ErrInvalidChange]: the list is invalid, or is no majority of Config.Peers.
 //   - [ErrConfig]: this node has Config.Peers, and is not among them.

@@ -65,7 +65,8 @@ func (c *Core) checkRequest(now time.Duration, e *RequestReceived) error {
 			err = c.abandonIncarnation(err)
 		}
 	} else if errors.Is(err, proto.ErrOtherDisk) && isBeat && c.isReplaced(beat) {
-		err = c.Fail(err)
+		err = c.Fail(fmt.Errorf("%w: another data directory has replaced that of node %s in the cluster of %s, as after a start with an empty one: "+
+			"start the node with that directory, or "+proto.DiscardData+", and "+proto.AddAgain, proto.ErrOtherDisk, c.settings.ID, h.From))
 	} else if isBeat && invalid == nil && c.bootstrapsAgain(beat) {
 		err = c.abandonIncarnation(fmt.Errorf("%w: the cluster of %s has node %s as a member, which has lost its data and would bootstrap a second cluster: "+proto.DiscardData+", then "+proto.AddAgain,
 			proto.ErrOtherDisk, h.From, c.settings.ID))

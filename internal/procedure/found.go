@@ -63,14 +63,14 @@ func (p *bootstrapCluster) Step(m *StepContext) Action {
 	p.asked = ""
 	answer, err := initialMemberIn(m, asked)
 	if p.attempt.step != proto.FoundCommit && isFinalRefusal(err) {
-		return fail(err)
+		return p.end(m, err)
 	}
 	if err != nil {
 		err = fmt.Errorf("%s does not answer: %s", asked, proto.ErrorText(err))
 	}
 	switch progress, err := p.attempt.record(answer, err); {
 	case progress == foundEnds:
-		return fail(err)
+		return p.end(m, err)
 	case progress == foundGoesOn:
 		return p.call(m)
 	default:
@@ -80,6 +80,16 @@ func (p *bootstrapCluster) Step(m *StepContext) Action {
 		return p.giveUp(proto.WithSentinel(errors.New("not all listed nodes have consented in time"), proto.ErrCannotFollow))
 	}
 	return m.pause(m.HeartbeatInterval / 2)
+}
+
+// end ends the call with the result of an attempt, unless that says that data is lost and this node may be about to heal. Its
+// program would stop it for the error, at each start.
+func (p *bootstrapCluster) end(m *StepContext, err error) Action {
+	if !errors.Is(err, proto.ErrOtherDisk) || !m.MayHaveLostDisk || m.Now >= p.giveUpAt {
+		return fail(err)
+	}
+	_, p.lastError = p.attempt.restart(err)
+	return m.pause(m.HeartbeatInterval)
 }
 
 // searchName goes on with the fingerprint of this node's cluster if that was bootstrapped with the list, under another name.
@@ -108,7 +118,7 @@ func (p *bootstrapCluster) confirmMember(m *StepContext) Action {
 	case isKnown:
 		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d lists %s with another data directory: call EnsureMember on one of its members",
 			proto.ErrOtherDisk, m.Configuration.Index, m.Self.ID))
-	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt:
+	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt && !m.Follows: // a large snapshot takes its time
 		return fail(fmt.Errorf("%w: this cluster exists, and %s is not a member yet: %w", proto.ErrNotAccepted, m.Self.ID, cmp.Or(m.Ended, proto.ErrCannotFollow)))
 	default:
 		p.asked = ""
@@ -202,6 +212,9 @@ func (m *StepContext) foundCall(id proto.NodeID, call proto.FoundCall) AskPeer {
 }
 
 func (p *bootstrapCluster) giveUp(cause error) Action {
+	if errors.Is(p.lastError, proto.ErrOtherDisk) {
+		return fail(p.lastError)
+	}
 	if p.lastError != nil {
 		cause = fmt.Errorf("%w; before that: %v", cause, p.lastError)
 	}

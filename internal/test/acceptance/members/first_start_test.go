@@ -277,12 +277,78 @@ func TestWipedMemberWithoutPeersHeals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 3, asNewConfig(0))
+		found := func(id raft.NodeID) error {
+			return c.Node(id).Found(t.Context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c"))
+		}
 		c.Start(c.IDs...)
-		require.NoError(t, c.Node("a").Found(t.Context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")))
+		require.NoError(t, found("a"))
+		c.Propose(c.Leader(), "x")
+		for _, id := range c.IDs {
+			c.Wipe(id)
+			if id != "b" {
+				require.NoError(t, found(id), "a program makes this call at each start")
+			}
+			c.AwaitApplied("x")
+			c.AwaitRoles("a:voter b:voter c:voter")
+		}
+	})
+}
+
+func TestFoundFailsOnAWipedMemberThatIsNotLetIn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := asNewConfig(0)
+		options.Configure = func(c *raft.Config) { c.Peers, c.Admit = nil, admitNone }
+		c := fixture.NewCluster(t, 3, options)
+		c.Start(c.IDs...)
+		require.NoError(t, c.Found("abc"))
 		c.Propose(c.Leader(), "x")
 		c.Wipe("a")
+		require.ErrorIs(t, c.Found("abc"), raft.ErrOtherDisk)
+	})
+}
+
+func TestReplacedDirectorySaysWhatHasHappened(t *testing.T) {
+	fixture.PlainOnly(t, "it swaps the storage of a plain node")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, asNewConfig(3))
+		c.MakeLeader("a")
+		c.Propose("a", "x")
+		c.AwaitApplied("x")
+		first := c.Disk("c")
+		c.Wipe("c")
 		c.AwaitApplied("x")
 		c.AwaitRoles("a:voter b:voter c:voter")
+		c.Stop("c")
+		c.Members["c"].Disk = first
+		c.Start("c")
+		c.AwaitEnd("c")
+		require.ErrorContains(t, c.Node("c").Err(), "another data directory has replaced that of node c")
+	})
+}
+
+func TestEmptyPeerHidesNoRefusal(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		options := asNewConfig(3)
+		options.Ended = fixture.MayBeRemoved
+		c := fixture.StartCluster(t, 3, options)
+		c.MakeLeader("a")
+		for _, id := range []raft.NodeID{"b", "c"} {
+			require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), id))
+			c.Kill(id)
+		}
+		time.Sleep(3 * convergeTime)
+		for _, id := range []raft.NodeID{"b", "c"} {
+			c.Members[id].Disk = fixture.NewDisk()
+			c.Start(id)
+		}
+		time.Sleep(convergeTime)
+		for range 10 {
+			require.Contains(t, c.Status("b").Reason, "raftctl add")
+			time.Sleep(electionTimeout / 2)
+		}
 	})
 }
 
