@@ -53,8 +53,9 @@ func (d *Driver) advanceHold(now time.Duration, p *follower) {
 			"it receives: it needs another snapshot")
 	}
 	hasFailed := p.Match() < h.after || d.lacksCompacted(p) || now >= h.movedAt+d.stallTime()
+	keepsUp := now-h.since < c.ElectionTimeout() && p.Next() > c.Log().Last() // a compaction could take what is not sent yet
 	switch {
-	case hasFailed, p.Match() >= h.target && now-h.since < c.ElectionTimeout() && !p.state.isLacking:
+	case hasFailed, p.Match() >= h.target && keepsUp && !p.state.isLacking:
 		*h = hold{}
 		d.trimCovered(now)
 	case p.Match() >= h.target:

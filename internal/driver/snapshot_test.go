@@ -623,3 +623,24 @@ func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
 	r.do("a")
 	require.Greater(t, r.core("a").Deadline(), r.now)
 }
+
+// A compaction could otherwise take an entry just before it is sent, and cost the follower another snapshot.
+func TestLogIsHeldUntilAllOfItIsSent(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.tune = func(c *core.Settings) { c.MaxInflightMessages, c.MaxBatchBytes = 1, 1 }
+	for _, id := range r.ids {
+		r.start(id)
+	}
+	r.elect("b")
+	r.hold("b", "a")
+	r.propose("b", "x", "y", "z")
+	r.drain()
+	p := r.driver("b").follower("a")
+	p.hold = hold{after: p.Match(), target: p.Match(), since: r.now, movedAt: r.now}
+	r.driver("b").advanceHold(r.now, p)
+	require.NotZero(t, p.hold.after)
+	r.release("b", "a")
+	r.drain()
+	r.driver("b").advanceHold(r.now, p)
+	require.Zero(t, p.hold.after)
+}
