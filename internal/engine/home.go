@@ -53,7 +53,7 @@ type home interface {
 	watchLeader(tcp *transport.TCP, term proto.Term, leader proto.NodeID, incarnation uint64) (stop func())
 
 	// noteResult records how a call to a peer has ended. Any goroutine may call it.
-	noteResult(peer proto.NodeID, err error)
+	noteResult(peer proto.NodeID, timeout time.Duration, err error)
 	// end is the last call, with the result of Run.
 	end(err error)
 }

@@ -205,10 +205,12 @@ func (h *hostedHome) watchLeader(tcp *transport.TCP, term proto.Term, leader pro
 	return h.host.watches.add(h.host.ctx, tcp, leader, h.node.Replica, term)
 }
 
-func (h *hostedHome) epoch() time.Time                        { return h.host.epoch }
-func (h *hostedHome) save(batch proto.SaveBatch)              { h.tenant.BeginSave(batch, h.saved) }
-func (h *hostedHome) awaitSave()                              { h.tenant.AwaitSave() }
-func (h *hostedHome) noteResult(peer proto.NodeID, err error) { h.host.shared.NoteResult(peer, err) }
+func (h *hostedHome) epoch() time.Time           { return h.host.epoch }
+func (h *hostedHome) save(batch proto.SaveBatch) { h.tenant.BeginSave(batch, h.saved) }
+func (h *hostedHome) awaitSave()                 { h.tenant.AwaitSave() }
+func (h *hostedHome) noteResult(peer proto.NodeID, timeout time.Duration, err error) {
+	h.host.shared.NoteResult(peer, timeout, err)
+}
 
 func (h *hostedHome) end(err error) {
 	h.tenant.End(err)

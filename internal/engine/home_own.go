@@ -155,10 +155,10 @@ func (h *ownHome) watchLeader(tcp *transport.TCP, term proto.Term, leader proto.
 
 // The disk writer and the scrubber are workers of the loop, and the replica alone chooses the addresses.
 
-func (h *ownHome) awaitSave()                     {}
-func (h *ownHome) prepareScrub()                  {}
-func (h *ownHome) noteResult(proto.NodeID, error) {}
-func (h *ownHome) end(error)                      {}
+func (h *ownHome) awaitSave()                                    {}
+func (h *ownHome) prepareScrub()                                 {}
+func (h *ownHome) noteResult(proto.NodeID, time.Duration, error) {}
+func (h *ownHome) end(error)                                     {}
 
 func (*ownHome) epoch() time.Time { return time.Now() }
 

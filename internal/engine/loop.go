@@ -211,7 +211,7 @@ func (l *loop) Call(ctx context.Context, a procedure.AskPeer, done func(*proto.F
 		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
 			<-ctx.Done() // the call had the same deadline, and its timer may fire first
 		}
-		l.node.home.noteResult(peer, err)
+		l.node.home.noteResult(peer, a.Timeout, err)
 		response, _ := answer.(*proto.ForwardResponse)
 		done(response, err)
 	})

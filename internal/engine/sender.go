@@ -133,7 +133,7 @@ func (s *sender) ask(r replica.Request) {
 }
 
 func (s *sender) answered(r replica.Request, response proto.PeerResponse, err error) {
-	s.loop.home.noteResult(s.peer, err)
+	s.loop.home.noteResult(s.peer, r.Timeout, err)
 	s.replica().Answered(r, response, err)
 }
 

@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -28,6 +29,7 @@ type peerAddresses struct {
 	choices    map[string]int // how many tenants have chosen each address
 	candidates []string       // those, the current one, the stated one, and the one in the settings; sorted
 	current    string
+	usedSince  time.Duration
 	stated     string // by its pulses, while it did not answer
 
 	// isOwnChoice says that the host has turned to the current address after failures. It then stays until calls fail
@@ -132,15 +134,15 @@ func (h *Host) replaceChoice(t *Tenant, peer proto.NodeID, from, to string) bool
 		p.current, p.stated, configured = "", "", ""
 		delete(b.peers, peer)
 	case p.choices[p.current] == 0 && !p.isOwnChoice && (p.current == "" || p.current != configured || p.current == from):
-		p.use(cmp.Or(to, proto.SortedKeys(p.choices)[0]), false)
+		p.use(h.env.Now(), cmp.Or(to, proto.SortedKeys(p.choices)[0]), false)
 	}
 	b.listCandidates(p, configured)
 	return p.current != was
 }
 
-func (p *peerAddresses) use(address string, isOwnChoice bool) {
+func (p *peerAddresses) use(now time.Duration, address string, isOwnChoice bool) {
 	p.current, p.isOwnChoice, p.isFailing, p.isAnnounced = address, isOwnChoice, false, false
-	p.answersUntil, p.leadsUntil = 0, 0
+	p.usedSince, p.answersUntil, p.leadsUntil = now, 0, 0
 }
 
 // listCandidates updates the candidates of a peer.
@@ -168,8 +170,9 @@ func (h *Host) publishAddresses() {
 	h.env.UpdatePeers(current)
 }
 
-// NoteResult records how a call to a peer has ended.
-func (h *Host) NoteResult(peer proto.NodeID, err error) {
+// NoteResult records how a call to a peer has ended, and which timeout it had. One that has hung at an earlier address says
+// nothing about the current one.
+func (h *Host) NoteResult(peer proto.NodeID, timeout time.Duration, err error) {
 	b := &h.book
 	if b.contested.Load() == 0 {
 		return
@@ -177,7 +180,7 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p, now := b.peers[peer], h.env.Now()
-	if p == nil || !p.isContested {
+	if p == nil || !p.isContested || errors.Is(err, proto.ErrAddressChanged) || errors.Is(err, context.DeadlineExceeded) && now-timeout < p.usedSince {
 		return
 	}
 	if p.announceAt > 0 && now >= p.announceAt {
@@ -199,7 +202,7 @@ func (h *Host) NoteResult(peer proto.NodeID, err error) {
 	case now < p.failingSince+restTimeouts*h.settings.ElectionTimeout && p.isBestKnown(h.Budgets.Host.Load().Links.To(peer), err):
 	case now >= p.failingSince+p.trialTime(h.settings.ElectionTimeout):
 		p.turns++
-		p.use(p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
+		p.use(now, p.candidates[(slices.Index(p.candidates, p.current)+1)%len(p.candidates)], true)
 		b.listCandidates(p, h.settings.Peers[peer])
 		h.publishAddresses()
 	}

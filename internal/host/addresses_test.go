@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -49,7 +50,7 @@ func TestHostTriesAnAddressThatItsReplicaHasJustLeft(t *testing.T) {
 			return
 		}
 		env.now += time.Second
-		h.NoteResult("b", errors.New("no answer"))
+		h.NoteResult("b", 0, errors.New("no answer"))
 	}
 	t.Fatal("no call has gone to the new address")
 }
@@ -61,9 +62,25 @@ func TestHostStaysAtAnAddressLongEnoughForANewCall(t *testing.T) {
 	for since := env.now; env.now < since+2*time.Second; env.now += 100 * time.Millisecond {
 		require.Less(t, env.now, time.Minute, "no address has lasted for two election timeouts")
 		was := env.peers["b"]
-		h.NoteResult("b", errors.New("no answer"))
+		h.NoteResult("b", 0, errors.New("no answer"))
 		if env.peers["b"] != was {
 			since = env.now
+		}
+	}
+}
+
+func TestCallsThatHungAtTheLastAddressDoNotCountAgainstTheNext(t *testing.T) {
+	for _, late := range []error{context.DeadlineExceeded, proto.ErrAddressChanged} {
+		h, tenant, env := openWithOldAddress(t)
+		tenant.UpdatePeers(map[proto.NodeID]string{"b": "new"})
+		for was := env.peers["b"]; env.peers["b"] == was; env.now += time.Second {
+			h.NoteResult("b", 0, errors.New("no answer"))
+		}
+		next := env.peers["b"]
+		for range 5 {
+			env.now += time.Second
+			h.NoteResult("b", 10*time.Second, late)
+			require.Equal(t, next, env.peers["b"])
 		}
 	}
 }
@@ -82,7 +99,7 @@ func TestHostRestsAtTheOnlyAddressThatAnswersPulses(t *testing.T) {
 				link.ID, link.HeardAt, err = 1, env.now, &proto.RemoteError{Peer: "b", Code: proto.CodeOtherDisk}
 			}
 			h.Budgets.Host.Store(&replica.HostState{Links: &proto.Links{Out: []proto.Link{link}}})
-			h.NoteResult("b", err)
+			h.NoteResult("b", 0, err)
 		}
 		return count
 	}

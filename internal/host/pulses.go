@@ -133,7 +133,8 @@ func (h *Host) reportPeers(e *pulse.Effects, links *proto.Links) {
 
 func (h *Host) sendPulse(c pulse.Call) {
 	request := &proto.ForwardRequest{From: h.settings.ID, To: c.To, Kind: proto.ForwardPulse, Payload: c.Marshal()}
-	h.env.SendPulse(request, h.settings.ElectionTimeout/2, func(response proto.PeerResponse, err error) {
+	timeout := h.settings.ElectionTimeout / 2
+	h.env.SendPulse(request, timeout, func(response proto.PeerResponse, err error) {
 		var answer proto.PulseAnswer
 		if r, ok := response.(*proto.ForwardResponse); ok {
 			err = answer.Unmarshal(r.Payload)
@@ -142,13 +143,13 @@ func (h *Host) sendPulse(c pulse.Call) {
 			if isRefused := err != nil && takesNoPulses(err); err != nil {
 				p.exchange.Failed(now, c, isRefused)
 				if !isRefused {
-					h.NoteResult(c.To, err)
+					h.NoteResult(c.To, timeout, err)
 				}
 				return
 			}
 			p.exchange.Answered(now, c, answer)
 			if p.exchange.HasLeadersOn(c.To) { // otherwise it may be any host with that ID
-				h.NoteResult(c.To, nil)
+				h.NoteResult(c.To, timeout, nil)
 			}
 			if r := p.rolls[c.To]; r != nil {
 				r.window = int64(min(max(1, answer.Window), uint64(h.settings.MaxGroups)))

@@ -26,7 +26,7 @@ func TestHostTriesTheAddressInAPulseUnlessItIsOfACopy(t *testing.T) {
 		pulseFromB(t, h, proto.Pulse{Address: "new", Cluster: cluster})
 		require.Equal(t, "old", env.peers["b"], "no call has failed there")
 		for range 2 {
-			h.NoteResult("b", errors.New("no answer"))
+			h.NoteResult("b", 0, errors.New("no answer"))
 			env.now += time.Second
 		}
 		require.Equal(t, want, env.peers["b"], "cluster %q", cluster)

@@ -87,7 +87,7 @@ func (n *node) carry(to *node, message proto.PeerRequest, timeout time.Duration,
 		if !ended {
 			ended = true
 			if n.host != nil && n.listener() == listener {
-				n.host.shared.NoteResult(proto.HeaderOf(message).To, err)
+				n.host.shared.NoteResult(proto.HeaderOf(message).To, timeout, err)
 			}
 			answer(response, err)
 		}
