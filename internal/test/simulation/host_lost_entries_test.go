@@ -20,8 +20,11 @@ func (r *hostRun) restoreFromSet() error {
 		return nil
 	}
 	n := pick(r.random, members...)
-	set := n.shelved()
-	return r.loseEntries(g, func() { n.restoreHosted(set) })
+	return r.loseEntries(g, func() {
+		if set := n.shelved(); len(set) > 0 { // a late job may have replaced it
+			n.restoreHosted(set)
+		}
+	})
 }
 
 // shelved returns the backup of the node's group in the set, if there is one. A restore of several would write them in any order.

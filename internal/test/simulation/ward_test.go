@@ -371,6 +371,11 @@ func (w *ward) checkReadyIsTrue(illSince time.Duration) error {
 		if !p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowApply == 0 && n.slowDisk == 0 }) {
 			limit *= 3 // one step of a slow machine may take 18 election timeouts
 		}
+		for _, n := range p.membersOnRecord() {
+			if p.isSlow && n.slowDisk > 0 { // each entry that it lacks costs a write
+				limit += time.Duration(float64(p.committed()-min(n.last, p.committed())) * n.slowDisk * float64(2*time.Second))
+			}
+		}
 		canElect := p.isQuorum(p.members.committed, func(n *node) bool { return n.number != stopped && n.slowDisk < 1 })
 		follows := func(n *node) bool { return n.number != stopped }
 		if !w.within(limit, func() bool { return p.hasDone || !canElect && p.simulation.leader() == nil || p.waitsForData(follows) }) {
