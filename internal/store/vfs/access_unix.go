@@ -40,32 +40,30 @@ func sharingAround(name string) sharing {
 // sharingOfDataDir returns that of the data directory around dir, as far as dir grants it too. Version 0.4.0 has made its
 // subdirectories with 0755, down to groups/N/snapshots, so the operator's choice shows only above them.
 func sharingOfDataDir(dir string, granted fs.FileMode) sharing {
-	lock := ""
-	if granted != 0 {
-		lock = lockAbove(dir)
-	}
-	if lock == "" {
-		return sharing{}
-	}
-	s := sharingAround(lock)
-	s.mode &= granted
-	return s
-}
-
-// lockAbove returns the lock of the data directory that dir lies in, or "".
-func lockAbove(dir string) string {
-	for depth := 0; depth < maxDepth && filepath.Dir(dir) != dir; depth++ {
+	for depth := 0; granted != 0 && depth < 3 && filepath.Dir(dir) != dir; depth++ {
 		dir = filepath.Dir(dir)
 		lock := filepath.Join(dir, LockName)
 		if _, err := os.Lstat(lock); err == nil {
-			return lock
+			s := sharingAround(lock)
+			s.mode &= granted
+			return s
 		}
 	}
-	return ""
+	return sharing{}
 }
 
-// maxDepth is that of groups/N/quarantine/snapshots in a data directory.
-const maxDepth = 4
+// isInLockedDir reports whether this process has locked a directory above a name, as it does with its data directories.
+func isInLockedDir(name string) bool {
+	for dir := filepath.Dir(name); dir != name; name, dir = dir, filepath.Dir(dir) {
+		info, err := os.Stat(dir)
+		for _, locked := range lockedDirs.Range {
+			if err == nil && os.SameFile(info, locked.(fs.FileInfo)) {
+				return true
+			}
+		}
+	}
+	return false
+}
 
 // setAccess applies the rule to a file that was just created, or that an earlier release has left open to others. The log
 // reuses its files, so those would otherwise stay open for ever.
@@ -93,7 +91,7 @@ func setAccess(file *os.File, isNew bool) {
 // makeDir creates one directory.
 func makeDir(dir string) error {
 	s := sharingAround(dir)
-	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && lockAbove(dir) == "" {
+	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && !isInLockedDir(dir) {
 		s = sharing{}
 	}
 	if s.mode&fs.ModeSetgid != 0 && !isInGroup(s.group) { // it inherits the group, and a chmod would clear the bit that passes that on

@@ -52,6 +52,7 @@ func TestOnlyTheOwnerAndAChosenGroupGetAccess(t *testing.T) {
 			require.NoError(t, os.Chown(root, -1, otherGroup()))
 			require.NoError(t, os.Chmod(root, test.given))
 			inner, early := filepath.Join(root, "parent", "inner"), filepath.Join(root, "before it is a data directory")
+			require.NoError(t, os.WriteFile(filepath.Join(root, LockName), nil, 0o600)) // of another program
 			require.NoError(t, OS().MkdirAll(early))
 			want := map[string]fs.FileMode{root: test.given, filepath.Dir(inner): test.dir, inner: test.dir, early: 0o700}
 			if test.given&setgid != 0 {
@@ -61,7 +62,7 @@ func TestOnlyTheOwnerAndAChosenGroupGetAccess(t *testing.T) {
 				require.NoError(t, OS().MkdirAll(dir))
 				lock, err := OS().Lock(dir)
 				require.NoError(t, err)
-				require.NoError(t, lock.Close())
+				defer lock.Close()
 				want[filepath.Join(dir, LockName)] = test.file
 				for name, files := range map[string]FS{"log": OS(), "backup": OSForBackups()} {
 					file, err := files.Create(filepath.Join(dir, name))

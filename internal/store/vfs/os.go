@@ -182,8 +182,15 @@ func (f *osFS) Lock(dir string) (io.Closer, error) {
 		f.locked = map[string]*os.File{}
 	}
 	f.locked[dir] = file
-	return &dirLock{f, dir, held}, nil
+	l := &dirLock{f, dir, held}
+	if info, err := file.Stat(); err == nil {
+		lockedDirs.Store(l, info)
+	}
+	return l, nil
 }
+
+// lockedDirs has the fs.FileInfo of the directory of each open *dirLock. A node uses several osFS for one directory.
+var lockedDirs sync.Map
 
 // dirLock is the lock on a directory.
 type dirLock struct {
@@ -193,6 +200,7 @@ type dirLock struct {
 }
 
 func (l *dirLock) Close() error {
+	lockedDirs.Delete(l)
 	err := l.held.Close()
 	if errors.Is(err, fs.ErrClosed) {
 		return err

@@ -4,6 +4,7 @@ package repair_test
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,10 +20,15 @@ import (
 // The files are those of a log, snapshots, a repair, a recovery and a restore, and the parents of their directories.
 func TestEverythingCreatedIsPrivateOrForTheGroupOfTheVolume(t *testing.T) {
 	t.Parallel()
-	for _, modes := range []struct{ volume, dir, file fs.FileMode }{{0o755, 0o700, 0o600}, {0o775, 0o700, 0o600}, {0o770 | fs.ModeSetgid, 0o770, 0o660}} {
+	for _, modes := range []struct{ volume, dir, file fs.FileMode }{{0o755, 0o700, 0o600}, {0o775, 0o700, 0o600}, {0o770 | fs.ModeSetgid, 0o770, 0o660}, {0o750, 0o750, 0o640}} {
 		synctest.Test(t, func(t *testing.T) {
 			volume, options := t.TempDir(), fixture.Repairing(t)
 			require.NoError(t, os.Chmod(volume, modes.volume))
+			if modes.volume == 0o750 { // the operator has made the data directories too
+				for _, dir := range []string{"parent", "parent/a", "parent/b", "parent/c", "other", "other/restored"} {
+					require.NoError(t, errors.Join(os.Mkdir(filepath.Join(volume, dir), 0o700), os.Chmod(filepath.Join(volume, dir), modes.volume)))
+				}
+			}
 			inDirectory := options.Each
 			options.Each = func(id raft.NodeID, config *raft.Config) {
 				inDirectory(id, config)
