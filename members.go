@@ -72,7 +72,8 @@ const (
 // Found returns once every listed node has durably consented and this node is a member. It does not wait for a
 // leader. After its start, a node waits 2 s by default (4 election timeouts) before it consents, so that an
 // existing cluster that knows the node can reach it first. Found tries until ctx ends. If ctx has no deadline,
-// Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts).
+// Found gives up with [ErrCannotFollow] after 5 s by default (10 election timeouts) in which no leader has sent it
+// entries or a snapshot.
 //
 // One caller is enough. Calls that list the same members, in any order, all return nil, even after the cluster has
 // changed its members, restarted or been renamed. If different lists share a node, at most one of them succeeds.

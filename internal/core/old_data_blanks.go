@@ -68,9 +68,10 @@ func (c *Core) mayWaitToBeAdded() bool {
 	return (!c.joined || c.isUndecided) && c.IsLoneInitialMember() && c.log.Last() == BootstrapIndex && c.role != proto.Candidate
 }
 
-// AwaitsFirstLeader reports whether this node is an initial member that follows no leader, and has got no entry from one.
+// AwaitsFirstLeader reports whether this node is an initial member that has got no entry from a leader, and has heard
+// none since its start.
 func (c *Core) AwaitsFirstLeader() bool {
-	return c.IsLoneInitialMember() && !c.isUndecided && c.log.Last() == BootstrapIndex && c.leader == ""
+	return c.IsLoneInitialMember() && !c.isUndecided && c.log.Last() == BootstrapIndex && !c.HasLeaderContact()
 }
 
 // suspendBootstrap keeps an initial member from voting and campaigning, because a leader has sent entries to another incarnation
@@ -94,7 +95,8 @@ func (c *Core) abandonBootstrap(h proto.Header, members []proto.Contact) {
 }
 
 // BlankEntryFound makes a new node begin with the entry 1 that another initial member has from version 0.4.0, and for which it
-// can find no majority otherwise. There must have been a moment at which no initial member knew of a leader.
+// can find no majority otherwise. There must have been a moment at which no initial member knew of a leader, and
+// the latest election was known to be lost.
 type BlankEntryFound struct {
 	Members []proto.Member
 	Term    proto.Term // the latest that any of them was in; an earlier incarnation of this node may have voted in it
@@ -107,7 +109,8 @@ func (c *Core) handleBlankEntryFound(now time.Duration, e BlankEntryFound) {
 		c.joined = false
 		c.beginLog(now, Fingerprint(c.settings.Cluster, c.settings.Group, e.Members), bootstrapEntries(proto.Configuration{Members: e.Members}))
 		if e.Term > BootstrapTerm {
-			c.becomeFollower(now, e.Term+1, "")
+			c.becomeFollower(now, e.Term, "") // as if it had lost that election too
+			c.votedFor, c.votedIncarnation = c.settings.ID, c.settings.Incarnation
 		}
 		c.beginQuietPeriod(now)
 		c.Info("bootstrap cluster", "", "another initial member has begun with version 0.4.0: %s", c.configuration)

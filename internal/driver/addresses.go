@@ -58,8 +58,8 @@ type JoinAsked struct {
 	Err  error
 }
 
-// JoinEnded reports that this node asks for no other role than it has.
-type JoinEnded struct{}
+// JoinChanged reports that this node begins to ask for its role, or that it asks for no other than it has.
+type JoinChanged struct{ IsOver bool }
 
 // handleJoinAsked lets a node without a log try another address. Other nodes learn that from their vote requests.
 func (d *Driver) handleJoinAsked(e JoinAsked) {

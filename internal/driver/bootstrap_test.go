@@ -68,6 +68,18 @@ func TestPingGivesANewNodeNoCluster(t *testing.T) {
 	require.True(t, r.core("d").IsNew())
 }
 
+// Its lost incarnation may have voted in the election that the other initial members know of.
+func TestNodeThatFollowsABlankEntryHasNoVoteInALostElection(t *testing.T) {
+	r := newRig(t, "a b c")
+	r.node("b").joins = true
+	r.start("b")
+	r.do("b", core.BlankEntryFound{Members: core.FirstMembers(r.founders()), Term: 7})
+	r.drain()
+	r.fingerprint = r.core("b").Settings().Fingerprint
+	vote := r.askVote("a", "b", proto.VoteRequest{Term: 7, LastLogIndex: 1, LastLogTerm: 1, Transfer: true})
+	require.Equal(t, proto.RefusalVoted, vote.Refusal)
+}
+
 // W3: a wrong address leads the first candidate to a founder of another cluster, which refuses its
 // vote. That does not put its disk into the log, in the place of the one that never started.
 //

@@ -22,7 +22,7 @@ type reconfiguration struct {
 	asked              proto.Index         // counts the incarnation queries
 	announced          proto.Index         // the leader's configuration, according to its last heartbeat
 	ledSince           proto.Index         // the lowest of those since the start; the first may be lost with its leader
-	hasJoined          bool                // see [JoinEnded]
+	hasJoined          bool                // see [JoinChanged]
 	change             *changeWaiter       // nil: no caller waits
 	observations       []observation       // of members that callers wait for
 	handover           *handoverWaiter     // nil: no caller waits

@@ -57,7 +57,7 @@ func (NodeFailed) IsEvent()           {}
 func (*IntentAwaited) IsEvent()       {}
 func (IntentWaitCancelled) IsEvent()  {}
 func (JoinAsked) IsEvent()            {}
-func (JoinEnded) IsEvent()            {}
+func (JoinChanged) IsEvent()          {}
 func (LeaveRequested) IsEvent()       {}
 func (ObservationRequested) IsEvent() {}
 func (EntriesCompacted) IsEvent()     {}
@@ -174,8 +174,8 @@ func (d *Driver) handle(now time.Duration, event core.Event) {
 		d.handleDamageReplaced(now, e)
 	case JoinAsked:
 		d.handleJoinAsked(e)
-	case JoinEnded:
-		d.reconfiguration.hasJoined = true
+	case JoinChanged:
+		d.reconfiguration.hasJoined = e.IsOver
 	case AddressInUse:
 		d.addresses.RecordInUse(e.ID, e.Address)
 	case InitialMembersNamed:

@@ -26,7 +26,10 @@ type MembershipView struct {
 	Removals           core.Removals
 	FirstName          string // see [proto.Learned]
 
-	// This node knows no cluster. It waits to be added, or has a blank entry 1 and has got nothing from a leader.
+	HasCampaigned bool   // in the present term
+	Received      uint64 // grows while a leader sends entries or a snapshot
+
+	// This node knows no cluster. It waits to be added, or has a blank entry 1 and knows of no leader.
 	KnowsNone    bool
 	Survivors    []proto.NodeID // members of a cluster that it has seen, and that are not among its Peers
 	WasKnown     bool           // that cluster knows this node with another incarnation
@@ -44,6 +47,10 @@ func (d *Driver) MembershipView(now time.Duration) MembershipView {
 	s.IsCurrent = c.Role() == proto.Leader || s.Follows && d.reconfiguration.announced == c.Configuration().Index
 	s.LedSince, s.IsMissed = d.reconfiguration.ledSince, now < d.missedUntil
 	s.IsLeaving, s.HasLeft = s.Follows && c.HasBelonged() && !s.Counts, c.IsRemoved()
+	s.HasCampaigned, s.Received = c.VotedFor() == c.ID(), uint64(c.Log().Last())
+	if t := c.Incoming(); t != nil {
+		s.Received += t.Next()
+	}
 	for _, met := range c.Learned().KnownMembers {
 		if met.ID == c.ID() {
 			s.WasKnown = proto.IncarnationsDiffer(met.Incarnation, c.Settings().Incarnation)

@@ -81,7 +81,7 @@ func (p *admitMember) begin(m *StepContext) Action {
 	switch {
 	case m.KnowsNone:
 		answer := proto.JoinResponse{Fingerprint: cmp.Or(m.Header.Fingerprint, m.OfPeers()), Incarnation: m.Header.Incarnation,
-			HasListened: m.Now >= m.ListensUntil, IsWitness: m.Self.Witness, Term: m.Term}
+			HasListened: m.Now >= m.ListensUntil, IsWitness: m.Self.Witness, Term: m.Term, HasLost: m.HasCampaigned}
 		return Finish{proto.Result{Response: answer.Marshal()}, &proto.NotLeaderError{}}
 	case proto.NamesDiffer(p.joiner.Cluster, m.Cluster), (p.joiner.MayBeCopy || m.Configuration.CopiedAt > 0) && p.joiner.Cluster != m.Cluster:
 		return fail(fmt.Errorf("%w: %s is configured for cluster %q, and %s belongs to cluster %q",

@@ -27,6 +27,7 @@ type initialMembers struct {
 type peerAnswer struct {
 	incarnation  uint64 // 0 unless it knows no cluster, and would bootstrap the same
 	term         proto.Term
+	hasLost      bool // the election of that term
 	hasListened  bool
 	isWitness    bool
 	knowsCluster bool
@@ -59,7 +60,7 @@ func (f *initialMembers) record(id proto.NodeID, response proto.JoinResponse, er
 		err = fmt.Errorf("%s knows no cluster either, and cannot bootstrap one with this node: its Peers, its addresses or its Cluster differ", id)
 	}
 	if i := slices.Index(f.others, id); i >= 0 && f.fingerprint != [16]byte{} {
-		f.answers[i] = peerAnswer{incarnation: response.Incarnation, term: response.Term, hasListened: response.HasListened,
+		f.answers[i] = peerAnswer{incarnation: response.Incarnation, term: response.Term, hasLost: response.HasLost, hasListened: response.HasListened,
 			isWitness: response.IsWitness, knowsCluster: len(response.Members) > 0}
 		if err != nil {
 			f.answers[i].incarnation, f.answers[i].trouble = 0, proto.ErrorText(err)
@@ -113,6 +114,8 @@ func (p *joinCluster) beginAttempt(m *StepContext) Action {
 		return p.rest(m, m.ListensUntil-m.Now)
 	case slices.ContainsFunc(f.answers, func(a peerAnswer) bool { return !a.hasListened }):
 		return p.endAttempt(m, nil)
+	case f.mayHaveElected():
+		return p.endAttempt(m, errMayHaveElected)
 	case f.followsBlank():
 		m.emit(core.BlankEntryFound{Members: members, Term: f.latestTerm()})
 		return p.endAttempt(m, nil)

@@ -22,6 +22,8 @@ type bootstrapCluster struct {
 	giveUpAt    time.Duration // unless the caller has a deadline; 0 before the first step
 	mayHaveDone bool          // a commit was sent
 	lastError   error
+	refusal     error  // that ends the call unless this node heals; nil once a consent is asked for
+	received    uint64 // see [driver.MembershipView]
 
 	nameSearch *nameSearch // nil while this node belongs to no cluster, or to that of the attempt
 }
@@ -43,6 +45,9 @@ func (p *bootstrapCluster) Step(m *StepContext) Action {
 		}
 		fingerprint := cmp.Or(m.OfPeers(), core.Fingerprint(m.Cluster, m.Group, p.members))
 		p.attempt, p.giveUpAt = newFoundAttempt(m.Self.ID, fingerprint, p.members, absent), m.Now+10*m.ElectionTimeout
+	}
+	if m.Received != p.received { // a large snapshot takes its time
+		p.received, p.giveUpAt = m.Received, m.Now+10*m.ElectionTimeout
 	}
 	switch own := m.Header.Fingerprint; {
 	case own != p.attempt.fingerprint && own != [16]byte{}:
@@ -88,7 +93,7 @@ func (p *bootstrapCluster) end(m *StepContext, err error) Action {
 	if !errors.Is(err, proto.ErrOtherDisk) || !m.MayHaveLostDisk || m.Now >= p.giveUpAt {
 		return fail(err)
 	}
-	_, p.lastError = p.attempt.restart(err)
+	_, p.refusal = p.attempt.restart(err)
 	return m.pause(m.HeartbeatInterval)
 }
 
@@ -118,7 +123,7 @@ func (p *bootstrapCluster) confirmMember(m *StepContext) Action {
 	case isKnown:
 		return fail(fmt.Errorf("%w: this cluster exists, and its configuration of entry %d lists %s with another data directory: call EnsureMember on one of its members",
 			proto.ErrOtherDisk, m.Configuration.Index, m.Self.ID))
-	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt && !m.Follows: // a large snapshot takes its time
+	case m.Ended != nil, !p.hasDeadline && m.Now >= p.giveUpAt:
 		return fail(fmt.Errorf("%w: this cluster exists, and %s is not a member yet: %w", proto.ErrNotAccepted, m.Self.ID, cmp.Or(m.Ended, proto.ErrCannotFollow)))
 	default:
 		p.asked = ""
@@ -197,6 +202,9 @@ func (p *bootstrapCluster) check(m *StepContext) error {
 func (p *bootstrapCluster) call(m *StepContext) Action {
 	to, call := p.attempt.next()
 	m.emit(driver.InitialMembersNamed{Members: append(slices.Clip(p.members), to)})
+	if call.Step == proto.FoundConsent {
+		p.refusal = nil
+	}
 	p.asked, p.mayHaveDone = to.ID, p.mayHaveDone || call.Step == proto.FoundCommit
 	return m.askInitialMember(to.ID, call)
 }
@@ -212,8 +220,8 @@ func (m *StepContext) foundCall(id proto.NodeID, call proto.FoundCall) AskPeer {
 }
 
 func (p *bootstrapCluster) giveUp(cause error) Action {
-	if errors.Is(p.lastError, proto.ErrOtherDisk) {
-		return fail(p.lastError)
+	if p.refusal != nil {
+		return fail(fmt.Errorf("%w; then: %w", p.refusal, cause))
 	}
 	if p.lastError != nil {
 		cause = fmt.Errorf("%w; before that: %v", cause, p.lastError)

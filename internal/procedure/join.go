@@ -60,6 +60,7 @@ func newJoinCluster(s *Settings) *joinCluster {
 func (p *joinCluster) Step(m *StepContext) Action {
 	if p.warnAt == 0 {
 		p.warnAt = m.Now + 10*m.ElectionTimeout // the others may start a little later
+		m.emit(driver.JoinChanged{})
 	}
 	switch {
 	case m.Ended != nil:
@@ -84,7 +85,7 @@ func (p *joinCluster) decide(m *StepContext) Action {
 	f, isJoined := &p.initialMembers, m.Counts && p.isContentWith(m.Configuration.Slot(m.Self.ID))
 	switch {
 	case isJoined && m.IsSettled && m.IsCurrent, p.request.OnlyLooks && !isNew:
-		m.emit(driver.JoinEnded{})
+		m.emit(driver.JoinChanged{IsOver: true})
 		m.setBlockedReason("")
 		return Finish{}
 	case m.IsLeaving: // it stops with ErrRemoved, unless a later entry adds it again

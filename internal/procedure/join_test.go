@@ -31,10 +31,10 @@ func TestLearnerStopsAskingOnceItLacksNothing(t *testing.T) {
 			p.request.IsReturning = test.isReturning
 			if next := p.Step(m); test.ends {
 				require.Equal(t, Finish{}, next)
-				require.Equal(t, []core.Event{driver.JoinEnded{}}, m.Events)
+				require.Equal(t, []core.Event{driver.JoinChanged{}, driver.JoinChanged{IsOver: true}}, m.Events)
 			} else {
 				require.Equal(t, Pause{}, next)
-				require.Empty(t, m.Events)
+				require.Equal(t, []core.Event{driver.JoinChanged{}}, m.Events)
 			}
 		})
 	}

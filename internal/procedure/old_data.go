@@ -1,9 +1,11 @@
 package procedure
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -32,6 +34,14 @@ func (f *initialMembers) noteBlank(answer proto.InitialMember) bool {
 func (f *initialMembers) followsBlank() bool {
 	return f.beforeBlank != nil && slices.Equal(f.beforeBlank, f.answers)
 }
+
+// mayHaveElected reports whether the latest election among the blank members may have been won, because no candidate says otherwise.
+func (f *initialMembers) mayHaveElected() bool {
+	latest := f.latestTerm()
+	return latest > core.BootstrapTerm && !slices.ContainsFunc(f.answers, func(a peerAnswer) bool { return a.term == latest && a.hasLost })
+}
+
+var errMayHaveElected = errors.New("initial members of version 0.4.0 know of an election, so a cluster may exist: if none does, stop them, and for each " + proto.DiscardData)
 
 func (f *initialMembers) latestTerm() (latest proto.Term) {
 	for _, a := range f.answers {

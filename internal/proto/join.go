@@ -72,17 +72,24 @@ type JoinResponse struct {
 	HasListened bool // for a cluster that may exist, so it would consent to a bootstrap
 	IsWitness   bool
 	Term        Term // 0 unless it has the blank entry 1 of version 0.4.0
+	HasLost     bool // it has campaigned in that term
 }
 
 func (a *JoinResponse) fields(c *codec) {
 	c.fingerprint(&a.Fingerprint)
-	number(c, &a.Incarnation)
+	unconditional := a.Incarnation * BoolToUint(a.Term <= 1) // version 0.4.0 reads no term, and would begin in the first
+	number(c, &unconditional)
+	if c.reading {
+		a.Incarnation = unconditional
+	}
 	c.contacts(new([]Contact)) // the invitations of version 0.4.0
 	c.contacts(&a.Members)
 	c.optionalFields()
 	c.flag(&a.HasListened)
 	c.flag(&a.IsWitness)
 	number(c, &a.Term)
+	c.flag(&a.HasLost)
+	number(c, &a.Incarnation)
 }
 
 // Marshal returns the payload of the response.

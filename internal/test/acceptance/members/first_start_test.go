@@ -225,20 +225,64 @@ func TestFirstStartThatTheLastReleaseBeganIsCompleted(t *testing.T) {
 	})
 }
 
-// The others may have voted in that election before they lost their disks, so they begin in a later term.
-func TestFirstStartOfTheLastReleaseIsCompletedAfterALostElection(t *testing.T) {
+func TestFirstStartOfTheLastReleaseIsCompletedOnlyAfterALostElection(t *testing.T) {
 	fixture.PlainOnly(t, "it writes the storage of a plain node")
 	t.Parallel()
-	withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
-		config := c.Config("b")
-		begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
-		begun.HardState.Term = 7
-		_, err := config.Storage.Load()
-		require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
+	for _, candidate := range []raft.NodeID{"a", "b"} {
+		withAndWithoutJoin(t, 3, func(t *testing.T, c *fixture.Cluster) {
+			config := c.Config("b")
+			begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
+			begun.HardState.Term, begun.HardState.VotedFor = 7, candidate
+			_, err := config.Storage.Load()
+			require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
+			c.Start(c.IDs...)
+			if candidate == "a" {
+				time.Sleep(3 * convergeTime)
+				require.Zero(t, c.Status("a").LastIndex)
+				require.Zero(t, c.Status("c").LastIndex)
+				return
+			}
+			c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("b").Leader != "" })
+			c.AwaitRoles("a:voter b:voter c:voter")
+		})
+	}
+}
+
+func TestBlankMemberThatHasHeardALeaderBeginsNoSecondCluster(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, asNewConfig(3))
+		c.BeginBlank(c.IDs...)
+		c.DropEntriesTo("b")
+		c.Start("a", "c")
+		c.Propose(c.LeaderOf("a", "c"), "x")
+		c.Start("b")
+		time.Sleep(electionTimeout)
+		c.Kill("a", "c")
+		for _, id := range []raft.NodeID{"a", "c"} {
+			c.Members[id].Disk = fixture.NewDisk()
+			c.Start(id)
+		}
+		for range 2 {
+			time.Sleep(4 * convergeTime)
+			require.Zero(t, c.Status("a").LastIndex)
+			c.Restart("b")
+		}
+	})
+}
+
+func TestFoundGivesUpOnAWipedMemberThatGetsNoEntries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, asNewConfig(0))
 		c.Start(c.IDs...)
-		c.Eventually(3*convergeTime, "a leader", func() bool { return c.Status("b").Leader != "" })
-		require.Greater(t, c.Status("b").Term, raft.Term(8))
-		c.AwaitRoles("a:voter b:voter c:voter")
+		require.NoError(t, c.Found("abc"))
+		c.MakeLeader("a")
+		c.DropEntriesTo("c")
+		c.Wipe("c")
+		time.Sleep(convergeTime)
+		require.ErrorIs(t, <-c.FoundLater(t.Context(), "cab"), raft.ErrCannotFollow)
 	})
 }
 
