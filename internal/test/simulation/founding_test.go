@@ -116,11 +116,24 @@ func (s *simulation) emptyMisledFounders() {
 		return
 	}
 	for _, n := range s.nodes[:s.settings.nodes] {
-		if n.driver != nil && n.driver.IsNew() && slices.ContainsFunc(n.driver.Learned().KnownMembers, func(m proto.Contact) bool { return s.peers[m.ID] == "" }) {
+		if n.isMisled() {
 			n.eraseDisk()
 			n.joins = false
 			n.start()
 		}
 	}
 	s.world.After(electionTimeout, s.emptyMisledFounders)
+}
+
+// isMisled reports whether an initial member knows a member of the other cluster, or is in a term for which none of its own has campaigned.
+func (n *node) isMisled() bool {
+	if n.driver == nil {
+		return false
+	}
+	if n.driver.IsNew() {
+		return slices.ContainsFunc(n.driver.Learned().KnownMembers, func(m proto.Contact) bool { return n.simulation.peers[m.ID] == "" })
+	}
+	return n.driver.Term() > core.BootstrapTerm && !slices.ContainsFunc(n.nodes, func(own *node) bool {
+		return own.driver != nil && own.driver.Term() >= n.driver.Term() && own.driver.VotedFor() == own.id
+	})
 }
