@@ -25,6 +25,9 @@ const listenTime = 4 * electionTimeout
 
 func admitNone(context.Context, raft.JoinRequest) error { return errors.New("no") }
 
+// withoutHealing keeps a wiped member out. On a host it asks to be let in whatever its Config says.
+func withoutHealing(c *raft.Config) { c.Admit = admitNone }
+
 // asNewConfig gives all nodes what NewConfig returns for the first n of them.
 func asNewConfig(n int) fixture.Options {
 	options := fixture.WithSameConfig(n, nil)

@@ -30,7 +30,7 @@ func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
 	for _, list := range []string{"a", "ab"} {
 		for _, leader := range []raft.NodeID{"a", "x"} {
 			synctest.Test(t, func(t *testing.T) {
-				c, founders := outgrow(t, list, fixture.Options{})
+				c, founders := outgrow(t, list, fixture.Options{Configure: withoutHealing})
 				c.MakeLeader(leader)
 				time.Sleep(heartbeat / 2)
 				for _, id := range founders {

@@ -126,7 +126,7 @@ func TestConsentOutlastsARestart(t *testing.T) {
 func TestWipedFounderFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.WaitingNodes(t, 3, fixture.Options{}, "a", "b", "c")
+		c := fixture.WaitingNodes(t, 3, fixture.Options{Configure: withoutHealing}, "a", "b", "c")
 		require.NoError(t, c.Found("abc"))
 		c.Propose(c.Leader(), "kept")
 		c.Wipe("a")

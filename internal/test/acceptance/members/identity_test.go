@@ -284,7 +284,7 @@ func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 func TestLearnerWithAnotherDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
+		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: withoutHealing})
 		c.Leader()
 		c.Join("b")
 		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
