@@ -105,12 +105,11 @@ func calledFound(w *world) {
 	w.work()
 }
 
-// leftBehind begins when two founders have committed an entry, and the third has heard of no election.
+// leftBehind begins when two founders have committed an entry, and the third has only consented.
 func leftBehind(w *world) {
 	created(w)
-	c := w.machine("c")
-	w.advanceUntil(func() bool { d, runs := c.driver(); return runs && d.Last() > 0 })
-	c.isIsolated = true
+	w.advanceUntil(func() bool { d, runs := w.machine("a").driver(); return runs && d.Last() > 0 })
+	w.machine("c").isIsolated = true
 	w.advanceUntil(func() bool { return w.haveCommitted(2) })
 }
 
