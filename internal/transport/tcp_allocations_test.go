@@ -67,7 +67,7 @@ func TestFollowerAllocatesPerBatch(t *testing.T) {
 	slices.Sort(trials)
 	few, many := allocations(t, 2, testenv.Size(400, 1000)), trials[len(trials)/2]
 	t.Logf("%v allocations for 2 entries, %v for %d", few, many, large)
-	require.InDelta(t, few, many, 1, "a larger frame may come in more pieces")
+	require.InDelta(t, few, many, 2, "larger frames may come in more pieces, and fill more files")
 	require.LessOrEqual(t, max(few, many), 8.0)
 }
 

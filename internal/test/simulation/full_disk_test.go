@@ -49,7 +49,7 @@ func startFillingDisks(s *simulation) {
 // readWhileFull asks a node that may have no space for the committed entries.
 func (n *node) readWhileFull() {
 	if n.driver != nil && !n.faultsOver {
-		n.readRegister(-1, fmt.Sprintf("%s.%d get k0", n.id, n.world.Events()), proto.ReadOptions{}, clientTimeout, func() {})
+		n.readRegister(-1, fmt.Sprintf("%s.%d get k0", n.id, n.world.Events()), proto.ReadOptions{Level: n.settings.levels[0]}, clientTimeout, func() {})
 	}
 }
 
