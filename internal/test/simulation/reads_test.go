@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,11 +48,25 @@ func (n *node) committedBefore(shown time.Duration) proto.Index {
 	return n.commits[at-1].index
 }
 
+// beginView does what raft.Node.View does before its read, and returns what it does afterwards.
+func (n *node) beginView() func() {
+	gate, machine, state := &n.replica.Gate, n.machine, n.machine.store
+	since, _ := gate.Epoch()
+	return func() {
+		_, _ = gate.Pass(context.Background(), since, func(context.Context) error { // a reader that does not pass starts over
+			if machine.store != state || machine.isPartial {
+				n.judge.Failf("a view sees no other state than its read", "that of %s was replaced", n.id)
+			}
+			return nil
+		})
+	}
+}
+
 // readRegister has a client read a register, and calls back when that has ended.
 func (n *node) readRegister(client int, command string, options proto.ReadOptions, timeout time.Duration, ended func()) {
 	r := pendingRead{node: n, options: options, core: n.driver, round: n.driver.Round(), sees: n.mustSee(options)}
 	op := n.oracle.BeginRead(client, n.number, n.world.Now(), command, r.isWeak())
-	isWitness := n.isWitness
+	isWitness, view := n.isWitness, n.beginView()
 	n.read(options, timeout, func(index proto.Index, err error) {
 		n.checkServed(isWitness, "a read", err)
 		n.checkAnswered(op, err)
@@ -60,6 +75,7 @@ func (n *node) readRegister(client int, command string, options proto.ReadOption
 		case err == nil:
 			op.Outcome, op.Index, op.Response = sim.Done, uint64(index), n.machine.store.Apply(command)
 			r.check(command, index)
+			view()
 		case err == errTimeout:
 			n.world.Count("reads given up")
 		case errors.Is(err, proto.ErrNotAccepted):
