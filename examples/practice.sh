@@ -43,23 +43,30 @@ stop() {
 start_node() {
 	local join=-join=a=127.0.0.1:5001,b=127.0.0.1:5002,c=127.0.0.1:5003
 	[ "${peers:-}" != none ] || join=-join
-	launch "$1" kv_store -id "$1" -raft "$2" -http "$3" -data "$practice/$1.raft" -allow-restore "$join"
+	launch "$1" "$3" kv_store -id "$1" -raft "$2" -http "$3" -data "$practice/$1.raft" -allow-restore "$join"
 }
 
 # With groups=1000, the store has that many groups.
 start_host() {
-	launch "$1" sharded_kv -id "$1" -raft "$2" -http "$3" -dir "$practice/$1.raft" -groups "${groups:-64}" \
+	launch "$1" "$3" sharded_kv -id "$1" -raft "$2" -http "$3" -dir "$practice/$1.raft" -groups "${groups:-64}" \
 		-allow-restore -allow-delete -founders host1=127.0.0.1:7101,host2=127.0.0.1:7102,host3=127.0.0.1:7103
 }
 
-# launch NAME COMMAND... runs a command in the background, with its output in NAME.log.
+# launch NAME ADDRESS COMMAND... runs a command in the background, with its output in NAME.log. It waits up to 5 s until that
+# listens at the address, or has ended.
 launch() {
 	if pid_of "$1" >/dev/null; then
 		echo "start: $1 is already running" >&2
 		return 1
 	fi
-	"${@:2}" </dev/null >>"$practice/$1.log" 2>&1 &
+	"${@:3}" </dev/null >>"$practice/$1.log" 2>&1 &
 	echo $! >"$practice/$1.pid"
+	for _ in {1..100}; do
+		if (: <>"/dev/tcp/${2/://}") 2>/dev/null || ! pid_of "$1" >/dev/null; then
+			break
+		fi
+		sleep 0.05
+	done
 }
 
 # pid_of NAME fails unless that process is a running job of this shell.
