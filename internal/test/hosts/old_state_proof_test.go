@@ -522,10 +522,7 @@ func TestLaterPlanGivesAStateUpToTheRecoveredGroup(t *testing.T) {
 // c has lost its directory and kept its database. Its own, living group moves the replica to d.
 func TestOwnGroupRemovesAReplicaBesideItsState(t *testing.T) {
 	t.Parallel()
-	refuses := func(c *raft.HostConfig) {
-		c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
-	}
-	for name, configure := range map[string]func(*raft.HostConfig){"without Admit": nil, "Admit refuses": refuses} {
+	for name, configure := range map[string]func(*raft.HostConfig){"without Admit": nil, "Admit refuses": admitNone} {
 		t.Run(name, func(t *testing.T) {
 			withLedgers(t, 4, configure, func(t *testing.T, l *ledgers) {
 				l.begin(1, abc...)

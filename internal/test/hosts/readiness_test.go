@@ -274,7 +274,7 @@ func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
 
 func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+	inBubble(t, 3, options{configure: admitNone}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
 		f.network.Isolate("c")
 		f.wipe("c")
