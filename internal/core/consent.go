@@ -75,7 +75,7 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 	if err := call.Unmarshal(r.Payload); err != nil || !c.IsNew() {
 		return proto.FoundCall{Step: proto.FoundAsk}, false, err
 	}
-	if decider, _ := c.learned.Consent.Decider(); call.Step == proto.FoundCommit && decider.ID == id && call.Consent.Attempt == c.learned.Consent.Attempt {
+	if call.Step == proto.FoundCommit && call.Consent.Attempt == c.learned.Consent.Attempt && c.decidesAttempt() {
 		call.Consent = c.learned.Consent
 	} else if call.Step != proto.FoundAsk && call.Step != proto.FoundConsent {
 		return call, false, nil
@@ -114,6 +114,12 @@ func (c *Core) checkFoundCall(now time.Duration, r *proto.ForwardRequest) (call 
 		call.Step = proto.FoundAsk
 	}
 	return call, isFirst, nil
+}
+
+// decidesAttempt reports whether this node is the first member of the attempt that it has consented to.
+func (c *Core) decidesAttempt() bool {
+	decider, _ := c.learned.Consent.Decider()
+	return decider.ID == c.settings.ID
 }
 
 // MayGetHeartbeatSoon reports whether a node that is not an initial member may belong to a cluster that has
