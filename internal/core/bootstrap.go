@@ -43,16 +43,16 @@ func (c *Core) IsNew() bool {
 	return c.settings.Fingerprint == [16]byte{} && c.configuration.Index == 0 && c.currentTerm == 0
 }
 
-// ListenTimeouts is for how many election timeouts after its start a new node takes part in no bootstrap. It may have lost the disk
+// listenTimeouts is for how many election timeouts after its start a new node takes part in no bootstrap. It may have lost the disk
 // with which it has belonged to a cluster. Within three that cluster elects a leader, which then contacts it.
-const ListenTimeouts = 4
+const listenTimeouts = 4
 
 // ListensUntil returns the end of that time.
 func (c *Core) ListensUntil() time.Duration {
 	if c.conditions.HasListened {
 		return 0
 	}
-	return c.startedAt + ListenTimeouts*c.settings.ElectionTimeout
+	return c.startedAt + listenTimeouts*c.settings.ElectionTimeout
 }
 
 // FirstTurnGiven makes an initial member that has just got entry 1 campaign before the others. They keep their election waits, so
@@ -72,6 +72,7 @@ func (c *Core) MayForgetCluster() bool { return c.bootstrapped > c.durableChange
 
 // beginLog gives a new node its cluster and its first entry.
 func (c *Core) beginLog(now time.Duration, fingerprint [16]byte, first proto.Entries) {
+	c.learned.KnownMembers = nil // all of them are initial members, and have said that they know no cluster
 	c.enterCluster(fingerprint)
 	c.becomeFollower(now, BootstrapTerm, "")
 	if c.log.ReplaceFrom(first) != nil || c.adoptFrom(first) != nil {

@@ -141,6 +141,7 @@ func (c *Core) followLeader(now time.Duration, term proto.Term, h *proto.Header,
 		c.becomeFollower(now, term, from)
 	}
 	c.noteAdded(h.Disk)
+	c.recordFirstLeader(from)
 	c.leaderAddress, c.leaderIncarnation, c.deadlock, c.claimed = address, h.Incarnation, "", nil
 	c.leaderContact, c.followedTerm = now, term
 	c.failover.end()

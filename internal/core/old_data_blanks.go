@@ -68,10 +68,20 @@ func (c *Core) mayWaitToBeAdded() bool {
 	return (!c.joined || c.isUndecided) && c.IsLoneInitialMember() && c.log.Last() == BootstrapIndex && c.role != proto.Candidate
 }
 
-// AwaitsFirstLeader reports whether this node is an initial member that has got no entry from a leader, and has heard
-// none since its start.
-func (c *Core) AwaitsFirstLeader() bool {
-	return c.IsLoneInitialMember() && !c.isUndecided && c.log.Last() == BootstrapIndex && !c.HasLeaderContact()
+// isBlank reports whether this node is an initial member that has got no entry from a leader.
+func (c *Core) isBlank() bool {
+	return c.log.Last() == BootstrapIndex && c.IsLoneInitialMember() && !c.isUndecided
+}
+
+// AwaitsFirstLeader reports whether this node is blank, and has never heard a leader.
+func (c *Core) AwaitsFirstLeader() bool { return c.isBlank() && c.learned.KnownMembers == nil }
+
+// recordFirstLeader makes a blank node remember that its cluster exists. Its log does not say so.
+func (c *Core) recordFirstLeader(id proto.NodeID) {
+	if c.AwaitsFirstLeader() {
+		c.learned.KnownMembers = []proto.Contact{{ID: id}}
+		c.NoteChange()
+	}
 }
 
 // suspendBootstrap keeps an initial member from voting and campaigning, because a leader has sent entries to another incarnation

@@ -40,7 +40,7 @@ func (c *Core) stopIfListed(peer proto.NodeID, members []proto.Contact) {
 // forgetLearned drops the learned facts that the log has superseded.
 func (c *Core) forgetLearned() {
 	l := &c.learned
-	if l.KnownMembers != nil && c.configuration.Index > 0 {
+	if l.KnownMembers != nil && c.configuration.Index > 0 && !c.isBlank() {
 		l.KnownMembers = nil
 		c.NoteChange()
 	}

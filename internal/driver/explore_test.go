@@ -742,7 +742,7 @@ const (
 	newLeader = `timeout a; write a; vote a b; write b; vote a c; write c;
 		voted b a; write a; lose vote`
 	// allNamed has the log of a new cluster name the disks of its three members, and all have it.
-	allNamed = `timeout a; write a; vote a b; write b; vote a c; write c; voted b a; write a; heartbeat a c; heard c a; write a; lose vote;
+	allNamed = `timeout a; write a; vote a b; write b; vote a c; write c; voted b a; write a; heartbeat a c; write c; heard c a; write a; lose vote;
 		append a b; write b; appended b a; append a c; write c; appended c a;
 		append a b; write b; append a c; write c; appended b a; appended c a; lose heartbeat`
 	// twoHaveIt has a command committed that c lacks, which campaigns.

@@ -9,7 +9,7 @@ import (
 // Learned is what a node has found out by itself and must not forget in a restart. It is kept in
 // HardState.Learned. Its slices never change.
 type Learned struct {
-	KnownMembers []Contact // members of a cluster that this incarnation knew of before it belonged to one
+	KnownMembers []Contact // members of a cluster that this incarnation knew of before it got entries from one
 
 	LastUse       NameAndAddress
 	FormerCluster FormerCluster

@@ -275,6 +275,36 @@ func TestBlankMemberThatHasHeardALeaderBeginsNoSecondCluster(t *testing.T) {
 	})
 }
 
+// Its own vote says that it has lost that election, but it has heard the winner.
+func TestBlankCandidateRemembersTheWinnerInARestart(t *testing.T) {
+	fixture.PlainOnly(t, "it writes the storage of a plain node")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.NewCluster(t, 3, asNewConfig(3))
+		c.BeginBlank("a", "c")
+		c.DropEntriesTo("b")
+		c.Start("a", "c")
+		leader := c.LeaderOf("a", "c")
+		c.Propose(leader, "x")
+		config := c.Config("b")
+		begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
+		begun.HardState.Term, begun.HardState.VotedFor = c.Status(leader).Term, "b"
+		_, err := config.Storage.Load()
+		require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
+		c.Start("b")
+		c.Eventually(electionTimeout, "b to follow", func() bool { return c.Status("b").Leader == leader })
+		c.Kill("a", "c")
+		c.Restart("b")
+		for _, id := range []raft.NodeID{"a", "c"} {
+			c.Members[id].Disk = fixture.NewDisk()
+			c.Start(id)
+		}
+		time.Sleep(4 * convergeTime)
+		require.Zero(t, c.Status("a").LastIndex)
+		require.Zero(t, c.Status("c").LastIndex)
+	})
+}
+
 func TestFoundGivesUpOnAWipedMemberThatGetsNoEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
