@@ -128,7 +128,11 @@ func (a *foundAttempt) afterConsent(answer proto.InitialMember) (foundProgress, 
 	if a.at == 0 && held.Members == a.consent.Members && held.Fingerprint == a.fingerprint {
 		a.consent = held
 	}
-	switch first, _ := held.Decider(); {
+	first := a.members[0]
+	if held != a.consent {
+		first, _ = held.Decider()
+	}
+	switch {
 	case answer.Incarnation != a.incarnations[a.at].Incarnation || first.ID == "":
 		return a.restart(fmt.Errorf("%s has lost its data", a.members[a.at].ID))
 	case answer.IsBound && !a.consent.Covers(held):
