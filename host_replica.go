@@ -14,7 +14,7 @@ import (
 )
 
 // openReplica has the application open a replica, and returns the inside of its Node.
-func (h *Host) openReplica(t *host.Tenant, peers map[NodeID]string, newEngine engine.NodeMaker) (*engine.Node, error) {
+func (h *Host) openReplica(t *host.Tenant, peers map[NodeID]string, ask host.AskFunc, newEngine engine.NodeMaker) (*engine.Node, error) {
 	var sm StateMachine
 	var config Config
 	var admit latestAdmit
@@ -25,7 +25,7 @@ func (h *Host) openReplica(t *host.Tenant, peers map[NodeID]string, newEngine en
 		}
 		admit.follow(&config)
 		return funcsOf(sm, config.ApplyErrors), nil
-	})
+	}, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (l *latestAdmit) follow(config *Config) {
 
 // groupConfig returns the Config that Open gets for a replica.
 func (c *HostConfig) groupConfig(peers map[NodeID]string) Config {
-	config := c.Config.clone()
+	config := c.Config
 	config.Peers, config.Storage, config.RequireExisting = peers, nil, false
 	return config.withDefaults()
 }

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"maps"
 	"sync"
 	"time"
 
@@ -84,9 +83,7 @@ func (h *hostedHome) open() (*Node, error) {
 	if err := h.tenant.CheckActive(); err != nil {
 		return nil, err
 	}
-	peers := h.tenant.Peers()
-	h.askInitialMembers(peers)
-	return h.host.open(h.tenant, peers, h.newNode)
+	return h.host.open(h.tenant, h.tenant.Peers(), h.askInitialMembers, h.newNode)
 }
 
 func (h *hostedHome) newNode(parts Parts, t *transport.Transport) *Node {
@@ -97,23 +94,22 @@ func (h *hostedHome) newNode(parts Parts, t *transport.Transport) *Node {
 	return n
 }
 
-// askInitialMembers makes the calls of [host.Tenant.Questions].
-func (h *hostedHome) askInitialMembers(peers map[proto.NodeID]string) {
+// askInitialMembers is a [host.AskFunc].
+func (h *hostedHome) askInitialMembers() []error {
 	questions := h.tenant.Questions()
 	if len(questions) == 0 {
-		return
+		return nil
 	}
-	h.setPeers(maps.Clone(peers))
+	h.setPeers(h.tenant.Peers())
 	ctx, cancel := context.WithTimeout(h.host.ctx, h.host.settings.HeartbeatInterval)
 	defer cancel()
 	var calls sync.WaitGroup
-	for _, request := range questions {
-		calls.Go(func() {
-			_, err := h.host.transport.Call(ctx, request.To, request)
-			h.tenant.NoteAnswer(err)
-		})
+	answers := make([]error, len(questions))
+	for i, request := range questions {
+		calls.Go(func() { _, answers[i] = h.host.transport.Call(ctx, request.To, request) })
 	}
 	calls.Wait()
+	return answers
 }
 
 // patience is how long the start of a host waits for a replica that gets no further.

@@ -54,7 +54,7 @@ type Host struct {
 }
 
 // OpenFunc makes the node of a tenant with newNode. peers are those of [host.Tenant.Peers].
-type OpenFunc func(t *host.Tenant, peers map[proto.NodeID]string, newNode NodeMaker) (*Node, error)
+type OpenFunc func(t *host.Tenant, peers map[proto.NodeID]string, ask host.AskFunc, newNode NodeMaker) (*Node, error)
 
 // NewHost returns a host that owns t.
 func NewHost(s Settings, sharing host.Settings, t *transport.Transport, open OpenFunc) *Host {

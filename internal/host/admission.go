@@ -21,6 +21,9 @@ import (
 // OpenFunc calls HostConfig.Open.
 type OpenFunc func(isNew bool) (replica.MachineFuncs, error)
 
+// AskFunc makes the calls of [Tenant.Questions], and returns their errors. Most replicas need no answer, and never call it.
+type AskFunc func() []error
+
 // origin says what has started the run of a tenant.
 type origin uint8
 
@@ -33,8 +36,8 @@ const (
 
 // OpenMachine has the application open the state machine, and returns what the replica is to start with. It may block,
 // and may call open twice. Or the replica makes the second call later.
-func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
-	if err := t.checkNotEnded(); err != nil {
+func (t *Tenant) OpenMachine(open OpenFunc, ask AskFunc) (replica.MachineFuncs, error) {
+	if err := t.checkNotEnded(ask); err != nil {
 		return replica.MachineFuncs{}, err
 	}
 	isNew := t.IsNew()
@@ -58,7 +61,7 @@ func (t *Tenant) OpenMachine(open OpenFunc) (replica.MachineFuncs, error) {
 		return m, nil
 	case kept == 0 && isNew && t.origin != byCall: // the caller may keep the state machine that it finds
 		return t.openEmpty(open)
-	case kept > 0 && t.isUnknownToOthers():
+	case kept > 0 && t.isUnknownToOthers(ask):
 		return m, fmt.Errorf("%w: host %s does not bootstrap group %d, because %s", proto.ErrOtherDisk, t.host.settings.ID, t.Group, proto.StateWithoutLog(kept))
 	case kept > max(t.label.guarded, 1) && t.label.givenUp() != proto.AnyState: // entry 1 is no command
 		return m, fmt.Errorf("%w: group %d may lack a state that host %s has found after it had joined: %s", proto.ErrOtherDisk, t.Group, t.host.settings.ID, proto.StateWithoutLog(kept))
@@ -114,14 +117,14 @@ func (o *Offline) CheckState() error {
 
 // isUnknownToOthers reports whether the replica is an initial member that nobody can be expected to admit. Either all other initial
 // members say that they do not know the group, or it has none, and the host has listened for the group in vain.
-func (t *Tenant) isUnknownToOthers() bool {
+func (t *Tenant) isUnknownToOthers(ask AskFunc) bool {
 	if !t.isInitialMember() {
 		return false
 	}
-	h, others := t.host, len(t.label.peers)-1
+	h, others, denials := t.host, len(t.label.peers)-1, countMatches(ask(), proto.ErrOtherDisk)
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	return h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && t.denials == others && (others > 0 || t.isAddition)
+	return h.missed[t.Group] == 0 && h.heldBy[t.Group] == nil && denials == others && (others > 0 || t.isAddition)
 }
 
 // isInitialMember reports whether Create has begun a replica that may bootstrap its group.
@@ -147,12 +150,11 @@ func (t *Tenant) Questions() (calls []*proto.ForwardRequest) {
 	return calls
 }
 
-// NoteAnswer records the outcome of one of the Questions.
-func (t *Tenant) NoteAnswer(err error) {
-	t.host.mu.Lock()
-	defer t.host.mu.Unlock()
-	t.denials += int(proto.BoolToUint(errors.Is(err, proto.ErrOtherDisk)))
-	t.lacking += int(proto.BoolToUint(errors.Is(err, proto.ErrUnknownMember)))
+func countMatches(answers []error, target error) (count int) {
+	for _, err := range answers {
+		count += int(proto.BoolToUint(errors.Is(err, target)))
+	}
+	return count
 }
 
 // followsDeletion reports whether Create has begun a replica as an initial member, although the host has deleted one.
@@ -162,12 +164,12 @@ func (t *Tenant) followsDeletion() bool {
 }
 
 // checkNotEnded returns an error if the replica would wait for ever, because no peer can admit it, and it bootstraps nothing.
-func (t *Tenant) checkNotEnded() error {
-	h := t.host
-	isAgain, others := t.followsDeletion(), len(t.label.peers)-1
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	if !isAgain || t.lacking < min(1, others) || t.lacking+t.denials < others {
+func (t *Tenant) checkNotEnded(ask AskFunc) error {
+	if !t.followsDeletion() {
+		return nil
+	}
+	h, others, answers := t.host, len(t.label.peers)-1, ask()
+	if lacking := countMatches(answers, proto.ErrUnknownMember); lacking < min(1, others) || lacking+countMatches(answers, proto.ErrOtherDisk) < others {
 		return nil
 	}
 	return fmt.Errorf("%w: group %d has ended, or has moved to other hosts: host %s has deleted its replica, and none of %v has its entries; "+

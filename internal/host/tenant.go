@@ -19,7 +19,6 @@ import (
 //
 //	CheckActive   first, and nothing but End after an error
 //	Peers         for its settings
-//	Questions     and NoteAnswer for each
 //	OpenMachine   to have the application open it
 //	Configure     to make the replica
 //	OpenStorage   for each of its disks
@@ -43,8 +42,6 @@ type Tenant struct {
 	replica *replica.Replica // immutable once it is set
 	held    heldRequest      // that has opened it
 	err     error            // why it has ended
-	denials int              // other initial members that know nothing of the group
-	lacking int              // those that know of it, and have none of its entries
 
 	save         save
 	unsavedLabel []byte                  // goes into the log with the first state

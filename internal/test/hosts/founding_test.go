@@ -27,6 +27,17 @@ func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
 	}
 }
 
+// Only a replica with an old state, or after a deletion, needs to know what the others have.
+func TestCreateOfANewGroupWaitsForNoPeer(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		f.network.Isolate("a")
+		began := time.Now()
+		f.create("a", 1, abc...)
+		require.Zero(t, time.Since(began))
+	})
+}
+
 // requireFoundersWait requires that a new group begins only after the whole wait of its founders.
 func (f *fleet) requireFoundersWait(group raft.GroupID, founders ...raft.NodeID) {
 	f.t.Helper()

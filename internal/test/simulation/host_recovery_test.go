@@ -84,7 +84,7 @@ func (n *node) startRecovered() {
 	kept := n.recordLoss(n, host.GroupPath(hostDir, fmt.Sprint(n.group)))
 	n.host.start()
 	if n.tenant != nil {
-		n.runTenant()
+		n.runTenant(nil)
 	}
 	if n.driver == nil {
 		n.judge.Failf("recovery", "the recovered replica on %s does not start", n.id)

@@ -41,35 +41,34 @@ type tenancy struct {
 
 var errNotOpened = errors.New("the application refuses")
 
-// askInitialMembers makes the calls that precede Open, and then opens the tenant.
+// askFounders opens the tenant. Nothing may block here, so it gets the answers first, whether or not the tenant will ask for them.
 func (n *node) askFounders(t *host.Tenant) {
 	m, process, questions := n.host, n.host.process, t.Questions()
 	if n.tenant != t || len(questions) == 0 {
-		n.openTenant(t, false)
+		n.openTenant(t, nil, false)
 		return
 	}
 	n.updatePeers(t.Peers())
-	open := len(questions)
+	var answers []error
 	for _, request := range questions {
 		n.callPeer(request, heartbeatInterval, func(_ *proto.ForwardResponse, err error) {
 			if m.process != process || m.shared == nil {
 				return
 			}
-			t.NoteAnswer(err)
-			if open--; open == 0 {
+			if answers = append(answers, err); len(answers) == len(questions) {
 				n.world.Count("founders that asked before Open")
-				n.openTenant(t, false)
+				n.openTenant(t, answers, false)
 			}
 		})
 	}
 }
 
 // openTenant does what HostConfig.Open does, which may take long or refuse, and runs the replica.
-func (n *node) openTenant(t *host.Tenant, isLate bool) {
+func (n *node) openTenant(t *host.Tenant, answers []error, isLate bool) {
 	switch m := n.host; {
 	case n.tenant != t || n.replica != nil: // an operator has not waited
 	case n.world.Now() < m.opensFrom, n.isProof() && n.world.Now() < m.olderCopy.opensFrom:
-		m.later(m.upTo(heartbeatInterval), func() { n.openTenant(t, true) })
+		m.later(m.upTo(heartbeatInterval), func() { n.openTenant(t, answers, true) })
 	case m.refusesOpen && !n.faultsOver, m.unopened == n, m.olderCopy != nil && t.IsNew(): // so that exactly the copied replicas are outdated
 		n.world.Count("replicas that Open refused")
 		n.refuseTenant(errNotOpened)
@@ -77,18 +76,18 @@ func (n *node) openTenant(t *host.Tenant, isLate bool) {
 		if isLate {
 			n.world.Count("replicas that were slow to open")
 		}
-		n.runTenant()
+		n.runTenant(answers)
 	}
 }
 
 // runTenant opens the state machine, and runs the replica.
-func (n *node) runTenant() {
+func (n *node) runTenant(answers []error) {
 	t := n.tenant
 	if err := t.CheckActive(); err != nil {
 		n.judge.Failf("an adoption can be repeated", "%v", err)
 	}
 	n.process++
-	machine, err := t.OpenMachine(n.openMachine)
+	machine, err := t.OpenMachine(n.openMachine, func() []error { return answers })
 	missesSurvivor := errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 // in its Peers
 	if missesSurvivor || errors.Is(err, errNotOpened) || n.refusesToBeginAnew(err) {
 		n.refuseTenant(err)
