@@ -40,29 +40,29 @@ func sharingAround(name string) sharing {
 // sharingOfDataDir returns that of the data directory around dir, as far as dir grants it too. Version 0.4.0 has made its
 // subdirectories with 0755, down to groups/N/snapshots, so the operator's choice shows only above them.
 func sharingOfDataDir(dir string, granted fs.FileMode) sharing {
-	for depth := 0; granted != 0 && depth < 3 && filepath.Dir(dir) != dir; depth++ {
-		dir = filepath.Dir(dir)
-		lock := filepath.Join(dir, LockName)
-		if _, err := os.Lstat(lock); err == nil {
-			s := sharingAround(lock)
-			s.mode &= granted
-			return s
-		}
+	if granted == 0 {
+		return sharing{}
 	}
-	return sharing{}
+	dataDir := lockedDirAbove(dir)
+	if dataDir == "" {
+		return sharing{}
+	}
+	s := sharingAround(filepath.Join(dataDir, LockName))
+	s.mode &= granted
+	return s
 }
 
-// isInLockedDir reports whether this process has locked a directory above a name, as it does with its data directories.
-func isInLockedDir(name string) bool {
+// lockedDirAbove returns the nearest directory above a name that this process has locked, as it does with its data directories, or "".
+func lockedDirAbove(name string) string {
 	for dir := filepath.Dir(name); dir != name; name, dir = dir, filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		for _, locked := range lockedDirs.Range {
 			if err == nil && os.SameFile(info, locked.(fs.FileInfo)) {
-				return true
+				return dir
 			}
 		}
 	}
-	return false
+	return ""
 }
 
 // setAccess applies the rule to a file that was just created, or that an earlier release has left open to others. The log
@@ -91,7 +91,7 @@ func setAccess(file *os.File, isNew bool) {
 // makeDir creates one directory.
 func makeDir(dir string) error {
 	s := sharingAround(dir)
-	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && !isInLockedDir(dir) {
+	if s.mode != 0 && s.mode&fs.ModeSetgid == 0 && lockedDirAbove(dir) == "" {
 		s = sharing{}
 	}
 	if s.mode&fs.ModeSetgid != 0 && !isInGroup(s.group) { // it inherits the group, and a chmod would clear the bit that passes that on

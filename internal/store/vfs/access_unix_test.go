@@ -137,7 +137,26 @@ func TestGroupKeepsAccessBelowTheSubdirectoriesOfAnEarlierRelease(t *testing.T) 
 		}
 		require.Equal(t, fs.FileMode(0o600), create("outside a data directory"))
 		lock, err := OS().Lock(root)
-		require.NoError(t, errors.Join(err, lock.Close()))
+		require.NoError(t, err)
 		require.Equal(t, want, create("snapshot"), given)
+		require.NoError(t, lock.Close())
 	}
+}
+
+func TestLockOfAnotherProgramSharesNoFile(t *testing.T) {
+	root := t.TempDir()
+	data := filepath.Join(root, "data")
+	require.NoError(t, os.Mkdir(data, 0o700))
+	require.NoError(t, os.Chmod(data, 0o755))
+	require.NoError(t, os.Chmod(root, 0o775))
+	require.NoError(t, os.WriteFile(filepath.Join(root, LockName), nil, 0o600))
+	lock, err := OS().Lock(data)
+	require.NoError(t, err)
+	defer lock.Close()
+	file, err := OS().Create(filepath.Join(data, "log"))
+	require.NoError(t, err)
+	require.NoError(t, file.Close())
+	info, err := os.Stat(filepath.Join(data, "log"))
+	require.NoError(t, err)
+	require.Equal(t, fs.FileMode(0o600), info.Mode())
 }
