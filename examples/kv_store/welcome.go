@@ -22,9 +22,9 @@ func printWelcome(ctx context.Context, o options, node *raft.Node, stdout io.Wri
 		fmt.Fprintf(&b, "This is node %s. If it is in no cluster yet it waits until one adds it:\n\n  curl -L -X POST 'http://%s/members?%s'\n",
 			m.id, o.members[0].http, m.query())
 	case len(o.local) < len(o.members):
-		fmt.Fprintf(&b, "This is node %s; %d of the %d nodes must run for it to serve. One that is killed and\n",
-			o.local[0].id, len(o.members)/2+1, len(o.members))
-		fmt.Fprintln(&b, "started again comes back with its data, and catches up.")
+		fmt.Fprintf(&b, "This is node %s. The first start needs all %d nodes; after that, %d are enough.\n",
+			o.local[0].id, len(o.members), len(o.members)/2+1)
+		fmt.Fprintln(&b, "One that is killed and started again comes back with its data, and catches up.")
 	}
 	if o.witness {
 		fmt.Fprintln(&b, "It is a witness: it keeps no keys and values, and redirects reads too. Add -L to each curl.")
