@@ -14,7 +14,7 @@ import (
 func TestEnsureMemberOfAStoppedWipedMemberCannotFollow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
+		c := fixture.StartFilled(t, 3, fixture.Options{Configure: withoutHealing, Ended: fixture.MayLoseDisk})
 		c.Wipe("c")
 		time.Sleep(2 * electionTimeout) // the leader learns of the new disk
 		c.Kill("c")
