@@ -133,6 +133,9 @@ func (c *Core) askForVotes(request proto.VoteRequest, p promise) {
 // handleVoteRequest answers a RequestVote or a pre-vote (§3.4, §3.6.1, §9.6).
 func (c *Core) handleVoteRequest(now time.Duration, r *proto.VoteRequest, respond proto.Responder) {
 	c.postponeStop(now)
+	if r.LastLogIndex > BootstrapIndex {
+		c.recordFirstLeader(r.From)
+	}
 	if !c.delayEarlyVote(now, r, respond) {
 		c.decideVote(now, r, respond)
 	}
@@ -237,6 +240,9 @@ func (c *Core) answerVote(respond proto.Responder, response *proto.VoteResponse)
 // or pre-election do not count.
 func (c *Core) handleVoteResponse(now time.Duration, asked *proto.VoteRequest, e *ResponseReceived) {
 	response, _ := e.Response.(*proto.VoteResponse)
+	if response != nil && (response.Leader != "" || response.Refusal == proto.RefusalLongerLog) {
+		c.recordFirstLeader(e.From)
+	}
 	if response != nil && response.Term > c.currentTerm {
 		if _, member := c.configuration.Member(e.From); !member {
 			return // a late answer of a removed member

@@ -73,13 +73,14 @@ func (c *Core) isBlank() bool {
 	return c.log.Last() == BootstrapIndex && c.IsLoneInitialMember() && !c.isUndecided
 }
 
-// AwaitsFirstLeader reports whether this node is blank, and has never heard a leader.
+// AwaitsFirstLeader reports whether this node is blank, and has never heard of a leader.
 func (c *Core) AwaitsFirstLeader() bool { return c.isBlank() && c.learned.KnownMembers == nil }
 
-// recordFirstLeader makes a blank node remember that its cluster exists. Its log does not say so.
-func (c *Core) recordFirstLeader(id proto.NodeID) {
+// recordFirstLeader makes a blank node remember that its cluster has had a leader, because its log does not say so. The peer
+// leads, follows a leader, or has entries of one.
+func (c *Core) recordFirstLeader(peer proto.NodeID) {
 	if c.AwaitsFirstLeader() {
-		c.learned.KnownMembers = []proto.Contact{{ID: id}}
+		c.learned.KnownMembers = []proto.Contact{{ID: peer}}
 		c.NoteChange()
 	}
 }

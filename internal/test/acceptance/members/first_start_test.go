@@ -275,34 +275,58 @@ func TestBlankMemberThatHasHeardALeaderBeginsNoSecondCluster(t *testing.T) {
 	})
 }
 
-// Its own vote says that it has lost that election, but it has heard the winner.
+// Its own vote says that it has lost the latest election, but it has had a sign of the winner.
 func TestBlankCandidateRemembersTheWinnerInARestart(t *testing.T) {
 	fixture.PlainOnly(t, "it writes the storage of a plain node")
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, asNewConfig(3))
-		c.BeginBlank("a", "c")
-		c.DropEntriesTo("b")
-		c.Start("a", "c")
-		leader := c.LeaderOf("a", "c")
-		c.Propose(leader, "x")
-		config := c.Config("b")
-		begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
-		begun.HardState.Term, begun.HardState.VotedFor = c.Status(leader).Term, "b"
-		_, err := config.Storage.Load()
-		require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
-		c.Start("b")
-		c.Eventually(electionTimeout, "b to follow", func() bool { return c.Status("b").Leader == leader })
-		c.Kill("a", "c")
-		c.Restart("b")
-		for _, id := range []raft.NodeID{"a", "c"} {
-			c.Members[id].Disk = fixture.NewDisk()
-			c.Start(id)
-		}
-		time.Sleep(4 * convergeTime)
-		require.Zero(t, c.Status("a").LastIndex)
-		require.Zero(t, c.Status("c").LastIndex)
-	})
+	for name, meet := range map[string]func(c *fixture.Cluster, leader raft.NodeID){
+		"it hears the winner": func(c *fixture.Cluster, _ raft.NodeID) { c.DropEntriesTo("b") },
+		"a follower names it": func(c *fixture.Cluster, leader raft.NodeID) {
+			c.Network.Intercept(func(from, to raft.NodeID, _ any) raft.Verdict {
+				return raft.Verdict{Drop: from == leader && to == "b" || from == "b" && to == leader}
+			})
+		},
+		"a longer log refuses it": func(c *fixture.Cluster, leader raft.NodeID) {
+			c.Kill(leader)
+			c.Network.Intercept(func(_, to raft.NodeID, m any) raft.Verdict {
+				_, isRequest := m.(*raft.VoteRequest)
+				return raft.Verdict{Drop: isRequest && to == "b"}
+			})
+			time.Sleep(4 * electionTimeout)
+		},
+		"a longer log asks it": func(c *fixture.Cluster, leader raft.NodeID) {
+			c.Kill(leader)
+			c.Network.Intercept(func(from, _ raft.NodeID, _ any) raft.Verdict { return raft.Verdict{Drop: from == "b"} })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.NewCluster(t, 3, asNewConfig(3))
+				c.BeginBlank("a", "c")
+				c.Start("a", "c")
+				leader := c.LeaderOf("a", "c")
+				c.Propose(leader, "x")
+				config := c.Config("b")
+				begun := core.Bootstrap("b", config.Cluster, 0, config.Peers, 0xb1)
+				begun.HardState.Term, begun.HardState.VotedFor = c.Status(leader).Term, "b"
+				_, err := config.Storage.Load()
+				require.NoError(t, errors.Join(err, config.Storage.Save(begun)))
+				meet(c, leader)
+				c.Start("b")
+				time.Sleep(4 * electionTimeout)
+				c.Kill("a", "c")
+				c.Network.Intercept(nil)
+				c.Restart("b")
+				for _, id := range []raft.NodeID{"a", "c"} {
+					c.Members[id].Disk = fixture.NewDisk()
+					c.Start(id)
+				}
+				time.Sleep(4 * convergeTime)
+				require.Zero(t, c.Status("a").LastIndex)
+				require.Zero(t, c.Status("c").LastIndex)
+			})
+		})
+	}
 }
 
 func TestFoundGivesUpOnAWipedMemberThatGetsNoEntries(t *testing.T) {
