@@ -134,6 +134,9 @@ func (n *node) isMisled() bool {
 		return slices.ContainsFunc(n.driver.Learned().KnownMembers, func(m proto.Contact) bool { return n.simulation.peers[m.ID] == "" })
 	}
 	return n.driver.Term() > core.BootstrapTerm && !slices.ContainsFunc(n.nodes, func(own *node) bool {
-		return own.driver != nil && own.driver.Term() >= n.driver.Term() && own.driver.VotedFor() == own.id
+		if own.driver == nil {
+			return own.durable.Term >= n.driver.Term() && own.durable.VotedFor == own.id
+		}
+		return own.driver.Term() >= n.driver.Term() && own.driver.VotedFor() == own.id
 	})
 }
