@@ -90,10 +90,9 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 	var needed []proto.Index // the snapshots until it first had all that its leader had
 	var isLevel bool
 	var leader *node
-	var term proto.Term
 	hasCaughtUp := w.within(catchUpTime, func() bool {
 		if len(n.arrived) > 0 && target == 0 && g.leader() != nil {
-			leader, term, target = g.leader(), g.leader().driver.Term(), g.leader().driver.Last()+5
+			leader, target = g.leader(), g.leader().driver.Last()+5
 			if target > n.arrived[0]+proto.Index(g.settings.snapshots+g.settings.trailing) {
 				w.world.Count("catch-ups that held more than the usual log")
 			}
@@ -109,7 +108,7 @@ func (w *ward) awaitCatchUp(g *simulation, n *node) error {
 		return nil
 	case !hasCaughtUp:
 		return fmt.Errorf("a catch-up ends while the load goes on: %s has got the snapshots %v: %s", n.id, n.arrived, g)
-	case len(needed) > 1 && leader.driver != nil && leader.driver.Term() == term: // only the leader holds the log
+	case len(needed) > 1 && leader.driver != nil && leader.driver.Term() == n.arrivedIn: // only the sender holds the log
 		return fmt.Errorf("a catch-up ends after one snapshot: %s has got %v: %s", n.id, n.arrived, g)
 	}
 	w.world.Count("catch-ups under load")

@@ -263,7 +263,9 @@ func (n *node) countingSnapshots(write func() core.Event) func() core.Event {
 func (n *node) recordStored(stored core.ChunkStored, wasReceiving bool) {
 	n.count(stored.Err, "chunks stored", "chunks that could not be stored")
 	if stored.Complete != nil && !slices.Contains(n.arrived, stored.Complete.Index) {
-		n.arrived = append(n.arrived, stored.Complete.Index)
+		if n.arrived = append(n.arrived, stored.Complete.Index); len(n.arrived) == 1 {
+			n.arrivedIn = stored.Chunk.Request.Term
+		}
 	}
 	if stored.Chunk.Request.Size == 0 {
 		n.world.Count("chunks of streams")

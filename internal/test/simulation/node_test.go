@@ -64,6 +64,7 @@ type node struct {
 	stepped           *steppedTask      // that task, once it has begun to take steps
 	running           *driver.ApplyTask // that it carries out at this moment
 	arrived           []proto.Index     // the snapshots that leaders have sent to it
+	arrivedIn         proto.Term        // of the leader that has sent the first of them
 	restores          int               // how many such tasks have restored a snapshot
 	jobs              []*replica.Job    // that have not begun
 	durable           proto.HardState
