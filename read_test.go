@@ -181,7 +181,7 @@ func TestNothingIsLeftOfReads(t *testing.T) {
 		}
 		c.leader()
 		before := heap()
-		turns := testenv.Repeats(2, 10)
+		turns := testenv.Size(2, 10)
 		for i := range turns {
 			turn(i)
 		}

@@ -75,7 +75,7 @@ func describe(w Work) string {
 func TestCloneIsIndependentAndActsAlike(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(40)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		seeds = testenv.Size[uint64](3, 8)
 	}
 	for seed := range seeds {

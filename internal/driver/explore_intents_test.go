@@ -146,7 +146,7 @@ func (s *intentScenario) end() {
 func TestExplorationOfIntents(t *testing.T) {
 	t.Parallel()
 	steps, length := intentSteps(), 3
-	if testenv.Brief() {
+	if !testenv.Full() {
 		length = 2
 	}
 	for name, begin := range map[string]func(*intentScenario){

@@ -15,7 +15,7 @@ import (
 )
 
 var exploreStates = flag.Int("explore.states", 0,
-	"how many distinct states TestExploration visits in each scope of three nodes, and a fifth of it with four; 0: 1,000, or 25,000 in the full run, or 10,000 with the race detector")
+	"how many distinct states TestExploration visits in each scope of three nodes, and a fifth of it with four; 0: 1,000, or 25,000 in the full run")
 
 func statesToExplore() int {
 	switch {
@@ -23,8 +23,6 @@ func statesToExplore() int {
 		return *exploreStates
 	case !testenv.Full():
 		return 1000
-	case testenv.Race:
-		return 10_000
 	default:
 		return 25_000
 	}

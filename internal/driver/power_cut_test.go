@@ -65,7 +65,7 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 // Scenario D16.
 func TestWholeClusterPowerCut(t *testing.T) {
 	instants := 1000
-	if testenv.Brief() {
+	if !testenv.Full() {
 		instants = testenv.Size(10, 60)
 	}
 	for _, names := range []string{"a b c", "a b c d e"} {

@@ -219,7 +219,7 @@ func (w *walk) finish() {
 func TestRandomWalks(t *testing.T) {
 	t.Parallel()
 	seeds := 200
-	if testenv.Brief() {
+	if !testenv.Full() {
 		seeds = testenv.Size(8, 20)
 	}
 	var received atomic.Int64

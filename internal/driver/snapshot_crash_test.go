@@ -44,7 +44,7 @@ func cutPowerAtEachOperation(t *testing.T, s powerCutScenario) {
 	operations := b.disk.Operations() - before
 	require.Greater(t, operations, 5)
 	seeds := uint64(6)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		seeds = 1
 	}
 	for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashKill, vfs.CrashTear, vfs.CrashScatter} {
@@ -276,7 +276,7 @@ func withTwoSnapshots(t *testing.T, compacted proto.Index) (r *rig, b *rigNode, 
 func eachBit(size int, visit func(offset int64, bit byte)) {
 	for offset := range size {
 		for bit := range 8 {
-			if !testenv.Brief() || (offset*8+bit)%testenv.Size(151, 37) == 0 {
+			if testenv.Full() || (offset*8+bit)%testenv.Size(151, 37) == 0 {
 				visit(int64(offset), 1<<bit)
 			}
 		}

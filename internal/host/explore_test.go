@@ -123,7 +123,7 @@ func (w *world) haveCommitted(replicas int) bool {
 }
 
 func size[T any](brief, full T) T {
-	if testenv.Brief() {
+	if !testenv.Full() {
 		return brief
 	}
 	return full

@@ -212,7 +212,7 @@ func TestExplorationOfFound(t *testing.T) {
 		{lists: []string{"abc", "ab/c"}, wipes: 1, attempts: 3, isFull: true},
 		{lists: []string{"ab/c", "cb/a"}, losses: 1, wipes: 1, keeps: 'b', attempts: 3, isFull: true},
 	} {
-		if scope.isFull && testenv.Brief() {
+		if scope.isFull && !testenv.Full() {
 			continue
 		}
 		start := foundWorld{nodes: [4]proto.InitialMember{{Incarnation: 1}, {Incarnation: 3}, {Incarnation: 5}, {Incarnation: 7}}}

@@ -182,7 +182,7 @@ func TestRecoverCluster(t *testing.T) {
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(5)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		seeds = 1
 	}
 	member := raft.Member{ID: "b"}

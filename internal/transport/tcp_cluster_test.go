@@ -98,7 +98,7 @@ func TestTCPHangingDialsDelayNoOtherPeer(t *testing.T) {
 		leader := awaitPipeLeader(t, nodes)
 		term := leader.Status().Term
 		var took []time.Duration
-		rounds := testenv.Repeats(60, 600) // in full about five minutes
+		rounds := testenv.Size(60, 600) // in full about five minutes
 		for range rounds {
 			began := time.Now()
 			_, err := leader.Propose(testenv.Context(t), []byte("x"))
@@ -153,7 +153,7 @@ func TestTCPClustersAtEachOthersAddresses(t *testing.T) {
 		for name, nodes := range clusters {
 			terms[name] = awaitPipeLeader(t, nodes).Status().Term
 		}
-		rounds := testenv.Repeats(10, 200)
+		rounds := testenv.Size(10, 200)
 		for range rounds {
 			for name, nodes := range clusters {
 				leader := awaitPipeLeader(t, nodes)

@@ -21,7 +21,7 @@ func TestReadersBesideWriterAndReceiver(t *testing.T) {
 	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMemory(), "os": unsyncedFS{vfs.OS()}} {
 		t.Run(name, func(t *testing.T) {
 			rounds := uint64(100)
-			if testenv.Brief() {
+			if !testenv.Full() {
 				rounds = testenv.Size[uint64](10, 30)
 			}
 			s, err := openClean(fs, filepath.ToSlash(t.TempDir()), smallOptions(1))

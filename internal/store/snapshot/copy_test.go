@@ -46,7 +46,7 @@ func TestCopyForAnotherCluster(t *testing.T) {
 func TestDamageIsNotCopied(t *testing.T) {
 	f := newRemoteFile(t, at(30), 1)
 	for offset := range f.bytes {
-		if testenv.Brief() && offset%7 > 0 {
+		if !testenv.Full() && offset%7 > 0 {
 			continue
 		}
 		disk := diskWith(t, f.ID, f.bytes)

@@ -100,7 +100,7 @@ type crasher struct {
 func newCrasher(t testing.TB) *crasher {
 	c := &crasher{t: t, options: smallOptions(1), disk: vfs.NewMemory(), scatterSeeds: 6, files: map[string]remoteFile{}, arrived: map[string]int64{}}
 	c.stride = testenv.Size(5, 1)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		c.scatterSeeds = 1
 	}
 	return c
@@ -309,7 +309,7 @@ func workload(t testing.TB) []step {
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	steps := workload(t)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = slices.Concat(steps[2:6], steps[9:11], steps[16:18])
 	}
 	c := newCrasher(t)
@@ -323,7 +323,7 @@ func TestCrashInOpen(t *testing.T) {
 	t.Parallel()
 	steps := workload(t)
 	steps = slices.Concat(steps[2:4], steps[7:9], steps[16:17])
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[3:4]
 	}
 	c := newCrasher(t)

@@ -57,7 +57,7 @@ func TestEveryBit(t *testing.T) {
 	t.Parallel()
 	f := newRemoteFile(t, at(3), 1)
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size(71, 23)
 	}
 	for bit := 0; bit < 8*len(f.bytes); bit += stride {
@@ -81,7 +81,7 @@ func TestEveryLength(t *testing.T) {
 	t.Parallel()
 	f := newRemoteFile(t, at(3), 1)
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = 17
 	}
 	for length := 0; length < len(f.bytes); length += stride {

@@ -44,7 +44,7 @@ func TestFaultAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	steps := workload(t)
 	cases, stride := 0, 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size(41, 7)
 	}
 	for _, length := range []int{1, 4} {

@@ -56,7 +56,7 @@ func (g generated) checksum() uint32 {
 // only.
 func TestMemoryIsBounded(t *testing.T) {
 	size := int64(64 << 20)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		size = testenv.Size[int64](4<<20, 8<<20)
 	}
 	const bound = 4 * 256 << 10

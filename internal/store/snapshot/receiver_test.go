@@ -339,7 +339,7 @@ func TestEveryWrongBit(t *testing.T) {
 	f := newRemoteFile(t, at(3), 1)
 	s := open(t, vfs.NewMemory(), smallOptions(2))
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = 29
 	}
 	for bit := 0; bit < 8*len(f.bytes); bit += stride {

@@ -38,7 +38,7 @@ func newCrasher(t *testing.T, segment int64) *crasher {
 	c := &crasher{t: t, options: inline(segment), scatterSeeds: 8, acked: &model{}, pending: &model{}}
 	c.wrap = func(disk *vfs.Memory) vfs.FS { return disk }
 	c.stride = testenv.Size(7, 1)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		c.scatterSeeds = 2
 	}
 	return c
@@ -189,7 +189,7 @@ func workload() []step { return newGenerator(921, 2<<10).steps(200) }
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	steps := workload()
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[:60]
 	}
 	kinds, w := make(map[string]int), &model{}
@@ -237,7 +237,7 @@ func TestRestartIsAtomic(t *testing.T) {
 		"a prefix, and all that is left": {conflicting, {batch: Batch{Compact: Position{4, 1}, Runs: []Run{newRun(2, 5, "another 5")}}}},
 	} {
 		c := newCrasher(t, 1<<10)
-		c.scatterSeeds, c.crashRecoveries = 2, len(steps) < 5 && !testenv.Brief()
+		c.scatterSeeds, c.crashRecoveries = 2, len(steps) < 5 && testenv.Full()
 		c.run(steps)
 		want := steps[len(steps)-1].batch
 		t.Logf("%s: %d crashes, all recovered", name, c.cases)
@@ -249,7 +249,7 @@ func TestRestartIsAtomic(t *testing.T) {
 func TestCrashWithBackground(t *testing.T) {
 	t.Parallel()
 	steps := workload()
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[:40]
 	}
 	c := newCrasher(t, 2<<10)
@@ -261,7 +261,7 @@ func TestCrashWithBackground(t *testing.T) {
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
 	steps := workload()[:25]
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[:testenv.Size(2, 4)]
 	}
 	c := newCrasher(t, 2<<10)
@@ -292,7 +292,7 @@ func TestGarbage(t *testing.T) {
 	torn := all[len(all)-1]
 	random := rand.New(rand.NewPCG(1, 1))
 	rounds := 3000
-	if testenv.Brief() {
+	if !testenv.Full() {
 		rounds = testenv.Size(60, 300)
 	}
 	for seed := range rounds {
@@ -351,7 +351,7 @@ func checkCutBatch(t *testing.T, fails bool) {
 	c.pending = c.acked.after(next)
 	torn.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpSync {
-			for seed := range testenv.Repeats[uint64](30, 200) {
+			for seed := range testenv.Size[uint64](30, 200) {
 				c.checkRecovery(torn.CrashClone(vfs.CrashScatter, seed), fmt.Sprintf("scatter %d", seed))
 			}
 		}
@@ -409,7 +409,7 @@ func TestLargeEntries(t *testing.T) {
 	for fits := segment - headerBytes - int(sealBytes) - overhead - 10; fits < segment-headerBytes-overhead+10; fits += 5 {
 		sizes = append(sizes, fits)
 	}
-	if testenv.Brief() {
+	if !testenv.Full() {
 		sizes = sizes[:10]
 	}
 	var steps []step

@@ -47,7 +47,7 @@ func (s *fixture) flipOutcomes(name string) []flipOutcome {
 func TestEveryBit(t *testing.T) {
 	t.Parallel()
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size(211, 23)
 	}
 	flips, refused := 0, 0
@@ -79,7 +79,7 @@ func TestEveryBit(t *testing.T) {
 func TestEveryLength(t *testing.T) {
 	t.Parallel()
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size(97, 13)
 	}
 	for _, s := range fixtures(t) {

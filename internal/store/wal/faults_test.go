@@ -48,7 +48,7 @@ func TestShortWrite(t *testing.T) {
 func failEach(t *testing.T, keep bool, failure func(n int) func(vfs.Op) error) {
 	steps := newGenerator(3, 1<<10).steps(60)
 	stride := 1
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size(29, 7)
 	}
 	for n := 1; ; n += stride {
@@ -114,7 +114,7 @@ func (c *crasher) checkStopped(disk *vfs.Memory, log *Log, err error) {
 func TestFullDisk(t *testing.T) {
 	steps := newGenerator(5, 1<<10).steps(40)
 	stride := int64(97)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = 997
 	}
 	capacity := int64(1)
@@ -191,7 +191,7 @@ func chop(call func([]byte, int64) (int, error), b []byte, offset int64) (int, e
 func TestChoppyDisk(t *testing.T) {
 	t.Parallel()
 	steps := newGenerator(11, 1<<10).steps(8)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[:3]
 	}
 	c := newCrasher(t, 1<<10)

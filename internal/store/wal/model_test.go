@@ -347,7 +347,7 @@ func applyStep(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
 // TestModel applies random steps to a log and its model, and compares them after each step.
 func TestModel(t *testing.T) {
 	runs, steps := 40, 150
-	if testenv.Brief() {
+	if !testenv.Full() {
 		runs, steps = testenv.Size(4, 8), testenv.Size(50, 80)
 	}
 	for seed := range uint64(runs) {

@@ -90,7 +90,7 @@ func TestCrashWithPrewrite(t *testing.T) {
 	c := newCrasher(t, 2<<10)
 	c.options.Prewrite = true
 	steps := workload()
-	if testenv.Brief() {
+	if !testenv.Full() {
 		steps = steps[:60]
 	}
 	require.Greater(t, c.run(steps), 4)

@@ -53,9 +53,6 @@ func TestSharedManyRuns(t *testing.T) {
 	const segment = 1 << 20
 	for _, keys := range []int{1, testenv.Size(256, 16384)} {
 		runs := testenv.Size(100_000, 1_000_000)
-		if testenv.Race {
-			runs = 50_000
-		}
 		disk := vfs.NewMemory()
 		log := openShared(t, disk, inline(segment))
 		changes, perKey := make([]Change, keys), max(1, 1000/keys)
@@ -161,7 +158,7 @@ func TestSharedReadsDuringCleaning(t *testing.T) {
 		readers.Wait()
 		require.NoError(t, log.Close())
 	}()
-	for range testenv.Repeats(10, 200) {
+	for range testenv.Size(10, 200) {
 		churn(t, log, keys, func(Change) {})
 	}
 }

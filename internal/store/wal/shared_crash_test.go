@@ -50,11 +50,11 @@ func checkSharedRecovery(t *testing.T, disk *vfs.Memory, acked, pending sharedMo
 // Acknowledged changes survive a crash, each Append is atomic, and nothing that was discarded returns.
 func TestSharedCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Repeats[uint64](1, 2) {
+	for seed := range testenv.Size[uint64](1, 2) {
 		var acked, pending sharedModel
 		disk, cases, relocations := vfs.NewMemory(), 0, 0
 		stride, twiceEvery := 1, testenv.Size(19, 37)
-		if testenv.Brief() {
+		if !testenv.Full() {
 			stride = testenv.Size(37, 11)
 		}
 		crashAtEachOperation(disk, stride, func(crashed *vfs.Memory, at string) {

@@ -58,7 +58,7 @@ func TestSharedEveryByte(t *testing.T) {
 	s := newSharedFixture(t)
 	readOnly := Options{ReadOnly: true}
 	intact, stride := openShared(t, s.disk.CrashClone(vfs.CrashKeep, 0), readOnly), int64(1)
-	if testenv.Brief() {
+	if !testenv.Full() {
 		stride = testenv.Size[int64](17, 5)
 	}
 	for _, name := range s.order {

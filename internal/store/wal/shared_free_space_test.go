@@ -82,7 +82,7 @@ func (f *filler) restart() {
 func TestSharedFullLogRecovers(t *testing.T) {
 	t.Parallel()
 	const capacity = 1 << 20
-	for seed := range testenv.Repeats[uint64](1, 24) {
+	for seed := range testenv.Size[uint64](1, 24) {
 		f := newFiller(t, seed, capacity, []int{2000, 9000, 600, 20_000}[seed%4])
 		filled, refilled := f.fill(0, fillerKeys), int64(0)
 		require.Greater(t, filled, int64(capacity/4), seed)

@@ -273,7 +273,7 @@ func cleanAll(t testing.TB, log *Shared) {
 
 func TestSharedModel(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Repeats[uint64](3, 200) {
+	for seed := range testenv.Size[uint64](3, 200) {
 		segment := int64(1<<10) << (seed % 4)
 		g := newSharedGenerator(seed, []int{3, 12, 40}[seed%3], segment)
 		disk, options := vfs.NewMemory(), inline(segment)

@@ -162,7 +162,6 @@ func TestAdoptionSurvivesACrashAtEveryOperation(t *testing.T) {
 }
 
 func TestAdoptionMayBeRepeatedAfterEachErrorOfTheDisk(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	old := vfs.NewMemory()
 	writeNode(t, old, "node", 6, 1000)

@@ -158,7 +158,6 @@ func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
 
 // A follower that applies nothing must not fill the log of its host, although its leader commits without it.
 func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	const logBytes = 2 << 20
 	var gate vfs.Gate
@@ -201,7 +200,7 @@ func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
 func TestIdleGroupsPinNoFiles(t *testing.T) {
 	t.Parallel()
 	const segmentBytes = 64 << 10
-	groups := testenv.Repeats(20, 1000)
+	groups := testenv.Size(20, 1000)
 	logBytes := max(1<<20, groups*4<<10) // the idle logs take a fifth at most, so the host has no reason to compact them
 	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
 	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
@@ -256,7 +255,7 @@ func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	testenv.FullOnly(t, "writes ten times the budget, with the process to itself")
 	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
 	logBytes := 4 << 20
-	if !testenv.Brief() {
+	if testenv.Full() {
 		logBytes = 16 << 20
 	}
 	memoryBytes, root := logBytes/2, testenv.TempDir(t)

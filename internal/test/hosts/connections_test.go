@@ -254,7 +254,6 @@ func TestBusyHostSavesMessages(t *testing.T) {
 
 // Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
 func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
 	inBubble(t, 3, o, func(t *testing.T, f *fleet) {

@@ -70,7 +70,6 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 }
 
 func TestGroupBeginsAsSoonAsItsLastFounderComes(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.listen(f.ids...)
@@ -200,7 +199,6 @@ func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 }
 
 func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	const groups = 300
 	inBubble(t, 2, options{configure: func(c *raft.HostConfig) { c.Repair = true }}, func(t *testing.T, f *fleet) {

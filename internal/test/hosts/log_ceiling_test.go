@@ -14,7 +14,6 @@ import (
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What goes on, and what is reported, when the logs of a host together come close to LogBytes.
@@ -126,7 +125,6 @@ func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
 }
 
 func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 2, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
 		stuck := []raft.GroupID{2, 3, 4, 5, 6, 7, 8, 9}
@@ -142,7 +140,6 @@ func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
 
 // The replica can compact nothing until its log has reached what its state machine has kept.
 func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	states := map[raft.NodeID]*durableState{"a": {}, "b": {}, "c": {}}
 	o := smallLog(func(id raft.NodeID, group raft.GroupID) raft.StateMachine {
@@ -187,7 +184,6 @@ func (v *watchedVolume) Space(dir string) vfs.Space {
 
 // Thousands of them would otherwise leave no processor to the snapshots that they wait for.
 func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	volume := &watchedVolume{FS: vfs.NewMemory()}
 	o := smallLog(onlyGroupOneCompacts)

@@ -15,7 +15,6 @@ import (
 
 // Machine d runs a second host with the ID c. Group 2 keeps the connections at the first.
 func TestEnsureMemberFailsWhileTheOldHostAnswers(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, prepare := range map[string]func(*fleet){
 		"running": func(*fleet) {},

@@ -35,7 +35,6 @@ func (f *fleet) foundApart(group raft.GroupID, leader raft.NodeID) {
 }
 
 func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, group := range []raft.GroupID{0, 1}[:testenv.Size(1, 2)] { // group 0 has no pulses
 		inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
@@ -65,7 +64,6 @@ func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 
 // The leader calls so rarely that the host forgets the group in between.
 func TestLeaderIsNotReadyWhileAHostWithAShorterTimeoutRefusesItsVoter(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	var isUpdated, refuses atomic.Bool
 	o := options{configure: func(c *raft.HostConfig) {
@@ -113,7 +111,6 @@ func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T)
 }
 
 func TestFirstLeaderIsReadyBeforeADistantFounderAnswers(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))
@@ -161,7 +158,6 @@ func TestLeaderStaysReadyWhileAVoterHasNoMemoryForEntries(t *testing.T) {
 }
 
 func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 5, options{}, func(t *testing.T, f *fleet) {
 		f.foundApart(0, "a")
@@ -173,7 +169,6 @@ func TestLeaderOfGroupZeroIsReadyWhileAVoterIsDown(t *testing.T) {
 
 // c has moved long ago, and the Peers of a still have its first address.
 func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	firstPeers := func(c *raft.HostConfig) {
 		admitAll(c)
@@ -202,7 +197,6 @@ func TestLeaderIsNotReadyWhileItLooksForAHostAtAnOldAddress(t *testing.T) {
 
 // Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
 func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))

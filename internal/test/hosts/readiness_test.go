@@ -23,7 +23,7 @@ import (
 func TestRollingWipeThatTrustsReadinessLosesNoGroup(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		groups := f.foundIdle(testenv.Repeats(8, manyGroups))
+		groups := f.foundIdle(testenv.Size(8, manyGroups))
 		for _, group := range groups {
 			f.propose(group, "kept")
 		}

@@ -52,7 +52,6 @@ func (f *fleet) requireReturn() {
 }
 
 func TestHostThatIsWipedWhileItReturnsHeals(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, isWiped := range testenv.Size([]bool{true}, []bool{false, true}) {
 		for _, stage := range []string{cIsVacant, cLearns} {
@@ -69,7 +68,6 @@ func TestHostThatIsWipedWhileItReturnsHeals(t *testing.T) {
 
 // Only the leader's question reaches the host.
 func TestVacancyIsFilledOnAHostThatComesLateAndDrains(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.beginReturn(false, cIsVacant)
@@ -86,7 +84,6 @@ func TestVacancyIsFilledOnAHostThatComesLateAndDrains(t *testing.T) {
 }
 
 func TestReplicaThatWaitsToBeAddedHealsIfALeaderMissesIt(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, stage := range []string{cIsVacant, cVotes}[:testenv.Size(1, 2)] {
 		t.Run(stage, func(t *testing.T) {
@@ -123,7 +120,6 @@ func TestMissedReplicaGoesOnWaitingOnceItsMemberIsRemoved(t *testing.T) {
 }
 
 func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.beginReturn(true, cIsVacant)
@@ -139,7 +135,6 @@ func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
 }
 
 func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 		f.sleepOn("a", f.found(1))

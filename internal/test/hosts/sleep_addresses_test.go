@@ -58,7 +58,6 @@ func overHangingPipes() func(raft.Config) raft.Transport {
 }
 
 func TestLeaderFindsAHostWhileManyCallsHangAtItsOldAddress(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	longTimeout := func(c *raft.HostConfig) { c.ElectionTimeout = 20 * heartbeat }
 	for i := 0; i < 16; i += testenv.Size(7, 1) {

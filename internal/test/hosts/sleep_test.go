@@ -260,7 +260,6 @@ func (s summed) Checksum() (uint64, error) {
 }
 
 func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	var sums atomic.Int64
 	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
@@ -400,7 +399,6 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 }
 
 func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 4, options{configure: withLeases}, func(t *testing.T, f *fleet) {
 		groups := f.found(2)

@@ -19,10 +19,9 @@ var idleGroups = flag.Int("idle-groups", 4, "how many groups without callers Tes
 
 // The link of one host after another fails. It returns before, during or after the elections that this causes.
 func TestAllGroupsSettleAfterAnElectionStorm(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(testenv.Repeats(3, 80))
+		groups := f.found(testenv.Size(3, 80))
 		all := slices.Clone(groups)
 		for range *idleGroups {
 			group := raft.GroupID(len(all) + 1)

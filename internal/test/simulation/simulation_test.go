@@ -54,11 +54,8 @@ func TestSimulation(t *testing.T) {
 func sweep(t *testing.T, simulate func(*testing.T, uint64, *totals), required, requiredRare []string) {
 	require.True(t, *traceFlag == "" && *faultsFlag == "all" && *untilFlag == 0 && *clientsFlag == 0, "these flags need -sim.seed")
 	runs := testenv.Size(8, 150)
-	switch {
-	case *seedsFlag > 0:
+	if *seedsFlag > 0 {
 		runs = *seedsFlag
-	case testenv.Full() && testenv.Race:
-		runs = 100
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(2000)) // a run keeps a few megabytes, so the collector would run all the time
 	total := &totals{counts: map[string]int{}, runs: map[string]int{}}

@@ -35,8 +35,7 @@ func isAnySet(flags ...string) (isSet bool) {
 	return isSet
 }
 
-// Race reports whether the race detector is enabled. It makes everything ten times
-// slower.
+// Race reports whether the race detector is enabled. It changes what allocates.
 const Race = raceEnabled
 
 // FullVariable is the environment variable that selects the full run, with the value 1.
@@ -45,15 +44,6 @@ const FullVariable = "RAFT_TEST_FULL"
 // Full reports whether this is the full run. It reads the variable at each call, because
 // the cache of go test records only variables that are read while tests run.
 func Full() bool { return os.Getenv(FullVariable) == "1" }
-
-// Slow leaves a test out of the default run. It is for costly cases of a feature that has other tests.
-// The test runs with -run, in the full run, and under the race detector, so each change must still pass it.
-func Slow(t testing.TB) {
-	t.Helper()
-	if !Full() && !Race && !isAnySet("test.run") {
-		t.Skipf("it is slow; use -run, -race or %s=1 to run it", FullVariable)
-	}
-}
 
 // FullOnly leaves a test to the full run, unless the command line sets one of its flags. It is for tests
 // that have no small size.
@@ -64,24 +54,12 @@ func FullOnly(t testing.TB, reason string, flags ...string) {
 	}
 }
 
-// Brief reports whether the longest sweeps are cut short: by default, and under the race detector.
-func Brief() bool { return !Full() || Race }
-
-// Size returns full in the full run, also under the race detector, and small otherwise.
+// Size returns full in the full run, and small otherwise.
 func Size[T any](small, full T) T {
 	if Full() {
 		return full
 	}
 	return small
-}
-
-// Repeats is Size for the seeds, rounds or groups of a slow test. The race detector gets a quarter of full, because
-// the full run without it has them all.
-func Repeats[T int | uint64](small, full T) T {
-	if Race {
-		full = max(small, full/4)
-	}
-	return Size(small, full)
 }
 
 // PollInterval is the pause between two checks of a condition in virtual time. It is uneven, because a check at the very

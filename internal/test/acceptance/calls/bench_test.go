@@ -137,7 +137,6 @@ func spreadCalls(b *testing.B, callers int, call func() error) {
 
 // An asynchronous command costs all three nodes together less than half an allocation.
 func TestAsynchronousCommandsAllocateLittle(t *testing.T) {
-	testenv.Slow(t)
 	leader, _ := benchCluster(t, connectByTCP)
 	commands := testenv.Size(20_000, 50_000)
 	proposeOutstanding(t, leader, 4096, commands) // queues and buffers grow

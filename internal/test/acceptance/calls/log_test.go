@@ -351,7 +351,6 @@ func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
 //
 // Scenario F5.
 func TestCompactedEntriesAreFree(t *testing.T) {
-	testenv.Slow(t)
 	const size, window = 32 << 10, 100
 	commands := testenv.Size(800, 10_000)
 	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
@@ -387,10 +386,9 @@ func TestCompactedEntriesAreFree(t *testing.T) {
 //
 // Scenario N3.
 func TestLogIsCompactedWithoutAFollower(t *testing.T) {
-	testenv.Slow(t)
 	const size, limit = 256 << 10, 4 << 20
 	commands := 700
-	if testenv.Brief() {
+	if !testenv.Full() {
 		commands = 400
 	}
 	fixture.CheckInvariants(t, false)

@@ -117,18 +117,13 @@ func (l *clientResults) isOneSided() bool {
 
 // runWithRandomFaults runs for an hour of virtual time, or 20 minutes with more than three nodes, with continuous
 // proposals and faults. Then it heals the cluster and compares the outcomes with what was applied. The default run
-// is much shorter, and checks the invariants at every step. The full run takes a quarter under the race detector.
+// is much shorter, and checks the invariants at every step.
 func runWithRandomFaults(t *testing.T, nodes int) {
 	length := time.Hour
 	if nodes > 3 {
 		length /= 3 // which takes as long
 	}
-	switch {
-	case !testenv.Full():
-		length /= 60
-	case testenv.Race:
-		length /= 4
-	}
+	length /= testenv.Size[time.Duration](60, 1)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	began := time.Now()

@@ -136,7 +136,7 @@ func copyDuringRepair(t *testing.T, production *site, copyName string) *site {
 // Production has added d before it runs. The copy inherits that, and asks at the same address.
 func TestCopyTakesNoAwaitedLearnerOfTheOriginal(t *testing.T) {
 	t.Parallel()
-	for i := range testenv.Repeats(1, 4) { // which leader asks first is a matter of chance
+	for i := range testenv.Size(1, 4) { // which leader asks first is a matter of chance
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			forEachNamePair(t, func(t *testing.T, production *site, copyName string) {
 				require.NoError(t, production.write().AddLearner(t.Context(), raft.Member{ID: "d", Address: production.address("d")}))
@@ -254,7 +254,7 @@ func repairingAtSite(config *raft.Config) {
 func TestCopyRepairsNoMemberOfTheOriginal(t *testing.T) {
 	fixture.PlainOnly(t, "damage to more of a log than its entries stops a host, and is not repaired")
 	t.Parallel()
-	for i := range testenv.Repeats(1, 16) { // which leader calls last is a matter of chance
+	for i := range testenv.Size(1, 16) { // which leader calls last is a matter of chance
 		name := []string{"production", ""}[i%2]
 		t.Run(fmt.Sprint(i, " named ", name), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

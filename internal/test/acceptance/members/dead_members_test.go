@@ -197,7 +197,6 @@ func TestTwoDeadVotersAreSwapped(t *testing.T) {
 }
 
 func TestSwappedVoterComesBack(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	t.Run("without Join it disturbs no member", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -266,7 +265,6 @@ func TestVoterDiesDuringItsRepair(t *testing.T) {
 
 // d waits to be swapped for c. It has never voted, so a new disk does not make it a voter that returns.
 func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, replaceDisk := range fixture.Sample(map[string]func(*fixture.Cluster){
 		"repaired": func(c *fixture.Cluster) { c.StartRepair("d") },

@@ -388,7 +388,6 @@ func TestMemberRemovedWhileHealingIsANonMember(t *testing.T) {
 
 // Metadata is set while a new member catches up, and its promotion keeps it.
 func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithLog(t, new(admitRecorder))
@@ -458,7 +457,6 @@ func TestFollowerThatAnswersIsNotReplaced(t *testing.T) {
 // An operator adds a wiped voter as a learner, so the log has no intent that it votes. While it catches
 // up, it reads configurations in which it is a voter with the disk that it has lost.
 func TestWipedVoterThatIsAddedAsALearnerGoesOnAsking(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := &admitRecorder{refuse: errors.New("not yet")}

@@ -142,7 +142,7 @@ func TestConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
 // Scenario E17.
 func TestRunsWithBrokenConnectionsHaveNoElection(t *testing.T) {
 	t.Parallel()
-	for seed := range cmp.Or(*failoverRuns, testenv.Repeats[uint64](4, 20)) {
+	for seed := range cmp.Or(*failoverRuns, testenv.Size[uint64](4, 20)) {
 		synctest.Test(t, func(t *testing.T) { runWithBrokenConnections(t, seed) })
 	}
 }

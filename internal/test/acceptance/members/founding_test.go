@@ -233,9 +233,8 @@ var foundings = flag.Uint64("foundings", 0, "clusters that are founded while dis
 // Founders start at random times, links are slow, and fewer than half of the disks are lost. No acknowledged
 // command is lost, and there is never a second cluster.
 func TestFoundingSurvivesLostDisks(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
-	for seed := range cmp.Or(*foundings, testenv.Repeats[uint64](2, 30)) {
+	for seed := range cmp.Or(*foundings, testenv.Size[uint64](2, 30)) {
 		synctest.Test(t, func(t *testing.T) { foundWithRandomFaults(t, seed) })
 	}
 }

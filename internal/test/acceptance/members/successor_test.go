@@ -105,7 +105,6 @@ func TestNamedSuccessorKeepsLeadershipDespiteItsBacklog(t *testing.T) {
 }
 
 func TestPreferredMemberLeadsOnlyAfterItsRestore(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	var options fixture.Options
 	synctest.Test(t, func(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // What happens to a recorded divergence when the member or its cluster changes.
@@ -38,7 +37,6 @@ func divergeUnnotified(c *fixture.Cluster, id, by raft.NodeID) {
 
 // The flaw was in the memory of a, which restarts and agrees in a later comparison. b misses that one.
 func TestOldFindingStopsNoMemberThatHasAgreedSince(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCompared(t, 3, stoppingOnDivergence)
@@ -108,7 +106,6 @@ func TestOneUpgradedVoterReportsNoDivergence(t *testing.T) {
 }
 
 func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.NewSumming, Configure: fixture.ComparingRarely, Ended: fixture.MayBeRemoved})

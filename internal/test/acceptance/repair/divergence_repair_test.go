@@ -20,7 +20,6 @@ import (
 
 // The leader knows that c differs, and c is about to stop for that. So c is no part of the majority without b.
 func TestRepairDoesNotCountOnADivergedVoter(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})

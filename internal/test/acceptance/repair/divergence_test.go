@@ -47,7 +47,6 @@ func countChunks(c *fixture.Cluster, id raft.NodeID) *atomic.Int64 {
 }
 
 func TestDivergedLeaderHandsOverForGood(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCompared(t, 3, nil)
@@ -77,7 +76,7 @@ func TestDivergedLeaderHandsOverForGood(t *testing.T) {
 		require.Equal(t, []raft.NodeID{"a"}, c.Status("b").Comparison.Differing, "b has it from a")
 		require.False(t, c.Status("b").Comparison.Split)
 
-		for range testenv.Repeats(2, 10) { // the election timeouts are random
+		for range testenv.Size(2, 10) { // the election timeouts are random
 			c.Kill("b")
 			time.Sleep(4 * electionTimeout)
 			c.Start("b")
@@ -107,7 +106,6 @@ func TestLeaderLearnsFromAFollowerThatItDiffers(t *testing.T) {
 }
 
 func TestOnlyElectableMemberDiffers(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	// b lags, a has the entries that it lacks, and c is gone.
 	strand := func(t *testing.T, more func(*raft.Config)) *fixture.Cluster {
@@ -218,7 +216,6 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 }
 
 func TestWaysOutOfAStopOverDivergence(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, change := range fixture.Sample(map[string]func(*raft.Config){
 		"without StopOnDivergence": func(config *raft.Config) { config.StopOnDivergence = false },
@@ -286,7 +283,6 @@ func (m failingSnapshots) Snapshot() ([]byte, error) {
 
 // The member agrees again, and cannot replace the snapshot that has the flaw.
 func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, restarts := range fixture.FirstOf(1, []bool{false, true}) {
 		synctest.Test(t, func(t *testing.T) {

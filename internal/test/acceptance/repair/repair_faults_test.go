@@ -59,7 +59,6 @@ func TestRepairAsksAgainBeforeTheLeadersCheckIsStale(t *testing.T) {
 
 // The successor must agree before it hands leadership back.
 func TestPreferredLeaderIsRepaired(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) {
@@ -157,7 +156,7 @@ func TestRepairOfALostWriteGoesOnAfterARestart(t *testing.T) {
 // In the first second the state machine is still busy with a command of the damaged disk.
 func TestNodeStopsAtAnyMomentOfARepair(t *testing.T) {
 	t.Parallel()
-	for i := range testenv.Repeats(2, 12) {
+	for i := range testenv.Size(2, 12) {
 		after := time.Duration(i) * 4 * heartbeat
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -265,9 +264,8 @@ func TestDamageDuringARestoreIsRepairedAtTheNextStart(t *testing.T) {
 
 // Calls with short contexts on all nodes, during repairs and restarts. All must end, and the cluster must heal.
 func TestCallsEndDuringRepairsAndRestarts(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
-	for seed := range uint64(testenv.Repeats(1, 12)) {
+	for seed := range uint64(testenv.Size(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				options := fixture.Repairing(t, fixture.FrequentSnapshots, fixture.ForwardingAll, fixture.Forwarding,

@@ -14,14 +14,12 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // A member that is being repaired gets its vote back, whatever else happens meanwhile.
 
 // Alone, either promotion would leave a cluster that the next failure stops.
 func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartFilled(t, 5, fixture.Repairing(t))
@@ -127,7 +125,6 @@ func TestUpdateThatMayMeanADemotionIsRefused(t *testing.T) {
 
 // The sound leader needs more than ten election timeouts to send its snapshot to c.
 func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCluster(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = 30*time.Second, 5 }))

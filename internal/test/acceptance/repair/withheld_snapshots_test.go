@@ -70,7 +70,6 @@ func startWithUnverifiedMember(t *testing.T, n int) *fixture.Cluster {
 }
 
 func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, start := range fixture.Sample(map[string]func(t *testing.T) *fixture.Cluster{
 		"it learns that it differs": func(t *testing.T) *fixture.Cluster {
@@ -119,7 +118,6 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 
 // b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
 func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, fault := range fixture.FirstOf(1, []string{"differs", "unverified", "damaged"}) {
 		for how, change := range fixture.Sample(map[string]raft.MemberChange{

@@ -27,7 +27,7 @@ func keysFor(percent int) int { return volumeBytes * percent / 100 / valueBytes 
 
 func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 	percents, volumes := []int{1, 10, 27, 33, 40}, 10
-	if testenv.Brief() {
+	if !testenv.Full() {
 		percents, volumes = testenv.Size([]int{27}, []int{27, 40}), testenv.Size(2, 3)
 	}
 	if fixture.IsHosted() { // its log keeps a ninth of so small a volume free, so 40 percent do not fit twice
@@ -90,7 +90,6 @@ func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
 
 func TestStateThatOutgrowsTheDiskWaitsForALargerOne(t *testing.T) {
 	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, fixture.Options{})
@@ -191,7 +190,6 @@ func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
 }
 
 func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, fixture.Options{})
@@ -397,7 +395,6 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 }
 
 func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 3, fixture.DurableMachines(nil))

@@ -26,9 +26,6 @@ func TestRestoreOfALargeState(t *testing.T) {
 	fixture.CheckInvariants(t, false)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
 	size := func(fullMiB int) int64 {
-		if testenv.Race {
-			fullMiB = 2
-		}
 		return int64(cmp.Or(*restoreMiB, testenv.Size(2, fullMiB))) << 20
 	}
 	t.Run("one voter", func(t *testing.T) { restoreLargeState(t, size(1024), []raft.NodeID{"a"}) })

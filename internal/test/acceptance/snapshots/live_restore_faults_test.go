@@ -83,7 +83,6 @@ func TestRestoreIsAllOrNothingIfAllNodesCrash(t *testing.T) {
 
 // The others go on, and what they acknowledge meanwhile survives the return of the old leader.
 func TestRestoreIsAllOrNothingIfItsLeaderIsCutOff(t *testing.T) {
-	testenv.Slow(t)
 	atEachStage(t, fixture.Options{}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
 		c.Network.Isolate("a")
 		p.resume()
@@ -192,7 +191,6 @@ func (c *restorable) corruptOwnCommand(id raft.NodeID) {
 }
 
 func TestLeaderIsRepairedDuringARestore(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, stage := range fixture.Sample(map[string]restoreStage{"reading": readingBackup, "checking": checkingBackup}, "checking") {
 		t.Run(name, func(t *testing.T) {
@@ -252,7 +250,6 @@ func recoverAlone(c *fixture.Cluster, id raft.NodeID) {
 }
 
 func TestSurvivorOfARestoreIsRecovered(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		stage    restoreStage

@@ -355,9 +355,8 @@ func TestRestoreNeedsAChecker(t *testing.T) {
 
 // Once a node has served the new state, no linearizable read on any node may see the old one.
 func TestClientsRunThroughARestore(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
-	for seed := range testenv.Repeats[uint64](1, 10) {
+	for seed := range testenv.Size[uint64](1, 10) {
 		forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 			c := startRestorable(t, 3, kind, fixture.Options{Configure: func(config *raft.Config) { leasing(config); fixture.FrequentSnapshots(config) }})
 			c.Network.Seed(seed)
@@ -591,7 +590,6 @@ func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
 }
 
 func TestRestoreEndsADivergence(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, id := range fixture.FirstOf(1, []raft.NodeID{"a", "b"}) {
 		for _, isKnown := range []bool{false, true} {
@@ -622,7 +620,6 @@ func TestRestoreEndsADivergence(t *testing.T) {
 
 // A diverged leader withholds its own snapshots, and sends that of a restore.
 func TestDivergedLeaderRestores(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartCompared(t, 3, nil)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // restoreRows has the leader restore a table of so many percent of a volume. It records the outcome, and reports whether the
@@ -92,7 +91,6 @@ func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
 
 // The leader appends pieces that the others cannot take, and cannot compact either.
 func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	for _, percent := range []int{40, 100, 400} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
@@ -125,7 +123,6 @@ func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
 // snapshot, no node could lead.
 func TestDurableFollowersKeepRoomForTheSnapshotOfARestore(t *testing.T) {
 	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
-	testenv.Slow(t)
 	t.Parallel()
 	for percent, fits := range map[int]bool{20: true, 48: false} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
@@ -153,7 +150,6 @@ func durableBackup(t *testing.T, size int) []byte {
 
 // The pieces make the room short, and the state machine says that everything is durable.
 func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
-	testenv.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnVolumes(t, 1, fixture.DurableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))

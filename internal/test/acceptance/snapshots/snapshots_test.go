@@ -152,7 +152,6 @@ func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
 //
 // Scenario F7.
 func TestTakingASnapshotDelaysNoHeartbeat(t *testing.T) {
-	testenv.Slow(t)
 	takes := testenv.Size(3*time.Second, 10*time.Second)
 	fixture.CheckInvariants(t, false)
 	for name, test := range fixture.Sample(map[string]struct {
