@@ -55,7 +55,7 @@ func (n *Node) Execute(ctx context.Context, command []byte) (Result, error) {
 			return result, err
 		}
 		if expiries++; expiries > 1 { // with too few slots, members that renew in step would expire each other's sessions for ever
-			n.engine.Pause(ctx, rand.N(n.config.HeartbeatInterval))
+			n.replica.Pause(ctx, rand.N(n.config.HeartbeatInterval))
 		}
 	}
 }

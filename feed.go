@@ -27,7 +27,18 @@ import (
 // most, or one larger entry. One that waits lets its group sleep.
 func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, error] {
 	return func(yield func(Command, error) bool) {
-		if err := n.engine.Commands(ctx, from, func(c replica.Command) bool { return yield(Command(c), nil) }); err != nil {
+		err := n.replica.ReadFeed(ctx, from, func(piece replica.Piece) bool {
+			for entry := range piece.Commands {
+				if ctx.Err() != nil {
+					break // ReadFeed returns its error
+				}
+				if !yield(Command{Index: entry.Index, Term: entry.Term, Data: entry.Data}, nil) {
+					return false
+				}
+			}
+			return true
+		})
+		if err != nil {
 			yield(Command{}, err)
 		}
 	}
@@ -43,4 +54,6 @@ func (n *Node) Commands(ctx context.Context, from Index) iter.Seq2[Command, erro
 // [Node.Restore], and a snapshot that replaces a damaged log or a differing state take them too. It then logs a warning, sets
 // Status.RetentionLost, and retains nothing until the next call. A member that was wiped or repaired has lost the request as well.
 // A recovery first copies the entries into a file, which [InspectLog] reads.
-func (n *Node) RetainLog(ctx context.Context, from Index) error { return n.engine.RetainLog(ctx, from) }
+func (n *Node) RetainLog(ctx context.Context, from Index) error {
+	return n.replica.RetainLog(ctx, from)
+}

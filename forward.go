@@ -24,7 +24,7 @@ func (n *Node) HandleForward(ctx context.Context, request *ForwardRequest) (*For
 	}
 	switch p := procedure.ForRequest(request, response); {
 	case p != nil:
-		return proto.NewForwardResponse(n.engine.RunProcedure(ctx, p)), nil
+		return proto.NewForwardResponse(n.replica.RunProcedure(ctx, p)), nil
 	case response.Code != CodeOK, request.Kind == ForwardReadIndex, request.Kind == ForwardChecksum, request.Kind == ForwardFound, request.Kind == ForwardProbe,
 		request.Kind == ForwardOutcomes:
 		return response, nil

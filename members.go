@@ -94,7 +94,7 @@ func (n *Node) Found(ctx context.Context, members ...Member) error {
 	for i := range members {
 		members[i].Metadata = bytes.Clone(members[i].Metadata)
 	}
-	_, err := n.engine.RunProcedure(ctx, procedure.NewFound(members, n.engine.DeadlineOf(ctx) > 0))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewFound(members, n.replica.DeadlineOf(ctx) > 0))
 	return err
 }
 
@@ -144,7 +144,7 @@ func (n *Node) AddVoter(ctx context.Context, member Member) error {
 // error, EnsureMember returns an [*OutcomeUnknownError] with that error as its cause.
 func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.engine.RunProcedure(ctx, procedure.NewEnsureMember(member, n.engine.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewEnsureMember(member, n.replica.DeadlineOf(ctx)))
 	return err
 }
 
@@ -164,7 +164,7 @@ func (n *Node) EnsureMember(ctx context.Context, member Member) error {
 // address. [Node.ChangeMembers] lists further errors.
 func (n *Node) ReplaceMember(ctx context.Context, old NodeID, member Member) error {
 	member.Metadata = bytes.Clone(member.Metadata)
-	_, err := n.engine.RunProcedure(ctx, procedure.NewReplaceMember(old, member, n.engine.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewReplaceMember(old, member, n.replica.DeadlineOf(ctx)))
 	if old == n.config.ID && errors.Is(err, ErrOutcomeUnknown) && errors.Is(n.Err(), ErrRemoved) {
 		last := proto.Configuration{Members: n.Status().Members}
 		if last.Slot(old).ID == "" && last.Slot(member.ID).ID != "" {
@@ -193,7 +193,7 @@ func (n *Node) AddLearner(ctx context.Context, member Member) error {
 // learns of its removal. If no member has the id, the error is [ErrUnknownMember].
 // [Node.ChangeMembers] lists further errors.
 func (n *Node) RemoveMember(ctx context.Context, id NodeID) error {
-	_, err := n.engine.RunProcedure(ctx, procedure.NewRemoveMember(id, n.engine.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewRemoveMember(id, n.replica.DeadlineOf(ctx)))
 	if id == n.config.ID && n.wasRemovedDuring(err) {
 		return nil
 	}
@@ -240,7 +240,7 @@ func (n *Node) wasRemovedDuring(err error) bool {
 // needs expected, because it may or may not be meant as a demotion.
 func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...MemberChange) (Index, error) {
 	c := cloneCall(proto.MemberCall{Expected: expected, Changes: changes})
-	result, err := n.engine.RunProcedure(ctx, procedure.NewChangeMembers(c, n.engine.DeadlineOf(ctx)))
+	result, err := n.replica.RunProcedure(ctx, procedure.NewChangeMembers(c, n.replica.DeadlineOf(ctx)))
 	if c.Removes(n.config.ID) && n.wasRemovedDuring(err) {
 		if last := n.Status(); c.HoldsIn(proto.Configuration{Members: last.Members}) {
 			return last.ConfigurationIndex, nil
@@ -251,7 +251,7 @@ func (n *Node) ChangeMembers(ctx context.Context, expected Index, changes ...Mem
 
 // callLeader makes a call about a member on this node or, with ForwardAll, on the leader.
 func (n *Node) callLeader(ctx context.Context, kind ForwardKind, member Member) error {
-	_, err := n.engine.RunProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.engine.DeadlineOf(ctx)))
+	_, err := n.replica.RunProcedure(ctx, procedure.NewLeaderCall(kind, cloneCall(proto.NewMemberCall(member)), n.replica.DeadlineOf(ctx)))
 	return err
 }
 

@@ -61,7 +61,7 @@ func (n *Node) ReadIndex(ctx context.Context) (Index, error) {
 // waits until the durable state of an earlier replica is discarded. A restore may begin as soon as Read has returned,
 // which [Node.View] rules out.
 func (n *Node) Read(ctx context.Context, options ReadOptions) (Index, error) {
-	return n.engine.Read(ctx, proto.ReadOptions(options))
+	return n.replica.Read(ctx, proto.ReadOptions(options))
 }
 
 // View is [Node.Read], and then calls read while no restore or deletion replaces the state. Commands are applied
@@ -78,5 +78,6 @@ func (n *Node) View(ctx context.Context, options ReadOptions, read func(context.
 	if read == nil {
 		return errors.New("raft: View was given no function")
 	}
-	return n.engine.View(ctx, proto.ReadOptions(options), read)
+	_, err := n.replica.ViewState(ctx, proto.ReadOptions(options), read)
+	return err
 }

@@ -76,7 +76,7 @@ func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte, a attem
 	w := n.pool.Get().(*replica.Waiter)
 	w.Term, w.ContextDone, w.InSession = n.engine.BoundTerm(ctx), ctx.Done(), a.inSession
 	if a.forwards {
-		w.Context, w.Deadline, w.Timeouts = ctx, n.engine.DeadlineOf(ctx), a.timeouts
+		w.Context, w.Deadline, w.Timeouts = ctx, n.replica.DeadlineOf(ctx), a.timeouts
 	}
 	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
 		n.replica.Meters.Refused.Add(1)
@@ -154,10 +154,7 @@ func (n *Node) checkCommand(command []byte) error {
 // It matches [ErrStopped] if the node stops, and [ErrOverloaded] if 4096 callers are already waiting. These last
 // two errors say nothing about the entry.
 func (n *Node) Resolve(ctx context.Context, index Index, term Term) (committed bool, err error) {
-	if index == 0 || term == 0 {
-		return false, fmt.Errorf("raft: cannot resolve entry %d of term %d: want an index and a term above 0; the position of this command in the log is not known", index, term)
-	}
-	return n.engine.Resolve(ctx, EntryID{Index: index, Term: term})
+	return n.replica.Resolve(ctx, EntryID{Index: index, Term: term})
 }
 
 // AppendEntries replicates log entries (thesis §3.5). The leader is Header.From.

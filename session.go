@@ -216,7 +216,7 @@ func (n *Node) retry(ctx context.Context, tries replica.Retries, try func(timeou
 			return result, tries.Outcome(ctx, err)
 		}
 		if !n.awaitLeader(ctx, tried) {
-			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.engine.StoppedWaiting(ctx)))
+			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.replica.StoppedWaiting(ctx)))
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 //
 // An error says why no snapshot could be taken, and does not stop the node. If ctx ends, the
 // snapshot is still taken. If the node has stopped, the error matches [ErrStopped].
-func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) { return n.engine.TakeSnapshot(ctx) }
+func (n *Node) TakeSnapshot(ctx context.Context) (Index, error) { return n.replica.TakeSnapshot(ctx) }
 
 // SnapshotStore keeps the two newest snapshots of a node, and one that is being received. Each is a file of
 // checksummed chunks. A store serves one node at a time, and the node checks each file before use. Only the node

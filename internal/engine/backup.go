@@ -52,9 +52,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 	}
 	ctx, release := n.OutlastJobs(ctx)
 	defer release()
-	checked := newOutcomes()
-	cancel := n.Replica.CheckRestore(checked.send) // first, so that backup stays unread for another node
-	if _, err := checked.await(ctx, func() { cancel(ctx.Err()) }); err != nil {
+	if err := n.Replica.CheckRestore(ctx); err != nil { // first, so that backup stays unread for another node
 		return 0, proto.NotRestoredError(err)
 	}
 	state, m, err := n.stage(ctx, backup)
@@ -68,11 +66,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader) (proto.Index, erro
 		// missed this restore must jump further.
 		last += proto.GapIndexes / 2
 	}
-	ended := newOutcomes()
-	cancel = n.Replica.Restore(state, last, ended.send)
-	defer context.AfterFunc(ctx, func() { cancel(replica.ContextError(ctx)) })()
-	outcome := <-ended // only the loop knows whether the restore may still happen
-	return outcome.index, outcome.err
+	return n.Replica.Restore(ctx, state, last)
 }
 
 // ExpectRestores warns if the node would refuse each restore. An operator should not learn that in an emergency.

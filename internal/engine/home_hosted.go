@@ -57,7 +57,7 @@ func (h *hostedHome) run() {
 	}
 	_ = n.claimRun() // nobody else has the node
 	h.node, h.saved = n, n.Replica.Saved
-	h.viewed = overview.Replica{Replica: n.Replica, Scrubber: n.Scrubber, RequestStatus: n.requestStatus}
+	h.viewed = overview.Replica{Replica: n.Replica, Scrubber: n.Scrubber, RequestStatus: n.Replica.RequestStatus}
 	if !h.host.publish(h) {
 		h.node, err = nil, proto.StoppedError(n.settings.ID, h.host.Err())
 		return

@@ -63,7 +63,7 @@ func (h *Host) handOverAll() {
 	for _, home := range h.leaders() {
 		places <- struct{}{}
 		handovers.Go(func() {
-			home.node.handOver(h.ctx)
+			_ = home.node.Replica.HandOver(h.ctx)
 			<-places
 		})
 	}

@@ -21,7 +21,7 @@ func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) erro
 			n.runJob(ctx, leadership.Term, job)
 		}
 	}
-	return n.StoppedWaiting(ctx)
+	return n.Replica.StoppedWaiting(ctx)
 }
 
 // jobOf is the key of the term to which a context binds the commands of one node.
@@ -47,9 +47,9 @@ func (n *Node) runJob(ctx context.Context, term proto.Term, job func(context.Con
 		defer n.mu.Unlock()
 		delete(n.jobs, running)
 	}()
-	_, err := n.Read(ctx, proto.ReadOptions{Retry: true})
-	for errors.Is(err, proto.ErrDiverged) && n.Pause(ctx, n.settings.ElectionTimeout) { // it may agree again within its term
-		_, err = n.Read(ctx, proto.ReadOptions{Retry: true})
+	_, err := n.Replica.Read(ctx, proto.ReadOptions{Retry: true})
+	for errors.Is(err, proto.ErrDiverged) && n.Replica.Pause(ctx, n.settings.ElectionTimeout) { // it may agree again within its term
+		_, err = n.Replica.Read(ctx, proto.ReadOptions{Retry: true})
 	}
 	if err == nil && ctx.Err() == nil {
 		job(ctx)

@@ -56,7 +56,7 @@ func (l *loop) BeginDisk() {
 	l.hasWorkers, l.endWatch = true, func() {}
 	l.runner.beginApplying()
 	l.home.beginDisk()
-	l.node.noteServing(l.replica.View().Commit, l.replica.AwaitsState())
+	l.node.starting.Do(func() { close(l.node.started) })
 }
 
 // releaseDisk ends all goroutines that use the disk, and waits for them. It returns what [replica.Replica.Release] does.

@@ -57,7 +57,6 @@ func (l *loop) shutDown(cause error) {
 // A callback may ask for the status, in the step in which the node fails too.
 func TestStatusInACallbackOfAFailingStepIsAnswered(t *testing.T) {
 	l := newStoppedLoop(t, newClient())
-	l.node.serving = true
 	var status proto.Status
 	require.NoError(t, l.replica.Inbox.Enqueue(proto.EntryCommand, nil, caller(func() { status = l.node.Status() })))
 	l.node.Replica.Saved(errors.New("the disk is gone"))

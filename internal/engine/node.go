@@ -59,10 +59,8 @@ type Node struct {
 	started   chan struct{}        // closed once the loop runs
 	done      chan struct{}        // closed at the end of Run
 
-	// Set by Run before anything else uses them.
-	storage          store.Storage
-	committedAtStart proto.Index // the last entry that the storage has as committed
-	awaitsState      bool        // see [replica.Replica.AwaitsState]
+	starting sync.Once     // closes started
+	storage  store.Storage // set by Run before anything else uses it
 
 	hasJobs atomic.Bool // WhileLeading was called, so a context may name a term
 
@@ -77,8 +75,6 @@ type Node struct {
 	mu       sync.Mutex // guards what follows
 	ran      bool
 	stopping bool
-	serving  bool  // the loop has begun
-	err      error // what Run returns
 	jobs     map[*runningJob]bool
 }
 

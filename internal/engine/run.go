@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -59,27 +58,16 @@ func (n *Node) Start(ctx context.Context) error {
 func (n *Node) awaitStart(ctx context.Context) error {
 	select {
 	case <-n.started:
-		if n.awaitsState {
-			return nil
-		}
 	case <-n.done:
 	case <-ctx.Done():
 		return fmt.Errorf("raft: node %s has not started: %w", n.settings.ID, replica.ContextError(ctx))
 	}
-	_, err := n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
-	for errors.Is(err, proto.ErrNotLeader) { // it is between two disks
-		n.Pause(ctx, n.settings.HeartbeatInterval)
-		_, err = n.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal, MinIndex: n.committedAtStart})
-	}
-	switch {
-	case errors.Is(err, proto.ErrStopped):
+	err := n.Replica.AwaitState(ctx)
+	if errors.Is(err, proto.ErrStopped) {
 		<-n.done
 		return cmp.Or(n.Err(), err)
-	case errors.Is(err, proto.ErrWitness), errors.Is(err, proto.ErrDiverged): // it runs, and its state does not lag
-		return nil
-	default:
-		return err
 	}
+	return err
 }
 
 // Stop is raft.Node.Stop.
@@ -97,7 +85,7 @@ func (n *Node) beginStop(ctx context.Context) {
 	n.stopping = true
 	n.mu.Unlock()
 	if first && ran {
-		n.handOver(ctx)
+		_ = n.Replica.HandOver(ctx)
 	}
 	if first {
 		n.loop.mustStop.Store(true)
@@ -124,28 +112,11 @@ func awaitStop(ctx context.Context, done <-chan struct{}, kind string, id proto.
 	}
 }
 
-// handOver transfers leadership before this node stops, if it leads and another voter can take
-// over.
-func (n *Node) handOver(ctx context.Context) {
-	if ctx.Err() != nil || n.Status().Role != proto.Leader {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*n.settings.ElectionTimeout+time.Second)
-	defer cancel()
-	outcomes := newOutcomes()
-	n.Replica.HandOver(outcomes.send)
-	_, _ = outcomes.await(ctx, func() {}) // if it fails, the others elect a leader
-}
-
 // Done is raft.Node.Done.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err is raft.Node.Err.
-func (n *Node) Err() error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return cmp.Or(n.err, n.Replica.StopCause())
-}
+func (n *Node) Err() error { return n.Replica.StopCause() }
 
 // run serves until the node stops: with one disk, or after repairs with one after another.
 // It then calls ended with the reason. On a host it returns once the node has started.
@@ -184,16 +155,6 @@ func (n *Node) release(ctx context.Context, err error) error {
 	return joinClose(err, n.home.stopListening(ctx, err))
 }
 
-// noteServing records the first start. known is the last entry that the storage has as committed.
-func (n *Node) noteServing(known proto.Index, awaitsState bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.serving {
-		n.serving, n.committedAtStart, n.awaitsState = true, known, awaitsState
-		close(n.started)
-	}
-}
-
 // joinClose returns err, or closeErr if err is nil.
 func joinClose(err, closeErr error) error {
 	if err == nil {
@@ -204,9 +165,7 @@ func joinClose(err, closeErr error) error {
 
 // finish publishes that the node has stopped.
 func (n *Node) finish(err error) {
-	n.mu.Lock()
-	n.err = err
-	n.mu.Unlock()
+	n.Replica.Finish(err)
 	n.watchers.close()
 	n.Replica.Gate.AwaitReaders() // the application may drop the state once the node is done
 	n.loop.calls.Wait()           // their contexts have ended

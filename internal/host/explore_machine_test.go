@@ -226,6 +226,7 @@ func (m *machine) begin(p procedure.Procedure) {
 // run is the [replica.Env] of one run of a replica.
 type run struct {
 	replica.RepairEnv // nil, because nothing is damaged
+	replica.CallerEnv // nil, because no call blocks
 	machine           *machine
 	tenant            *host.Tenant
 	replica           *replica.Replica

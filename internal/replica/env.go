@@ -23,11 +23,12 @@ type (
 )
 
 // Env is all that a [Replica] knows of the world. A Node implements it with goroutines, and a
-// simulation with a seeded scheduler. No method blocks, and none turns the replica. Results come back
+// simulation with a seeded scheduler. No method for its turns blocks, and none turns the replica. Results come back
 // as events, through [Replica.Post].
 type Env interface {
 	scheduler
 	RepairEnv
+	CallerEnv
 	Random() uint64 // odd, so that it can be an incarnation
 
 	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
@@ -68,6 +69,14 @@ type Env interface {
 type scheduler interface {
 	Now() time.Duration // on a monotonic clock
 	Wake()              // has the replica turn soon
+}
+
+// CallerEnv is the part of an [Env] that the blocking calls of a replica need. They run on the goroutines of their
+// callers, and wait in no other way. So a simulation can run them as coroutines.
+type CallerEnv interface {
+	// Wait receives from one of the channels, which may be nil, and returns that one. It returns nil once limit has
+	// passed, unless that is NoAlarm.
+	Wait(limit time.Duration, a, b, c <-chan struct{}) <-chan struct{}
 }
 
 // RepairEnv is the part of an [Env] that a repair needs. Its methods may block, so only jobs call them.

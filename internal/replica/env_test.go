@@ -34,6 +34,18 @@ func (e *manualEnv) Now() time.Duration { return e.clock }
 
 func (e *manualEnv) Wake() { e.woken.Store(true) }
 
+// Wait has no limit, because the clock stands still.
+func (e *manualEnv) Wait(_ time.Duration, a, b, c <-chan struct{}) <-chan struct{} {
+	select {
+	case <-a:
+		return a
+	case <-b:
+		return b
+	case <-c:
+		return c
+	}
+}
+
 func (e *manualEnv) Random() uint64 { return 7 }
 
 func (e *manualEnv) UpdatePeers(map[proto.NodeID]string) {}

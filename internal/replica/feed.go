@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,17 +15,28 @@ import (
 // Piece is what a reader of the log gets at once.
 type Piece = feed.Piece
 
-// ReadFeed passes some applied entries to done, the first of them at from, as soon as there are any. Any goroutine may call it.
-func (r *Replica) ReadFeed(from proto.Index, done func(Piece, error)) (cancel func()) {
-	wait := &driver.FeedWait{From: max(1, from)}
-	wait.Done = func(_ proto.Index, err error) { done(wait.Piece, err) }
-	r.await(wait, wait.Done)
-	return func() { r.Post(driver.FeedCancelled{Wait: wait}) }
+// ReadFeed passes the applied entries from an index on to yield, as soon as there are any. It returns why they have
+// ended, or nil once yield returns false. It blocks, and any goroutine may call it.
+func (r *Replica) ReadFeed(ctx context.Context, from proto.Index, yield func(Piece) bool) error {
+	for {
+		wait := &driver.FeedWait{From: max(1, from)}
+		_, err := r.ask(ctx, func(done driver.Done) func() {
+			wait.Done = done
+			return r.await(wait, done, driver.FeedCancelled{Wait: wait})
+		})
+		if err != nil || !yield(wait.Piece) {
+			return err
+		}
+		from = proto.LastIndex(wait.Piece.Entries) + 1
+	}
 }
 
-// Retain has the log keep its entries from an index on, and calls done once that is durable. Any goroutine may call it.
-func (r *Replica) Retain(from proto.Index, done func(proto.Index, error)) {
-	r.await(driver.RetainRequested{From: from, Done: done}, done)
+// RetainLog has the log keep its entries from an index on, and waits until that is durable. Any goroutine may call it.
+func (r *Replica) RetainLog(ctx context.Context, from proto.Index) error {
+	_, err := r.ask(ctx, func(done driver.Done) func() {
+		return r.await(driver.RetainRequested{From: from, Done: done}, done, nil)
+	})
+	return err
 }
 
 // executeFeedWork hands out the work for readers of the log.

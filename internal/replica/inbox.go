@@ -26,9 +26,9 @@ type Inbox struct {
 	eventQueue
 	hasUrgent      atomic.Bool // an event has woken the loop since the last dequeue
 	deferral       deferral
-	statusRequests []chan<- proto.Status // callers of Node.Status
-	closed         error                 // why the inbox accepts nothing; nil while it is open
-	Ended          chan struct{}         // closed when the inbox is
+	statusRequests []*outcome[proto.Status] // callers of Node.Status
+	closed         error                    // why the inbox accepts nothing; nil while it is open
+	Ended          chan struct{}            // closed when the inbox is
 	readQueue
 	proposalQueue
 	loans
@@ -109,8 +109,8 @@ func (q *Inbox) ClosedBecause() error {
 	return q.closed
 }
 
-// RequestStatus requests the status from the loop. It reports false if the inbox is closed.
-func (q *Inbox) RequestStatus(answer chan<- proto.Status) bool {
+// requestStatus requests the status from the loop. It reports false if the inbox is closed.
+func (q *Inbox) requestStatus(answer *outcome[proto.Status]) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed != nil {
@@ -134,7 +134,7 @@ func (q *Inbox) unlock() {
 // dequeued is what the loop takes out of the inbox.
 type dequeued struct {
 	reusable
-	statusRequests []chan<- proto.Status
+	statusRequests []*outcome[proto.Status]
 	deferral       deferral
 	hasProposals   bool // proposals are left
 	nextBytes      int  // the LogBytes of their first batch

@@ -29,11 +29,6 @@ type ReadGroup struct {
 // readGroups holds one group per level.
 type readGroups [proto.ReadLocal]*ReadGroup
 
-// SharesGroup reports whether a read has no options that a group could not honour.
-func SharesGroup(o proto.ReadOptions) bool {
-	return o.Level < proto.ReadLocal && o.MinIndex == 0 && o.MaxStaleness <= 0
-}
-
 func (q *Inbox) newReadGroup(level proto.ReadLevel) *ReadGroup {
 	g := &ReadGroup{Woken: make(chan struct{}), inbox: q}
 	g.left.Store(1)

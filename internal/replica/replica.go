@@ -71,6 +71,7 @@ type Replica struct {
 	repairedAt    atomic.Int64             // when that last happened
 	backup        atomic.Pointer[progress] // the last one that was begun, until it ends
 
+	firstDisk   atomic.Pointer[firstDisk]       // nil until the replica has begun to serve
 	stagingArea atomic.Pointer[store.Snapshots] // of the last disk that was served
 
 	mu    sync.Mutex   // guards what follows

@@ -9,8 +9,7 @@ import (
 )
 
 // Requests of callers and peers. Any goroutine may make them. Each ends with one call of its done or
-// respond, also if the replica has stopped, unless it is cancelled. Proposals go to the [Inbox], and
-// calls about members are procedures, see [Replica.Begin].
+// respond, also if the replica has stopped, unless it is cancelled. Those that block are in calls.go.
 
 // Receive passes the request of a peer to the driver.
 func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
@@ -27,38 +26,14 @@ func (r *Replica) Receive(request proto.PeerRequest, respond proto.Responder) {
 	}
 }
 
-// TakeSnapshot has a snapshot taken, and passes its last index to done.
-func (r *Replica) TakeSnapshot(done func(proto.Index, error)) {
-	r.await(driver.SnapshotRequested{Done: done}, done)
-}
-
-// HandOver transfers leadership before the replica stops, if another voter can take over.
-func (r *Replica) HandOver(done func(proto.Index, error)) {
-	r.await(driver.LeaveRequested{Done: done}, done)
-}
-
-// Resolve finds out whether an entry is committed. done gets 0 if it never will be.
-func (r *Replica) Resolve(id proto.EntryID, done func(proto.Index, error)) (cancel func()) {
-	wait := &driver.Resolution{EntryID: id, Done: done}
-	r.await(driver.ResolveRequested{Resolution: wait}, done)
-	return func() { r.Post(driver.ResolveCancelled{Resolution: wait}) }
-}
-
 // ReadAlone begins a read whose options keep it from sharing a group.
-func (r *Replica) ReadAlone(options proto.ReadOptions, done func(proto.Index, error)) (cancel func()) {
+func (r *Replica) ReadAlone(options proto.ReadOptions, done driver.Done) (cancel func()) {
 	wait := &driver.ReadWait{Options: options, Done: done}
 	if err := r.Inbox.enqueueRead(wait); err != nil {
 		done(0, err)
 		return func() {}
 	}
 	return func() { r.Inbox.leaveRead(wait) }
-}
-
-// await posts an event that ends with done. If the replica has stopped, done gets the reason at once.
-func (r *Replica) await(event core.Event, done func(proto.Index, error)) {
-	if err := r.request(event); err != nil {
-		done(0, err)
-	}
 }
 
 // request posts an event, or returns why the replica has stopped.

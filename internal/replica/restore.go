@@ -14,14 +14,16 @@ import (
 
 // The requests and the jobs of a restore into the running cluster. Package core decides their order.
 
-// CheckRestore passes an error to done unless a restore could begin now. Once cancel is called, done is called
-// soon, as with Restore. Any goroutine may call it.
-func (r *Replica) CheckRestore(done func(proto.Index, error)) (cancel func(cause error)) {
+// CheckRestore returns an error unless a restore could begin now. It blocks, and any goroutine may call it.
+func (r *Replica) CheckRestore(ctx context.Context) error {
 	if r.lacksChecker {
-		done(0, proto.NotRestoredError(fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker)))
-		return func(error) {}
+		return proto.NotRestoredError(fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker))
 	}
-	return r.beginRestore(&driver.RestoreCall{Done: done})
+	_, err := r.ask(ctx, func(done driver.Done) func() {
+		call := &driver.RestoreCall{Done: done}
+		return r.await(call, done, driver.RestoreCancelled{Call: call, Cause: context.Canceled})
+	})
+	return err
 }
 
 // BeginStaging keeps a leader from handing over for a mere preference, while a caller reads a backup.
@@ -63,12 +65,18 @@ func (r stagedReader) Read(p []byte) (int, error) {
 }
 
 // Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.
-func (r *Replica) Restore(state *store.StagedState, last proto.Index, done func(proto.Index, error)) (cancel func(cause error)) {
-	ctx, end := context.WithCancel(context.Background())
-	return r.beginRestore(&driver.RestoreCall{Source: wantedState{state, ctx}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {
+func (r *Replica) Restore(ctx context.Context, state *store.StagedState, last proto.Index) (proto.Index, error) {
+	wanted, end := context.WithCancel(context.Background())
+	o := newOutcome[proto.Index]()
+	call := &driver.RestoreCall{Source: wantedState{state, wanted}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {
 		end()
-		done(index, err)
-	}})
+		o.set(index, err)
+	}}
+	r.await(call, call.Done, nil)
+	if !arrives(ctx, r.env, o.ready) {
+		r.Post(driver.RestoreCancelled{Call: call, Cause: ContextError(ctx)})
+	}
+	return o.get(r.env) // only the turns know whether the restore may still happen
 }
 
 // wantedState is the state of a backup, with a context that ends when its call does.
@@ -78,11 +86,6 @@ type wantedState struct {
 }
 
 func (s wantedState) Context() context.Context { return s.ctx }
-
-func (r *Replica) beginRestore(call *driver.RestoreCall) (cancel func(error)) {
-	r.await(call, call.Done)
-	return func(cause error) { r.Post(driver.RestoreCancelled{Call: call, Cause: cause}) }
-}
 
 // executeRestoreWork hands out the work of a restore.
 func (r *Replica) executeRestoreWork(w *driver.Work) {

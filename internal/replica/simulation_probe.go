@@ -2,6 +2,7 @@ package replica
 
 import (
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -47,8 +48,10 @@ func (p Probe) HasFlights() bool {
 // LastChunk returns when a replica on a host last accepted a chunk of a snapshot.
 func (p Probe) LastChunk() time.Duration { return p.r.share.lastChunk }
 
-// Readers returns how many readers have joined a group that gathers.
-func (p Probe) Readers(g *ReadGroup) int { return g.members }
+// SharesRead reports whether several readers have joined a group that gathers.
+func (p Probe) SharesRead() bool {
+	return slices.ContainsFunc(p.r.Inbox.groups[:], func(g *ReadGroup) bool { return g != nil && g.members > 1 })
+}
 
 // WatchApplier gives the applier of the present disk a separate clock, and passes its events to see before they are posted.
 func (p Probe) WatchApplier(now func() time.Duration, see func(core.Event)) {

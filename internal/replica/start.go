@@ -109,6 +109,7 @@ func (r *Replica) Serve() {
 	r.publishIdentity(&v)
 	r.stagingArea.Store(r.snapshots)
 	r.state, r.lastIncarnation = stateServing, v.Header.Incarnation
+	r.firstDisk.CompareAndSwap(nil, &firstDisk{v.Commit, r.AwaitsState()})
 	r.env.BeginDisk()
 	r.beginMaintenance()
 	r.env.Wake()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -67,6 +68,13 @@ func (r *Replica) Stop(cause error) {
 	}
 	r.refuse(left, cause)
 	r.interruptTasks(r.env.Now())
+}
+
+// Finish records that the owner has freed all that the stopped replica has used, and what went wrong in that.
+func (r *Replica) Finish(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cause = cmp.Or(err, r.cause)
 }
 
 // leaveDisk is Stop for a replica that continues with another disk. The applier completes its task,
@@ -172,7 +180,7 @@ func leaderContactIn(request proto.PeerRequest) *procedure.LeaderContact {
 func (r *Replica) refuse(in dequeued, cause error) {
 	err := proto.StoppedError(r.ID(), cause)
 	for _, answer := range in.statusRequests {
-		answer <- r.LastStatus()
+		answer.set(r.LastStatus(), nil)
 	}
 	for _, event := range in.events {
 		r.refuseEvent(event, err)

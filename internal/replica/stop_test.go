@@ -133,12 +133,10 @@ func TestStepThatFailsEndsTheWaitsForWhatItCommitted(t *testing.T) {
 // A request for the status just before the stop gets the last status.
 func TestStopAnswersRequestsForTheStatus(t *testing.T) {
 	r, _ := newManualReplica(t)
-	answer := make(chan proto.Status, 1)
-	require.True(t, r.Inbox.RequestStatus(answer))
+	status := r.RequestStatus()
 	r.Stop(nil)
-	require.Len(t, answer, 1)
-	require.Contains(t, (<-answer).Reason, "stopped")
-	require.False(t, r.Inbox.RequestStatus(answer))
+	require.Contains(t, status().Reason, "stopped")
+	require.Contains(t, r.RequestStatus()().Reason, "stopped")
 }
 
 // A stopping node answers AppendEntries in order. Those that wait for the disk came before those in the inbox.
@@ -160,7 +158,8 @@ func TestStopAnswersAppendsInOrder(t *testing.T) {
 func TestStopEndsACancelledResolveOnce(t *testing.T) {
 	r, _ := newManualReplica(t)
 	ends := 0
-	cancel := r.Resolve(proto.EntryID{Index: 9, Term: 9}, func(proto.Index, error) { ends++ })
+	wait := &driver.Resolution{Index: 9, Term: 9, Done: func(proto.Index, error) { ends++ }}
+	cancel := r.await(driver.ResolveRequested{Resolution: wait}, wait.Done, driver.ResolveCancelled{Resolution: wait})
 	mustTurn(t, r)
 	cancel()
 	r.Stop(nil)

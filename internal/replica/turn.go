@@ -68,7 +68,7 @@ func (r *Replica) Turn() (alarm time.Duration, err error) {
 		return r.tasks.alarm, err
 	}
 	for _, answer := range in.statusRequests { // after the leadership is published
-		answer <- r.Status(now)
+		answer.set(r.Status(now), nil)
 	}
 	d.Reuse(&w)
 	if r.share != nil {

@@ -79,11 +79,10 @@ func TestStatusIsNotOlderThanAnAnswer(t *testing.T) {
 // A status is no newer than the published leadership, so a turn that fails answers with that of the stopped node.
 func TestTurnThatFailsAnswersWithTheLastStatus(t *testing.T) {
 	r, _ := newManualReplica(t)
-	answer := make(chan proto.Status, 1)
 	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
 	r.Post(driver.NodeFailed{Err: io.ErrShortWrite})
-	require.True(t, r.Inbox.RequestStatus(answer))
+	status := r.RequestStatus()
 	_, err := r.Turn()
 	require.ErrorIs(t, err, io.ErrShortWrite)
-	require.Equal(t, r.LastStatus(), <-answer)
+	require.Equal(t, r.LastStatus(), status())
 }

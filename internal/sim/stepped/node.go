@@ -18,6 +18,7 @@ import (
 // the host calls End, and then no more of its functions.
 type Node struct {
 	replica.RepairEnv // nil, because its nodes repair nothing
+	replica.CallerEnv // nil, because no call blocks
 	host              Host
 	replica           *replica.Replica
 	storage           *store.DiskStorage
@@ -68,7 +69,10 @@ func (n *Node) Propose(command []byte, done func(proto.Result, error)) {
 // End closes a view that is being streamed, because its goroutine would outlive the process.
 func (n *Node) End() error { return store.SnapshotsOf(n.storage).Close() }
 
-func (n *Node) TakeSnapshot() { n.replica.TakeSnapshot(func(proto.Index, error) {}) }
+func (n *Node) TakeSnapshot() {
+	n.replica.Post(driver.SnapshotRequested{Done: func(proto.Index, error) {}})
+}
+
 func (n *Node) TransferLeadership() {
 	n.replica.Post(driver.TransferRequested{Done: func(proto.Index, error) {}})
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// This file has the blocking calls of a raft.Node. They take the same steps, and poll the channels on which a
-// goroutine would wait.
+// Calls of clients that change nothing, and their checks.
 
 // endedContext is the context of a caller that has timed out.
 var endedContext = func() context.Context {
@@ -22,16 +21,6 @@ var endedContext = func() context.Context {
 	cancel()
 	return ctx
 }()
-
-// isReady receives from a channel if that does not block.
-func isReady(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
 
 // block calls step after every event, until it reports that the call has ended. If the process ends
 // first, block calls lost. A caller outlasts a repair. A replica that stops in order must end all calls.
@@ -62,84 +51,25 @@ func (n *node) hasCallers() bool {
 	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0 || n.replica.Probe().HasFlights()
 }
 
-// read does what raft.Node.Read does. The error of its context is errTimeout.
-func (n *node) read(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
-	switch index, ok := n.replica.ReadByLease(options); {
-	case ok:
-		n.world.Count("reads without a turn")
-		done(index, nil)
-	case replica.SharesGroup(options):
-		n.readTogether(options.Level, timeout, done)
-	default:
-		n.readAlone(options, timeout, done)
-	}
-}
-
-// waitResult is the result of a wait for an index.
-type waitResult struct {
-	index proto.Index
-	err   error
-}
-
-// readAlone is read for a read that shares no group.
-func (n *node) readAlone(options proto.ReadOptions, timeout time.Duration, done func(proto.Index, error)) {
-	var end *waitResult
-	cancel := n.replica.ReadAlone(options, func(index proto.Index, err error) {
-		if end != nil {
-			n.judge.Failf("every call ends once", "a read on %s ends with %v, and again with %v", n.id, end.err, err)
+// newReader returns a caller that reads.
+func (n *node) newReader(timeout time.Duration) *caller {
+	c, asleep := n.newCaller(timeout), groupWait{}
+	c.watch = func(seesContext bool) {
+		if asleep.wait != c.wait {
+			asleep = groupWait{node: n, wait: c.wait, turn: n.turns, at: n.clock.Now()}
 		}
-		end = &waitResult{index, err}
-	})
-	if end != nil {
-		done(end.index, end.err)
-		return
-	}
-	n.block(timeout, func(expired bool) bool {
-		switch {
-		case end != nil:
-			done(end.index, end.err)
-		case expired:
-			cancel()
-			done(0, errTimeout)
-		}
-		return end != nil || expired
-	}, func() { done(0, errTimeout) })
-}
-
-// readTogether is read for a read that shares a group.
-func (n *node) readTogether(level proto.ReadLevel, timeout time.Duration, done func(proto.Index, error)) {
-	q := &n.replica.Inbox
-	g, wakesSoon, err := q.JoinRead(level)
-	if err != nil {
-		done(0, err)
-		return
-	}
-	if n.replica.Probe().Readers(g) > 1 {
-		n.world.Count("reads that shared a group")
-	}
-	asleep := groupWait{node: n, turn: n.turns, at: n.clock.Now()}
-	n.block(timeout, func(expired bool) bool {
-		switch woken := isReady(g.Woken); {
-		case woken && (g.Ended == nil || isReady(g.Ended)):
-			g.NoteReturn()
-			done(g.Index, g.Err)
-			return true
-		case wakesSoon && !woken:
+		if !seesContext {
 			asleep.check()
-			return false
-		case expired:
-			q.LeaveGroup(g)
-			g.NoteReturn()
-			done(0, errTimeout)
 		}
-		return expired
-	}, func() { done(0, errTimeout) })
+	}
+	return c
 }
 
 // groupWait is the time in which a reader waits only for its group, and cannot see its context end. It is measured
 // in turns that are ReadDelay apart, because a process may be frozen.
 type groupWait struct {
 	*node
+	wait  *wait
 	turn  int
 	at    time.Duration
 	spans int
@@ -160,38 +90,15 @@ func (s *groupWait) check() {
 	}
 }
 
-// resolve does what raft.Node.Resolve does. The error of its context is errTimeout.
-func (n *node) resolve(id proto.EntryID, timeout time.Duration, done func(committed bool, err error)) {
-	var end *waitResult
-	r, cancelled := n.replica, false
-	cancel := r.Resolve(id, func(index proto.Index, err error) {
-		if end != nil || cancelled && err == nil {
-			n.judge.Failf("every call ends once", "%s resolves entry %d for a caller that has cancelled", r.ID(), id.Index)
-		}
-		end = &waitResult{index, err}
-	})
-	n.block(timeout, func(expired bool) bool {
-		switch {
-		case end != nil:
-			done(end.index > 0, end.err)
-		case expired:
-			cancelled = true
-			cancel()
-			done(false, errTimeout)
-		}
-		return end != nil || expired
-	}, func() {})
-}
-
 // resolveKnown asks a node about a command that was done. It must find that entry committed, and no
 // entry of another term at the same index.
 func (c *client) resolveKnown(n *node, op *sim.Operation) {
 	id := proto.EntryID{Index: proto.Index(op.Index), Term: max(1, proto.Term(op.Term)+proto.Term(c.random.IntN(3))-1)}
 	answered := c.awaitAnswers(1)
-	n.resolve(id, c.timeout(), func(committed bool, err error) {
-		switch {
+	n.call(c.timeout(), func(ctx context.Context, r *replica.Replica) {
+		switch committed, err := r.Resolve(ctx, id); {
 		case op.Outcome != sim.Done: // a recovery has lost it
-		case err == errTimeout:
+		case errors.Is(err, errTimeout):
 			c.world.Count("resolutions given up")
 		case errors.Is(err, proto.ErrCompacted):
 			c.world.Count("resolutions that came too late")
@@ -213,28 +120,18 @@ func (c *client) callStopped(r *replica.Replica) {
 	if cause := r.StopCause(); cause != nil {
 		reason = cause.Error()
 	}
-	_, _, groupErr := r.Inbox.JoinRead(proto.ReadConfirmed)
-	var readErr error
-	r.ReadAlone(proto.ReadOptions{Level: proto.ReadLocal}, func(_ proto.Index, err error) { readErr = err })()
-	errs := []error{
-		groupErr,
-		readErr,
-		r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), r.Inbox.NewWaiter()),
-		r.Inbox.ClosedBecause(),
-	}
+	ctx := context.Background()
+	_, groupErr := r.Read(ctx, proto.ReadOptions{})
+	_, readErr := r.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal})
+	_, retryErr := r.Read(ctx, proto.ReadOptions{Retry: true})
+	_, snapshotErr := r.TakeSnapshot(ctx)
+	errs := []error{groupErr, readErr, retryErr, snapshotErr, r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), r.Inbox.NewWaiter())}
 	for _, err := range errs {
 		if !errors.Is(err, proto.ErrStopped) || !strings.Contains(err.Error(), reason) {
 			c.judge.Failf("documented errors", "%s has stopped with %q, and its calls end with %v", r.ID(), reason, errs)
 		}
 	}
-	var refusal error
-	r.TakeSnapshot(func(_ proto.Index, err error) { refusal = err })
-	_, leased := r.ReadByLease(proto.ReadOptions{})
-	if leased || !errors.Is(refusal, proto.ErrStopped) {
-		c.judge.Failf("documented errors", "%s has stopped; it reads by its lease: %v, and answers an event with %v", r.ID(), leased, refusal)
-	}
-	if s := r.LastStatus(); r.Inbox.RequestStatus(make(chan proto.Status, 1)) || s.Role != proto.Follower ||
-		!slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
+	if s := r.RequestStatus()(); s.Role != proto.Follower || !slices.Contains(s.Causes, proto.CauseStopped) || !strings.Contains(s.Reason, reason) {
 		c.judge.Failf("the status is true", "%s has stopped with %q, and says %+v", r.ID(), reason, s)
 	}
 	c.world.Count("calls on stopped nodes")

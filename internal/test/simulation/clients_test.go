@@ -215,7 +215,7 @@ func (c *client) read(n *node, burst int) {
 	answered := c.awaitAnswers(burst)
 	for range burst {
 		c.sent++
-		options := proto.ReadOptions{Level: c.settings.levels[c.random.IntN(len(c.settings.levels))]}
+		options := proto.ReadOptions{Level: c.settings.levels[c.random.IntN(len(c.settings.levels))], Retry: c.random.IntN(8) == 0}
 		if c.random.IntN(4) == 0 {
 			options.MaxStaleness = time.Duration(c.random.Int64N(int64(2 * electionTimeout)))
 		}

@@ -161,6 +161,7 @@ func (s *simulation) run() error {
 	if s.twin != nil {
 		clusters = append(clusters, s.twin)
 	}
+	defer endCallers(clusters...)
 	for _, c := range clusters {
 		c.begin()
 	}

@@ -3,6 +3,7 @@ package simulation
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -16,7 +17,7 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-// Readers do what callers of raft.Node.Commands do, on any member. retention_test.go has what they ask members to keep.
+// Readers follow the commands, on any member. retention_test.go has what they ask members to keep.
 
 // withReaders gives half of the runs readers.
 func (s runSettings) withReaders(random *rand.Rand) runSettings {
@@ -97,40 +98,38 @@ func (r *reader) mayGoBack(n *node) {
 	}
 }
 
-// read waits for a piece. Once the faults are over it waits for ever, which must keep no group awake.
+// read takes some pieces. Once the faults are over it waits for ever, which must keep no group awake.
 func (r *reader) read(n *node) {
 	r.call++
-	call, from, isWitness, hasEnded := r.call, r.next, n.isWitness, false
-	cancel := n.replica.ReadFeed(from, func(piece replica.Piece, err error) {
-		if hasEnded {
-			n.judge.Failf("every call ends once", "a reader on %s gets another result: %v", n.id, err)
-		}
-		hasEnded = true
+	call, from, isWitness, c := r.call, r.next, n.isWitness, n.newCaller(0)
+	take := func(piece replica.Piece, err error) (goesOn bool) {
 		n.checkServed(isWitness, "a reader", err)
-		next := n.checkPiece(from, piece, err)
-		if call == r.call && next > 0 {
-			r.advance(n, piece, next)
+		if from = n.checkPiece(from, piece, err); call == r.call && from > 0 {
+			r.advance(n, piece, from)
 		} else if call == r.call {
 			r.node = pick(r.random, r.nodes...)
 		}
-	})
-	r.cancel = cancel
-	goOn := func() {
+		return call == r.call && from > 0 && r.random.IntN(2) == 0
+	}
+	r.cancel, c.lost = c.ctx.end, func() {
 		if call == r.call {
 			r.call, r.cancel = r.call+1, nil
 			r.world.After(time.Millisecond, r.resume(r.call))
 		}
 	}
-	n.block(20*time.Microsecond<<r.random.IntN(18), func(expired bool) bool {
-		if expired && !hasEnded && !r.faultsOver {
-			cancel()
-			r.world.Count("readers that cancelled")
-		} else if !hasEnded && call == r.call {
-			return false
+	r.world.After(20*time.Microsecond<<r.random.IntN(18), func() {
+		if !r.faultsOver {
+			c.ctx.end()
 		}
-		goOn()
-		return true
-	}, goOn)
+	})
+	c.run(func(ctx context.Context, of *replica.Replica) {
+		defer c.lost()
+		if err := of.ReadFeed(ctx, from, func(piece replica.Piece) bool { return take(piece, nil) }); errors.Is(err, errTimeout) {
+			r.world.Count("readers that cancelled")
+		} else if err != nil {
+			take(replica.Piece{}, err)
+		}
+	})
 }
 
 // advance takes the reader past a piece, which is empty if it starts over after an error. Across all histories, a reader that has met no

@@ -60,6 +60,7 @@ func (n *node) varyWaitingNode(s *replica.Settings) {
 
 func (f *foundingRun) run() error {
 	const faultPhase = 8 * electionTimeout // nodes consent two election timeouts after their start
+	defer endCallers(f.simulation)
 	stop := func() bool { return f.judge.Err() != nil }
 	for _, n := range f.nodes[:f.settings.nodes] {
 		n.joins = true

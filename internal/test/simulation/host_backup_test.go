@@ -10,6 +10,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/scrub"
 )
 
@@ -77,9 +78,8 @@ func (n *node) takeCurrentBackup(attempts int, done func([]byte)) {
 	if attempts == 0 || !isSound() {
 		return
 	}
-	r := n.replica
-	n.read(proto.ReadOptions{Level: proto.ReadConfirmed}, electionTimeout, func(_ proto.Index, err error) {
-		if err != nil {
+	n.call(electionTimeout, func(ctx context.Context, r *replica.Replica) {
+		if _, err := r.Read(ctx, proto.ReadOptions{Level: proto.ReadConfirmed}); err != nil {
 			n.host.later(heartbeatInterval, func() { n.takeCurrentBackup(attempts-1, done) })
 			return
 		}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -30,6 +31,9 @@ type node struct {
 	trailing  int // entries that it keeps behind a snapshot
 
 	listHandlers []*listHandler
+	callers      []*caller // that have had to wait
+	caller       *caller   // that runs at this moment
+	lastContext  *callContext
 
 	memberState
 	repairState
@@ -194,14 +198,14 @@ func (n *node) isInEpoch(epoch int) bool { return n.epoch == epoch && n.driver !
 // takeSnapshot asks the process for a snapshot, if one runs.
 func (n *node) takeSnapshot(done func(proto.Index, error)) {
 	if n.replica != nil {
-		n.replica.TakeSnapshot(done)
+		n.call(0, func(ctx context.Context, r *replica.Replica) { done(r.TakeSnapshot(ctx)) })
 	}
 }
 
 // askResolve asks the process whether an entry is committed, if one runs.
-func (n *node) askResolve(id proto.EntryID, done func(proto.Index, error)) {
+func (n *node) askResolve(id proto.EntryID, done func(committed bool, err error)) {
 	if n.replica != nil {
-		n.replica.Resolve(id, done)
+		n.call(0, func(ctx context.Context, r *replica.Replica) { done(r.Resolve(ctx, id)) })
 	}
 }
 

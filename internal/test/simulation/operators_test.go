@@ -11,6 +11,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -494,7 +495,7 @@ func (o operator) transfer() {
 		o.leader.count(err, "leadership handed over", "leadership not handed over")
 	}
 	if to == "" && o.random.IntN(2) == 0 {
-		o.leader.replica.HandOver(count)
+		o.leader.call(0, func(ctx context.Context, r *replica.Replica) { count(0, r.HandOver(ctx)) })
 	} else {
 		p := procedure.NewLeaderCall(proto.ForwardTransfer, proto.NewMemberCall(proto.Member{ID: to}), 0)
 		o.pickNode(o.settings.forwards).runProcedure(p, o.leader.upTo(clientTimeout), func(_ proto.Result, err error) { count(0, err) })

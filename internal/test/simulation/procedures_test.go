@@ -40,22 +40,12 @@ func (c *procedureCall) end(err error) {
 
 // runProcedure has the process run a procedure. The caller stops waiting after timeout, or never if that is 0.
 func (n *node) runProcedure(p procedure.Procedure, timeout time.Duration, done func(proto.Result, error)) *procedureCall {
-	r, call := n.replica, n.beginCall(fmt.Sprintf("%T", p))
-	ctx, cancel := context.WithCancel(context.Background())
-	end := func(result proto.Result, err error) {
-		cancel()
+	call := n.beginCall(fmt.Sprintf("%T", p))
+	n.call(timeout, func(ctx context.Context, r *replica.Replica) {
+		result, err := r.RunProcedure(ctx, p)
 		call.end(err)
 		done(result, err)
-	}
-	t := r.Begin(ctx, p, end)
-	if timeout > 0 {
-		n.world.After(timeout, func() {
-			cancel()
-			if !call.ended && !call.isLost() && !r.Interrupt(t) {
-				end(proto.Result{}, replica.CancelledInQueue(ctx))
-			}
-		})
-	}
+	})
 	return call
 }
 

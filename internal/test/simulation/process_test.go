@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
@@ -229,7 +230,11 @@ func (n *node) exit() {
 	for _, h := range n.listHandlers {
 		h.resume(false)
 	}
+	for _, c := range slices.Clone(n.callers) { // those that serve a peer hold memory of the host
+		c.poll()
+	}
 	n.releaseDisk()
+	n.replica.Finish(nil)
 	n.keepState(false)
 	if n.host != nil {
 		n.endTenancy()

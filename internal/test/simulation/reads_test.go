@@ -9,6 +9,7 @@ import (
 
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -48,35 +49,52 @@ func (n *node) committedBefore(shown time.Duration) proto.Index {
 	return n.commits[at-1].index
 }
 
-// beginView does what raft.Node.View does before its read, and returns what it does afterwards.
-func (n *node) beginView() func() {
-	gate, machine, state := &n.replica.Gate, n.machine, n.machine.store
-	since, _ := gate.Epoch()
-	return func() {
-		_, _ = gate.Pass(context.Background(), since, func(context.Context) error { // a reader that does not pass starts over
-			if machine.store != state || machine.isPartial {
-				n.judge.Failf("a view sees no other state than its read", "that of %s was replaced", n.id)
-			}
-			return nil
-		})
+// view calls read as a View, whose goroutine may run late between its steps.
+func (c *caller) view(options proto.ReadOptions, read func()) (proto.Index, error) {
+	n := c.node
+	machine, state := n.machine, n.machine.store
+	since, _ := c.replica.Gate.Epoch()
+	if !n.faultsOver && n.random.IntN(4) == 0 {
+		c.runsFrom = n.world.Now() + n.upTo(driver.ReadDelay)
 	}
+	return c.replica.ViewState(c.ctx, options, func(context.Context) error {
+		if epoch, _ := c.replica.Gate.Epoch(); machine.store != state && epoch == since || machine.isPartial {
+			n.judge.Failf("a view sees no other state than its read", "that of %s was replaced", n.id)
+		}
+		read()
+		return nil
+	})
 }
 
 // readRegister has a client read a register, and calls back when that has ended.
 func (n *node) readRegister(client int, command string, options proto.ReadOptions, timeout time.Duration, ended func()) {
 	r := pendingRead{node: n, options: options, core: n.driver, round: n.driver.Round(), sees: n.mustSee(options)}
 	op := n.oracle.BeginRead(client, n.number, n.world.Now(), command, r.isWeak())
-	isWitness, view := n.isWitness, n.beginView()
-	n.read(options, timeout, func(index proto.Index, err error) {
+	isWitness, c := n.isWitness, n.newReader(timeout)
+	c.lost = func() {
+		op.Return, op.Outcome = n.world.Now(), sim.Refused
+		ended()
+	}
+	c.run(func(ctx context.Context, of *replica.Replica) {
+		var index proto.Index
+		var err error
+		look := func() { op.Response = n.machine.store.Apply(command) }
+		if n.random.IntN(2) == 0 {
+			index, err = c.view(options, look)
+		} else if index, err = of.Read(ctx, options); err == nil {
+			look()
+		}
 		n.checkServed(isWitness, "a read", err)
 		n.checkAnswered(op, err)
 		op.Return, op.Outcome = n.world.Now(), sim.Refused
 		switch {
 		case err == nil:
-			op.Outcome, op.Index, op.Response = sim.Done, uint64(index), n.machine.store.Apply(command)
+			op.Outcome, op.Index = sim.Done, uint64(index)
 			r.check(command, index)
-			view()
-		case err == errTimeout:
+			if c.waits == 0 {
+				n.world.Count("reads without a turn")
+			}
+		case errors.Is(err, errTimeout):
 			n.world.Count("reads given up")
 		case errors.Is(err, proto.ErrNotAccepted):
 			n.world.Count("reads refused")
@@ -86,6 +104,9 @@ func (n *node) readRegister(client int, command string, options proto.ReadOption
 		}
 		ended()
 	})
+	if c.replica.Probe().SharesRead() {
+		n.world.Count("reads that shared a group")
+	}
 }
 
 // mustSee returns the index that a read which begins now must cover.

@@ -39,7 +39,7 @@ type historyProbe struct {
 	isLost bool
 }
 
-// scheduleResolve has a client ask later, on any node, for the outcome of its command, as with raft.Node.Resolve.
+// scheduleResolve has a client ask later, on any node, for the outcome of its command.
 func (s *simulation) scheduleResolve(op *sim.Operation) {
 	if op.Index == 0 || op.Term == 0 {
 		return
@@ -48,12 +48,12 @@ func (s *simulation) scheduleResolve(op *sim.Operation) {
 	s.world.After(time.Duration(s.random.Int64N(int64(3*time.Second))), func() {
 		n := s.nodes[s.random.IntN(len(s.nodes))]
 		recoveries := len(s.members.recovered)
-		n.askResolve(id, func(at proto.Index, err error) {
+		n.askResolve(id, func(committed bool, err error) {
 			switch {
 			case recoveries != len(s.members.recovered): // the answer belongs to a lost history
 			case err != nil:
 				s.world.Count("outcomes that stayed open")
-			case at > 0:
+			case committed:
 				op.Executed = true
 				s.world.Count("outcomes found committed")
 			default:
@@ -279,8 +279,8 @@ func (s *simulation) openProbe(n *node, history int) {
 
 // checkLostEntry requires that a lost entry is not confirmed.
 func (n *node) checkLostEntry(lost proto.EntryID) {
-	n.askResolve(lost, func(at proto.Index, err error) {
-		if at > 0 {
+	n.askResolve(lost, func(committed bool, err error) {
+		if committed {
 			n.judge.Failf("histories are apart", "%s confirms the lost entry %v", n.id, lost)
 		} else if err == nil {
 			n.world.Count("entries of another history found lost")

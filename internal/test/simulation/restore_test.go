@@ -13,6 +13,7 @@ import (
 
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/recovery"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/wire"
@@ -52,12 +53,20 @@ func (o operator) restore() *sim.Operation {
 	o.disturbRestore(n)
 	atLeast := max(last.Index, n.driver.Last())
 	ended := func(index proto.Index, err error) { n.recordRestore(op, foreign, atLeast, index, err) }
-	n.awaitRestore(timeout, n.replica.CheckRestore, func(_ proto.Index, err error) {
-		if err != nil || n.driver == nil {
+	c, cancelledIn := n.newCaller(timeout), -1
+	c.watch = func(seesContext bool) {
+		if !seesContext && cancelledIn < 0 {
+			cancelledIn = n.turns
+			n.world.Count("restores given up")
+		} else if !seesContext && n.turns > cancelledIn {
+			n.judge.Failf("every call ends", "a restore on %s goes on after it was cancelled", n.id)
+		}
+	}
+	c.run(func(ctx context.Context, r *replica.Replica) {
+		if err := r.CheckRestore(ctx); err != nil || n.driver == nil {
 			ended(0, proto.NotRestoredError(errors.Join(err, proto.ErrNotAccepted)))
 			return
 		}
-		r := n.replica
 		isStopped := !o.faultsOver && n.host == nil && !n.frozen && !n.hung && o.random.IntN(20) == 0
 		if isStopped { // the caller's goroutine goes on
 			n.stop()
@@ -80,11 +89,8 @@ func (o operator) restore() *sim.Operation {
 			return
 		}
 		atLeast = max(last.Index, n.committed())
-		n.awaitRestore(timeout, func(done func(proto.Index, error)) func(error) { return r.Restore(staged, last.Index, done) },
-			func(index proto.Index, err error) {
-				_ = staged.Close()
-				ended(index, err)
-			})
+		defer staged.Close()
+		ended(r.Restore(ctx, staged, last.Index))
 	})
 	return op
 }
@@ -120,31 +126,6 @@ func (s *simulation) awaitRestores(someAreAway bool, stop func() bool) error {
 		s.world.RunUntil(s.world.Now()+electionTimeout, stop)
 	}
 	return fmt.Errorf("liveness: no restore succeeds: %s", s)
-}
-
-// awaitRestore waits for a step of a restore, which must end soon after it is cancelled.
-func (n *node) awaitRestore(timeout time.Duration, begin func(done func(proto.Index, error)) (cancel func(error)), done func(proto.Index, error)) {
-	var end *waitResult
-	cancelledIn := -1
-	cancel := begin(func(index proto.Index, err error) {
-		if end != nil {
-			n.judge.Failf("every call ends once", "a restore on %s ends with %v, and then with %v", n.id, end.err, err)
-		}
-		end = &waitResult{index, err}
-	})
-	n.block(timeout, func(expired bool) bool {
-		switch {
-		case end != nil:
-			done(end.index, end.err)
-		case expired && cancelledIn < 0:
-			cancelledIn = n.turns
-			cancel(errTimeout)
-			n.world.Count("restores given up")
-		case expired && n.turns > cancelledIn:
-			n.judge.Failf("every call ends", "a restore on %s goes on after it was cancelled", n.id)
-		}
-		return end != nil
-	}, func() {})
 }
 
 // recordRestore records the outcome of a restore.

@@ -1,11 +1,13 @@
 package simulation
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	proto "github.com/raft/raft/internal/proto"
+	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
 
@@ -31,7 +33,7 @@ func (n *node) promised() proto.Index {
 	return n.retainedFrom
 }
 
-// retain does what raft.Node.RetainLog does, unless another call is under way.
+// retain calls RetainLog, unless another call is under way.
 func (n *node) retain(from proto.Index, done func(error)) {
 	if n.driver == nil || n.retainingIn == n.epoch {
 		return
@@ -44,7 +46,8 @@ func (n *node) retain(from proto.Index, done func(error)) {
 	} else if from > n.driver.Compacted().Index { // otherwise it is refused, and changes nothing
 		n.retainedFrom, n.leastAsked = max(was, from), min(n.leastAsked, from)
 	}
-	n.replica.Retain(from, func(_ proto.Index, err error) {
+	n.call(0, func(ctx context.Context, r *replica.Replica) {
+		err := r.RetainLog(ctx, from)
 		if n.retainingIn == epoch {
 			n.retainingIn = 0
 		}

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -9,23 +10,15 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// askStatus does what raft.Node.Status does. The status must cover returned, the index of an earlier result.
+// askStatus requires a status that covers returned, the index of an earlier result.
 func (n *node) askStatus(returned proto.Index, ended func()) {
-	r, answer := n.replica, make(chan proto.Status, 1)
-	if !r.Inbox.RequestStatus(answer) {
-		answer <- r.LastStatus()
-	}
-	n.block(clientTimeout, func(bool) bool {
-		if len(answer) == 0 {
-			return false
-		}
-		if err := n.checkStatus(<-answer, r, returned); err != nil {
+	n.call(0, func(_ context.Context, r *replica.Replica) {
+		if err := n.checkStatus(r.RequestStatus()(), r, returned); err != nil {
 			n.judge.Failf("the status is true", "%s: %v", r.ID(), err)
 		}
 		n.world.Count("statuses checked")
 		ended()
-		return true
-	}, func() {})
+	})
 }
 
 // checkStatus compares a status with what its documentation says, and with what the judge has seen.

@@ -168,10 +168,8 @@ func (w *ward) overviewOf(m *hostMachine) overview.Overview {
 		t := n.tenant
 		if w.viewed[t] == nil {
 			w.viewed[t] = &overview.Replica{Replica: n.replica, Scrubber: new(scrub.Scrubber), RequestStatus: func() func() proto.Status {
-				r, answer := n.replica, make(chan proto.Status, 1)
-				r.Inbox.RequestStatus(answer)
-				n.serve()
-				return func() proto.Status { return <-answer }
+				defer n.serve()
+				return n.replica.RequestStatus()
 			}}
 		}
 		return w.viewed[t]
