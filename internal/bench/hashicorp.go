@@ -20,6 +20,7 @@ type hashicorpNode struct {
 	machine   *machine
 	transport *raft.NetworkTransport
 	log       *raftwal.WAL
+	reads     *sharedBarrier
 }
 
 // hashicorpMachine adapts machine to the interface of hashicorp/raft.
@@ -117,7 +118,8 @@ func openHashicorp(o options) (node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &hashicorpNode{r, m, transport, log}, nil
+	reads := &sharedBarrier{write: func() error { return r.Barrier(0).Error() }}
+	return &hashicorpNode{r, m, transport, log, reads}, nil
 }
 
 func (n *hashicorpNode) Leads() bool { return n.Raft.State() == raft.Leader }
@@ -134,8 +136,8 @@ func (n *hashicorpNode) ProposeAsync(command []byte) (future, error) {
 	return hashicorpFuture{n.Apply(command, 0)}, nil
 }
 
-// ReadIndex writes a barrier, because nothing cheaper is linearizable, see [verifyingNode].
-func (n *hashicorpNode) ReadIndex(context.Context) error { return n.Barrier(0).Error() }
+// ReadIndex waits for a barrier, because nothing cheaper is linearizable, see [verifyingNode].
+func (n *hashicorpNode) ReadIndex(context.Context) error { return n.reads.await() }
 
 // verifyingNode reads as many users of hashicorp/raft do. That promises less than the reads of the other libraries.
 // VerifyLeader counts the answer to a heartbeat that had left before the call, and AppliedIndex runs ahead of the
