@@ -24,14 +24,14 @@ STATES       ?= 1000000
 KILLROUNDS   ?= 10
 KILLMINUTES  ?= 10
 REPLACEMENTS ?= 5
-ROUNDS       ?= 5
-ROWS         ?=
+ROUNDS       ?= 7
+ROWS         ?= ^Propose/size=128B/callers=(1|256)/
 MUTANTS      ?= .
-STATE_MIB    ?= 4096
 
 SHELL       = bash
 STATICCHECK = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT  = $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+BENCHSTAT   = $(GO) run golang.org/x/perf/cmd/benchstat@v0.0.0-20260929162123-406019bb8b68
 ONE_TEST    = bash .ci/one-test
 # By default the race detector waits a second at the end of each package.
 RACE        = GORACE=atexit_sleep_ms=0 bash "$(CURDIR)/.ci/retry-race" $(GO) test -race -count=1 -vet=off -timeout 20m
@@ -65,7 +65,7 @@ in_each = for dir in $(1); do echo "in $$dir"; (cd "$$dir" && $(2)) || exit; don
 all_but = $(filter-out $(shell $(GO) list -e $(1)),$(shell $(GO) list -e ./...))
 
 .PHONY: $(QUICK) $(LONG) all verify long fix build need-cc need-programs nested-race simulation simulation-nodes simulation-hosts \
-	bench bench-headline bench-peers bench-groups bench-sleep bench-calls bench-sick bench-features bench-witness bench-move bench-jobs mutants mutants-quick
+	bench bench-peers mutants mutants-quick
 
 # Tests with deadlines fail on a machine that other checks keep busy.
 .NOTPARALLEL:
@@ -264,58 +264,8 @@ mutants-quick:
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
-# Four rows of bench-peers, measured anew each time.
-bench-headline:
-	rm -rf bin/headline
-	cd internal/bench && $(GO) run . -rows headline -rounds 3 -out ../../bin/headline
-
-# This library beside others, for ROUNDS rounds. When it is started again it goes on.
+# This library beside others: the cells whose names match ROWS. See internal/bench/README.md.
 bench-peers:
-	cd internal/bench && $(GO) run . -rows '$(ROWS)' -rounds $(ROUNDS) -page ../../docs/reference/performance.md
-	grep . bin/bench/results.jsonl >internal/bench/results/nodes.jsonl
-
-# Hosts beside dragonboat, likewise. A command may take a tenth of a second there, so the cells are longer. A shared
-# machine changes its speed between such cells, so there are more rounds.
-bench-groups: ROUNDS = 15
-bench-groups:
-	cd internal/bench && $(GO) run . -rows '^groups' -rounds $(ROUNDS) -seconds 5 -out ../../bin/groups -page ../../docs/reference/performance.md
-	grep . bin/groups/results.jsonl >internal/bench/results/groups.jsonl
-
-# Sleeping groups beside dragonboat with quiesce, likewise.
-bench-sleep: ROUNDS = 7
-bench-sleep:
-	cd internal/bench && $(GO) run . -rows '^sleep' -rounds $(ROUNDS) -seconds 5 -out ../../bin/sleep -page ../../docs/reference/performance.md
-	grep . bin/sleep/results.jsonl >internal/bench/results/sleep.jsonl
-
-# Calls with a deadline each, on any member and in sessions, likewise.
-bench-calls: ROUNDS = 7
-bench-calls:
-	cd internal/bench && $(GO) run . -rows '^calls' -rounds $(ROUNDS) -out ../../bin/calls -page ../../docs/reference/performance.md
-	grep . bin/calls/results.jsonl >internal/bench/results/calls.jsonl
-
-# Lasting faults of the leader, beside the other libraries, likewise.
-bench-sick:
-	cd internal/bench && $(GO) run . -rows '^sick' -rounds $(ROUNDS) -seconds 12 -out ../../bin/sick -page ../../docs/reference/performance.md
-	grep . bin/sick/results.jsonl >internal/bench/results/sick.jsonl
-
-# The rate with a reader of the feed, and with a witness, beside the rate without, likewise.
-bench-features: ROUNDS = 9
-bench-features:
-	cd internal/bench && $(GO) run . -rows '^features' -rounds $(ROUNDS) -seconds 2 -out ../../bin/features -page ../../docs/reference/performance.md
-	grep . bin/features/results.jsonl >internal/bench/results/features.jsonl
-
-# The memory and disk of a witness beside 1 GiB of state, likewise.
-bench-witness: ROUNDS = 3
-bench-witness:
-	cd internal/bench && $(GO) run . -rows '^witness' -rounds $(ROUNDS) -seconds 20 -out ../../bin/witness -page ../../docs/reference/performance.md
-	grep . bin/witness/results.jsonl >internal/bench/results/witness.jsonl
-
-# Backup, retirement and restore of 1,000 groups.
-bench-jobs:
-	$(GO) test -run '^$$' -bench '^BenchmarkJobs$$' -benchtime 1x -count $(ROUNDS) ./cmd/raftctl
-
-# A replica with a large state in Pebble moves to a fourth host, beside dragonboat. Measured anew each time.
-bench-move: ROUNDS = 1
-bench-move:
-	rm -rf bin/move
-	cd internal/bench && $(GO) run . -rows '^move/($(ROWS))' -state $(STATE_MIB) -rounds $(ROUNDS) -seconds 10 -out ../../bin/move
+	mkdir -p bin
+	set -o pipefail; $(GO) run -C internal/bench . -rows '$(ROWS)' -rounds $(ROUNDS) | tee bin/bench.txt
+	$(BENCHSTAT) -col /lib bin/bench.txt

@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,10 +17,12 @@ type cluster struct {
 
 // openCluster opens all nodes concurrently, because some wait for others. It returns once a leader has
 // committed a command.
-func openCluster(ctx context.Context, p peer, o options) (*cluster, error) {
-	c := &cluster{nodes: make([]node, o.Members)}
-	err := inParallel(o.Members, func(i int) (err error) {
-		c.nodes[i], err = openNode(p, o, i)
+func (t task) openCluster(ctx context.Context) (*cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	c := &cluster{nodes: make([]node, t.Row.members())}
+	err := inParallel(len(c.nodes), func(i int) (err error) {
+		c.nodes[i], err = t.openNode(i)
 		return err
 	})
 	if err != nil {
@@ -46,50 +44,6 @@ func inParallel(n int, do func(i int) error) error {
 	}
 	group.Wait()
 	return errors.Join(errs...)
-}
-
-func openNode(p peer, o options, i int) (node, error) {
-	o, err := o.forMember(i)
-	if err != nil {
-		return nil, err
-	}
-	return p.open(o)
-}
-
-// forMember returns the options of one node or host, and makes its directory below the shared one.
-func (o options) forMember(i int) (options, error) {
-	addresses, err := addressesIn(o.Dir, o.Members)
-	if err != nil {
-		return o, err
-	}
-	o.Node, o.Addresses, o.Dir = i, addresses, nodeDir(o.Dir, i)
-	return o, os.MkdirAll(o.Dir, 0o755)
-}
-
-func nodeDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("n%d", i)) }
-
-// addressesIn returns the addresses that makeAddresses has stored in dir, so that they are the same after a restart.
-func addressesIn(dir string, members int) ([]string, error) {
-	data, err := os.ReadFile(filepath.Join(dir, "addresses"))
-	addresses := strings.Fields(string(data))
-	if len(addresses) != members && err == nil {
-		err = fmt.Errorf("%q are not %d addresses", data, members)
-	}
-	return addresses, err
-}
-
-// makeAddresses finds a free address for each member.
-func makeAddresses(dir string, members int) error {
-	addresses := make([]string, members)
-	for i := range addresses {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		defer listener.Close()
-		addresses[i] = listener.Addr().String()
-	}
-	return os.WriteFile(filepath.Join(dir, "addresses"), []byte(strings.Join(addresses, " ")), 0o644)
 }
 
 // awaitLeader polls until a node leads or ctx ends.
@@ -144,14 +98,12 @@ func catchUp(ctx context.Context, n node) error {
 	}
 }
 
-// follower returns a node that does not lead.
-func (c *cluster) follower() (i int, err error) {
-	for i := range c.nodes {
-		if c.nodes[i] != nil && &c.nodes[i] != c.leader.Load() {
-			return i, nil
-		}
+// follower returns a node that does not lead. All must be open.
+func (c *cluster) follower() node {
+	if c.leader.Load() == &c.nodes[0] {
+		return c.nodes[1]
 	}
-	return 0, errors.New("there is no follower")
+	return c.nodes[0]
 }
 
 func (c *cluster) closeNode(i int) error {

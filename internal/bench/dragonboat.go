@@ -98,13 +98,9 @@ func openDragonboat(o options) (node, error) {
 }
 
 func (h dragonboatHost) Create(_ context.Context, group int) (replica, error) {
-	var members map[uint64]dragonboat.Target // empty for a replica that resumes, which knows them
-	if !h.options.Resume {
-		members = dragonboatMembers(h.options.Addresses)
-	}
 	m := new(machine)
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{m} }
-	if err := h.StartConcurrentReplica(members, false, create, h.replicaConfig(group)); err != nil {
+	if err := h.StartConcurrentReplica(dragonboatMembers(h.options.Addresses), false, create, h.replicaConfig(group)); err != nil {
 		return nil, err
 	}
 	return h.node(group, m), nil
@@ -148,13 +144,8 @@ func (h dragonboatHost) Close() error {
 }
 
 func (n *dragonboatNode) Leads() bool {
-	leads, _ := n.Leadership()
-	return leads
-}
-
-func (n *dragonboatNode) Leadership() (leads bool, term uint64) {
-	leader, term, known, err := n.host.GetLeaderID(n.shard)
-	return err == nil && known && leader == n.replica, term
+	leader, _, known, err := n.host.GetLeaderID(n.shard)
+	return err == nil && known && leader == n.replica
 }
 
 func (n *dragonboatNode) Transfer(_ context.Context, to int) error {

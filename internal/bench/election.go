@@ -1,159 +1,145 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"syscall"
 	"time"
 )
+
+// fault is what happens to a leader. sick.go has those that its process survives.
+type fault string
+
+const (
+	killed fault = "killed"
+	frozen fault = "frozen"
+)
+
+var signals = map[fault]syscall.Signal{killed: syscall.SIGKILL, frozen: syscall.SIGSTOP}
 
 // The lines that a node's process prints.
 const (
 	lineLeads    = "leads"     // it has become leader
 	lineWrote    = "wrote"     // and has committed and applied a command
-	lineServes   = "serves"    // and has served callers for a while
-	lineCaughtUp = "caught up" // in a failover: it has applied all that was committed before its start
-	lineEnded    = "ended"     // added by the parent when the output ends
+	lineServes   = "serves"    // and has served callers for leaderWarmUp
+	lineCaughtUp = "caught up" // after a restart: it has applied all that was committed before
 )
 
-// elections repeatedly measures how long a cluster has no leader after the leader is killed or frozen. Nodes
-// are processes, so that both faults are real.
-func (t task) elections(ctx context.Context, s samples) error {
-	for i := range t.Row.Trials {
-		trial := t
-		trial.Dir = filepath.Join(t.Dir, fmt.Sprintf("trial%d", i))
-		if err := os.Mkdir(trial.Dir, 0o755); err != nil {
-			return err
-		}
-		if err := errors.Join(trial.prepare(), trial.election(ctx, s)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+const (
+	leaderWarmUp = 300 * time.Millisecond // the least time under load before a leader ends
+	trialLimit   = 40 * time.Second       // for one change of the leader
+)
 
-// election runs one trial.
-func (t task) election(ctx context.Context, s samples) error {
-	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
-	defer cancel() // kills all processes, including a frozen one
-	output := make(chan nodeLine, 64)
-	var processes [3]*process
-	for i := range processes {
-		cmd, err := t.start(ctx, oneNode, i, output)
+// elections ends the first leader of a new cluster for each trial.
+func (t task) elections(ctx context.Context, s samples) error {
+	for range t.Row.Trials {
+		trial, err := t.in(t.Dir)
 		if err != nil {
 			return err
 		}
-		processes[i] = cmd
-		defer func() { cancel(); _ = cmd.Wait() }()
+		if err := trial.replaceLeaders(ctx, 1, s); err != nil {
+			return err
+		}
 	}
-	leader, err := awaitLine(ctx, output, lineServes, -1)
-	if err != nil {
-		return err
-	}
-	return t.replace(ctx, processes[leader.node], leader.node, output, s)
-}
-
-// replace signals the leader's process, and measures the time until another node leads and writes.
-func (t task) replace(ctx context.Context, p *process, leader int, output <-chan nodeLine, s samples) error {
-	end := syscall.SIGKILL
-	if t.Row.Frozen {
-		end = syscall.SIGSTOP
-	}
-	began := time.Now()
-	if err := p.Process.Signal(end); err != nil {
-		return err
-	}
-	next, err := awaitLine(ctx, output, lineLeads, leader)
-	if err != nil {
-		return err
-	}
-	first, err := awaitLine(ctx, output, lineWrote, leader)
-	if err != nil {
-		return err
-	}
-	s.add(elected, millis(next.at.Sub(began)))
-	s.add(wrote, millis(first.at.Sub(began)))
 	return nil
 }
 
-// nodeLine is a line that a node has printed.
-type nodeLine struct {
-	node int
-	what string
-	at   time.Time
+// replaceLeaders ends some leaders of one cluster, whose nodes are processes so that the faults are real. Each starts
+// again only after its successor has written, so that it takes no part in the election.
+func (t task) replaceLeaders(ctx context.Context, leaders int, s samples) error {
+	ctx, cancel := context.WithCancel(ctx)
+	output := make(chan nodeLine, 64)
+	processes := map[int]*process{}
+	defer func() {
+		cancel() // kills the processes
+		for _, p := range processes {
+			_ = p.Wait()
+		}
+	}()
+	for range leaders {
+		for i := range t.Row.members() {
+			if processes[i] != nil {
+				continue
+			}
+			p, err := t.start(ctx, electionNode, i, output)
+			if err != nil {
+				return err
+			}
+			processes[i] = p
+		}
+		leader, err := t.replaceLeader(ctx, processes, output, s)
+		if err != nil {
+			return err
+		}
+		_ = processes[leader].Process.Kill() // it may be frozen
+		_ = processes[leader].Wait()
+		delete(processes, leader)
+		t.Restarted = true
+	}
+	return nil
 }
 
-// awaitLine waits until a node other than except prints what.
-func awaitLine(ctx context.Context, output <-chan nodeLine, what string, except int) (nodeLine, error) {
-	for {
+// replaceLeader signals the process of the leader, and measures the time until another node has written.
+func (t task) replaceLeader(ctx context.Context, processes map[int]*process, output <-chan nodeLine, s samples) (ended int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, trialLimit)
+	defer cancel()
+	leader, err := awaitService(ctx, output, t.Restarted)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := processes[leader].Process.Signal(signals[t.Row.Fault]); err != nil {
+		return 0, err
+	}
+	if _, err := awaitLine(ctx, output, lineLeads, leader); err != nil {
+		return 0, err
+	}
+	first, err := awaitLine(ctx, output, lineWrote, leader)
+	if err != nil {
+		return 0, err
+	}
+	s.add(outage, first.at.Sub(began).Seconds())
+	return leader, nil
+}
+
+// awaitService returns the latest leader, once it serves and a node that is behind has caught up.
+func awaitService(ctx context.Context, output <-chan nodeLine, isBehind bool) (int, error) {
+	leader, serves := -1, false
+	for !serves || isBehind {
 		select {
 		case s := <-output:
-			if s.what == what && s.node != except {
-				return s, nil
+			switch {
+			case s.what == lineCaughtUp:
+				isBehind = false
+			case s.what == lineLeads:
+				leader, serves = s.node, false
+			case s.what == lineServes && (leader < 0 || leader == s.node):
+				leader, serves = s.node, true
 			}
 		case <-ctx.Done():
-			return nodeLine{}, fmt.Errorf("no node says %q: %w", what, ctx.Err())
+			return 0, fmt.Errorf("a leader serves: %t, a node is behind: %t: %w", serves, isBehind, ctx.Err())
 		}
 	}
-}
-
-// process is one node or host of a cell.
-type process struct {
-	*exec.Cmd
-	input io.Writer
-}
-
-// start starts a process that is one node or host. It ends with ctx.
-func (t task) start(ctx context.Context, p part, node int, output chan<- nodeLine) (*process, error) {
-	t.Part, t.Node = p, node
-	cmd, err := t.command(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cmd.Stderr = os.Stderr
-	input, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			output <- nodeLine{t.Node, lines.Text(), time.Now()}
-		}
-		output <- nodeLine{t.Node, lineEnded, time.Now()}
-	}()
-	return &process{cmd, input}, nil
+	return leader, nil
 }
 
 // runNode is the body of a node's process. Whenever its node becomes leader, it reports that, writes, and
 // serves callers until it steps down. So a leader is always under load when it is killed.
-func (t task) runNode(ctx context.Context, p peer, out io.Writer) error {
-	n, err := openNode(p, t.options(), t.Node)
+func (t task) runNode(ctx context.Context, out io.Writer) error {
+	n, err := t.openNode(t.Node)
 	if err != nil {
 		return err
 	}
-	if t.Row.Kind == failover {
+	if t.Restarted {
 		go func() {
 			if catchUp(ctx, n) == nil {
 				fmt.Fprintln(out, lineCaughtUp)
 			}
 		}()
 	}
-	c := &cluster{nodes: make([]node, t.Row.members())}
-	c.nodes[t.Node] = n
+	c := &cluster{nodes: []node{n}}
 	for {
 		if err := c.awaitLeader(ctx); err != nil {
 			return err
@@ -173,15 +159,11 @@ func (t task) runNode(ctx context.Context, p peer, out io.Writer) error {
 
 // serve runs callers while the node leads, and prints lineServes after the warm-up.
 func (t task) serve(ctx context.Context, c *cluster, out io.Writer) error {
-	some := proposals(c, row{Bytes: t.Row.Bytes, Callers: 16}, t.Dir)
+	some := proposals(c, t.Row)
 	some.count = math.MaxInt                // until it is stopped
 	go func() { _ = some.run(samples{}) }() // its callers may still fail for lack of a leader
 	defer some.stage.Store(stopping)
-	warmUp := 300 * time.Millisecond
-	if t.Row.Kind == failover {
-		warmUp = leaderWarmUp
-	}
-	if err := pause(ctx, warmUp); err != nil {
+	if err := pause(ctx, leaderWarmUp); err != nil {
 		return err
 	}
 	fmt.Fprintln(out, lineServes)

@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -94,8 +92,6 @@ func openEtcd(o options, async bool) (node, error) {
 		memory: raft.NewMemoryStorage(), machine: new(machine),
 		wake: make(chan struct{}, 1), confirmed: make(chan etcdConfirmed, 16), compacted: 1,
 		toApply: newEtcdQueue(), toWrite: newEtcdQueue(), stop: make(chan struct{}),
-		// Entries of an earlier process must not be mistaken for ours.
-		pending: etcdPending{lastID: uint64(time.Now().UnixMicro())},
 	}
 	if o.Bytes > 4096 {
 		n.keep = 1000
@@ -104,16 +100,13 @@ func openEtcd(o options, async bool) (node, error) {
 		n.tick = 15 * time.Millisecond
 	}
 	n.applied.Store(1)
-	if err := n.openLog(filepath.Join(o.Dir, "wal")); err != nil {
+	if err := n.createLog(filepath.Join(o.Dir, "wal")); err != nil {
 		return nil, err
 	}
 	config := &raft.Config{
 		ID: n.id, ElectionTick: 10, HeartbeatTick: 1, Storage: n.memory, Applied: 1, AsyncStorageWrites: async,
 		MaxSizePerMsg: 1 << 20, MaxCommittedSizePerReady: 4 << 20, MaxInflightMsgs: 512,
 		CheckQuorum: true, PreVote: true, Logger: etcdQuiet{}}
-	if o.LeaseReads {
-		config.ReadOnlyOption = raft.ReadOnlyLeaseBased
-	}
 	var err error
 	if n.raw, err = raft.NewRawNode(config); err != nil {
 		return nil, err
@@ -141,28 +134,13 @@ func (n *etcdNode) start(o options) {
 	}
 }
 
-// openLog creates or reads the log. The members are fixed and not stored in it, as the documentation of
+// createLog begins a new log. The members are fixed and not stored in it, as the documentation of
 // RawNode advises.
-func (n *etcdNode) openLog(dir string) error {
+func (n *etcdNode) createLog(dir string) error {
 	first := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{ConfState: etcdVoters, Index: new(uint64(1)), Term: new(uint64(1))}}
 	if err := n.memory.ApplySnapshot(first); err != nil {
 		return err
 	}
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return n.createLog(dir)
-	}
-	var err error
-	if n.log, err = wal.Open(zap.NewNop(), dir, etcdFirst); err != nil {
-		return err
-	}
-	_, hardState, entries, err := n.log.ReadAll()
-	if err != nil {
-		return err
-	}
-	return errors.Join(n.memory.SetHardState(hardState), n.memory.Append(entries))
-}
-
-func (n *etcdNode) createLog(dir string) error {
 	var err error
 	if n.log, err = wal.Create(zap.NewNop(), dir, nil); err != nil {
 		return err

@@ -1,16 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// groups measures commands in many groups. Each host is a process with its share of the callers. This process
+// loadHosts measures commands in many groups. Each host is a process with its share of the callers. This process
 // only leads them through the steps, so that all measure at the same time.
-func (t task) groups(ctx context.Context, s samples) error {
+func (t task) loadHosts(ctx context.Context, s samples) error {
 	hs, err := t.startHosts(ctx)
 	if err != nil {
 		return err
@@ -22,7 +24,7 @@ func (t task) groups(ctx context.Context, s samples) error {
 	if err := t.measureHosts(ctx, hs, s); err != nil {
 		return err
 	}
-	if _, err := t.awaitEqual(ctx, hs); err != nil {
+	if err := awaitEqual(ctx, hs.states); err != nil {
 		return err
 	}
 	return hs.take(ctx, stepClose)
@@ -39,7 +41,7 @@ func (t task) startHosts(ctx context.Context) (*hosts, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	hs := &hosts{output: make(chan nodeLine, 64), cancel: cancel}
 	for i := range t.Row.members() {
-		p, err := t.start(ctx, oneHost, i, hs.output)
+		p, err := t.start(ctx, steppedHost, i, hs.output)
 		if err != nil {
 			hs.kill()
 			return nil, err
@@ -129,13 +131,13 @@ func (t task) measureHosts(ctx context.Context, hs *hosts, s samples) error {
 	if err := hs.take(ctx, stepLoad); err != nil {
 		return err
 	}
-	time.Sleep(warmUpFor(t.duration()))
+	time.Sleep(warmUpFor(t.Row.duration()))
 	if err := hs.take(ctx, stepCollect, stepMeasure); err != nil {
 		return err
 	}
-	from := usageNow(t.Dir)
-	time.Sleep(t.duration())
-	to := usageNow(t.Dir)
+	from := usageNow()
+	time.Sleep(t.Row.duration())
+	to := usageNow()
 	if err := hs.take(ctx, stepMeasured); err != nil {
 		return err
 	}
@@ -148,30 +150,28 @@ func (t task) measureHosts(ctx context.Context, hs *hosts, s samples) error {
 
 // addHosts adds the figures of all hosts together. from and to supply the counters of the machine.
 func (s samples) addHosts(answers []answer, from, to usage) error {
-	var all load
-	var perSecond, peak float64
-	var terms uint64
+	var sum outcome
+	var perSecond float64
+	var peak uint64
+	all := newHistogram()
 	for _, a := range answers {
 		m := a.Measured
-		all.latencies[0].merge(m.Latencies)
-		all.failed.Add(m.Failed)
-		if m.Failed > 0 {
-			err := errors.New(m.FirstError)
-			all.firstErr.CompareAndSwap(nil, &err)
-		}
+		own := hdrhistogram.Import(m.Latencies)
+		all.Merge(own)
+		sum.Failed += m.Failed
+		sum.FirstError = cmp.Or(sum.FirstError, m.FirstError)
 		to.cpu += m.CPU
 		to.mallocs += m.Mallocs
-		perSecond += float64(m.Latencies.count()) / m.Duration.Seconds()
-		peak += m.PeakMiB
-		terms = max(terms, m.NewTerms) // each host sees the same elections
+		perSecond += float64(own.TotalCount()) / m.Duration.Seconds()
+		peak += m.PeakBytes
 	}
 	if perSecond > 0 {
 		// A busy host takes a step late, so its own clock gives its rate.
-		to.at = from.at.Add(time.Duration(float64(all.latencies[0].count()) / perSecond * float64(time.Second)))
+		to.at = from.at.Add(time.Duration(float64(all.TotalCount()) / perSecond * float64(time.Second)))
 	}
 	s.add(peakMemory, peak)
-	s.add(newTerms, float64(terms))
-	return all.report(s, from, to)
+	sum.Latencies = all.Export()
+	return s.addLoad(sum, from, to)
 }
 
 // states returns a digest of each host's replicas.

@@ -46,20 +46,18 @@ type answer struct {
 	Measured  *measurement     // stepUnload
 	State     state            // stepState
 	WroteAt   time.Time        // stepFound, stepSurvive
-	Samples   samples          // stepIdle, stepWake, stepSessions, stepPeaks
+	Samples   samples          // stepIdle, stepWake
+	Peaks     peaks            // stepPeaks
 	Period    period           // stepPeriod
 	Progress  databaseProgress // stepProgress
 }
 
-// measurement is one host's share of a load. Errors and terms include the warm-up.
+// measurement is one host's share of a load.
 type measurement struct {
-	Latencies     *histogram
+	outcome
 	Duration, CPU time.Duration
 	Mallocs       uint64
-	PeakMiB       float64
-	Failed        uint64
-	FirstError    string
-	NewTerms      uint64
+	PeakBytes     uint64
 }
 
 // homeOf returns the host that should lead the group with an index, which counts from 0.
@@ -68,13 +66,11 @@ func (r row) homeOf(index int) int { return index % r.members() }
 // hostProcess is the state of a host's process between steps.
 type hostProcess struct {
 	task
-	peer     peer
 	host     host
 	replicas []replica
 
-	load        *groupLoad
-	from, to    usage
-	stopProfile func() error
+	load     *groupLoad
+	from, to usage
 
 	emptyDescriptors int      // before there were groups
 	commands         []uint64 // that each replica had applied when it fell asleep
@@ -82,14 +78,11 @@ type hostProcess struct {
 }
 
 // runHost is the body of a host's process.
-func (t task) runHost(ctx context.Context, p peer, in io.Reader, out io.Writer) error {
-	if t.Profiles != "" {
-		t.Profiles += fmt.Sprintf("-host%d", t.Node)
-	}
-	h := &hostProcess{task: t, peer: p}
+func (t task) runHost(ctx context.Context, in io.Reader, out io.Writer) error {
+	h := &hostProcess{task: t}
 	take := h.take
 	switch t.Row.Kind {
-	case move:
+	case move, written:
 		take = (&moveProcess{hostProcess: h}).take
 	case witnessSize:
 		take = (&witnessProcess{moveProcess: &moveProcess{hostProcess: h}}).take
@@ -115,15 +108,15 @@ func (h *hostProcess) take(ctx context.Context, s step) (a answer, err error) {
 	case stepSpread:
 		a.LedAtHome = h.spread(ctx)
 	case stepLoad:
-		err = h.startLoad()
+		h.load = startGroupLoad(h.replicas, h.Row, h.Node)
 	case stepCollect:
 		runtime.GC()
 	case stepMeasure:
-		h.from = usageNow(h.Dir)
+		h.from = usageNow()
 		h.load.stage.Store(measuring)
 	case stepMeasured:
 		h.load.stage.Store(warming)
-		h.to = usageNow(h.Dir)
+		h.to = usageNow()
 	case stepUnload:
 		a.Measured, err = h.unload()
 	case stepState:
@@ -151,15 +144,15 @@ func (h *hostProcess) take(ctx context.Context, s step) (a answer, err error) {
 }
 
 func (h *hostProcess) openHost() error {
-	o, err := h.options().forMember(h.Node)
+	o, err := h.optionsOf(h.Node)
 	if err == nil {
-		h.host, err = h.peer.openHost(o)
+		h.host, err = peers[h.Peer].openHost(o)
 	}
 	return err
 }
 
 func (h *hostProcess) create(ctx context.Context) error {
-	h.replicas = make([]replica, h.Row.Groups)
+	h.replicas = make([]replica, h.Row.groups())
 	return inParallel(len(h.replicas), func(i int) (err error) {
 		h.replicas[i], err = h.host.Create(ctx, i+1)
 		return err
@@ -170,7 +163,7 @@ func (h *hostProcess) create(ctx context.Context) error {
 func (h *hostProcess) spread(ctx context.Context) int {
 	var kept atomic.Int64
 	_ = inParallel(len(h.replicas), func(i int) error { // the next step repeats a failed transfer
-		if leads, _ := h.replicas[i].Leadership(); !leads {
+		if !h.replicas[i].Leads() {
 			return nil
 		}
 		if home := h.Row.homeOf(i); home != h.Node {
@@ -182,28 +175,14 @@ func (h *hostProcess) spread(ctx context.Context) int {
 	return int(kept.Load())
 }
 
-func (h *hostProcess) startLoad() (err error) {
-	if h.stopProfile, err = h.profile(); err == nil {
-		h.load = startGroupLoad(h.replicas, h.Row, h.Node)
-	}
-	return err
-}
-
 func (h *hostProcess) unload() (*measurement, error) {
-	if err := errors.Join(h.load.stop(), h.stopProfile()); err != nil {
+	if err := h.load.stop(); err != nil {
 		return nil, err
 	}
-	m := &measurement{
-		Latencies: h.load.allLatencies(), Failed: h.load.failed.Load(), NewTerms: h.load.newTerms,
-		Duration: h.to.at.Sub(h.from.at), CPU: h.to.cpu - h.from.cpu, Mallocs: h.to.mallocs - h.from.mallocs,
-	}
-	if err := h.load.firstErr.Load(); err != nil {
-		m.FirstError = (*err).Error()
-	}
-	s := samples{}
-	s.memory(peakMemory, "VmHWM")
-	m.PeakMiB, _ = median(s[peakMemory])
-	return m, nil
+	return &measurement{
+		outcome: h.load.outcome(), Duration: h.to.at.Sub(h.from.at), CPU: h.to.cpu - h.from.cpu,
+		Mallocs: h.to.mallocs - h.from.mallocs, PeakBytes: processMemory("VmHWM"),
+	}, nil
 }
 
 // digest returns the commands of all replicas together, and a checksum over their states.

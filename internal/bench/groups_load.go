@@ -5,20 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// groupLoad is a host's share of the callers. Unless the row has a site, every host has all callers, and lets those
+// groupLoad is a host's share of the callers. If they belong on the leader, every host has all callers, and lets those
 // run whose group it leads. So the callers follow a leader that moves, and no library has to forward commands.
 type groupLoad struct {
 	load
-	groups   []loadedGroup
-	stop     func() error // stops the callers, and waits for them
-	newTerms uint64       // of all groups since the start; valid after stop
+	groups []loadedGroup
+	stop   func() error // stops the callers, and waits for them
 }
 
 // loadedGroup is a replica, and the gate of its callers.
 type loadedGroup struct {
 	replica
 	gate atomic.Pointer[chan struct{}] // nil: open
-	term uint64                        // the highest that was seen
 }
 
 // startGroupLoad starts the callers of a row, and deals them out to the groups in turn.
@@ -34,7 +32,7 @@ func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
 		}
 	}
 	l.callers = len(groupOf)
-	if r.At == "" {
+	if r.On != onFollower && r.On != onAll {
 		l.await = func(caller int) { groupOf[caller].awaitOpen() }
 	}
 	l.do = func(ctx context.Context, caller int, command []byte) error {
@@ -45,7 +43,7 @@ func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
 	}
 	l.retry = func(ctx context.Context) { _ = pause(ctx, groupHeartbeat) } // until the gate is up to date
 
-	before := l.followLeaders()
+	l.followLeaders()
 	_, finish := l.begin()
 	following, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -59,7 +57,6 @@ func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
 		l.stage.Store(stopping)
 		cancel()
 		<-ended
-		l.newTerms = l.followLeaders() - before
 		for i := range l.groups {
 			l.groups[i].setOpen(true)
 		}
@@ -68,17 +65,11 @@ func startGroupLoad(replicas []replica, r row, host int) *groupLoad {
 	return l
 }
 
-// followLeaders opens the gates of the groups that this host leads, and shuts the others. It returns the sum of
-// all terms.
-func (l *groupLoad) followLeaders() (terms uint64) {
+// followLeaders opens the gates of the groups that this host leads, and shuts the others.
+func (l *groupLoad) followLeaders() {
 	for i := range l.groups {
-		g := &l.groups[i]
-		leads, term := g.Leadership()
-		g.setOpen(leads)
-		g.term = max(g.term, term)
-		terms += g.term
+		l.groups[i].setOpen(l.groups[i].Leads())
 	}
-	return terms
 }
 
 // setOpen is called by one goroutine at a time.

@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,12 +15,12 @@ import (
 // fakeReplica takes a millisecond for each command.
 type fakeReplica struct {
 	replica
-	leads          atomic.Bool
-	term, commands atomic.Uint64
+	leads    atomic.Bool
+	commands atomic.Uint64
 }
 
-func (r *fakeReplica) Leadership() (bool, uint64) { return r.leads.Load(), r.term.Load() }
-func (r *fakeReplica) State() state               { return state{Commands: r.commands.Load()} }
+func (r *fakeReplica) Leads() bool  { return r.leads.Load() }
+func (r *fakeReplica) State() state { return state{Commands: r.commands.Load()} }
 
 func (r *fakeReplica) Propose(context.Context, []byte) error {
 	time.Sleep(time.Millisecond)
@@ -35,7 +35,6 @@ func TestCallersFollowTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := new(fakeReplica), new(fakeReplica)
 		a.leads.Store(true)
-		a.term.Store(7)
 		l := startGroupLoad([]replica{a, b}, row{Callers: 6}, 0)
 		time.Sleep(1050 * time.Millisecond)
 		require.InDelta(t, 3*1050, a.commands.Load(), 3, "half of the callers")
@@ -43,23 +42,19 @@ func TestCallersFollowTheLeader(t *testing.T) {
 
 		a.leads.Store(false)
 		b.leads.Store(true)
-		a.term.Add(1)
-		b.term.Add(2)
 		time.Sleep(time.Second)
 		require.NoError(t, l.stop())
 		require.InDelta(t, 3*950, b.commands.Load(), 3)
 		require.EqualValues(t, 3, l.failed.Load(), "once for each caller")
-		require.EqualValues(t, 3, l.newTerms)
 	})
 }
 
 // Each host's rate comes from its own clock. Quantiles are those of all commands, not of a host.
 func TestHostsAreAddedUp(t *testing.T) {
-	answerOf := func(commands int, latency time.Duration, m measurement) (a answer) {
-		m.Latencies = new(histogram)
-		for range commands {
-			m.Latencies.add(latency)
-		}
+	answerOf := func(commands int64, latency time.Duration, m measurement) (a answer) {
+		h := newHistogram()
+		require.NoError(t, h.RecordValues(int64(latency), commands))
+		m.Latencies = h.Export()
 		data, err := json.Marshal(answer{Measured: &m})
 		require.NoError(t, err)
 		require.NoError(t, json.Unmarshal(data, &a))
@@ -67,16 +62,15 @@ func TestHostsAreAddedUp(t *testing.T) {
 	}
 	s := samples{}
 	require.NoError(t, s.addHosts([]answer{
-		answerOf(900, time.Millisecond, measurement{Duration: time.Second, CPU: time.Second, PeakMiB: 1, NewTerms: 2}),
-		answerOf(100, time.Second, measurement{Duration: 2 * time.Second, CPU: time.Second, PeakMiB: 2, Failed: 5, NewTerms: 1}),
-		answerOf(0, 0, measurement{Duration: time.Second, CPU: time.Second, PeakMiB: 3, NewTerms: 2}),
+		answerOf(900, time.Millisecond, measurement{Duration: time.Second, CPU: time.Second, PeakBytes: 1}),
+		answerOf(100, time.Second, measurement{Duration: 2 * time.Second, CPU: time.Second, PeakBytes: 2, Failed: 5}),
+		answerOf(0, 0, measurement{Duration: time.Second, CPU: time.Second, PeakBytes: 3}),
 	}, usage{}, usage{}))
-	for m, want := range map[metric]float64{rate: 950, cpuMicros: 3000, peakMemory: 6, failures: 5, newTerms: 2} {
-		require.InEpsilon(t, want, s[m][0], 1e-6, m)
+	for u, want := range map[unit]float64{rate: 950, cpuTime: 3e6, peakMemory: 6, failures: 5} {
+		require.InEpsilon(t, want, s[u][0], 1e-6, u)
 	}
-	require.InEpsilon(t, 1e3, s[p50][0], 1./32)
-	require.InEpsilon(t, 1e6, s[p99][0], 1./32)
-	require.Contains(t, summary(results{{Row: "groups/3", Peer: ours, Round: 1, Samples: s}}), "round 1: 2 elections under load")
+	require.InEpsilon(t, 1e6, s[p50][0], 0.01)
+	require.InEpsilon(t, 1e9, s[p99][0], 0.01)
 }
 
 func TestDigestTellsGroupsApart(t *testing.T) {
@@ -85,12 +79,16 @@ func TestDigestTellsGroupsApart(t *testing.T) {
 	require.NotEqual(t, digest([]replica{a, b}), digest([]replica{b, a}))
 }
 
-// The plain Node is a baseline, and never the best of the others.
-func TestGroupTable(t *testing.T) {
-	var out strings.Builder
-	groupRates.write(&out, results{
-		measured("groups/1", ours, 1, rate, 90), measured("groups/1", "dragonboat", 1, rate, 45), measured("groups/1", plain, 1, rate, 100),
-	})
-	require.Contains(t, out.String(), "| ours / best | ours / plain Node |\n")
-	require.Contains(t, out.String(), "| 1 group | **90** | 45 | 100 | 2.00 | 0.90 |\n")
+func TestEachCallerIsOnOneHost(t *testing.T) {
+	for on, onLeaders := range map[site]float64{onFollower: 0, onAll: 1. / 3} {
+		r, led := row{Callers: 1024, Groups: 256, On: on}, 0.
+		for caller := range r.Callers {
+			hosts := slices.DeleteFunc([]int{0, 1, 2}, func(host int) bool { return !r.runsOn(host, caller) })
+			require.Len(t, hosts, 1)
+			if hosts[0] == r.homeOf(caller%r.Groups) {
+				led++
+			}
+		}
+		require.InDelta(t, onLeaders, led/float64(r.Callers), 0.01)
+	}
 }

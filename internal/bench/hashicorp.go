@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -74,9 +73,6 @@ func hashicorpConfig(o options, logger hclog.Logger) *raft.Config {
 		config.HeartbeatTimeout, config.ElectionTimeout = 150*time.Millisecond, 150*time.Millisecond
 		config.LeaderLeaseTimeout = 100 * time.Millisecond
 	}
-	if o.WholeLog {
-		config.SnapshotThreshold = math.MaxUint64
-	}
 	return config
 }
 
@@ -104,14 +100,12 @@ func openHashicorp(o options) (node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !o.Resume {
-		var members raft.Configuration
-		for i, address := range o.Addresses {
-			members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i)), Address: raft.ServerAddress(address)})
-		}
-		if err := raft.BootstrapCluster(config, cache, log, snapshots, transport, members); err != nil {
-			return nil, err
-		}
+	var members raft.Configuration
+	for i, address := range o.Addresses {
+		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i)), Address: raft.ServerAddress(address)})
+	}
+	if err := raft.BootstrapCluster(config, cache, log, snapshots, transport, members); err != nil {
+		return nil, err
 	}
 	m := new(machine)
 	r, err := raft.NewRaft(config, hashicorpMachine{m}, cache, log, snapshots, transport)

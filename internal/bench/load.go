@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // load is work for a cluster: blocking callers, or submitters that keep a window of
@@ -24,13 +26,12 @@ type load struct {
 	start func(command []byte) (future, error) // one of a submitter
 	retry func(ctx context.Context)            // before the next one, after an error
 	await func(caller int)                     // blocks while the caller must not begin an operation; may be nil
-	dir   string                               // on the disk whose flushes count
 
 	stage     atomic.Int32
 	issued    atomic.Int64
 	failed    atomic.Uint64
 	firstErr  atomic.Pointer[error]
-	latencies [16]histogram // several, to reduce contention between callers
+	latencies [16]latencies // several, to reduce contention between callers
 }
 
 type operation func(ctx context.Context, caller int, command []byte) error
@@ -44,9 +45,9 @@ const (
 )
 
 // proposals is a load of commands for a cluster.
-func proposals(c *cluster, r row, dir string) *load {
+func proposals(c *cluster, r row) *load {
 	return &load{
-		bytes: r.Bytes, callers: r.Callers, window: r.Window, dir: dir,
+		bytes: r.Bytes, callers: r.Callers, window: r.Outstanding,
 		do: func(ctx context.Context, _ int, command []byte) error {
 			return (*c.leader.Load()).Propose(ctx, command)
 		},
@@ -66,7 +67,7 @@ func (l *load) run(s samples) error {
 	if err := finish(); err != nil {
 		return err
 	}
-	return l.report(s, from, to)
+	return s.addLoad(l.outcome(), from, to)
 }
 
 // begin starts the callers or submitters. finish waits for them, once the load has no more operations.
@@ -84,31 +85,46 @@ func (l *load) begin() (group *sync.WaitGroup, finish func() error) {
 	}
 }
 
-// allLatencies returns the latencies of all measured operations.
-func (l *load) allLatencies() *histogram {
-	all := new(histogram)
-	for i := range l.latencies {
-		all.merge(&l.latencies[i])
-	}
-	return all
+// outcome is what the operations of a load have come to.
+type outcome struct {
+	Latencies  *hdrhistogram.Snapshot // of those that were measured
+	Failed     uint64                 // including the warm-up
+	FirstError string
 }
 
-// report adds the figures of a finished load to s.
-func (l *load) report(s samples, from, to usage) error {
-	all := l.allLatencies()
-	err := l.firstErr.Load()
-	switch {
-	case all.count() == 0 && err != nil:
-		return fmt.Errorf("no operation succeeded; the first error: %w", *err)
-	case all.count() == 0:
-		return errNothingDone
-	case err != nil:
-		s.add(failures, float64(l.failed.Load()))
+func (l *load) outcome() outcome {
+	all := newHistogram()
+	for i := range l.latencies {
+		l.latencies[i].addTo(all)
 	}
-	s.usage(from, to, all.count())
-	s.add(p50, micros(all.quantile(.5)))
-	s.add(p99, micros(all.quantile(.99)))
+	o := outcome{Latencies: all.Export(), Failed: l.failed.Load()}
+	if err := l.firstErr.Load(); err != nil {
+		o.FirstError = (*err).Error()
+	}
+	return o
+}
+
+// addLoad adds the figures of a finished load.
+func (s samples) addLoad(o outcome, from, to usage) error {
+	all := hdrhistogram.Import(o.Latencies)
+	switch {
+	case all.TotalCount() == 0 && o.Failed > 0:
+		return fmt.Errorf("no operation succeeded; the first error: %s", o.FirstError)
+	case all.TotalCount() == 0:
+		return errNothingDone
+	}
+	s.addFailures(o.Failed)
+	s.usage(from, to, all.TotalCount())
+	s.add(p50, all.ValueAtPercentile(50))
+	s.add(p99, all.ValueAtPercentile(99))
 	return nil
+}
+
+// addFailures adds nothing for none, so that benchstat shows a table of failures only if there were some.
+func (s samples) addFailures(n uint64) {
+	if n > 0 {
+		s.add(failures, n)
+	}
 }
 
 // errNothingDone means that no operation ended during the measurement, and none failed. A stalled load has
@@ -118,17 +134,17 @@ var errNothingDone = errors.New("no operation ended while it was measured")
 // measure returns the counters at the start and at the end of the measurement.
 func (l *load) measure(group *sync.WaitGroup) (from, to usage) {
 	if l.count > 0 {
-		from = usageNow(l.dir)
+		from = usageNow()
 		group.Wait()
-		return from, usageNow(l.dir)
+		return from, usageNow()
 	}
 	time.Sleep(warmUpFor(l.duration))
 	runtime.GC()
-	from = usageNow(l.dir)
+	from = usageNow()
 	l.stage.Store(measuring)
 	time.Sleep(l.duration)
 	l.stage.Store(stopping)
-	return from, usageNow(l.dir)
+	return from, usageNow()
 }
 
 // warmUpFor returns how long a load runs before it is measured for a duration.
@@ -147,7 +163,7 @@ func (l *load) callerHasMore(caller int) bool {
 }
 
 // done counts an operation.
-func (l *load) done(ctx context.Context, h *histogram, began time.Time, err error) {
+func (l *load) done(ctx context.Context, h *latencies, began time.Time, err error) {
 	switch {
 	case err != nil:
 		l.fail(ctx, err)
@@ -226,5 +242,3 @@ func wait(group *sync.WaitGroup, limit time.Duration) error {
 		return fmt.Errorf("operations do not end within %v", limit)
 	}
 }
-
-func micros(d time.Duration) float64 { return float64(d) / 1e3 }

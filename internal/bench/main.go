@@ -1,93 +1,60 @@
-// Bench compares this library with hashicorp/raft, etcd's raft and dragonboat, each with
-// a log on the disk, and with the limit: a replicated log with nothing of Raft in it.
-// All do the same work in the same way.
+// Bench compares this library with hashicorp/raft, etcd's raft and dragonboat, each with a log on the disk, and with
+// the limit: a replicated log with nothing of Raft in it. All do the same work in the same way.
 //
-//	go run . [-peers ours,limit] [-rows headline|page|REGEXP] [-rounds 5] [-seconds 1] [-dir DIR] [-out DIR]
-//	         [-ours JSON] [-gogc GOGC] [-profiles] [-page FILE] [-state MIB] [-move-limit DURATION]
-//	go run . -list
+//	go run . [-rows REGEXP] [-rounds 7] [-dir DIR] [-ours JSON] [-list]
 //
-// Rounds are interleaved. Each round measures every row for one peer after another, each cell in its own
-// process. Results are appended to a file as they come, so an interrupted run resumes when it is started
-// again. -rounds 0 only writes the report. README.md explains what is measured and how to read it.
+// It prints Go's benchmark format, which benchstat summarizes. README.md explains what is measured.
 package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := performTask(ctx)
-	if errors.Is(err, errNoTask) {
-		err = runMatrix(ctx)
+	body := runCommand
+	if _, hasTask := os.LookupEnv(taskVariable); hasTask {
+		body = performTask
 	}
-	if err != nil {
+	if err := body(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-var errNoTask = errors.New("nobody has started this process for a task")
-
-// performTask runs the task for which a parent process has started this one.
-func performTask(ctx context.Context) error {
-	t, ok, err := taskOfThisProcess()
-	if err != nil {
-		return err
-	}
-	if !ok {
-		return errNoTask
-	}
-	return t.perform(ctx, os.Stdout)
-}
-
-// runMatrix measures the cells that the flags select, and writes the report.
-func runMatrix(ctx context.Context) error {
-	m := matrix{progress: os.Stdout}
-	names := flag.String("peers", "", "only these `peers`, with commas between them")
-	pattern := flag.String("rows", "", "only rows whose names match this `regexp`, or the set headline or page")
-	flag.IntVar(&m.rounds, "rounds", 5, "how often each cell is measured; 0: only write the report")
-	flag.Float64Var(&m.seconds, "seconds", 1, "for how long, after a warm-up of as long, 2 s at most")
-	flag.StringVar(&m.dir, "dir", filepath.Join(os.TempDir(), "raft-bench"), "scratch `directory` on the disk that is to be measured")
-	flag.StringVar(&m.out, "out", "../../bin/bench", "`directory` of the results and the report")
-	flag.BoolVar(&m.profiles, "profiles", false,
-		"write CPU, allocation, mutex and block profiles of each cell; its figures do not count, so name another -out")
-	flag.StringVar(&m.ours, "ours", "", "fields of this library's Config as `JSON`, to try other settings: name another -out")
-	flag.StringVar(&m.gogc, "gogc", "", "`GOGC` of all cells, likewise")
-	flag.IntVar(&m.stateMiB, "state", largestStateMiB, "`MiB` of the largest state in the rows of moves; the others, and that beside a witness, keep their proportion")
-	flag.DurationVar(&m.moveLimit, "move-limit", defaultMoveLimit, "`time` after which a move counts as never ending")
-	page := flag.String("page", "", "the Markdown `file` that gets the tables between its markers, and the picture beside it")
-	list := flag.Bool("list", false, "print the names of rows and peers")
+// runCommand measures the cells that the flags select.
+func runCommand(ctx context.Context) error {
+	r := run{out: os.Stdout}
+	pattern := flag.String("rows", "", "measure only the cells whose names match this `regexp`; a name ends with /lib=PEER")
+	list := flag.Bool("list", false, "print the names of those cells, and measure nothing")
+	flag.IntVar(&r.rounds, "rounds", 7, "how often each cell is measured; benchstat needs 6 for a confidence interval")
+	flag.StringVar(&r.dir, "dir", os.TempDir(), "scratch `directory` on the disk that is to be measured")
+	flag.StringVar(&r.ours, "ours", "{}", "fields of this library's Config as `JSON`, to try other settings")
 	flag.Parse()
-	if m.stateMiB < 1 || m.moveLimit <= 0 {
-		return fmt.Errorf("-state is %d and -move-limit is %v: want both positive", m.stateMiB, m.moveLimit)
+	if flag.NArg() > 0 {
+		return fmt.Errorf("%q is not a flag: select rows with -rows", flag.Arg(0))
 	}
 	var err error
-	if m.peers, err = choosePeers(*names); err != nil {
-		return err
-	}
-	if m.rows, err = chooseRows(*pattern); err != nil {
+	if r.rows, err = chooseRows(*pattern); err != nil {
 		return err
 	}
 	if *list {
-		m.list()
+		for _, c := range cellsOfRound(r.rows, 1) {
+			fmt.Println(c.name())
+		}
 		return nil
 	}
-	m.warm = warmSize(m.rows, m.stateMiB)
-	measured := m.run(ctx)
-	if m.failed > 0 {
-		measured = errors.Join(measured, fmt.Errorf("%d cells failed; the same command measures them again", m.failed))
+	if err := r.check(); err != nil {
+		return err
 	}
-	if measured != nil {
-		*page = "" // the page keeps its tables
+	if _, err := warmMemory(warmSize(r.rows)); err != nil {
+		return err
 	}
-	return errors.Join(measured, writeReport(m.out, *page, m.progress))
+	return r.measureAll(ctx)
 }

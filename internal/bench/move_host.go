@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 )
 
@@ -39,7 +38,7 @@ type databaseHost interface {
 // period is what a host has measured between two steps.
 type period struct {
 	Writes       writeFigures // on the sender
-	HeapMiB      float64      // the peak of the live heap
+	HeapBytes    uint64       // the peak of the live heap
 	WrittenBytes uint64       // by this library to its files, if the row counts them
 }
 
@@ -49,7 +48,7 @@ type moveProcess struct {
 	database     *database
 	databaseHost databaseHost
 	writers      *steadyWriters // nil: there are none
-	stopHeap     func() float64
+	stopHeap     func() uint64
 	added        chan error
 }
 
@@ -62,7 +61,9 @@ func (m *moveProcess) take(ctx context.Context, s step) (a answer, err error) {
 	case stepIngest:
 		err = m.onSender(func() error { return m.ingest(ctx) })
 	case stepLoad:
-		err = m.startWriters()
+		if m.Node == sender && m.Row.WriteRate > 0 {
+			m.writers = startSteadyWriters(m.replicas[0], m.Row)
+		}
 	case stepPeriod:
 		a.Period = m.endPeriod()
 	case stepAdd:
@@ -70,12 +71,11 @@ func (m *moveProcess) take(ctx context.Context, s step) (a answer, err error) {
 	case stepProgress:
 		a.Progress, err = m.progress()
 	case stepSessions:
-		err = m.onSender(func() (err error) {
-			a.Samples, err = m.writeInSessions(ctx)
-			return err
-		})
+		err = m.onSender(func() error { return m.writeInSessions(ctx) })
 	case stepUnload:
-		err = m.stopWriters()
+		if m.writers != nil {
+			err = m.writers.stop()
+		}
 	case stepState:
 		a.State = m.database.sum.state()
 	default:
@@ -92,14 +92,14 @@ func (m *moveProcess) onSender(do func() error) error {
 }
 
 func (m *moveProcess) open() error {
-	o, err := m.options().forMember(m.Node)
+	o, err := m.optionsOf(m.Node)
 	if err != nil {
 		return err
 	}
 	if m.database, err = openDatabase(o.Dir+"-database", m.Prepared); err != nil {
 		return err
 	}
-	m.databaseHost, err = m.peer.openDatabaseHost(o, m.database)
+	m.databaseHost, err = peers[m.Peer].openDatabaseHost(o, m.database)
 	m.host, m.stopHeap, m.added = m.databaseHost, watchHeap(), make(chan error, 1)
 	return err
 }
@@ -141,26 +141,11 @@ func (m *moveProcess) write(commands, callers int, propose func(ctx context.Cont
 	return nil
 }
 
-func (m *moveProcess) startWriters() (err error) {
-	if m.Node == sender && m.Row.WriteRate > 0 {
-		m.writers = startSteadyWriters(m.replicas[0], m.Row)
-	}
-	m.stopProfile, err = m.profile()
-	return err
-}
-
-func (m *moveProcess) stopWriters() error {
-	if m.writers == nil {
-		return m.stopProfile()
-	}
-	return errors.Join(m.writers.stop(), m.stopProfile())
-}
-
 func (m *moveProcess) endPeriod() (p period) {
 	if m.writers != nil {
 		p.Writes = m.writers.endPeriod()
 	}
-	p.HeapMiB, p.WrittenBytes = m.stopHeap(), ourWrittenBytes.Swap(0)
+	p.HeapBytes, p.WrittenBytes = m.stopHeap(), ourWrittenBytes.Swap(0)
 	m.stopHeap = watchHeap()
 	return p
 }
@@ -171,7 +156,7 @@ func (m *moveProcess) progress() (databaseProgress, error) {
 	select {
 	case err := <-m.added:
 		if err != nil {
-			return p, fmt.Errorf("the newcomer was not added, after %s: %w", counted(p.Views, "snapshot"), err)
+			return p, fmt.Errorf("the newcomer was not added, with %d views begun: %w", p.Views, err)
 		}
 	default:
 	}

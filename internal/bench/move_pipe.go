@@ -17,23 +17,18 @@ func (t task) pipe(ctx context.Context, s samples) error {
 	if err != nil {
 		return err
 	}
-	s.addMoveTimes(t.Row.StateBytes, took, took)
-	s.add(senderHeap, heap)
-	s.add(receiverHeap, heap)
-	cleanUp(ctx, filepath.Join(t.Dir, "idle"), samples{})
+	s.add(idlePipeTime, took)
+	s.add(pipeHeap, heap)
+	cleanUp(ctx, filepath.Join(t.Dir, "idle"), nil)
 
 	t.Peer = ours
-	return t.withLoadedHosts(ctx, s, func(hs *hosts) error {
-		before, during, err := t.underLoad(ctx, hs, func() (err error) {
-			took, err = t.timePipe(ctx, "loaded")
+	return t.withLoadedHosts(ctx, func(hs *hosts) error {
+		_, err := t.underLoad(ctx, hs, s, func() error {
+			took, err := t.timePipe(ctx, "loaded")
+			s.add(moveTime, took)
 			return err
 		})
-		if err != nil {
-			return err
-		}
-		s.addWrites(before, during)
-		s.add(loadedPipeSeconds, took.Seconds())
-		return nil
+		return err
 	})
 }
 

@@ -2,53 +2,12 @@ package main
 
 import (
 	"bytes"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
-
-// smokeMove measures one row of moves with a state of a few MiB, and a log that is compacted early.
-func smokeMove(t *testing.T, peer string, c moveCase, limit time.Duration) results {
-	t.Parallel()
-	chosen, err := chooseRows("^move/" + string(c) + "$")
-	require.NoError(t, err)
-	m, _ := smoke(t, peer, chosen, func(m *matrix) {
-		m.stateMiB, m.moveLimit, m.ours = 8, limit, `{"SnapshotBytes": 1048576, "ElectionTimeout": 500000000}`
-	})
-	rs, err := readResults(resultsFile(m.out))
-	require.NoError(t, err)
-	return rs
-}
-
-func TestMoveIsMeasured(t *testing.T) {
-	t.Parallel()
-	for _, peer := range []string{ours, "dragonboat", pipe} {
-		t.Run(peer, func(t *testing.T) {
-			rs := smokeMove(t, peer, largeMove, time.Minute)
-			for _, m := range []metric{moveSeconds, senderHeap, receiverHeap} {
-				require.Positive(t, medianOf(rs[0].Samples[m]), m)
-			}
-			var out strings.Builder
-			moveCosts.write(&out, rs)
-			require.Contains(t, out.String(), "| large: the move, s |")
-		})
-	}
-}
-
-func TestMoveEndsAtItsLimit(t *testing.T) {
-	rs := smokeMove(t, ours, farMove, time.Millisecond)
-	require.Empty(t, rs[0].Samples[moveSeconds])
-	require.Contains(t, summary(rs), "the newcomer had not caught up")
-}
-
-// The log holds each command, so a figure below 1 means that writes escape the count.
-func TestWrittenBytesIncludeTheLog(t *testing.T) {
-	rs := smokeMove(t, ours, noMove, time.Minute)
-	require.Greater(t, medianOf(rs[0].Samples[writtenPerByte]), 1.)
-}
 
 func TestEachRestoreSetsANewGoal(t *testing.T) {
 	var m moveProgress

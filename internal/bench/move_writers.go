@@ -22,15 +22,15 @@ type steadyWriters struct {
 // writePeriod counts the commands that end in it.
 type writePeriod struct {
 	began     time.Time
-	latencies histogram
+	latencies latencies
 	failed    atomic.Uint64
 }
 
 // writeFigures describe a period.
 type writeFigures struct {
-	MiBPerSecond float64
-	P99          time.Duration
-	Failed       uint64
+	BytesPerSecond float64
+	P99            time.Duration
+	Failed         uint64
 }
 
 // startSteadyWriters starts the callers of a row.
@@ -78,9 +78,9 @@ func (w *steadyWriters) write(to replica, command []byte, due time.Time) {
 func (w *steadyWriters) endPeriod() writeFigures {
 	now := time.Now()
 	p := w.current.Swap(&writePeriod{began: now})
-	rate := mebibytes(int(p.latencies.count())*w.bytes) / now.Sub(p.began).Seconds()
+	rate := float64(p.latencies.count()) * float64(w.bytes) / now.Sub(p.began).Seconds()
 	for command := w.ended.Load() + 1; w.dueAt(command).Before(now); command++ {
 		p.latencies.add(now.Sub(w.dueAt(command)))
 	}
-	return writeFigures{MiBPerSecond: rate, P99: p.latencies.quantile(.99), Failed: p.failed.Load()}
+	return writeFigures{BytesPerSecond: rate, P99: p.latencies.percentile(99), Failed: p.failed.Load()}
 }

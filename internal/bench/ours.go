@@ -84,7 +84,6 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	config := raft.NewConfig(ourID(o.Node), o.Addresses[o.Node], addresses)
 	config.DataDir = o.Dir
 	config.Logger = zap.NewNop() // the other libraries log nothing either
-	config.LeaseReads = o.LeaseReads
 	config.ForwardProposals = o.Forward
 	if o.ShortTimeouts {
 		config.ElectionTimeout = 150 * time.Millisecond
@@ -92,12 +91,7 @@ func ourSettings(o options) (raft.Config, raft.Transport, error) {
 	if o.Groups > 0 {
 		config.ElectionTimeout, config.HeartbeatInterval = groupElectionTimeout, groupHeartbeat
 	}
-	if o.WholeLog {
-		config.SnapshotEntries, config.SnapshotBytes = math.MaxInt, math.MaxInt
-	}
-	if o.Witness {
-		config.Witness = o.Node == o.Members-1
-	}
+	config.Witness = o.Witness && o.Node == witnessNode
 	if o.NoRateLimit {
 		config.SnapshotRate = math.MaxInt
 	}
@@ -147,9 +141,6 @@ func runOurNode(config raft.Config, applier raft.StateMachine, transport raft.Tr
 
 // configure overrides fields of config from JSON.
 func configure(config *raft.Config, fields string) error {
-	if fields == "" {
-		return nil
-	}
 	d := json.NewDecoder(strings.NewReader(fields))
 	d.DisallowUnknownFields()
 	if err := d.Decode(config); err != nil {
@@ -158,15 +149,7 @@ func configure(config *raft.Config, fields string) error {
 	return nil
 }
 
-func (n *ourNode) Leads() bool {
-	s := n.Status()
-	return s.Leader == s.ID
-}
-
-func (n *ourNode) Leadership() (leads bool, term uint64) {
-	l := n.Leader()
-	return l.IsSelf, uint64(l.Term)
-}
+func (n *ourNode) Leads() bool { return n.Leader().IsSelf }
 
 func (n *ourNode) Transfer(ctx context.Context, to int) error {
 	return n.TransferLeadership(ctx, ourID(to))

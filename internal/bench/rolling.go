@@ -12,32 +12,32 @@ import (
 )
 
 // rolling measures how long writes pause while one leader after another is stopped and started again.
-func (t task) rolling(ctx context.Context, p peer, s samples) error {
-	c, err := t.open(ctx, p, t.options())
+func (t task) rolling(ctx context.Context, s samples) error {
+	c, err := t.openCluster(ctx)
 	if err != nil {
 		return err
 	}
 	b := &balancer{last: time.Now()}
 	b.route(c.nodes, nil)
-	l := &load{bytes: t.Row.Bytes, callers: t.Row.Callers, count: math.MaxInt, dir: t.Dir, do: b.propose, retry: func(context.Context) {}}
+	l := &load{bytes: t.Row.Bytes, callers: t.Row.Callers, count: math.MaxInt, do: b.propose, retry: func(context.Context) {}}
 	ended := make(chan error, 1)
 	go func() { ended <- l.run(samples{}) }() // failed writes are expected, and not reported
 	for i := 0; i < t.Row.Trials && err == nil; i++ {
-		err = t.restartLeader(ctx, p, c, b, s)
+		err = t.restartLeader(ctx, c, b, s)
 	}
 	l.stage.Store(stopping)
 	if err := errors.Join(err, <-ended); err != nil {
 		return err
 	}
-	if _, err := t.awaitEqual(ctx, c); err != nil {
+	if err := awaitEqual(ctx, c.states); err != nil {
 		return err
 	}
 	return c.close()
 }
 
 // restartLeader takes one sample.
-func (t task) restartLeader(ctx context.Context, p peer, c *cluster, b *balancer, s samples) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
+func (t task) restartLeader(ctx context.Context, c *cluster, b *balancer, s samples) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, trialLimit)
 	defer cancel()
 	if err := errors.Join(pause(ctx, leaderWarmUp), c.awaitLeader(ctx)); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (t task) restartLeader(ctx context.Context, p peer, c *cluster, b *balancer
 	if err := errors.Join(leader.(*ourNode).Stop(ctx), c.closeNode(i)); err != nil {
 		return err
 	}
-	if c.nodes[i], err = openNode(p, t.options(), i); err != nil {
+	if c.nodes[i], err = t.openNode(i); err != nil {
 		return err
 	}
 	if err := catchUp(ctx, c.nodes[i]); err != nil {
@@ -58,7 +58,7 @@ func (t task) restartLeader(ctx context.Context, p peer, c *cluster, b *balancer
 	b.route(c.nodes, nil)
 	gap, err := b.awaitGap(ctx)
 	if err == nil {
-		s.add(longestGap, millis(gap))
+		s.add(outage, gap.Seconds())
 	}
 	return err
 }

@@ -5,208 +5,216 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 )
 
-// kind is what a row measures.
+// kind is what a row measures, and the first part of its name. [task.measure] has the method of each.
 type kind string
 
 const (
-	propose      kind = "propose"       // commands, committed and applied on the leader
-	leaderRead   kind = "read/leader"   // linearizable reads on the leader
-	followerRead kind = "read/follower" // and on another node
-	leaseRead    kind = "read/lease"    // by the leader's clock
-	calls        kind = "calls"         // commands with a deadline each, by where and how they are proposed
-	election     kind = "election"      // from the leader's end to the next one's first write
-	restart      kind = "restart"       // from three processes' start to all of a long log applied
-	lag          kind = "lag"           // commands while one follower is dead
-	beside       kind = "beside"        // commands beside large ones of others
-	clusterSize  kind = "members"       // commands, by the number of members
-	roundTrip    kind = "roundtrip"     // commands, by the round trip between members
-	rolling      kind = "rolling"       // pauses in writes while leaders are stopped and started again
-	failover     kind = "failover"      // elections in one cluster whose leaders are killed and started again
-	manyGroups   kind = "groups"        // commands, by the number of groups on three hosts
-	sleeping     kind = "sleep"         // idle groups on three hosts
-	sick         kind = "sick"          // the time without service after a leader has fallen ill
-	move         kind = "move"          // a large state in a database, which a fourth host gets
-	features     kind = "features"      // commands, with a reader of the feed or with a witness
-	witnessSize  kind = "witness"       // the memory and disk of a witness, beside a large state
+	calls       kind = "Call"      // commands with a deadline each, by where and how they are proposed
+	propose     kind = "Propose"   // commands, committed and applied on the leader
+	read        kind = "Read"      // linearizable reads
+	election    kind = "Election"  // from the leader's end to the next one's first write, each time in a new cluster
+	failover    kind = "Failover"  // the same in one cluster, whose leaders are started again
+	clusterSize kind = "Members"   // commands, by the number of members
+	roundTrip   kind = "RoundTrip" // commands, by the round trip between members
+	rolling     kind = "Rolling"   // pauses in writes while leaders are stopped and started again
+	manyGroups  kind = "Groups"    // commands, by the number of groups on three hosts
+	sleeping    kind = "Sleep"     // idle groups on three hosts
+	sick        kind = "Sick"      // the time without service after a leader has fallen ill
+	features    kind = "Feature"   // commands, with a reader of the feed or with a witness
+	witnessSize kind = "Witness"   // the memory and disk of a witness, beside a large state
+	move        kind = "Move"      // a large state in a database, which a fourth host gets
+	written     kind = "Written"   // the bytes that this library writes for commands in sessions
+	tuning      kind = "Tuning"    // the further loads for trying settings with -ours
 )
 
-// oursOnly reports whether rows of the kind are measured for this library only.
-func (k kind) oursOnly() bool {
-	return k == clusterSize || k == roundTrip || k == rolling || k == failover
-}
-
-// row is one line of the tables: the same work for every peer.
+// row is the same work for each of some peers. A field that is zero does not apply.
 type row struct {
-	Kind     kind `json:"kind"`
-	Bytes    int  `json:"bytes"`              // of a command
-	Callers  int  `json:"callers,omitempty"`  // callers that block on each command or read
-	Window   int  `json:"window,omitempty"`   // or commands outstanding, of four submitters
-	InMemory bool `json:"inMemory,omitempty"` // the logs are in memory: what remains is CPU
-	Commands int  `json:"commands,omitempty"` // a number of commands, instead of a duration
-	Trials   int  `json:"trials,omitempty"`   // changes of the leader in a cell
-	Frozen   bool `json:"frozen,omitempty"`   // the leader is stopped, not killed
-	Drawn    bool `json:"drawn,omitempty"`    // in the picture, too
+	Kind        kind
+	Bytes       int // of a command
+	Callers     int // that block on each command or read
+	Outstanding int // commands of four submitters, instead of callers
+	Groups      int // on each of three hosts; 0: the row has nodes, or a state
+	Members     int // 0: see [row.members]
+	StateBytes  int // of the values in a database
+	WriteRate   int // bytes of commands per second, beside a large state
+	RoundTrip   time.Duration
+	On          site // of the callers; "": the leader
+	With        feature
+	Fault       fault
 
-	Members   int           `json:"members,omitempty"`   // 0: three
-	Groups    int           `json:"groups,omitempty"`    // on each host; 0: the row has nodes, not hosts
-	RoundTrip time.Duration `json:"roundTrip,omitempty"` // added between any two members
-	Illness   int           `json:"illness,omitempty"`   // which of illnesses the leader gets, from 1
-
-	At      site `json:"at,omitempty"`      // of the callers; "": the leader
-	Session bool `json:"session,omitempty"` // the callers of a member share a session
-	TLS     bool `json:"tls,omitempty"`     // mutual
-
-	Move       moveCase `json:"move,omitempty"`
-	StateBytes int      `json:"stateBytes,omitempty"` // of the values in a database
-	WriteRate  int      `json:"writeRate,omitempty"`  // bytes of commands per second, during a move
-
-	Feature   feature `json:"feature,omitempty"`
-	AddedLate bool    `json:"addedLate,omitempty"` // the witness joins a cluster that has its state
+	// These are not in the name.
+	Duration time.Duration // of the measurement; 0: a second
+	Trials   int           // changes of the leader in a cell
+	Peers    []peerName
 }
 
-func (r row) members() int { return cmp.Or(r.Members, 3) }
-
-// largeBytes and largeCallers describe the large commands of the row beside.
-const (
-	largeBytes   = 64 << 10
-	largeCallers = 16
+// The peers of several rows. Each list begins with this library, with which benchstat then compares the others.
+var (
+	alone      = []peerName{ours}
+	libraries  = []peerName{ours, hashicorpWAL, etcdSync, etcdAsync, dragonboatTan}
+	forwarders = []peerName{ours, etcdSync, etcdAsync, dragonboatTan}
+	patients   = []peerName{ours, hashicorpWAL, etcdSync, dragonboatTan}
+	hosted     = []peerName{ours, dragonboatBest}
+	withLimit  = and(libraries, limit)
 )
 
-var rows = allRows()
+func and(peers []peerName, more ...peerName) []peerName { return slices.Concat(peers, more) }
 
-func allRows() []row {
-	var all []row
-	for _, bytes := range []int{16, 128, 1024} {
-		for _, callers := range []int{1, 16, 256, 4096} {
-			all = append(all, row{Kind: propose, Bytes: bytes, Callers: callers, Drawn: bytes == 128 || bytes == 1024 && callers == 256})
-		}
-		all = append(all, row{Kind: propose, Bytes: bytes, Window: 4096, Drawn: bytes == 128})
-	}
-	for _, callers := range []int{1, 16, 256} {
-		all = append(all, row{Kind: propose, Bytes: largeBytes, Callers: callers, Drawn: callers == largeCallers})
-	}
-	all = append(all, row{Kind: propose, Bytes: 128, Window: 4096, InMemory: true})
-	for _, k := range []kind{leaderRead, followerRead, leaseRead} {
-		for _, callers := range []int{1, 256} {
-			all = append(all, row{Kind: k, Bytes: 128, Callers: callers})
-		}
-	}
-	all = append(all,
-		row{Kind: election, Bytes: 128, Trials: 4},
-		row{Kind: election, Bytes: 128, Trials: 4, Frozen: true},
-		row{Kind: restart, Bytes: 128, Window: 4096, Commands: 1_000_000},
-		row{Kind: lag, Bytes: 1024, Callers: 256, Commands: 512 << 10},
-		row{Kind: beside, Bytes: 128, Callers: 1})
-	for _, members := range []int{3, 5, 7} {
-		all = append(all, row{Kind: clusterSize, Bytes: 128, Callers: 256, Members: members})
-	}
-	for _, delay := range []time.Duration{5 * time.Millisecond, 50 * time.Millisecond} {
-		for _, callers := range []int{1, 256} {
-			all = append(all, row{Kind: roundTrip, Bytes: 128, Callers: callers, RoundTrip: delay})
-		}
-	}
-	all = append(all,
-		row{Kind: rolling, Bytes: 128, Callers: 16, Trials: 8},
-		row{Kind: failover, Bytes: 128, Trials: 40})
-	for i := range illnesses {
-		all = append(all, row{Kind: sick, Bytes: 2000, Illness: i + 1})
-	}
-	for _, groups := range []int{1, 16, 256, 1000} {
-		all = append(all, row{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: groups})
-	}
-	all = append(all,
-		row{Kind: sleeping, Bytes: 128, Groups: 1000},
-		row{Kind: sleeping, Bytes: 128, Groups: 10_000})
-	return slices.Concat(all, callRows(), moveRows(), featureRows(), witnessRows())
+const (
+	kib = 1 << 10
+	mib = 1 << 20
+	gib = 1 << 30
+)
+
+// rows are those of docs/reference/performance.md, in its order.
+var rows = []row{
+	{Kind: calls, Bytes: 128, Callers: 256, On: onLeader, With: noFeature, Peers: libraries},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onLeader, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onFollower, With: noFeature, Peers: forwarders},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onFollower, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onAll, With: noFeature, Peers: forwarders},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onAll, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 256, On: onLeader, With: mutualTLS, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onLeader, With: noFeature, Peers: hosted},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onLeader, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onFollower, With: noFeature, Peers: hosted},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onFollower, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onAll, With: noFeature, Peers: hosted},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onAll, With: session, Peers: alone},
+	{Kind: calls, Bytes: 128, Callers: 1024, Groups: 256, On: onLeader, With: mutualTLS, Peers: alone},
+
+	{Kind: propose, Bytes: 128, Callers: 1, Peers: withLimit},
+	{Kind: propose, Bytes: 128, Callers: 16, Peers: withLimit},
+	{Kind: propose, Bytes: 128, Callers: 256, Peers: withLimit},
+	{Kind: propose, Bytes: 128, Callers: 4096, Peers: withLimit},
+	{Kind: propose, Bytes: 128, Outstanding: 4096, Peers: withLimit},
+	{Kind: propose, Bytes: kib, Callers: 256, Peers: withLimit},
+	{Kind: propose, Bytes: 64 * kib, Callers: 16, Peers: withLimit},
+
+	{Kind: read, Callers: 1, On: onLeader, Peers: and(withLimit, hashicorpVerify)},
+	{Kind: read, Callers: 256, On: onLeader, Peers: and(withLimit, hashicorpVerify)},
+	{Kind: read, Callers: 256, On: onFollower, Peers: and(forwarders, limit)},
+
+	{Kind: election, Bytes: 128, Callers: 16, Fault: killed, Trials: 4, Peers: libraries},
+	{Kind: election, Bytes: 128, Callers: 16, Fault: frozen, Trials: 4, Peers: libraries},
+
+	{Kind: clusterSize, Bytes: 128, Callers: 256, Members: 3, Peers: alone},
+	{Kind: clusterSize, Bytes: 128, Callers: 256, Members: 5, Peers: alone},
+	{Kind: clusterSize, Bytes: 128, Callers: 256, Members: 7, Peers: alone},
+
+	{Kind: roundTrip, Bytes: 128, Callers: 1, RoundTrip: 5 * time.Millisecond, Peers: alone},
+	{Kind: roundTrip, Bytes: 128, Callers: 256, RoundTrip: 5 * time.Millisecond, Peers: alone},
+	{Kind: roundTrip, Bytes: 128, Callers: 1, RoundTrip: 50 * time.Millisecond, Peers: alone},
+	{Kind: roundTrip, Bytes: 128, Callers: 256, RoundTrip: 50 * time.Millisecond, Peers: alone},
+
+	{Kind: rolling, Bytes: 128, Callers: 16, Trials: 8, Peers: alone},
+	{Kind: failover, Bytes: 128, Callers: 16, Fault: killed, Trials: 40, Peers: alone},
+
+	// A command may take a tenth of a second here, so the cells are longer.
+	{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: 1, Duration: 5 * time.Second, Peers: and(hosted, plain)},
+	{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: 16, Duration: 5 * time.Second, Peers: hosted},
+	{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: 256, Duration: 5 * time.Second, Peers: hosted},
+	{Kind: manyGroups, Bytes: 128, Callers: 1024, Groups: 1000, Duration: 5 * time.Second, Peers: hosted},
+
+	{Kind: sleeping, Bytes: 128, Groups: 1000, Duration: 5 * time.Second, Peers: hosted},
+	{Kind: sleeping, Bytes: 128, Groups: 10_000, Duration: 5 * time.Second, Peers: hosted},
+
+	{Kind: sick, Bytes: 2000, Fault: smallMTU, Duration: 12 * time.Second, Peers: patients},
+	{Kind: sick, Bytes: 2000, Fault: lowBandwidth, Duration: 12 * time.Second, Peers: patients},
+	{Kind: sick, Bytes: 2000, Fault: deaf, Duration: 12 * time.Second, Peers: patients},
+	{Kind: sick, Bytes: 2000, Fault: slowDisk, Duration: 12 * time.Second, Peers: patients},
+	{Kind: sick, Bytes: 2000, Fault: slowApply, Duration: 12 * time.Second, Peers: patients},
+
+	{Kind: features, Bytes: 128, Callers: 1, With: noFeature, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 1, With: readerOnLeader, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 1, With: readerOnFollower, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 1, With: witness, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 256, With: noFeature, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 256, With: readerOnLeader, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 256, With: readerOnFollower, Duration: 2 * time.Second, Peers: alone},
+	{Kind: features, Bytes: 128, Callers: 256, With: witness, Duration: 2 * time.Second, Peers: alone},
+
+	{Kind: witnessSize, Bytes: valueBytes, Callers: 256, StateBytes: gib, WriteRate: 8 * mib, With: witness, Duration: 20 * time.Second, Peers: alone},
+	{Kind: witnessSize, Bytes: valueBytes, Callers: 256, StateBytes: gib, WriteRate: 8 * mib, With: lateWitness, Duration: 20 * time.Second, Peers: alone},
+
+	// The duration is that of the writes before the move.
+	{Kind: move, Bytes: valueBytes, Callers: 256, StateBytes: 4 * gib, WriteRate: 8 * mib, Duration: 10 * time.Second, Peers: and(hosted, pipe)},
+	{Kind: move, Bytes: valueBytes, Callers: 256, StateBytes: 400 * mib, WriteRate: 8 * mib, Duration: 10 * time.Second, Peers: alone},
+	{Kind: move, Bytes: valueBytes, Callers: 256, StateBytes: 4 * gib, WriteRate: 8 * mib, With: rateLimit, Duration: 10 * time.Second, Peers: alone},
+	{Kind: move, Bytes: valueBytes, StateBytes: 400 * mib, RoundTrip: 70 * time.Millisecond, Peers: alone},
+	{Kind: written, Bytes: valueBytes, Callers: 64, StateBytes: 2 * gib, Peers: alone},
+
+	{Kind: tuning, Bytes: kib, Outstanding: 4096, Peers: alone},
+	{Kind: tuning, Bytes: 64 * kib, Callers: 1, Peers: alone},
+	{Kind: tuning, Bytes: 64 * kib, Callers: 16, Peers: alone},
+	{Kind: tuning, Bytes: 64 * kib, Callers: 256, Peers: alone},
 }
 
-// name returns the row's name in results and for -rows.
+// members returns the number of nodes or hosts.
+func (r row) members() int {
+	if r.Kind == move {
+		return newcomer + 1
+	}
+	return cmp.Or(r.Members, 3)
+}
+
+// groups returns the number of groups on each host, or 0 if the row has nodes.
+func (r row) groups() int {
+	if r.StateBytes > 0 {
+		return 1
+	}
+	return r.Groups
+}
+
+func (r row) duration() time.Duration { return cmp.Or(r.Duration, time.Second) }
+
+// name returns the kind, and a part for each field that applies. benchstat selects and groups by their keys.
 func (r row) name() string {
-	switch r.Kind {
-	case election:
-		return fmt.Sprintf("%s/%s", r.Kind, r.end())
-	case sick:
-		return fmt.Sprintf("%s/%s", r.Kind, r.illness().name)
-	case move:
-		return fmt.Sprintf("%s/%s", r.Kind, r.Move)
-	case features:
-		return fmt.Sprintf("%s/%s/%s", r.Kind, r.load(), r.Feature)
-	case witnessSize:
-		return fmt.Sprintf("%s/%s", r.Kind, r.witnessCase())
-	case calls:
-		return r.callName()
-	case clusterSize:
-		return fmt.Sprintf("%s/%d", r.Kind, r.members())
-	case manyGroups, sleeping:
-		return fmt.Sprintf("%s/%d", r.Kind, r.Groups)
-	case roundTrip:
-		return fmt.Sprintf("%s/%v/%s", r.Kind, r.RoundTrip, r.load())
-	case restart, lag, beside, rolling, failover:
-		return string(r.Kind)
-	case propose:
-		where := ""
-		if r.InMemory {
-			where = "/memory"
-		}
-		return fmt.Sprintf("%s/%s/%s%s", r.Kind, size(r.Bytes, ""), r.load(), where)
-	default:
-		return fmt.Sprintf("%s/%s", r.Kind, r.load())
-	}
+	return strings.Join([]string{
+		string(r.Kind), part("size", byteSize(r.Bytes)), part("callers", r.Callers), part("outstanding", r.Outstanding),
+		part("groups", r.Groups), part("members", r.Members), part("state", byteSize(r.StateBytes)),
+		part("writes", byteSize(r.WriteRate)), part("rtt", r.RoundTrip), part("on", r.On), part("with", r.With),
+		part("fault", r.Fault),
+	}, "")
 }
 
-// load returns the number of callers, or the window, as a part of the name.
-func (r row) load() string {
-	if r.Window > 0 {
-		return fmt.Sprintf("%d-async", r.Window)
+func part[T comparable](key string, value T) string {
+	var zero T
+	if value == zero {
+		return ""
 	}
-	return fmt.Sprint(r.Callers)
+	return fmt.Sprintf("/%s=%v", key, value)
 }
 
-// end returns how the leader fails.
-func (r row) end() string {
-	if r.Frozen {
-		return "frozen"
+// byteSize is printed in the largest unit that divides it.
+type byteSize int
+
+func (b byteSize) String() string {
+	units := []string{"B", "KiB", "MiB", "GiB"}
+	for len(units) > 1 && b%kib == 0 {
+		b, units = b/kib, units[1:]
 	}
-	return "killed"
+	return fmt.Sprintf("%d%s", int(b), units[0])
 }
 
-// size formats a number of bytes, with between before the unit.
-func size(bytes int, between string) string {
-	if bytes >= 1024 {
-		return fmt.Sprintf("%d%sKiB", bytes/1024, between)
-	}
-	return fmt.Sprintf("%d%sB", bytes, between)
-}
-
-// headline matches the rows that are measured in a few minutes.
-const headline = `^(propose/(128B/1|128B/4096-async|1KiB/256)|read/leader/1)$`
-
-// chooseRows returns the headline rows, those of the page, or those whose names match an expression. Without an
-// expression it leaves out those with a large state, which need gigabytes of disk.
-func chooseRows(expression string) ([]row, error) {
-	switch expression {
-	case "":
-		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.StateBytes > 0 }), nil
-	case "page":
-		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.isOnPage() }), nil
-	case "headline":
-		expression = headline
-	}
+// chooseRows returns the rows with only those peers whose cells have a name that matches an expression.
+func chooseRows(expression string) (chosen []row, err error) {
 	pattern, err := regexp.Compile(expression)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("-rows: %w", err)
 	}
-	var chosen []row
 	for _, r := range rows {
-		if pattern.MatchString(r.name()) {
+		r.Peers = slices.DeleteFunc(slices.Clone(r.Peers), func(p peerName) bool { return !pattern.MatchString(cell{r, p}.name()) })
+		if len(r.Peers) > 0 {
 			chosen = append(chosen, r)
 		}
 	}
 	if len(chosen) == 0 {
-		return nil, fmt.Errorf("no row matches %q", expression)
+		return nil, fmt.Errorf("no cell matches %q: -list prints their names", expression)
 	}
 	return chosen, nil
 }

@@ -11,8 +11,10 @@ import (
 
 // cleanUp removes the directory of a cell, and waits until the machine has got over the memory that the cell has freed.
 func cleanUp(ctx context.Context, dir string, s samples) {
-	process, _ := median(s[peakMemory])
-	freed := int64(process)<<20 + bytesIn(dir) // the files were in the page cache
+	freed := bytesIn(dir) // the files were in the page cache
+	for _, bytes := range s[peakMemory] {
+		freed += int64(bytes)
+	}
 	_ = os.RemoveAll(dir)
 	_ = pause(ctx, settleTime(freed))
 }

@@ -3,44 +3,41 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
-// illness is a lasting fault of a leader whose process runs on.
-type illness struct {
-	name, label string
-	// command makes the fault, in the namespace of the cell. PORT is the leader's port of the bridge, and PID its process. A
-	// command that begins with "self" goes to the leader's process instead.
-	command string
-}
+// The lasting faults of a leader whose process runs on.
+const (
+	smallMTU     fault = "mtu"
+	lowBandwidth fault = "bandwidth"
+	deaf         fault = "deaf"
+	slowDisk     fault = "disk"
+	slowApply    fault = "apply"
+)
 
-var illnesses = []illness{
-	{"mtu", "loses packets above 1,400 bytes", "ip link set PORT mtu 1400"},
-	{"bandwidth", "sends at 1 Mbit/s", "self tc qdisc add dev eth0 root tbf rate 1mbit burst 10k latency 100ms"},
-	{"deaf", "receives nothing", "tc qdisc add dev PORT root pfifo limit 0"},
-	{"disk", "needs 2 s for each sync", "strace -f -qq -o /dev/null -p PID -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=2s"},
-	{"apply", "needs 100 ms to apply a command", "self " + slowApply},
+// illnesses has the command that makes each fault, in the namespace of the cell. PORT is the leader's port of the
+// bridge, and PID its process. A command that begins with "self" goes to the leader's process instead.
+var illnesses = map[fault]string{
+	smallMTU:     "ip link set PORT mtu 1400",
+	lowBandwidth: "self tc qdisc add dev eth0 root tbf rate 1mbit burst 10k latency 100ms",
+	deaf:         "tc qdisc add dev PORT root pfifo limit 0",
+	slowDisk:     "strace -f -qq -o /dev/null -p PID -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=2s",
+	slowApply:    "self " + string(slowApply),
 }
 
 const (
-	slowApply = "slow"
-
 	sickInterval = 5 * time.Millisecond   // between two commands, whether or not the last has ended
 	promptTime   = 250 * time.Millisecond // a command that takes longer is no service
 	shortestGap  = 100 * time.Millisecond // between two prompt ones that counts as an outage
-	watchTime    = 12 * time.Second       // from the fault until a cell ends at the latest, unless -seconds is more
 	steadyTime   = 3 * time.Second        // of service without a gap, after which the watch ends
 )
-
-func (r row) illness() illness { return illnesses[r.Illness-1] }
 
 // sickLeader measures for how long three processes, each in its own network namespace, serve no caller after their
 // leader has fallen ill.
@@ -65,19 +62,19 @@ func (t task) sickLeader(ctx context.Context, s samples) error {
 		}
 	}
 	began, failed := time.Now(), make(chan error, 1)
-	go func() { failed <- t.Row.illness().inflict(ctx, leader.node, processes[leader.node]) }()
-	without, err := outageAfter(began, max(watchTime, t.duration()), output, failed)
-	s.add(outage, millis(without))
+	go func() { failed <- inflict(ctx, illnesses[t.Row.Fault], leader.node, processes[leader.node]) }()
+	without, err := outageAfter(began, t.Row.duration(), output, failed)
+	s.add(outage, without.Seconds())
 	return err
 }
 
 // inflict may last as long as the fault.
-func (ill illness) inflict(ctx context.Context, node int, p *process) error {
-	if own, isOwn := strings.CutPrefix(ill.command, "self "); isOwn {
+func inflict(ctx context.Context, command string, node int, p *process) error {
+	if own, isOwn := strings.CutPrefix(command, "self "); isOwn {
 		_, err := fmt.Fprintln(p.input, own)
 		return err
 	}
-	return runLines(ctx, strings.NewReplacer("PORT", portOf(node), "PID", strconv.Itoa(p.Process.Pid)).Replace(ill.command))
+	return runLines(ctx, strings.NewReplacer("PORT", portOf(node), "PID", strconv.Itoa(p.Process.Pid)).Replace(command))
 }
 
 // outageAfter adds up the gaps in the service, until that has settled or the watch is over.
@@ -110,16 +107,14 @@ func addressOf(node int) string { return fmt.Sprintf("192.0.2.%d", node+1) }
 // startInNamespaces starts the nodes, and connects them by a bridge. The cell has a network namespace of its own, so
 // nothing outside it is touched.
 func (t task) startInNamespaces(ctx context.Context, output chan<- nodeLine) (processes []*process, err error) {
-	var addresses []string
+	t.Addresses = nil
 	for i := range t.Row.members() {
-		addresses = append(addresses, addressOf(i)+":7000")
+		t.Addresses = append(t.Addresses, addressOf(i)+":7000")
 	}
-	err = errors.Join(
-		os.WriteFile(filepath.Join(t.Dir, "addresses"), []byte(strings.Join(addresses, " ")), 0o644),
-		runLines(ctx, "ip link add hub type bridge", "ip link set hub up"))
+	err = runLines(ctx, "ip link add hub type bridge", "ip link set hub up")
 	for i := 0; i < t.Row.members() && err == nil; i++ {
 		var p *process
-		if p, err = t.start(ctx, oneNode, i, output); err != nil {
+		if p, err = t.start(ctx, patientNode, i, output); err != nil {
 			break
 		}
 		processes = append(processes, p)
@@ -129,6 +124,16 @@ func (t task) startInNamespaces(ctx context.Context, output chan<- nodeLine) (pr
 		}
 	}
 	return processes, err
+}
+
+// isolate gives a process a network namespace. The outermost one also gets a user namespace, so that it needs no root.
+func isolate(attributes *syscall.SysProcAttr, isOutermost bool) {
+	attributes.Cloneflags = syscall.CLONE_NEWNET
+	if isOutermost {
+		attributes.Cloneflags |= syscall.CLONE_NEWUSER
+		attributes.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		attributes.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	}
 }
 
 // runLines runs programs, one after the other.
@@ -143,7 +148,7 @@ func runLines(ctx context.Context, lines ...string) error {
 }
 
 // runPatient is the body of a node's process. Its first line of input says that it has its device, and the next is its illness.
-func (t task) runPatient(ctx context.Context, p peer, in io.Reader, out io.Writer) error {
+func (t task) runPatient(ctx context.Context, in io.Reader, out io.Writer) error {
 	lines := bufio.NewScanner(in)
 	lines.Scan()
 	err := runLines(ctx, "ip address add "+addressOf(t.Node)+"/24 dev eth0", "ip link set lo up",
@@ -151,13 +156,13 @@ func (t task) runPatient(ctx context.Context, p peer, in io.Reader, out io.Write
 	if err != nil {
 		return err
 	}
-	n, err := openNode(p, t.options(), t.Node)
+	n, err := t.openNode(t.Node)
 	if err != nil {
 		return err
 	}
 	go t.offerCommands(ctx, n, out)
 	for lines.Scan() && err == nil {
-		if lines.Text() == slowApply {
+		if fault(lines.Text()) == slowApply {
 			applyDelay.Store(int64(100 * time.Millisecond))
 		} else {
 			err = runLines(ctx, lines.Text())

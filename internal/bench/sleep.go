@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 )
 
@@ -28,9 +29,9 @@ func (t task) sleep(ctx context.Context, s samples) error {
 	}
 	creating, cancel := context.WithTimeout(ctx, creationLimit)
 	defer cancel()
-	switch err := hs.timeWrites(creating, stepFound, time.Now(), s, created); {
+	switch err := hs.timeWrites(creating, stepFound, time.Now(), s, createTime); {
 	case errors.Is(err, context.DeadlineExceeded) && t.Peer != ours:
-		s.add(gaveUp, creationLimit.Seconds())
+		s.add(gaveUp, creationLimit)
 		return nil
 	case err != nil:
 		return err
@@ -44,12 +45,11 @@ func (t task) sleep(ctx context.Context, s samples) error {
 	if err := t.measureWaking(ctx, hs, s); err != nil {
 		return err
 	}
-	_, err = t.awaitEqual(ctx, hs)
-	return err
+	return awaitEqual(ctx, hs.states)
 }
 
 // timeWrites has the hosts take a step that writes to every group, and adds the time until the last write.
-func (hs *hosts) timeWrites(ctx context.Context, writing step, began time.Time, s samples, m metric) error {
+func (hs *hosts) timeWrites(ctx context.Context, writing step, began time.Time, s samples, u unit) error {
 	answers, err := hs.ask(ctx, writing)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (hs *hosts) timeWrites(ctx context.Context, writing step, began time.Time, 
 	for _, a := range answers {
 		took = max(took, a.WroteAt.Sub(began))
 	}
-	s.add(m, millis(took))
+	s.add(u, took)
 	return nil
 }
 
@@ -71,12 +71,12 @@ func (t task) measureIdle(ctx context.Context, hs *hosts, s samples) error {
 	if err != nil {
 		return err
 	}
-	for m := range answers[0].Samples {
+	for u := range answers[0].Samples {
 		var highest float64
 		for _, a := range answers {
-			highest = max(highest, medianOf(a.Samples[m]))
+			highest = max(highest, a.Samples[u][0])
 		}
-		s.add(m, highest)
+		s.add(u, highest)
 	}
 	return nil
 }
@@ -87,14 +87,11 @@ func (t task) measureWaking(ctx context.Context, hs *hosts, s samples) error {
 	if err != nil {
 		return err
 	}
-	first, usual := medianOf(answers[0].Samples[asleepWrite]), medianOf(answers[0].Samples[awakeWrite])
-	s.add(asleepWrite, first)
-	s.add(awakeWrite, usual)
-	s.add(wakeFactor, first/usual)
+	maps.Copy(s, answers[0].Samples)
 	if err := hs.spread(ctx, t.Row.Groups); err != nil {
 		return err
 	}
-	if _, err := t.awaitEqual(ctx, hs); err != nil {
+	if err := awaitEqual(ctx, hs.states); err != nil {
 		return err
 	}
 	if err := hs.take(ctx, stepRest); err != nil {
@@ -106,7 +103,7 @@ func (t task) measureWaking(ctx context.Context, hs *hosts, s samples) error {
 	}
 	defer func() { _ = victim.Wait() }() // it reports the kill
 	hs.processes = hs.processes[:t.Row.victim()]
-	return hs.timeWrites(ctx, stepSurvive, killedAt, s, allWrote)
+	return hs.timeWrites(ctx, stepSurvive, killedAt, s, recoverTime)
 }
 
 // victim returns the host that is killed, which is the last.

@@ -30,14 +30,11 @@ func (h *hostProcess) begin(ctx context.Context) (err error) {
 
 // found creates the groups, and writes to each.
 func (h *hostProcess) found(ctx context.Context) (wroteAt time.Time, err error) {
-	err = h.profiled("create", func() error {
-		if err = h.create(ctx); err == nil {
-			h.commands = make([]uint64, len(h.replicas))
-			wroteAt, err = h.writeToAll(ctx)
-		}
-		return err
-	})
-	return wroteAt, err
+	if err := h.create(ctx); err != nil {
+		return wroteAt, err
+	}
+	h.commands = make([]uint64, len(h.replicas))
+	return h.writeToAll(ctx)
 }
 
 // survive writes to each group after another host was killed.
@@ -49,11 +46,7 @@ func (h *hostProcess) survive(ctx context.Context) (wroteAt time.Time, err error
 			}
 		}
 	}
-	err = h.profiled("kill", func() error {
-		wroteAt, err = h.writeToAll(ctx)
-		return err
-	})
-	return wroteAt, err
+	return h.writeToAll(ctx)
 }
 
 // pollPerGroup sets the pause between two looks at all groups, so that looking takes a small, fixed share of the CPU.
@@ -80,7 +73,7 @@ func (h *hostProcess) writeToAll(ctx context.Context) (wroteAt time.Time, err er
 				}
 				return true
 			}
-			if leads, _ := w.Leadership(); leads && !w.isUnderWay.Swap(true) {
+			if w.Leads() && !w.isUnderWay.Swap(true) {
 				w.wasTried = true
 				go func() { w.isUnderWay.Store(w.Propose(ctx, make([]byte, h.Row.Bytes)) == nil) }()
 			}
@@ -107,16 +100,13 @@ func (h *hostProcess) weigh() error {
 	debug.FreeOSMemory()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	process, groups := samples{}, float64(h.Row.Groups)
-	process.memory(idleMemory, "VmRSS")
-	process.memory(peakMemory, "VmHWM")
+	groups := float64(h.Row.Groups)
+	h.weight = samples{}
+	h.weight.add(residentMemory, float64(processMemory("VmRSS"))/groups)
+	h.weight.add(peakResident, float64(processMemory("VmHWM"))/groups)
+	h.weight.add(liveMemory, float64(m.HeapAlloc+m.StackInuse)/groups)
 	open, err := countDescriptors()
-	h.weight = samples{
-		residentKiB: {medianOf(process[idleMemory]) * 1024 / groups},
-		peakKiB:     {medianOf(process[peakMemory]) * 1024 / groups},
-		liveKiB:     {float64(m.HeapAlloc+m.StackInuse) / 1024 / groups},
-		descriptors: {float64(open - h.emptyDescriptors)},
-	}
+	h.weight.add(descriptors, open-h.emptyDescriptors)
 	return err
 }
 
@@ -131,20 +121,15 @@ const forcedCollection = 2 * time.Minute
 // idle measures the CPU of a host that has nothing to do, and returns it with the results of weigh. If no collection
 // has happened meanwhile, it times one and adds its share.
 func (h *hostProcess) idle(ctx context.Context) (samples, error) {
-	var from, to usage
-	err := h.profiled("idle", func() error {
-		from = usageNow(h.Dir)
-		err := pause(ctx, h.duration())
-		to = usageNow(h.Dir)
-		return err
-	})
+	from := usageNow()
+	err := pause(ctx, h.Row.duration())
+	to := usageNow()
 	var collecting float64
 	if to.collections == from.collections {
-		before := usageNow(h.Dir)
+		before := usageNow()
 		runtime.GC()
-		collecting = 100 * float64(usageNow(h.Dir).cpu-before.cpu) / float64(forcedCollection)
+		collecting = 100 * float64(usageNow().cpu-before.cpu) / float64(forcedCollection)
 	}
-	h.weight.add(collectorCPU, collecting)
 	h.weight.add(idleCPU, 100*float64(to.cpu-from.cpu)/float64(to.at.Sub(from.at))+collecting)
 	return h.weight, err
 }
@@ -156,25 +141,24 @@ const (
 
 // wake times two writes to each of some groups, one at a time. The first finds its group asleep. Only host 0 writes.
 func (h *hostProcess) wake(ctx context.Context) (samples, error) {
-	s := samples{}
 	if h.Node != 0 {
-		return s, nil
+		return nil, nil
 	}
-	for _, r := range h.replicas {
-		if leads, _ := r.Leadership(); !leads || len(s[asleepWrite]) == wokenGroups {
-			continue
-		}
-		for _, m := range []metric{asleepWrite, awakeWrite} {
+	led := slices.DeleteFunc(slices.Clone(h.replicas), func(r replica) bool { return !r.Leads() })
+	if len(led) == 0 {
+		return nil, errors.New("the host leads no group")
+	}
+	var asleep, awake latencies
+	for _, r := range led[:min(wokenGroups, len(led))] {
+		for _, took := range []*latencies{&asleep, &awake} {
 			time.Sleep(writePause)
 			began := time.Now()
 			if err := r.Propose(ctx, make([]byte, h.Row.Bytes)); err != nil {
 				return nil, err
 			}
-			s.add(m, micros(time.Since(began)))
+			took.add(time.Since(began))
 		}
 	}
-	if len(s) == 0 {
-		return nil, errors.New("the host leads no group")
-	}
-	return s, nil
+	first, next := float64(asleep.percentile(50)), float64(awake.percentile(50))
+	return samples{asleepWrite: {first}, awakeWrite: {next}, wakeFactor: {first / next}}, nil
 }

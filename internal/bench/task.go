@@ -1,121 +1,144 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
+	"log"
+	"net"
 	"os"
-	"os/exec"
-	"slices"
-	"strings"
-	"syscall"
-	"time"
+	"path/filepath"
 )
 
-// task is the work of one process: a cell, or a part of a cell that needs its own process. The program
-// passes it to itself in the environment.
+// task is the work of one process: a cell, or one of its members that needs its own process. The program passes it
+// to itself in the environment.
 type task struct {
-	Peer     string  `json:"peer"`
-	Row      row     `json:"row"`
-	Seconds  float64 `json:"seconds"`
-	Dir      string  `json:"dir"` // the cell's scratch directory, which its nodes share
-	Part     part    `json:"part,omitempty"`
-	Node     int     `json:"node,omitempty"`     // of a part that is one node or host
-	Profiles string  `json:"profiles,omitempty"` // the prefix of the profiles' names; empty: none
-	Ours     string  `json:"ours,omitempty"`     // fields of this library's Config, in JSON
-	GOGC     string  `json:"gogc,omitempty"`     // empty: the runtime's default
+	cell
+	Ours      string   // fields of this library's Config, in JSON
+	Dir       string   // the cell's scratch directory, which its members share
+	Addresses []string // of all members
+	Prepared  string   // the directory of the row's initial state
 
-	Prepared  string        `json:"prepared,omitempty"`  // the directory of the initial state of a move
-	MoveLimit time.Duration `json:"moveLimit,omitempty"` // after which a move counts as never ending
+	Role      role
+	Node      int  // of a process that is one member
+	Restarted bool // that member has run before
 }
 
-// part says which part of a cell a process is.
-type part string
+// role says which part of a cell a process is.
+type role int
 
 const (
-	wholeCell part = ""
-	oneNode   part = "node" // of an election or a failover
-	oneHost   part = "host" // of a row of groups
-	fillLogs  part = "fill" // before a restart
+	wholeCell    role = iota
+	electionNode      // see [task.runNode]
+	patientNode       // see [task.runPatient]
+	steppedHost       // see [task.runHost]
 )
 
 const taskVariable = "RAFT_BENCH_TASK"
 
-// taskOfThisProcess returns the task that another process has started this one for.
-func taskOfThisProcess() (t task, ok bool, err error) {
-	text, ok := os.LookupEnv(taskVariable)
-	if ok {
-		err = json.Unmarshal([]byte(text), &t)
+// performTask runs the task for which a parent process has started this one.
+func performTask(ctx context.Context) error {
+	var t task
+	if err := json.Unmarshal([]byte(os.Getenv(taskVariable)), &t); err != nil {
+		return err
 	}
-	return t, ok, err
+	log.SetOutput(io.Discard) // silences the other libraries
+	switch t.Role {
+	case electionNode:
+		return t.runNode(ctx, os.Stdout)
+	case patientNode:
+		return t.runPatient(ctx, os.Stdin, os.Stdout)
+	case steppedHost:
+		return t.runHost(ctx, os.Stdin, os.Stdout)
+	}
+	s := samples{}
+	if err := t.measure(ctx, s); err != nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(s)
 }
 
-// prepare sets up the working directory of a cell's processes.
-func (t task) prepare() error {
-	return errors.Join(dragonboatTuningFor(t.options()).writeSoft(t.Dir), makeAddresses(t.Dir, t.Row.members()))
-}
-
-// command returns the process for the task, not yet started. It does not inherit this process's garbage
-// collector settings.
-func (t task) command(ctx context.Context) (*exec.Cmd, error) {
-	program, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	text, err := json.Marshal(t)
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, program)
-	cmd.Dir, cmd.SysProcAttr = t.Dir, new(syscall.SysProcAttr)
-	if t.Row.Kind == sick {
-		isolate(cmd.SysProcAttr, t.Part == wholeCell)
-	}
-	for _, setting := range os.Environ() {
-		name, _, _ := strings.Cut(setting, "=")
-		if name != "GOGC" && name != "GOMEMLIMIT" && name != "GODEBUG" && name != taskVariable {
-			cmd.Env = append(cmd.Env, setting)
+// measure measures the cell by the method of its kind.
+func (t task) measure(ctx context.Context, s samples) error {
+	switch t.Row.Kind {
+	case election:
+		return t.elections(ctx, s)
+	case failover:
+		return t.replaceLeaders(ctx, t.Row.Trials, s)
+	case rolling:
+		return t.rolling(ctx, s)
+	case sleeping:
+		return t.sleep(ctx, s)
+	case sick:
+		return t.sickLeader(ctx, s)
+	case witnessSize:
+		return t.weighWitness(ctx, s)
+	case move:
+		if t.Peer == pipe {
+			return t.pipe(ctx, s)
 		}
+		return t.move(ctx, s)
+	case written:
+		return t.bytesWritten(ctx, s)
 	}
-	cmd.Env = append(cmd.Env, taskVariable+"="+string(text))
-	if t.GOGC != "" {
-		cmd.Env = append(cmd.Env, "GOGC="+t.GOGC)
+	if t.Row.Groups > 0 {
+		return t.loadHosts(ctx, s)
 	}
-	return cmd, nil
+	return t.loadNodes(ctx, s)
 }
 
-// run runs the task in a new process, and returns its output. All children of that process end with it.
-func (t task) run(ctx context.Context) ([]byte, error) {
-	cmd, err := t.command(ctx)
+// in returns the task with a new directory below parent, and a free address for each member.
+func (t task) in(parent string) (_ task, err error) {
+	t.Addresses = nil
+	for range t.Row.members() {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return t, err
+		}
+		defer listener.Close() // not before all are found, so that they differ
+		t.Addresses = append(t.Addresses, listener.Addr().String())
+	}
+	if parent, err = filepath.Abs(parent); err != nil { // each process runs in the directory
+		return t, err
+	}
+	if t.Dir, err = os.MkdirTemp(parent, "raft-bench-"); err != nil {
+		return t, err
+	}
+	return t, dragonboatTuningFor(t.options()).writeSoft(t.Dir)
+}
+
+// options returns the options that all members of the row share.
+func (t task) options() options {
+	r := t.Row
+	return options{
+		Addresses:     t.Addresses,
+		Groups:        r.groups(),
+		Sleeps:        r.Kind == sleeping,
+		Bytes:         r.Bytes,
+		ShortTimeouts: r.Kind == election || r.Kind == failover || r.Kind == rolling,
+		Forward:       r.Kind == rolling || r.Kind == calls,
+		Ours:          t.Ours,
+		RoundTrip:     r.RoundTrip,
+		Session:       r.With == session,
+		TLS:           r.With == mutualTLS,
+		NoRateLimit:   r.Kind == move && r.With != rateLimit,
+		Witness:       r.With == witness || r.With == lateWitness,
+		CountWrites:   r.Kind == written,
+	}
+}
+
+// optionsOf returns the options of one member, and makes its directory.
+func (t task) optionsOf(node int) (options, error) {
+	o := t.options()
+	o.Node, o.Dir = node, filepath.Join(t.Dir, fmt.Sprintf("n%d", node))
+	return o, os.MkdirAll(o.Dir, 0o755)
+}
+
+func (t task) openNode(i int) (node, error) {
+	o, err := t.optionsOf(i)
 	if err != nil {
 		return nil, err
 	}
-	var out, problems bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &problems
-	cmd.SysProcAttr.Setpgid = true
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	err = cmd.Wait()
-	_ = cmd.Cancel()
-	if ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %s", err, firstLines(problems.String(), 20))
-	}
-	return out.Bytes(), nil
-}
-
-// firstLines returns the first lines of a failed process's output, which show the cause of a panic. It omits
-// dragonboat's lines about its settings.
-func firstLines(text string, n int) string {
-	lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(text), "\n"), func(line string) bool {
-		return strings.Contains(line, " | settings: ")
-	})
-	return strings.Join(lines[:min(n, len(lines))], "\n")
+	return peers[t.Peer].open(o)
 }

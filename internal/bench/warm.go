@@ -18,14 +18,14 @@ const (
 )
 
 // warmSize returns how much memory to warm for some rows on this machine. The files of a move hold its state three times.
-func warmSize(rows []row, largestMiB int) int {
+func warmSize(rows []row) int {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) != nil {
 		return 0
 	}
 	var state uint64
 	for _, r := range rows {
-		state = max(state, uint64(r.scaled(largestMiB).StateBytes))
+		state = max(state, uint64(r.StateBytes))
 	}
 	total := uint64(info.Totalram) * uint64(info.Unit)
 	return int(min(warmBytes, total/4) + min(3*state, total/2))

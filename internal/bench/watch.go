@@ -30,20 +30,18 @@ func watch(look func()) (stop func()) {
 	}
 }
 
-// watchHeap follows the live Go heap, which each garbage collection determines. stop returns its peak in MiB. It
+// watchHeap follows the live Go heap, which each garbage collection determines. stop returns its peak in bytes. It
 // forces one collection, so that a process that has had none still gets a figure.
-func watchHeap() (stop func() float64) {
+func watchHeap() (stop func() uint64) {
 	var peak uint64
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	stopWatching := watch(func() {
 		metrics.Read(live)
 		peak = max(peak, live[0].Value.Uint64())
 	})
-	return func() float64 {
+	return func() uint64 {
 		runtime.GC()
 		stopWatching()
-		return mebibytes(int(peak))
+		return peak
 	}
 }
-
-func mebibytes(bytes int) float64 { return float64(bytes) / (1 << 20) }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 )
@@ -22,68 +21,38 @@ const (
 	stepPeaks step = "peaks" // of the witness, since its start
 )
 
-func witnessRows() []row {
-	r := row{Kind: witnessSize, Groups: 1, Bytes: valueBytes, Callers: 256, StateBytes: largestStateMiB << 20 / 4, WriteRate: 8 << 20}
-	late := r
-	late.AddedLate = true
-	return []row{r, late}
-}
+// peaks are the most bytes that the process of a witness has used.
+type peaks struct{ Memory, Disk uint64 }
 
-func (r row) witnessCase() string {
-	if r.AddedLate {
-		return "added"
-	}
-	return "early"
-}
-
-var witnessCosts = ourTable{"This library: the process of a witness", witnessSize, []column{
-	{"state, MiB", stateMiB, medianOf, 0},
-	{"memory at its start, MiB", idleMemory, slices.Max[[]float64], 1},
-	{"peak memory at 8 MiB/s, MiB", steadyMemory, slices.Max[[]float64], 1},
-	{"peak disk at 8 MiB/s, MiB", steadyDisk, slices.Max[[]float64], 1},
-	{"full speed, MiB/s", writeRate, medianOf, 0},
-	{"peak memory at full speed, MiB", peakMemory, slices.Max[[]float64], 1},
-	{"peak disk at full speed, MiB", peakDisk, slices.Max[[]float64], 1},
-}}
-
-// witnessPeaks adds the witness before the state is loaded, or afterwards under steady writes. Then it lets as many bytes
+// weighWitness adds the witness before the state is loaded, or afterwards under steady writes. Then it lets as many bytes
 // pass through the log as the state has.
-func (t task) witnessPeaks(ctx context.Context, s samples) error {
+func (t task) weighWitness(ctx context.Context, s samples) error {
 	hs, err := t.startHosts(ctx)
 	if err != nil {
 		return err
 	}
 	defer hs.kill()
-	if err := hs.found(ctx, t.Row.Groups); err != nil {
+	if err := hs.found(ctx, t.Row.groups()); err != nil {
 		return err
 	}
-	peaks := func() (samples, error) {
-		answers, err := hs.ask(ctx, stepPeaks)
-		if err != nil {
-			return nil, err
-		}
-		return answers[witnessNode].Samples, nil
-	}
-	idle, err := peaks()
+	start, err := hs.witnessPeaks(ctx)
 	if err != nil {
 		return err
 	}
 	steps := []step{stepAdmit, stepIngest, stepLoad}
-	if t.Row.AddedLate {
+	if t.Row.With == lateWitness {
 		steps = []step{stepIngest, stepLoad, stepAdmit}
 	}
 	if err := hs.take(ctx, steps...); err != nil {
 		return err
 	}
-	time.Sleep(t.duration())
-	written, err := hs.ask(ctx, stepPeriod)
+	time.Sleep(t.Row.duration())
+	periods, err := hs.ask(ctx, stepPeriod)
 	if err != nil {
 		return err
 	}
-	if failed := written[sender].Period.Writes.Failed; failed > 0 {
-		s.add(failures, float64(failed))
-	}
-	steady, err := peaks()
+	s.addFailures(periods[sender].Period.Writes.Failed)
+	steady, err := hs.witnessPeaks(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,24 +63,28 @@ func (t task) witnessPeaks(ctx context.Context, s samples) error {
 	if err := hs.take(ctx, stepFlood); err != nil {
 		return err
 	}
-	s.add(writeRate, mebibytes(t.Row.StateBytes)/time.Since(began).Seconds())
-	flooded, err := peaks()
+	s.add(writeRate, float64(t.Row.StateBytes)/time.Since(began).Seconds())
+	flooded, err := hs.witnessPeaks(ctx)
 	if err != nil {
 		return err
 	}
-	s.add(stateMiB, mebibytes(t.Row.StateBytes))
-	s[idleMemory], s[steadyMemory], s[steadyDisk] = idle[peakMemory], steady[peakMemory], steady[peakDisk]
-	s[peakMemory], s[peakDisk] = flooded[peakMemory], flooded[peakDisk]
-	_, err = t.awaitEqual(ctx, dataMembers{hs})
-	return err
+	s.add(startMemory, start.Memory)
+	s.add(steadyMemory, steady.Memory)
+	s.add(steadyDisk, steady.Disk)
+	s.add(peakMemory, flooded.Memory)
+	s.add(peakDisk, flooded.Disk)
+	return awaitEqual(ctx, func(ctx context.Context) ([]state, error) {
+		states, err := hs.states(ctx)
+		return states[:min(witnessNode, len(states))], err // a witness has no state
+	})
 }
 
-// dataMembers are hosts without their witness.
-type dataMembers struct{ *hosts }
-
-func (d dataMembers) states(ctx context.Context) ([]state, error) {
-	states, err := d.hosts.states(ctx)
-	return states[:min(witnessNode, len(states))], err
+func (hs *hosts) witnessPeaks(ctx context.Context) (peaks, error) {
+	answers, err := hs.ask(ctx, stepPeaks)
+	if err != nil {
+		return peaks{}, err
+	}
+	return answers[witnessNode].Peaks, nil
 }
 
 // witnessProcess is the state of a process between the steps of these rows. That of a data member takes most as in a move.
@@ -128,7 +101,7 @@ func (w *witnessProcess) take(ctx context.Context, s step) (a answer, err error)
 	case s == stepOpen:
 		err = w.open()
 	case w.Node == witnessNode && s == stepPeaks:
-		a.Samples, err = w.peaks()
+		a.Peaks, err = w.peaks()
 	case w.Node == witnessNode, s == stepPeaks:
 	case s == stepAdmit:
 		err = w.onSender(func() error { return w.node.Add(ctx, witnessNode) })
@@ -145,7 +118,7 @@ func (w *witnessProcess) take(ctx context.Context, s step) (a answer, err error)
 }
 
 func (w *witnessProcess) open() error {
-	o, err := w.options().forMember(w.Node)
+	o, err := w.optionsOf(w.Node)
 	if err != nil {
 		return err
 	}
@@ -167,16 +140,13 @@ func (w *witnessProcess) watchDisk() {
 }
 
 // peaks fails if the witness has stopped, because it would then need very little.
-func (w *witnessProcess) peaks() (samples, error) {
+func (w *witnessProcess) peaks() (peaks, error) {
 	w.stopDisk()
 	defer w.watchDisk()
 	if err := w.node.Err(); err != nil {
-		return nil, fmt.Errorf("the witness has stopped: %w", err)
+		return peaks{}, fmt.Errorf("the witness has stopped: %w", err)
 	}
-	s := samples{}
-	s.memory(peakMemory, "VmHWM")
-	s.add(peakDisk, mebibytes(int(w.diskBytes)))
-	return s, nil
+	return peaks{processMemory("VmHWM"), uint64(w.diskBytes)}, nil
 }
 
 // allocatedIn returns the space that the files below a directory take, with what they have only reserved.
