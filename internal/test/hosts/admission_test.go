@@ -139,9 +139,7 @@ var written = []string{"1", "2", "3", "4", "5"}
 // begin founds a group, and waits until the founders have applied the commands in written.
 func (l *ledgers) begin(group raft.GroupID, founders ...raft.NodeID) {
 	l.t.Helper()
-	for _, id := range founders {
-		l.create(id, group, founders...)
-	}
+	l.createOnAll(group, founders...)
 	for _, command := range written {
 		l.propose(group, command)
 	}
@@ -231,41 +229,6 @@ func TestStateOutlivesAStartWithoutTheDirectory(t *testing.T) {
 	}
 }
 
-func TestAdmittedReplicaBeginsWithoutTheOldState(t *testing.T) {
-	t.Parallel()
-	for _, name := range []string{"called", "created"} {
-		t.Run(name, func(t *testing.T) {
-			withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
-				l.begin(1, abc...)
-				l.makeLeader(1, "a")
-				l.network.Isolate("c")
-				l.put("c", 1, foreignLedger())
-				l.wipe("c")
-				var created *raft.Node
-				if name == "created" {
-					created = l.create("c", 1, abc...)
-				}
-				l.network.Heal()
-				l.await(1, written, "c")
-				if created != nil {
-					require.Same(t, created, l.node("c", 1))
-				}
-
-				l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
-					if isNew {
-						return errors.New("the state is discarded a second time")
-					}
-					return nil
-				})
-				l.crash("c")
-				l.start("c")
-				l.propose(1, "6")
-				l.await(1, append(slices.Clip(written), "6"), abc...)
-			})
-		})
-	}
-}
-
 // The old state may be another group's, or half restored: the record of a restore is lost with the directory.
 func TestLocalReadWaitsUntilTheOldStateIsDiscarded(t *testing.T) {
 	t.Parallel()
@@ -332,27 +295,6 @@ func TestAdmittedReplicaStopsIfOpenKeepsTheOldState(t *testing.T) {
 	})
 }
 
-func TestAdmitSeesTheSettingsOfOpen(t *testing.T) {
-	t.Parallel()
-	checksToken := func(c *raft.HostConfig) {
-		c.Admit = func(_ context.Context, r raft.JoinRequest) error {
-			if string(r.Member.Metadata) != "token" {
-				return errors.New("no token")
-			}
-			return nil
-		}
-	}
-	withLedgers(t, 3, checksToken, func(_ *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.setOnOpen(func(_ raft.NodeID, _ bool, c *raft.Config) error {
-			c.Metadata = []byte("token")
-			return nil
-		})
-		l.wipe("c")
-		l.await(1, written, "c")
-	})
-}
-
 func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 3, admitAll, func(_ *testing.T, l *ledgers) {
@@ -369,20 +311,6 @@ func TestOpenMayFailForAStateThatIsMissing(t *testing.T) {
 	})
 }
 
-func TestStateOutlivesCreateAfterTheOtherFoundersHaveLeft(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 4, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, "a", "c")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("d")))
-		require.NoError(t, l.makeLeader(1, "d").RemoveMember(l.context(), "a"))
-		l.remove("a", 1)
-		l.stop("d")
-		l.wipe("c")
-		l.create("c", 1, "a", "c")
-		require.Equal(t, written, l.of("c", 1).Seen())
-	})
-}
-
 func TestCreateReturnsWithTheLastStateMachineIfNothingIsAtStake(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
@@ -393,17 +321,25 @@ func TestCreateReturnsWithTheLastStateMachineIfNothingIsAtStake(t *testing.T) {
 	})
 }
 
-func TestStateOfASoleFounderOutlivesCreateAtTheStart(t *testing.T) {
+// Each Admit reads the state machine that was opened with it. On a healed host the first of those stays empty.
+func TestHealedReplicaAsksTheAdmitOfItsStateMachine(t *testing.T) {
 	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, "c")
-		for _, id := range []raft.NodeID{"a", "b"} {
-			require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(id)))
+	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
+		c.Admit = func(context.Context, raft.JoinRequest) error {
+			if len(r.Seen()) == 0 {
+				return errors.New("the list of allowed hosts is empty")
+			}
+			return nil
 		}
-		l.makeLeader(1, "a")
-		l.swapDisk("c", vfs.NewMemory())
-		l.create("c", 1, "c")
+		return r, nil
+	}}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(1)
+		f.makeLeader(1, "a")
+		f.wipe("c")
 		time.Sleep(convergeTime)
-		require.Equal(t, written, l.of("c", 1).Seen())
+		f.makeLeader(1, "c")
+		f.wipe("b")
+		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }

@@ -6,9 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -154,29 +151,6 @@ func TestStoppedClusterBecomesAGroup(t *testing.T) {
 	}
 }
 
-func TestAdoptedDirectorySaysWhereItsDataWent(t *testing.T) {
-	t.Parallel()
-	inTempSite(t, options{}, func(t *testing.T, s *site) {
-		s.runPlain(abc...)
-		require.NoError(t, s.adopt("a", 7))
-		files := filesIn(t, s.nodeDir("a"))
-		config := s.plainConfig("a", abc...)
-		config.Repair = true
-		_, inspection := raft.InspectSurvivor(s.nodeDir("a"))
-		_, recovery := raft.RecoverCluster(s.nodeDir("a"), fixture.Member("a"))
-		for _, err := range []error{
-			s.startPlain(config, s.network.Transport("a")), inspection, recovery,
-			s.adopt("a", 8), raft.AdoptDataDir(s.hostDir("b"), s.nodeDir("a"), 7),
-		} {
-			require.ErrorContains(t, err, "its data has moved to group 7 of the host in ")
-			require.NotErrorIs(t, err, raft.ErrCorrupt)
-			require.NotErrorIs(t, err, raft.ErrNoData)
-		}
-		require.Equal(t, files, filesIn(t, s.nodeDir("a")))
-		require.NoDirExists(t, s.hostDir("b"))
-	})
-}
-
 func TestRefusedAdoptionLeavesTheNodeAsItWas(t *testing.T) {
 	t.Parallel()
 	inTempSite(t, options{}, func(t *testing.T, s *site) {
@@ -269,41 +243,6 @@ func TestFounderWithoutALeaderIsNotAdoptedOverATombstone(t *testing.T) {
 	})
 }
 
-func TestAdoptedReplicaFoundsNoGroup(t *testing.T) {
-	t.Parallel()
-	inTempSite(t, options{}, func(t *testing.T, s *site) {
-		config := s.plainConfig("a")
-		config.Join = true
-		require.NoError(t, s.startPlain(config, s.network.Transport("a")))
-		require.NoError(t, s.plain["a"].Stop(t.Context()))
-		_, err := raft.RecoverCluster(s.nodeDir("a"), fixture.Member("a"))
-		require.ErrorIs(t, err, raft.ErrInvalidChange, "it waits to be added")
-		require.NoError(t, s.adopt("a", 1))
-		s.start(abc...)
-		require.NoError(t, s.node("a", 1).Stop(t.Context()))
-		for _, id := range abc {
-			s.create(id, 1, abc...)
-		}
-		time.Sleep(convergeTime)
-		require.Empty(t, s.leaderNow(1))
-	})
-}
-
-func TestFoundersThatHaveNeverHadALeaderAreAdopted(t *testing.T) {
-	t.Parallel()
-	for _, founders := range [][]raft.NodeID{abc, {"a"}} {
-		inTempSite(t, options{}, func(t *testing.T, s *site) {
-			for _, id := range founders {
-				fixture.BeginBlank(t, s.plainConfig(id, founders...))
-				require.NoError(t, s.adopt(id, 1))
-			}
-			s.start(founders...)
-			s.propose(1, "first")
-			s.awaitEqual(1, founders...)
-		})
-	}
-}
-
 // The log of version 0.1.0 names no incarnations.
 func TestClusterOfTheFirstReleaseIsAdopted(t *testing.T) {
 	t.Parallel()
@@ -318,67 +257,28 @@ func TestClusterOfTheFirstReleaseIsAdopted(t *testing.T) {
 	})
 }
 
-func TestClusterConvertsMemberByMemberUnderLoad(t *testing.T) {
-	testenv.FullOnly(t, "keeps a cluster under load for seconds of real time")
-	addresses := testenv.FreeAddresses(t, abc...)
-	s := newSite(t, testenv.TempDir(t), options{
-		configure: func(c *raft.HostConfig) { c.Address, c.SnapshotEntries, c.TrailingEntries = addresses[c.ID], 100, 50 },
-		connect:   func(raft.Config) raft.Transport { return raft.NewTCPTransport(nil, electionTimeout) },
-	})
-	var nodes [3]atomic.Pointer[raft.Node]
-	for i, id := range abc {
-		config := s.plainConfig(id)
-		config.Address, config.Peers, config.SnapshotEntries, config.TrailingEntries = addresses[id], addresses, 100, 50
-		require.NoError(t, s.startPlain(config, raft.NewTCPTransport(addresses, electionTimeout)))
-		nodes[i].Store(s.plain[id])
-	}
+// rehearsal gives hosts a and b their own name and addresses. Host c stands for the original cluster, whose
+// addresses are in their logs.
+func rehearsal() options {
+	staging := map[raft.NodeID]string{"a": "staging a", "b": "staging b"}
+	return options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) {
+		if c.ID != "c" {
+			c.Cluster, c.Address, c.Peers = "staging", staging[c.ID], staging
+		}
+	}}
+}
 
-	var acknowledged [len(nodes)][]string
-	var writes atomic.Int64
-	var writers sync.WaitGroup
-	ctx, endLoad := context.WithCancel(t.Context())
-	defer writers.Wait()
-	defer endLoad()
-	for i := range nodes {
-		writers.Go(func() {
-			for n := 0; ctx.Err() == nil; n++ {
-				command := fmt.Sprint(i, " ", n)
-				if _, err := nodes[i].Load().Propose(ctx, []byte(command)); err != nil {
-					time.Sleep(time.Millisecond)
-					continue
-				}
-				acknowledged[i] = append(acknowledged[i], command)
-				writes.Add(1)
-			}
-		})
-	}
-	awaitWrites := func() {
-		want := writes.Load() + 60
-		s.eventually("more writes are acknowledged", func() bool { return writes.Load() >= want })
-	}
-	for i, id := range abc {
-		awaitWrites()
-		require.NoError(t, s.plain[id].Stop(s.context()))
-		require.NoError(t, s.adopt(id, 0))
-		awaitWrites()
-		s.start(id)
-		nodes[i].Store(s.node(id, 0))
-		s.eventually("the replica leads plain nodes", func() bool {
-			for j := range nodes {
-				if n := nodes[j].Load(); n.Leader().IsSelf {
-					return j == i || n.TransferLeadership(s.context(), id) == nil
-				}
-			}
-			return false
-		})
-	}
-	awaitWrites()
-	endLoad()
-	writers.Wait()
-	s.propose(0, "last") // after those whose outcome is unknown
-	applied := s.awaitEqual(0, abc...)
-	for _, commands := range acknowledged {
-		kept := slices.DeleteFunc(slices.Clone(applied), func(command string) bool { return !slices.Contains(commands, command) })
-		require.Equal(t, commands, kept)
-	}
+// Version 0.1.0 records no name, so only the Peers of the hosts show that these are copies.
+func TestAdoptedCopiesOfTheFirstReleaseAreDetected(t *testing.T) {
+	t.Parallel()
+	inTempSite(t, rehearsal(), func(t *testing.T, s *site) {
+		for _, id := range abc {
+			require.NoError(t, os.CopyFS(s.nodeDir(id), os.DirFS("../acceptance/testdata/golden/clusters-0.1.0/founded/"+string(id))))
+			require.NoError(t, s.adopt(id, 0))
+		}
+		s.start(abc...)
+		s.propose(0, "rehearsed")
+		require.Equal(t, []string{"in a session", "in none", "rehearsed"}, s.awaitEqual(0, "a", "b"))
+		require.NotEqual(t, s.node("c", 0).Status().Fingerprint, s.node("a", 0).Status().Fingerprint)
+	})
 }

@@ -254,7 +254,7 @@ func TestRestoreOfAHostSurvivesACrashAtEveryOperation(t *testing.T) {
 		mode := crashModes[operation%len(crashModes)]
 		disk = disk.CrashClone(mode, uint64(operation))
 		onDisk(t, disk.CrashClone(vfs.CrashKeep, 0), func(t *testing.T, f *fleet) {
-			for _, g := range f.host("a").Overview(raft.ReadyOptions{}).Groups {
+			for _, g := range f.overview("a").Groups {
 				if _, err := f.host("a").Create(f.context(), g.Group, peers("a")); err == nil {
 					f.requireRestored(g.Group)
 				}
@@ -263,25 +263,6 @@ func TestRestoreOfAHostSurvivesACrashAtEveryOperation(t *testing.T) {
 		require.NoError(t, restoreOn(t.Context(), disk, backups), "after operation %d", operation)
 		onDisk(t, disk, func(_ *testing.T, f *fleet) { f.requireRestored(1, 2, 3) })
 	}
-}
-
-func TestHostStartsNoGroupOfARestoreThatHasFailed(t *testing.T) {
-	t.Parallel()
-	_, backups := newSet(t)
-	whole, err := os.ReadFile(backups[2].File)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(backups[2].File, whole[:len(whole)-1], 0o600))
-	disk := vfs.NewMemory()
-	require.ErrorContains(t, restoreOn(t.Context(), disk, backups), "group 3")
-	onDisk(t, disk, func(t *testing.T, f *fleet) {
-		for _, b := range backups {
-			_, err := f.host("a").Create(f.context(), b.Group, peers("a"))
-			require.ErrorContains(t, err, "restore")
-		}
-	})
-	require.NoError(t, os.WriteFile(backups[2].File, whole, 0o600))
-	require.NoError(t, restoreOn(t.Context(), disk, backups))
-	onDisk(t, disk, func(_ *testing.T, f *fleet) { f.requireRestored(1, 2, 3) })
 }
 
 func TestRestoreOfAnotherSetIsNoRepetition(t *testing.T) {
@@ -307,9 +288,7 @@ func TestReplicaThatWaitsDoesNotDropItsGroupFromASet(t *testing.T) {
 	inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
 		cde := f.ids[2:]
 		f.found(1)
-		for _, id := range cde {
-			f.create(id, 2, cde...)
-		}
+		f.createOnAll(2, cde...)
 		f.propose(2, "first")
 		backups, err := f.host("c").Backup(f.context(), dir)
 		require.NoError(t, err)

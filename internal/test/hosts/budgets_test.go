@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -156,75 +157,6 @@ func TestNoisyNeighboursStopNoOtherGroup(t *testing.T) {
 	})
 }
 
-// A follower that applies nothing must not fill the log of its host, although its leader commits without it.
-func TestGroupThatCannotCompactIsNamedAndBounded(t *testing.T) {
-	t.Parallel()
-	const logBytes = 2 << 20
-	var gate vfs.Gate
-	o := options{
-		configure: func(c *raft.HostConfig) { c.LogBytes = logBytes },
-		open: func(id raft.NodeID, group raft.GroupID, _ *raft.Config, _ *recorder) (raft.StateMachine, error) {
-			if id == "c" && group == 1 {
-				return &fixture.Counter{Before: gate.Pass}, nil
-			}
-			return new(fixture.Counter), nil
-		},
-	}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.makeLeader(1, "a")
-		f.slowDisks(2 * time.Millisecond)
-		gate.Hold()
-		defer gate.Release()
-		stopWatching := f.watch()
-		var named []raft.GroupTrouble
-		var reasons string
-		for range 3 * logBytes / (16 << 10) { // from time to time a snapshot of the leader replaces its log
-			f.write(1, 1, make([]byte, 16<<10))
-			named, reasons = append(named, f.host("c").Status().Troubled...), reasons+f.node("c", 1).Status().Reason
-		}
-		require.Equal(t, []raft.GroupTrouble{{Group: 1, Reason: "its log exceeds its share of LogBytes, and is not compacted yet"}}, slices.Compact(named))
-		require.Contains(t, reasons, "LogBytes")
-
-		f.makeLeader(2, "c")
-		f.write(2, 2*logBytes/(16<<10), make([]byte, 16<<10))
-		require.Equal(t, raft.NodeID("c"), f.leader(2), "its host has room for the other group")
-		require.LessOrEqual(t, stopWatching().log, int64(logBytes))
-		gate.Release()
-		f.awaitEqual(1, abc...)
-		f.eventually("no group is troubled", func() bool { return len(f.host("c").Status().Troubled) == 0 })
-	})
-}
-
-// Idle groups have entries in the oldest files and never compact them.
-func TestIdleGroupsPinNoFiles(t *testing.T) {
-	t.Parallel()
-	const segmentBytes = 64 << 10
-	groups := testenv.Size(20, 1000)
-	logBytes := max(1<<20, groups*4<<10) // the idle logs take a fifth at most, so the host has no reason to compact them
-	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = logBytes }}
-	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		for group := range raft.GroupID(groups) {
-			f.create("a", group, "a")
-		}
-		for group := range raft.GroupID(groups) {
-			f.propose(group, "kept")
-		}
-		f.slowDisks(time.Millisecond)
-		stopWatching := f.watch()
-		f.write(0, testenv.Size(6, 20)*logBytes/(32<<10), make([]byte, 32<<10))
-		most := stopWatching()
-		require.LessOrEqual(t, most.log, int64(logBytes))
-		require.LessOrEqual(t, most.files, int64(3*logBytes+8*segmentBytes))
-		f.crash("a")
-		f.start("a")
-		for group := raft.GroupID(1); group < raft.GroupID(groups); group++ {
-			require.Equal(t, []string{"kept"}, f.awaitEqual(group, "a"))
-			require.Zero(t, f.node("a", group).Status().SnapshotIndex, "the log of group %d was moved, and not compacted", group)
-		}
-	})
-}
-
 // logFileBytes asks the file system what the log in a directory takes.
 func logFileBytes(t *testing.T, dir string) (sum int64) {
 	synctest.Wait() // so that no file is renamed meanwhile
@@ -254,10 +186,7 @@ func (f *fleet) stayAwake(groups []raft.GroupID, d time.Duration) {
 func TestHeapAndDiskStayWithinTheBudgets(t *testing.T) {
 	testenv.FullOnly(t, "writes ten times the budget, with the process to itself")
 	const groups, callers, commandBytes, segmentBytes = 32, 4, 4 << 10, 256 << 10
-	logBytes := 4 << 20
-	if testenv.Full() {
-		logBytes = 16 << 20
-	}
+	const logBytes = 16 << 20
 	memoryBytes, root := logBytes/2, testenv.TempDir(t)
 	o := options{open: counters, configure: func(c *raft.HostConfig) {
 		c.Storage, c.DataDir, c.SegmentBytes = nil, root+"/"+string(c.ID), segmentBytes
@@ -503,43 +432,6 @@ func TestHangingSnapshotsKeepNoOtherGroupFromCompacting(t *testing.T) {
 	}
 }
 
-// tricklingState takes 30 election timeouts to write a snapshot.
-type tricklingState struct{ slowState }
-
-func (s *tricklingState) CaptureSnapshot() (raft.SnapshotView, error) { return s, nil }
-
-func (s *tricklingState) WriteTo(ctx context.Context, w io.Writer) error {
-	s.writing.add(1)
-	defer s.writing.add(-1)
-	for range 10 {
-		time.Sleep(3 * electionTimeout)
-		if _, err := w.Write([]byte{0}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func TestSlowSnapshotsKeepTheirSlots(t *testing.T) {
-	t.Parallel()
-	var writing gauge
-	o := options{open: func(raft.NodeID, raft.GroupID, *raft.Config, *recorder) (raft.StateMachine, error) {
-		return &tricklingState{slowState{writing: &writing}}, nil
-	}}
-	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		var snapshots sync.WaitGroup
-		for _, group := range f.foundAlone(6) {
-			f.write(group, 1, nil)
-			snapshots.Go(func() {
-				_, err := f.node("a", group).TakeSnapshot(t.Context())
-				assert.NoError(t, err)
-			})
-		}
-		snapshots.Wait()
-		require.Equal(t, 4, writing.peak())
-	})
-}
-
 func TestLogIsBoundedWhileItsSnapshotHangs(t *testing.T) {
 	t.Parallel()
 	const logBytes, commandBytes = 2 << 20, 16 << 10
@@ -645,21 +537,55 @@ func TestStoppedReplicasReturnTheirMemory(t *testing.T) {
 	})
 }
 
-// A command waits all the time, so the state machine is free only for a moment between two of them.
-func TestGroupWithASlowApplyGetsItsSnapshot(t *testing.T) {
-	t.Parallel()
-	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, _ *recorder) (raft.StateMachine, error) {
-		c.SnapshotEntries = 8
-		return &fixture.Counter{Before: func() { time.Sleep(2 * electionTimeout) }}, nil
-	}}
-	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		n := f.leading(f.foundAlone(1)[0])
-		n.ProposeAsync(nil, nil)
-		time.Sleep(heartbeat)
-		for range 40 {
-			n.ProposeAsync(make([]byte, 1<<10), nil) // the log must outgrow the last snapshot
-			time.Sleep(2 * electionTimeout)
+func TestIdleReplicasHaveNoGoroutines(t *testing.T) {
+	testenv.FullOnly(t, "needs far more replicas than workers")
+	const groups = 100
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		before := runtime.NumGoroutine()
+		f.found(groups)
+		time.Sleep(convergeTime)
+		require.Less(t, runtime.NumGoroutine()-before, 3*groups/2, "only the idle workers of the hosts")
+	})
+}
+
+func TestHostMetricsAllocateNothingPerReplica(t *testing.T) {
+	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+		allocations := func(groups int) float64 {
+			f.found(groups)
+			return testing.AllocsPerRun(20, func() { f.host("a").Metrics() })
 		}
-		require.Greater(t, n.Status().SnapshotIndex, raft.Index(30))
+		require.InDelta(t, allocations(testenv.Size(2, 8)), allocations(testenv.Size(24, 64)), 16)
+	})
+}
+
+// requirePromptCommit requires that a group commits a command within a heartbeat interval.
+func (f *fleet) requirePromptCommit(group raft.GroupID) {
+	f.t.Helper()
+	began := time.Now()
+	f.propose(group, "prompt")
+	require.Less(f.t, time.Since(began), heartbeat)
+}
+
+func TestForwardedCallsOfABlockedGroupLeaveTheReceiveBudget(t *testing.T) {
+	t.Parallel()
+	var gate vfs.Gate
+	o := options{
+		configure: func(c *raft.HostConfig) { c.ForwardAll = true },
+		open:      gatedFirstGroup(&gate),
+		connect:   overPipes(testenv.NewPipeNetwork(), raft.WithReceiveBudget(2<<20)),
+	}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
+		f.found(2)
+		f.makeLeader(1, "a")
+		f.makeLeader(2, "b")
+		f.stop("c")
+		time.Sleep(heartbeat)
+		gate.Hold()
+		defer gate.Release()
+		for range 8 {
+			f.node("b", 1).ProposeAsync(make([]byte, 512<<10), nil)
+			synctest.Wait()
+		}
+		f.requirePromptCommit(2)
 	})
 }

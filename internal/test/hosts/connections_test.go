@@ -6,7 +6,6 @@ import (
 	"net"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -16,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -99,38 +97,6 @@ func TestStopHandsAllLeadershipOver(t *testing.T) {
 	})
 }
 
-// The logs learn of the move one by one, and must not tear the shared connection between two addresses meanwhile.
-func TestHostMovesToAnotherAddress(t *testing.T) {
-	t.Parallel()
-	o := options{connect: overPipes(testenv.NewPipeNetwork())}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		groups := f.found(12)
-		f.stop("c")
-		f.machines["c"].address = "elsewhere"
-		require.NoError(t, f.build("c").Start(f.context()))
-		for _, group := range groups {
-			f.propose(group, "moved")
-			f.awaitEqual(group, abc...)
-			f.eventually("the log has the new address", func() bool { return f.leading(group).Status().Members[2].Address == "elsewhere" })
-		}
-	})
-}
-
-func TestWrongAddressInOneGroupDisturbsNoOther(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		require.NoError(t, f.makeLeader(1, "a").AddVoter(f.context(), fixture.Member("d")))
-		terms := f.terms([]raft.GroupID{1})
-		require.NoError(t, f.makeLeader(2, "a").AddVoter(f.context(), raft.Member{ID: "d", Address: "a mistake"}))
-		time.Sleep(convergeTime)
-		f.propose(1, "still")
-		f.awaitEqual(1, f.ids...)
-		require.Equal(t, terms, f.terms([]raft.GroupID{1}))
-		require.Equal(t, fixture.AddressOf("d"), f.leading(2).Status().Members[3].Address, "the leader corrects it")
-	})
-}
-
 // ownTransport is a user's transport, which has only the methods of the interface.
 type ownTransport struct{ raft.Transport }
 
@@ -206,89 +172,6 @@ func TestAppendsOfOneSenderAreAnsweredInOrderAcrossGroups(t *testing.T) {
 		for id, h := range handlers {
 			assert.Zero(t, h.misordered, "at %s", id)
 			assert.Equal(t, h.begun, h.answered)
-		}
-	})
-}
-
-// Each caller needs 5 ms between two commands, as on a host whose processors are busy.
-func TestBusyHostSavesMessages(t *testing.T) {
-	t.Parallel()
-	const commands = 200
-	inBubble(t, 3, options{open: counters}, func(t *testing.T, f *fleet) {
-		groups := f.found(24)
-		terms := f.terms(groups)
-		time.Sleep(3 * electionTimeout) // notices are prompt for a while after the founders' calls
-		f.slowDisks(3 * time.Millisecond)
-		var notices, heartbeats atomic.Int64
-		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if m, ok := message.(*raft.AppendEntries); ok && m.Entries.Len() == 0 {
-				notices.Add(1)
-			} else if _, ok := message.(*raft.Heartbeat); ok {
-				heartbeats.Add(1)
-			}
-			return raft.Verdict{}
-		})
-		began := time.Now()
-		var load sync.WaitGroup
-		for _, group := range groups {
-			load.Go(func() {
-				for range commands {
-					f.write(group, 1, nil)
-					time.Sleep(5 * time.Millisecond)
-				}
-			})
-		}
-		load.Wait()
-		usual := float64(2*len(groups)) * float64(time.Since(began)) / float64(heartbeat)
-		require.Less(t, notices.Load(), int64(len(groups)*commands/10), "a node would send two for each command")
-		require.InDelta(t, usual/2, heartbeats.Load(), usual/6)
-		time.Sleep(heartbeat + 10*time.Millisecond)
-		for _, group := range groups {
-			for _, id := range abc {
-				require.Equal(t, f.leading(group).Status().CommitIndex, f.node(id, group).Status().AppliedIndex)
-			}
-		}
-		require.Equal(t, terms, f.terms(groups))
-	})
-}
-
-// Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
-func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
-	t.Parallel()
-	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(2)
-		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "c"))
-		f.remove("c", 2)
-		f.makeLeader(1, "a")
-		f.stop("c")
-		f.machines["c"].address = "elsewhere"
-		f.start("c")
-		time.Sleep(convergeTime)
-		f.makeLeader(1, "c")
-		for range 4 {
-			time.Sleep(convergeTime)
-			_, err := f.node("a", 1).Propose(f.context(), []byte("forwarded"))
-			require.NoError(t, err)
-		}
-	})
-}
-
-func TestEnsureMemberFindsAnEmptyHostWhileAnotherGroupUsesItsOldAddress(t *testing.T) {
-	t.Parallel()
-	o := options{connect: overPipes(testenv.NewPipeNetwork())}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		groups := f.found(2)
-		for _, group := range groups {
-			f.makeLeader(group, "a")
-		}
-		f.stop("c")
-		f.machines["c"].address = "elsewhere"
-		f.machines["c"].disk = vfs.NewMemory()
-		f.start("c")
-		for _, group := range groups {
-			require.NoError(t, f.node("a", group).EnsureMember(f.context(), raft.Member{ID: "c", Address: "elsewhere"}))
-			require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
 		}
 	})
 }

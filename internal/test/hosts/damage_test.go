@@ -251,57 +251,6 @@ func TestCreateOnAFullDiskIsRefusedAndWorksLater(t *testing.T) {
 	})
 }
 
-// Another program fills the volume while the log is being cleaned.
-func TestFullDiskLosesNothingAndEnds(t *testing.T) {
-	t.Parallel()
-	const capacity = 8 << 20
-	o := options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}
-	for fillAfter := 100; fillAfter < 400; fillAfter += testenv.Size(150, 20) {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(t, 1, o)
-			f.machines["a"].disk.SetCapacity(capacity)
-			f.start("a")
-			for group := range raft.GroupID(20) {
-				f.create("a", group, "a")
-			}
-			for group := range raft.GroupID(20) {
-				f.propose(group, strings.Repeat("idle ", 1000))
-			}
-			disk, command := f.machines["a"].disk, make([]byte, 8<<10)
-			f.write(0, fillAfter, command)
-			var others []string
-			acknowledged, unknown := 1+fillAfter, 0
-			for ; ; acknowledged++ {
-				if (acknowledged-fillAfter)%100 == 1 { // a log that was at its longest could live on what it frees
-					others = append(others, fmt.Sprint("other", acknowledged))
-					require.NoError(t, disk.Put(others[len(others)-1], make([]byte, disk.Space("").Free)))
-				}
-				if _, err := f.node("a", 0).Propose(f.context(), command); errors.Is(err, raft.ErrOutcomeUnknown) {
-					unknown = 1 // it was accepted before the next measurement
-					break
-				} else if err != nil {
-					require.ErrorIs(t, err, raft.ErrDiskFull)
-					break
-				}
-				require.Less(t, acknowledged, fillAfter+2000, "it has found room")
-			}
-			f.crash("a")
-			f.start("a")
-			require.Contains(t, []int{acknowledged, acknowledged + unknown}, len(f.awaitEqual(0, "a")))
-			require.Len(t, f.awaitEqual(7, "a"), 1, "all groups elect leaders, and serve reads")
-			_, err := f.node("a", 7).Propose(f.context(), make([]byte, 512<<10))
-			require.ErrorIs(t, err, raft.ErrDiskFull)
-			for _, name := range others {
-				require.NoError(t, f.machines["a"].disk.Remove(name))
-			}
-			for group := range raft.GroupID(20) {
-				f.write(group, 1, []byte("again"))
-			}
-			require.Len(t, f.awaitEqual(7, "a"), 2)
-		})
-	}
-}
-
 // Each group has measured the same free space. Those whose commands were written first hold the room that the others need.
 func TestGroupsCompactForWritesOfOthersThatFindNoRoom(t *testing.T) {
 	t.Parallel()

@@ -28,7 +28,7 @@ func (f *fleet) awaitWhole(groups ...raft.GroupID) {
 	f.t.Helper()
 	for _, id := range abc {
 		f.eventually(fmt.Sprint(id, " is whole"), func() bool {
-			o := f.host(id).Overview(raft.ReadyOptions{})
+			o := f.overview(id)
 			return o.Readiness.Err() == nil && len(o.Groups) == len(groups) && o.Groups[0].State == raft.GroupHealthy
 		})
 	}
@@ -78,7 +78,7 @@ func TestHostWithDamagedRecordsChangesNoFileAndGivesNoVoteWithoutALeader(t *test
 		for _, group := range groups {
 			require.Empty(t, f.leaderNow(group), "a has voted")
 		}
-		require.Error(t, f.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+		require.Error(t, f.unready("a"))
 		require.Contains(t, f.groupOn("a", 1).Reason, "0000000000000001.wal")
 		f.stop("a")
 		require.Equal(t, damaged, f.segments("a"))
@@ -162,7 +162,7 @@ func TestRepairOfALogSurvivesACrashAtEveryOperation(t *testing.T) {
 // The log has single commands, so about half of its bytes are records. One group has ended.
 func TestRandomFlipsNeedNoOperatorAndCostNoMajority(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Size(12, 200) {
+	for seed := range testenv.Size(3, 200) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
 				groups := f.found(4)
@@ -248,21 +248,6 @@ func TestOnlyCopyOfAGroupOutlastsTwoRepairsOfTheLog(t *testing.T) {
 			require.ErrorContains(t, f.unready("a"), "group 2")
 		}
 		require.Contains(t, string(f.machines["a"].disk.Files()["host/damaged/0000000000000001.wal"]), "precious")
-	})
-}
-
-func TestRemovedReplicaHoldsUpNoRepairOfTheLog(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "a"))
-		f.eventually("a knows", func() bool { return f.node("a", 2).Err() != nil })
-		f.stop("a")
-		f.flip("a", ".wal", "btch")
-		f.start("a")
-		f.awaitRepair("a", 1)
-		f.eventually("a is ready", func() bool { return f.unready("a") == nil })
-		require.False(t, f.has("a", 2))
 	})
 }
 

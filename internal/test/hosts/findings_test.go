@@ -1,9 +1,7 @@
 package hosts_test
 
 import (
-	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -155,9 +153,7 @@ func TestSplitStatesAreNeitherBackedUpNorDeleted(t *testing.T) {
 		}
 		s.machines["d"] = newMachine("d")
 		s.start(all...)
-		for _, id := range all {
-			s.create(id, 1, all...)
-		}
+		s.createOnAll(1, all...)
 		s.leader(1)
 		hasFlaw["b"].Store(true)
 		hasFlaw["d"].Store(true)
@@ -200,80 +196,6 @@ func (m flawed) Checksum() (uint64, error) {
 		return 0, nil
 	}
 	return fixture.SumOf(m.Seen()), nil
-}
-
-func TestDatabaseThatIsLostOrCannotBeOpenedPoisonsNoGroup(t *testing.T) {
-	t.Parallel()
-	for name, lose := range map[string]func(*ledgers){
-		"empty":   func(l *ledgers) { l.put("a", 1, nil) },
-		"missing": func(l *ledgers) { l.setOnOpen(func(raft.NodeID, bool, *raft.Config) error { return os.ErrNotExist }) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withLedgers(t, 1, nil, func(t *testing.T, l *ledgers) {
-				l.begin(1, "a")
-				l.write(1, 10, []byte("more"))
-				time.Sleep(electionTimeout)
-				l.stop("a")
-				lose(l)
-				l.start("a")
-				time.Sleep(20 * electionTimeout)
-				require.ErrorContains(t, l.unready("a"), "group 1")
-			})
-		})
-	}
-}
-
-func TestAdditionThatEndsWithItsLeaderLeavesTheHostReady(t *testing.T) {
-	t.Parallel()
-	for name, isForgotten := range map[string]bool{"the next leader calls its predecessor": false, "nobody calls": true} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-				f.found(2)
-				leader := f.makeLeader(1, "a")
-				require.NoError(t, f.leading(2).AddVoter(f.context(), fixture.Member("d")))
-				require.NoError(t, leader.AddVoter(f.context(), fixture.Member("d")))
-				require.NoError(t, leader.RemoveMember(f.context(), "d"))
-				if isForgotten {
-					require.NoError(t, leader.AddLearner(f.context(), fixture.Member("e")))
-				}
-				time.Sleep(4 * electionTimeout)
-				f.remove("d", 1)
-				f.awaitReady("d")
-
-				f.network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-					_, isAnswer := message.(*raft.VoteResponse)
-					return raft.Verdict{Drop: isAnswer && from == "d"}
-				})
-				ctx, cancel := context.WithTimeout(f.context(), electionTimeout/2)
-				defer cancel()
-				require.Error(t, leader.AddVoter(ctx, fixture.Member("d")))
-				require.True(t, f.has("d", 1))
-				f.crash("a")
-				f.network.Intercept(nil)
-				time.Sleep(30 * electionTimeout)
-				require.NoError(t, f.unready("d"))
-			})
-		})
-	}
-}
-
-func TestDamagedReplicaThatHasRecordedItsRemovalDoesNotCount(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.propose(2, "to be damaged")
-		f.awaitEqual(2, abc...)
-		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "a"))
-		f.eventually("a knows", func() bool { return f.node("a", 2).Err() != nil })
-		f.propose(1, "later")
-		f.awaitEqual(1, abc...)
-		f.stop("a")
-		f.flip("a", ".wal", "to be damaged")
-		f.start("a")
-		f.awaitReady("a")
-		require.Equal(t, "2:removed 1:healthy ", f.states("a"))
-		require.NoError(t, f.host("a").Delete(f.context(), 2))
-	})
 }
 
 // The next leader lists the last one until it has committed an entry itself.

@@ -218,9 +218,7 @@ func (f *fleet) found(n int) (groups []raft.GroupID) {
 	f.t.Helper()
 	for i := range n {
 		groups = append(groups, raft.GroupID(i+1))
-		for _, id := range abc {
-			f.create(id, groups[i], abc...)
-		}
+		f.createOnAll(groups[i], abc...)
 	}
 	for _, group := range groups {
 		f.leader(group)
@@ -336,4 +334,12 @@ func (r *recorder) Apply(command []byte) ([]byte, error) {
 	}
 	_, err := r.Recorder.Apply(command[:min(len(command), 32)])
 	return nil, err
+}
+
+// createOnAll calls Create on each founder of a group.
+func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
+	f.t.Helper()
+	for _, id := range founders {
+		f.create(id, group, founders...)
+	}
 }

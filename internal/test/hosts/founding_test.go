@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -8,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -18,13 +18,6 @@ func (f *fleet) listen(ids ...raft.NodeID) {
 	f.t.Helper()
 	f.createOnAll(1000, ids...)
 	time.Sleep(8*electionTimeout + heartbeat)
-}
-
-func (f *fleet) createOnAll(group raft.GroupID, founders ...raft.NodeID) {
-	f.t.Helper()
-	for _, id := range founders {
-		f.create(id, group, founders...)
-	}
 }
 
 // Only a replica with an old state, or after a deletion, needs to know what the others have.
@@ -67,25 +60,6 @@ func TestRunningHostsFoundGroupsWithoutAWait(t *testing.T) {
 			f.propose(groups, "at once")
 		})
 	}
-}
-
-func TestGroupBeginsAsSoonAsItsLastFounderComes(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.listen(f.ids...)
-		for group := range testenv.Size[raft.GroupID](2, 6) {
-			for _, id := range abc {
-				time.Sleep(convergeTime + heartbeat/2)
-				f.create(id, group+1, abc...)
-			}
-			time.Sleep(heartbeat / 10)
-			for _, id := range abc {
-				s := f.node(id, group+1).Status()
-				require.NotEmpty(t, s.Leader)
-				require.Empty(t, s.Causes)
-			}
-		}
-	})
 }
 
 func TestFoundersWaitUnlessAllTheirHostsHaveListened(t *testing.T) {
@@ -160,21 +134,6 @@ func TestWipedFoundersWaitForSurvivorsThatTheyCouldNotHear(t *testing.T) {
 	})
 }
 
-func isCommit(message any) bool {
-	r, ok := message.(*raft.ForwardRequest)
-	var call proto.FoundCall
-	return ok && r.Kind == raft.ForwardFound && call.Unmarshal(r.Payload) == nil && call.Step == proto.FoundCommit
-}
-
-func TestFoundersLearnOfALostCommitFromACandidate(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.listen(f.ids...)
-		f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { return raft.Verdict{Drop: isCommit(message)} })
-		f.found(6)
-	})
-}
-
 func TestOldCallsMakeNoLaterReplicaAFounder(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -227,4 +186,72 @@ func TestHostWritesTheRecordsOfManyNewGroupsBitByBit(t *testing.T) {
 		require.NoError(t, err, "records that exist take no turn")
 		require.NotEmpty(t, names)
 	})
+}
+
+// growFromA founds a group on a alone, and adds b and c.
+func (f *fleet) growFromA(group raft.GroupID) {
+	f.t.Helper()
+	f.create("a", group, "a")
+	f.propose(group, "first")
+	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("b")))
+	require.NoError(f.t, f.leading(group).AddVoter(f.context(), fixture.Member("c")))
+	f.awaitEqual(group, abc...)
+}
+
+func TestReplicasThatDoNotRunPreventASecondFounding(t *testing.T) {
+	t.Parallel()
+	const long = 3 * convergeTime
+	restart := func(f *fleet, open func() error) {
+		f.crash("b", "c")
+		f.options.open = func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if id == "a" {
+				return r, nil
+			}
+			return r, open()
+		}
+		for _, id := range abc[1:] {
+			h := f.build(id)
+			go func() { _ = h.Start(f.t.Context()) }()
+		}
+	}
+	for name, silence := range map[string]func(*fleet, raft.GroupID, time.Time){
+		"slow Open": func(f *fleet, _ raft.GroupID, until time.Time) {
+			restart(f, func() error { time.Sleep(time.Until(until)); return nil })
+		},
+		"failing Open": func(f *fleet, _ raft.GroupID, until time.Time) {
+			restart(f, func() error {
+				if time.Now().Before(until) {
+					return errors.New("its database is locked")
+				}
+				return nil
+			})
+		},
+		"stopped": func(f *fleet, group raft.GroupID, _ time.Time) {
+			require.NoError(f.t, f.node("b", group).Stop(f.context()))
+			require.NoError(f.t, f.node("c", group).Stop(f.context()))
+		},
+	} {
+		for _, group := range testenv.Size([]raft.GroupID{1}, []raft.GroupID{0, 1}) {
+			for _, delay := range []time.Duration{0, convergeTime} {
+				t.Run(fmt.Sprint(name, ", group ", group, ", Create after ", delay), func(t *testing.T) {
+					inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+						f.growFromA(group)
+						until := time.Now().Add(long)
+						f.network.Isolate("a")
+						silence(f, group, until)
+						f.wipe("a")
+						f.network.Heal()
+						time.Sleep(delay)
+						n := f.create("a", group, "a")
+						time.Sleep(time.Until(until))
+						require.Zero(t, n.Status().LastIndex)
+
+						f.create("b", group)
+						f.create("c", group)
+						require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
+					})
+				})
+			}
+		}
+	}
 }

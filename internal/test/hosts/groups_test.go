@@ -1,6 +1,7 @@
 package hosts_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -156,20 +157,6 @@ func TestReplicaMovesByTheUsualCalls(t *testing.T) {
 	})
 }
 
-func TestRemovedReplicaIsAddedAgainWithoutADeletion(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		leader := f.makeLeader(1, "a")
-		require.NoError(t, leader.RemoveMember(f.context(), "c"))
-		<-f.node("c", 1).Done()
-		f.propose(1, "without c")
-		require.NoError(t, leader.AddVoter(f.context(), fixture.Member("c")))
-		require.Equal(t, []string{"first", "without c"}, f.awaitEqual(1, abc...))
-		require.Equal(t, []opening{{1, false}, {1, true}, {1, false}}, f.opened("c"))
-	})
-}
-
 func TestBeyondMaxGroupsTheRefusalIsQuickAndClear(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{configure: func(c *raft.HostConfig) { c.MaxGroups = 2 }}, func(t *testing.T, f *fleet) {
@@ -260,14 +247,21 @@ func TestReplicaThatOpenRefusesAtAStartLeavesTheOthersRunning(t *testing.T) {
 	})
 }
 
-func TestFoundWorksOnReplicasWithoutPeers(t *testing.T) {
+func TestReplicaIsNotDeletedUnderAView(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		for _, id := range abc {
-			f.create(id, 7)
-		}
-		require.NoError(t, f.node("b", 7).Found(f.context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c")))
-		f.propose(7, "founded")
-		f.awaitEqual(7, abc...)
+		f.found(2)
+		n, deleted := f.node("c", 1), make(chan error, 1)
+		err := n.View(f.context(), raft.ReadOptions{Retry: true}, func(ctx context.Context) error {
+			require.ErrorContains(t, n.Stop(ctx), "still stopping")
+			go func() { deleted <- f.host("c").Delete(f.context(), 1) }()
+			_, err := f.node("c", 2).Execute(f.context(), []byte("in another group"))
+			require.NoError(t, err)
+			time.Sleep(electionTimeout)
+			require.Empty(t, deleted)
+			return nil
+		})
+		require.ErrorIs(t, err, raft.ErrStopped)
+		require.NoError(t, <-deleted)
 	})
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -26,24 +24,6 @@ func (f *fleet) dropProbes(isLost func(from, to raft.NodeID) bool) {
 	})
 }
 
-func TestHostThatCannotCallAVoterIsUnreadyInItsSleep(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(3)
-		f.sleepOn("a", groups)
-		f.awaitReady(abc...)
-		f.dropProbes(func(from, to raft.NodeID) bool { return from == "c" && to == "b" })
-		time.Sleep(16 * electionTimeout)
-		require.ErrorContains(t, f.unready("c"), "it cannot call b, although a can")
-		require.NoError(t, errors.Join(f.unready("a"), f.unready("b")))
-		for _, group := range groups {
-			require.True(t, f.node("a", group).Status().Asleep && f.node("c", group).Status().Asleep)
-		}
-		f.network.Intercept(nil)
-		f.awaitReady("c")
-	})
-}
-
 func TestSleepingLeadersLeaveAHostThatNobodyCanCall(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -58,17 +38,13 @@ func TestSleepingLeadersLeaveAHostThatNobodyCanCall(t *testing.T) {
 func TestDistantHostKeepsNoGroupFromBeingFounded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		for _, id := range abc {
-			f.create(id, 1, abc...)
-		}
+		f.createOnAll(1, abc...)
 		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
 		time.Sleep(10 * electionTimeout)
 		f.network.Delay("", "d", 130*time.Millisecond, 130*time.Millisecond)
 		f.network.Delay("d", "", 130*time.Millisecond, 130*time.Millisecond)
 		time.Sleep(12 * electionTimeout)
-		for _, id := range abc {
-			f.create(id, 2, abc...)
-		}
+		f.createOnAll(2, abc...)
 		f.propose(2, "founded")
 		require.Contains(t, f.overview("b").Groups[0].Reason, "d: it is too distant")
 	})
@@ -77,9 +53,7 @@ func TestDistantHostKeepsNoGroupFromBeingFounded(t *testing.T) {
 func TestReplicaOfAFailedAdditionStops(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		for _, id := range abc {
-			f.create(id, 1, abc...)
-		}
+		f.createOnAll(1, abc...)
 		leader := f.leading(1)
 		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
 			_, hasEntries := message.(*raft.AppendEntries)
@@ -120,41 +94,6 @@ func TestReplicaThatCrashedBeforeItAnsweredItsInviterStops(t *testing.T) {
 	}
 }
 
-// Its snapshot names an earlier replica of the host, as the log of one that has given up an older copy does.
-func TestReplicaOfAFailedAdditionBeginsNoRepair(t *testing.T) {
-	t.Parallel()
-	configure := func(c *raft.HostConfig) { admitAll(c); c.Repair, c.TrailingEntries = true, 1 }
-	inBubble(t, 3, options{configure: configure}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		leader := f.makeLeader(1, "a")
-		f.write(1, 5, []byte("command"))
-		f.awaitEqual(1, abc...) // so that no follower holds the log back
-		covered, err := leader.TakeSnapshot(f.context())
-		require.NoError(t, err)
-		require.NoError(t, leader.RemoveMember(f.context(), "c"))
-		f.remove("c", 1)
-		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			entries, ok := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: ok && to == "c" && entries.PrevLogIndex == covered}
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
-		defer cancel()
-		added := make(chan error)
-		go func() { added <- leader.AddVoter(ctx, fixture.Member("c")) }()
-		f.eventually("the snapshot", func() bool { return f.has("c", 1) && f.node("c", 1).Status().SnapshotIndex == covered })
-		f.stop("c")
-		require.Error(t, <-added)
-		f.network.Intercept(nil)
-		time.Sleep(30 * electionTimeout)
-		for range 2 {
-			f.start("c")
-			f.eventually("its end", func() bool { return f.overview("c").Groups[0].State == raft.GroupRemoved })
-			f.stop("c")
-		}
-		require.Equal(t, "a:voter b:voter ", f.roles(1))
-	})
-}
-
 func TestReplicaThatHasOnlyTheCommitOfItsRemovalStops(t *testing.T) {
 	t.Parallel()
 	for name, restarts := range map[string]bool{"it keeps running": false, "it restarts": true} {
@@ -185,19 +124,6 @@ func TestReplicaThatHasOnlyTheCommitOfItsRemovalStops(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The first heartbeat of a successor may start such a replica again.
-func TestHostStaysReadyWhenItsLeadersRemoveThemselves(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(12)
-		for _, group := range groups[1:] {
-			require.NoError(t, f.makeLeader(group, "c").RemoveMember(f.context(), "c"))
-		}
-		time.Sleep(10 * electionTimeout)
-		require.NoError(t, f.unready("c"))
-	})
 }
 
 func TestBalancingInterruptsNoRestore(t *testing.T) {
@@ -285,9 +211,7 @@ func TestVoterGetsItsSnapshotBesideThoseOfLearners(t *testing.T) {
 	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
 		groups := []raft.GroupID{1, 2, 3, 4, 5, 6, 7}
 		for _, group := range groups {
-			for _, id := range abc {
-				f.create(id, group, abc...)
-			}
+			f.createOnAll(group, abc...)
 		}
 		f.sleepOn("a", groups)
 		f.stop("c")
@@ -356,32 +280,4 @@ func TestQueueExcusesNoStandstill(t *testing.T) {
 		time.Sleep(12 * electionTimeout)
 		require.False(t, f.node("a", 1).Leader().IsSelf)
 	})
-}
-
-// The host looks at its volume only now and then, so it may find it full twice while a replica has seen the space in between.
-func TestSleeperNoticesADiskThatFillsAgain(t *testing.T) {
-	t.Parallel()
-	for phase := range time.Duration(4) {
-		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-			const volumeBytes = 64 << 20
-			disk, groups := f.machines["c"].disk, f.found(2)
-			f.propose(2, strings.Repeat("x", 8<<10)) // a full volume wakes the replica with the longest log in any case
-			fill := func() { space := disk.Space("/"); disk.SetCapacity(space.Total - space.Free) }
-			// The free space does not stay at 0, because a full host gives back what it can do without.
-			isFull := func() bool { return slices.Contains(f.node("c", 1).Status().Causes, raft.CauseDiskFull) }
-			hasSpace := func() bool { return !isFull() && f.node("c", 1).Status().DiskFreeBytes > volumeBytes/2 }
-			disk.SetCapacity(volumeBytes)
-			f.sleepOn("a", groups)
-			f.eventually("space", hasSpace)
-			fill()
-			f.eventually("no space", isFull)
-			time.Sleep(2 * phase * electionTimeout)
-			disk.SetCapacity(volumeBytes)
-			f.propose(1, "it measures")
-			f.eventually("space", hasSpace)
-			f.awaitAsleep(groups, abc...)
-			fill()
-			f.eventually("no space again", isFull)
-		})
-	}
 }

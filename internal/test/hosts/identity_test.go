@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -102,9 +100,7 @@ func TestRecreatedFounderDoesNotVoteAgain(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		old := f.archiveRequestsTo("b")
-		for _, id := range abc {
-			f.create(id, 1, abc...)
-		}
+		f.createOnAll(1, abc...)
 		for _, id := range abc {
 			f.eventually("each has founded the group", func() bool { return f.node(id, 1).Status().LastIndex > 0 })
 		}
@@ -167,69 +163,6 @@ func TestFoundersThatHaveDeletedAGroupNeverFoundItAgain(t *testing.T) {
 		require.ErrorIs(t, f.node("a", 1).Found(f.context(), fixture.Member("a")), raft.ErrOtherDisk)
 		f.requireNoGroup(1, abc...)
 	})
-}
-
-func TestOneTombstoneKeepsWipedFoundersFromFoundingAgain(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		f.remove("c", 1)
-		f.stop("b")
-		f.wipe("a")
-		f.start("b")
-		f.wipe("b")
-		f.create("a", 1, abc...)
-		f.create("b", 1, abc...)
-		f.requireNoGroup(1, "a", "b")
-		f.create("c", 1, abc...)
-		f.requireNoGroup(1, abc...)
-	})
-}
-
-func TestTombstoneIgnoresHeartbeatsUntilTheLeaderAsks(t *testing.T) {
-	t.Parallel()
-	compacts := func(c *raft.HostConfig) {
-		admitAll(c)
-		c.TrailingEntries = 1
-	}
-	inBubble(t, 3, options{configure: compacts}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		leader := f.makeLeader(1, "a")
-		f.remove("c", 1)
-		requireAbsent := func() {
-			t.Helper()
-			time.Sleep(convergeTime)
-			require.False(t, f.has("c", 1))
-			require.Len(t, slices.DeleteFunc(f.opened("c"), func(o opening) bool { return o.group != 1 }), 2, "the calls of the first replica")
-		}
-		requireAbsent()
-		f.crash("c")
-		f.start("c")
-		requireAbsent()
-
-		segments := f.segmentsOf("c")
-		require.NotEmpty(t, segments)
-		for round := 0; slices.ContainsFunc(f.segmentsOf("c"), func(name string) bool { return slices.Contains(segments, name) }); round++ {
-			require.Less(t, round, 200, "the log is not cleaned")
-			f.propose(2, strings.Repeat("x", 16<<10))
-			f.awaitEqual(2, abc...)
-			_, err := f.node("c", 2).TakeSnapshot(f.context())
-			require.NoError(t, err)
-		}
-		f.crash("c")
-		f.start("c")
-		requireAbsent()
-
-		require.NoError(t, leader.EnsureMember(f.context(), fixture.Member("c")))
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
-		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
-		require.Equal(t, opening{1, true}, f.opened("c")[len(f.opened("c"))-1])
-	})
-}
-
-// segmentsOf returns the names of the files of a host's log.
-func (f *fleet) segmentsOf(id raft.NodeID) []string {
-	return slices.DeleteFunc(proto.SortedKeys(f.machines[id].disk.Files()), func(name string) bool { return !strings.HasSuffix(name, ".wal") })
 }
 
 func TestWipedHostHealsThroughAdmitWithItsRoles(t *testing.T) {
@@ -350,38 +283,6 @@ func TestAnotherClusterNameOpensNothing(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestWipedHostHealsOnlyWithinMaxGroupsAndWhatOpenAccepts(t *testing.T) {
-	t.Parallel()
-	var isWiped atomic.Bool
-	configure := func(c *raft.HostConfig) {
-		admitAll(c)
-		if isWiped.Load() {
-			c.MaxGroups = 2
-		}
-	}
-	open := func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		if group == 1 && isWiped.Load() {
-			return nil, errors.New("not on this host")
-		}
-		return r, nil
-	}
-	inBubble(t, 3, options{configure: configure, open: open}, func(t *testing.T, f *fleet) {
-		groups := f.found(4)
-		isWiped.Store(true)
-		f.wipe("c")
-		time.Sleep(convergeTime)
-		healed := slices.DeleteFunc(slices.Clone(groups), func(group raft.GroupID) bool { return !f.has("c", group) })
-		require.Len(t, healed, 2)
-		require.NotContains(t, healed, groups[0])
-		for _, group := range healed {
-			require.Equal(t, []string{"first"}, f.awaitEqual(group, abc...))
-		}
-		for _, o := range f.opened("c")[2*len(groups):] {
-			require.Contains(t, append(healed, groups[0]), o.group)
-		}
-	})
 }
 
 func TestOnlyQuestionsAndHeartbeatsOpenAReplica(t *testing.T) {

@@ -3,8 +3,8 @@ package hosts_test
 import (
 	"bytes"
 	"context"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,9 +62,7 @@ func (f *fleet) writeSteadily(group raft.GroupID, pause time.Duration) (stop fun
 // foundLarge founds three groups, and writes until the log of the first is compacted.
 func (f *fleet) foundLarge() {
 	for group := range raft.GroupID(3) {
-		for _, id := range abc {
-			f.create(id, group+1, abc...)
-		}
+		f.createOnAll(group+1, abc...)
 	}
 	defer f.writeSteadily(1, heartbeat)()
 	f.eventually("the log is compacted", func() bool { return f.leading(1).Status().FirstIndex > 1 })
@@ -97,97 +95,6 @@ func TestLargeReplicaMovesWithOneSnapshotUnderLoad(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestReceiverThatIsSlowerThanTheWritesHoldsABoundedLog(t *testing.T) {
-	t.Parallel()
-	all, o := withLargeState(1 << 30)
-	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-		f.foundLarge()
-		f.network.Bandwidth("a", "d", 256<<10)
-		stop := f.writeSteadily(1, heartbeat/4)
-		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
-		for range 40 {
-			time.Sleep(electionTimeout)
-			require.Less(t, f.host("a").Status().LogBytes, int64(3*tightLogBytes))
-		}
-		stop()
-		f.network.Heal()
-		f.eventually("d has caught up", func() bool { return all["d"].Count() == all["a"].Count() })
-	})
-}
-
-func TestLargeRestoreCostsOtherGroupsNothing(t *testing.T) {
-	t.Parallel()
-	_, o := withLargeState(1 << 30)
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.foundLarge()
-		var backup bytes.Buffer
-		_, err := f.leading(1).Backup(f.context(), &backup)
-		require.NoError(t, err)
-		f.network.Bandwidth("", "", 1<<20)
-		defer f.writeSteadily(2, electionTimeout)()
-		_, err = f.leading(1).Restore(f.context(), &backup)
-		require.NoError(t, err)
-		for _, id := range f.ids {
-			f.eventually("the pieces are gone", func() bool { return f.host(id).Status().LogBytes <= tightLogBytes })
-		}
-	})
-}
-
-func TestViewThatIsSlowToBeginMovesUnderLoad(t *testing.T) {
-	t.Parallel()
-	for delay, views := range map[time.Duration]int64{3 * time.Second: 1, 20 * time.Second: 2} {
-		all, o := withLargeState(1 << 30)
-		all["a"].OnWrite(func(ctx context.Context, piece int) error {
-			if piece > 0 {
-				return nil
-			}
-			return fixture.Sleep(ctx, delay)
-		})
-		inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-			f.foundLarge()
-			defer f.writeSteadily(1, heartbeat)()
-			require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-			require.Equal(t, views, all["a"].Views.Load(), "a view that may hang is given up once")
-		})
-	}
-}
-
-// notDurable hides that a database is durable.
-type notDurable struct {
-	raft.Unimplemented
-	raft.BatchStateMachine
-	raft.StreamingStateMachine
-}
-
-// The second follower begins with a snapshot that has aged while the first one got it.
-func TestLargeStateInMemoryMovesWithOneSnapshotAfterAnotherFollower(t *testing.T) {
-	t.Parallel()
-	all, o := withLargeState(320 << 10)
-	o.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		if group == 1 {
-			return notDurable{BatchStateMachine: all[id], StreamingStateMachine: all[id]}, nil
-		}
-		return r, nil
-	}
-	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-		f.foundLarge()
-		defer f.writeSteadily(1, heartbeat)()
-		defer f.writeSteadily(2, electionTimeout)()
-		f.network.Isolate("c")
-		time.Sleep(15 * time.Second)
-		f.network.Heal()
-		var sent atomic.Int64
-		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			if m, ok := message.(*raft.InstallSnapshot); ok && to == "d" {
-				sent.Add(int64(len(m.Data)))
-			}
-			return raft.Verdict{}
-		})
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-		require.Less(t, sent.Load(), int64(largePieces*fixture.PieceBytes*3/2))
-	})
 }
 
 // A quota that the system does not state holds the pieces with many files to spare. Followers that accepted the decision
@@ -246,4 +153,42 @@ func TestMoveGoesOnAfterOthersHaveFilledTheLog(t *testing.T) {
 		require.Equal(t, term, f.leading(1).Status().Term)
 		require.EqualValues(t, 1, all["a"].Views.Load())
 	})
+}
+
+// streamRate lets the large state take eight seconds.
+const streamRate = largePieces * fixture.PieceBytes / 8
+
+// snapshotBytes returns the size of the files that a host keeps for its groups beside the log.
+func (f *fleet) snapshotBytes(id raft.NodeID) (sum int) {
+	for name, content := range f.machines[id].disk.Files() {
+		if strings.Contains(name, "/groups/") {
+			sum += len(content)
+		}
+	}
+	return sum
+}
+
+// beginStream adds d to group 1 as a learner, and waits until a quarter of the state has arrived.
+func (f *fleet) beginStream() {
+	require.NoError(f.t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
+	f.eventually("the stream is under way", func() bool { return f.snapshotBytes("d") > largePieces*fixture.PieceBytes/4 })
+}
+
+func TestDeletionEndsAStream(t *testing.T) {
+	t.Parallel()
+	for _, deleted := range []raft.NodeID{"a", "d"} {
+		all, o := withLargeState(streamRate)
+		inBubble(t, 4, o, func(t *testing.T, f *fleet) {
+			f.foundLarge()
+			f.beginStream()
+			f.remove(deleted, 1)
+			require.Zero(t, f.snapshotBytes(deleted))
+			require.NoError(t, f.leading(1).RemoveMember(f.context(), deleted))
+			f.eventually("the view is closed", func() bool { return all["a"].OpenViews.Load() == 0 })
+
+			require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
+			require.Equal(t, all["b"].Count(), all["d"].Count())
+			require.EqualValues(t, 1, all["d"].Restores.Load())
+		})
+	}
 }

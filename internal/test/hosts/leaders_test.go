@@ -2,7 +2,6 @@ package hosts_test
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -46,15 +45,6 @@ func TestLeadersSpreadAndReturnToAHost(t *testing.T) {
 	})
 }
 
-func TestLeadersStayWithoutBalanceLeaders(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(6)
-		f.sleepOn("a", groups)
-		f.requireQuiet(30 * electionTimeout)
-	})
-}
-
 func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
 	t.Parallel()
 	o := options{configure: func(c *raft.HostConfig) {
@@ -74,31 +64,6 @@ func TestDrainOutranksPriorityWhichOutranksBalance(t *testing.T) {
 		require.NoError(t, f.host("a").Drain(f.context(), false))
 		time.Sleep(2 * electionTimeout)
 		require.Equal(t, 12, f.led(groups)["a"])
-	})
-}
-
-func TestDrainUnderLoadLosesNothing(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(12)
-		f.sleepOn("a", groups)
-		f.slowDisks(3 * time.Millisecond)
-		ctx, end := context.WithCancel(t.Context())
-		acknowledged := make([][]string, len(groups))
-		var load sync.WaitGroup
-		for i, group := range groups {
-			load.Go(func() { acknowledged[i] = f.writeUntil(ctx, group) })
-		}
-		time.Sleep(6*heartbeat + time.Millisecond) // amid a write
-		require.NoError(t, f.host("a").Drain(f.context(), true))
-		time.Sleep(electionTimeout)
-		end()
-		load.Wait()
-		require.Zero(t, f.led(groups)["a"])
-		for i, group := range groups {
-			require.NotEmpty(t, acknowledged[i])
-			require.Subset(t, f.awaitEqual(group, abc...), acknowledged[i])
-		}
 	})
 }
 
@@ -148,33 +113,17 @@ func TestDrainNamesAGroupWithoutASuccessor(t *testing.T) {
 	})
 }
 
-// Pulses are late for less than an election timeout, so no link ends.
-func TestDrainOutlastsLatePulses(t *testing.T) {
+func TestCallOfAHostOutlastsTheJobThatItEnds(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		time.Sleep(30 * electionTimeout)
-		f.network.Hold("a", "")
-		for time.Since(f.node("a", 1).Status().LeaderContact) < 340*time.Millisecond {
-			time.Sleep(5 * time.Millisecond)
-		}
-		time.AfterFunc(10*time.Millisecond, func() { f.network.Release("a", "") })
-		require.NoError(t, f.host("a").Drain(f.context(), true))
-	})
-}
-
-// With these timeouts a sleeper hears its followers in every third heartbeat interval. They do not count as silent in between.
-func TestDrainWaitsForNoPulse(t *testing.T) {
-	t.Parallel()
-	sparse := options{configure: func(c *raft.HostConfig) { c.HeartbeatInterval = electionTimeout / 10 }}
-	inBubble(t, 3, sparse, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		time.Sleep(30 * electionTimeout)
-		f.eventually("two heartbeats are left out", func() bool {
-			return time.Since(f.node("a", 1).Status().LeaderContact) > electionTimeout/5
+	for _, call := range []func(context.Context, *raft.Host) error{
+		func(ctx context.Context, h *raft.Host) error { return h.Drain(ctx, true) },
+		func(ctx context.Context, h *raft.Host) error { return h.Stop(ctx) },
+	} {
+		inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+			node, host, ended := f.makeLeader(f.found(1)[0], "a"), f.host("a"), make(chan error, 1)
+			go node.WhileLeading(t.Context(), func(ctx context.Context) { ended <- call(ctx, host) })
+			require.NoError(t, <-ended)
+			require.False(t, node.Leader().IsSelf)
 		})
-		start := time.Now()
-		require.NoError(t, f.host("a").Drain(f.context(), true))
-		require.Less(t, time.Since(start), electionTimeout/2)
-	})
+	}
 }

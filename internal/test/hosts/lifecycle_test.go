@@ -14,7 +14,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/fixture"
 )
 
 func TestNewHostNamesEveryProblem(t *testing.T) {
@@ -171,29 +170,5 @@ func TestTuneOnAHostLeavesTheRatesToIt(t *testing.T) {
 		require.NoError(t, n.Tune(func(c *raft.Config) { c.SnapshotEntries = 2 }))
 		f.write(1, 4, []byte("command"))
 		f.eventually("it has a snapshot", func() bool { return n.Status().SnapshotIndex > 0 })
-	})
-}
-
-// brokenDatabase is a durable state machine that panics when it is first read.
-type brokenDatabase struct{ fixture.Counter }
-
-func (*brokenDatabase) AppliedIndex() (raft.Index, error)             { panic("a damaged page") }
-func (*brokenDatabase) Sync() (raft.Index, error)                     { return 0, nil }
-func (*brokenDatabase) ApplyBatch([]raft.Command, []raft.ApplyResult) {}
-
-func TestPanicInAppliedIndexStopsOnlyItsReplica(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
-		f.foundAlone(2)
-		f.stop("a")
-		f.options.open = func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-			if group == 1 {
-				return new(brokenDatabase), nil
-			}
-			return r, nil
-		}
-		f.start("a")
-		require.ErrorContains(t, f.node("a", 1).Err(), "a damaged page")
-		f.propose(2, "still")
 	})
 }

@@ -1,18 +1,15 @@
 package hosts_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 )
 
@@ -29,13 +26,6 @@ func smallLog(machine func(raft.NodeID, raft.GroupID) raft.StateMachine) options
 		},
 	}
 }
-
-type sizedState struct {
-	fixture.Counter
-	bytes int
-}
-
-func (s *sizedState) Snapshot() ([]byte, error) { return make([]byte, s.bytes), nil }
 
 type noSnapshots struct{ fixture.Counter }
 
@@ -60,19 +50,6 @@ func (f *fleet) fillLogs(groups ...raft.GroupID) {
 		})
 	}
 	load.Wait()
-}
-
-func TestRestoreTakesABackupBeyondLogBytes(t *testing.T) {
-	t.Parallel()
-	o := smallLog(func(raft.NodeID, raft.GroupID) raft.StateMachine { return &sizedState{bytes: smallLogBytes * 5 / 4} })
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(1)
-		var backup bytes.Buffer
-		_, err := f.leading(1).Backup(f.context(), &backup)
-		require.NoError(t, err)
-		_, err = f.leading(1).Restore(f.context(), &backup)
-		require.NoError(t, err)
-	})
 }
 
 // No snapshot is due, because the last one covers everything.
@@ -121,81 +98,5 @@ func TestStatusAndErrorsSayThatTheLogsAreFull(t *testing.T) {
 		troubled := f.host("a").Status().Troubled
 		require.Len(t, troubled, 10)
 		require.EqualValues(t, 2, troubled[0].Group)
-	})
-}
-
-func TestReplicaMovesToAHostWhoseLogsAreFull(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 2, smallLog(onlyGroupOneCompacts), func(t *testing.T, f *fleet) {
-		stuck := []raft.GroupID{2, 3, 4, 5, 6, 7, 8, 9}
-		for _, group := range stuck {
-			f.create("b", group, "b")
-		}
-		f.fillLogs(stuck...)
-		f.foundAlone(1)
-		f.write(1, 200, make([]byte, 4<<10))
-		require.NoError(t, f.node("a", 1).AddVoter(f.context(), fixture.Member("b")))
-	})
-}
-
-// The replica can compact nothing until its log has reached what its state machine has kept.
-func TestDurableMachineIsRepairedOnAHostWithLongLogs(t *testing.T) {
-	t.Parallel()
-	states := map[raft.NodeID]*durableState{"a": {}, "b": {}, "c": {}}
-	o := smallLog(func(id raft.NodeID, group raft.GroupID) raft.StateMachine {
-		if group == 1 {
-			return states[id]
-		}
-		return new(fixture.Counter)
-	})
-	o.configure = func(c *raft.HostConfig) { repairs(c); c.LogBytes = smallLogBytes }
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(1)
-		f.makeLeader(1, "a")
-		for group := raft.GroupID(2); group < 52; group++ {
-			f.create("c", group, "c")
-		}
-		for group := raft.GroupID(2); group < 52; group++ {
-			f.write(group, 1, make([]byte, 48<<10))
-		}
-		f.slowDisks(time.Millisecond)
-		f.write(1, 88, make([]byte, 16<<10))
-		time.Sleep(convergeTime)
-		f.propose(1, "the victim")
-		f.propose(1, "later")
-		f.awaitEqual(1, abc...)
-		f.flip("c", ".wal", "the victim")
-		time.Sleep(time.Minute)
-		require.EqualValues(t, 1, f.node("c", 1).Status().Repairs)
-		require.Equal(t, "a:voter b:voter c:voter ", f.roles(1))
-	})
-}
-
-// watchedVolume counts how often its space is measured.
-type watchedVolume struct {
-	vfs.FS
-	measurements atomic.Int64
-}
-
-func (v *watchedVolume) Space(dir string) vfs.Space {
-	v.measurements.Add(1)
-	return v.FS.Space(dir)
-}
-
-// Thousands of them would otherwise leave no processor to the snapshots that they wait for.
-func TestManyFullReplicasMeasureNoMoreThanAFew(t *testing.T) {
-	t.Parallel()
-	volume := &watchedVolume{FS: vfs.NewMemory()}
-	o := smallLog(onlyGroupOneCompacts)
-	o.configure = func(c *raft.HostConfig) { c.LogBytes, c.Storage = smallLogBytes, disk{fs: volume} }
-	inBubble(t, 1, o, func(t *testing.T, f *fleet) {
-		groups := f.foundAlone(65)
-		f.fillLogs(groups[1:]...)
-		f.write(1, 1, make([]byte, 128<<10)) // no room is left for the others
-		volume.measurements.Store(0)
-		time.Sleep(40 * heartbeat)
-		perHeartbeat := int(volume.measurements.Load() / 40)
-		require.Positive(t, perHeartbeat)
-		require.Less(t, perHeartbeat, len(groups)*9/8, "one that is alone measures four times") // the rule gives 64, if all are counted
 	})
 }

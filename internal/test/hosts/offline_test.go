@@ -99,60 +99,6 @@ func TestOfflineToolsNameAGroupByItsPath(t *testing.T) {
 	})
 }
 
-func TestGroupPathsHaveOrdinaryVariants(t *testing.T) {
-	root := testenv.TempDir(t)
-	t.Chdir(root)
-	inSite(t, root, options{}, func(t *testing.T, s *site) {
-		s.runTwoGroups()
-		want, err := raft.InspectSurvivor(s.groupPath("a", 1))
-		require.NoError(t, err)
-		paths := []string{"host-a/groups/1", "./host-a/groups/1/", "host-a//groups//1", "host-b/../host-a/groups/1/."}
-		if os.Symlink("host-a", "link") == nil {
-			paths = append(paths, "link/groups/1")
-		}
-		for _, path := range paths {
-			got, err := raft.VerifyDataDir(path)
-			require.NoError(t, err, path)
-			require.Equal(t, want, got)
-		}
-
-		s.runPlain("a")
-		require.NoError(t, os.MkdirAll("plain/groups", 0o700))
-		require.NoError(t, os.Rename("node-a", "plain/groups/1"))
-		_, err = raft.VerifyDataDir("plain/groups/1")
-		require.NoError(t, err, "the directory of a node may have such a path")
-	})
-}
-
-func TestRecoveryOfOneGroupLeavesTheOthers(t *testing.T) {
-	t.Parallel()
-	inTempSite(t, options{}, func(t *testing.T, s *site) {
-		s.runTwoGroups()
-		other, err := raft.VerifyDataDir(s.groupPath("a", 2))
-		require.NoError(t, err)
-		_, err = raft.RecoverCluster(s.groupPath("a", 1), fixture.Member("b"))
-		require.ErrorIs(t, err, raft.ErrInvalidChange)
-		before, err := raft.RecoverCluster(s.groupPath("a", 1), fixture.Member("a"))
-		require.NoError(t, err)
-		require.Len(t, before.Members, 3)
-		after, err := raft.VerifyDataDir(s.groupPath("a", 2))
-		require.NoError(t, err)
-		require.Equal(t, other, after)
-
-		s.start(abc...)
-		for _, id := range abc[1:] {
-			s.remove(id, 1)
-		}
-		for _, id := range abc[1:] {
-			require.NoError(t, s.leading(1).AddVoter(s.context(), fixture.Member(id)))
-		}
-		for _, group := range []raft.GroupID{1, 2} {
-			require.Equal(t, []string{"first", fmt.Sprint("second of ", group), fmt.Sprint("third of ", group)}, s.awaitEqual(group, abc...))
-			require.Equal(t, "a:voter b:voter c:voter ", s.roles(group))
-		}
-	})
-}
-
 func TestRecoveryOfAGroupSurvivesACrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	var old *vfs.Memory

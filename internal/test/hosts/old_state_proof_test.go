@@ -192,34 +192,6 @@ func TestPlanGivesUpNoStateThatIsNewerThanItsLog(t *testing.T) {
 	})
 }
 
-// The survivor keeps an entry that it does not know to be committed, and the group is idle afterwards.
-func TestWipedMemberOfARecoveredGroupHeals(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.makeLeader(1, "a")
-		l.network.Isolate("a")
-		l.node("a", 1).ProposeAsync([]byte("6"), func(raft.Result, error) {})
-		time.Sleep(heartbeat)
-		l.stop(abc...)
-		l.network.Heal()
-		require.NoError(t, l.recoverHost("a", l.describe("a")))
-		for _, id := range abc[1:] {
-			l.machines[id].disk = vfs.NewMemory()
-			l.put(id, 1, nil)
-		}
-		l.start(abc...)
-		for _, id := range abc[1:] {
-			require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(id)))
-		}
-		l.await(1, l.of("a", 1).Seen(), abc...)
-		l.wipe("c")
-		time.Sleep(3 * convergeTime)
-		require.Equal(t, l.of("a", 1).Seen(), l.of("c", 1).Seen())
-		require.NoError(t, l.node("c", 1).Err())
-	})
-}
-
 func TestRecoveryJumpsBeyondARestoreThatItHasMissed(t *testing.T) {
 	t.Parallel()
 	withLedgers(t, 3, wholeLogs, func(t *testing.T, l *ledgers) {
@@ -267,54 +239,6 @@ func TestPlanKeepsAReplicaWhoseStateCouldNotContinueTheSurvivor(t *testing.T) {
 		require.NoError(t, l.recoverHost("c", l.describe("c")))
 		l.start("c")
 		l.requireGoesOn("c")
-	})
-}
-
-func TestReplicaThatAPlanHasLeftIsDeletedAndAddedAgain(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
-		l.begin(1, five...)
-		l.stop("c")
-		time.Sleep(convergeTime)
-		for range 20 {
-			l.propose(1, "more")
-			time.Sleep(electionTimeout)
-		}
-		l.stop("a", "b", "d", "e")
-		survivors := l.describe("a", "c")
-		require.NoError(t, l.recoverHost("a", survivors))
-		require.NoError(t, l.recoverHost("c", survivors))
-		l.start("a", "c")
-		require.ErrorIs(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), raft.ErrWrongCluster)
-		l.remove("c", 1)
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		l.await(1, l.of("a", 1).Seen(), "c")
-	})
-}
-
-// Afterwards it is a member like any other, and learns of its removal.
-func TestRestoreReplacesAStateThatIsNoNewer(t *testing.T) {
-	t.Parallel()
-	dir := testenv.TempDir(t)
-	withLedgers(t, 3, admitAll, func(t *testing.T, l *ledgers) {
-		l.begin(1, "a")
-		backups, err := l.host("a").Backup(l.context(), dir)
-		require.NoError(t, err)
-		l.stop("a")
-		l.machines["a"].disk = vfs.NewMemory()
-		require.NoError(t, restoreOn(t.Context(), l.machines["a"].disk, backups))
-		l.start("a")
-		l.requireGoesOn("a")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("b")))
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		l.makeLeader(1, "b")
-		l.network.Isolate("a")
-		require.NoError(t, l.leading(1).RemoveMember(l.context(), "a"))
-		time.Sleep(10 * convergeTime)
-		l.makeLeader(1, "c")
-		l.network.Heal()
-		time.Sleep(5 * convergeTime)
-		require.ErrorIs(t, l.node("a", 1).Err(), raft.ErrRemoved)
 	})
 }
 
@@ -383,34 +307,6 @@ func TestPlanGivesAStateUpToNoRestoredGroup(t *testing.T) {
 		require.ErrorContains(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")), remedy)
 		require.Equal(t, newer, l.of("c", 1).Seen())
 	})
-}
-
-func TestDiscardedReplicasAreAddedAgainAfterAPowerCut(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{0, 1, 20} {
-		t.Run("", func(t *testing.T) {
-			withLedgers(t, 5, admitAll, func(t *testing.T, l *ledgers) {
-				l.begin(1, five...)
-				l.makeLeader(1, "a")
-				for range n {
-					l.propose(1, "more")
-				}
-				time.Sleep(convergeTime)
-				want := l.of("a", 1).Seen()
-				require.Equal(t, want, l.of("c", 1).Seen())
-				l.crash(five...)
-				survivors := l.describe("a", "c")
-				plan, err := raft.PlanRecovery(survivors...)
-				require.NoError(t, err)
-				require.NoError(t, l.recoverHost("a", survivors))
-				require.NoError(t, l.recoverHost("c", survivors))
-				l.start("a", "c")
-				other := map[raft.NodeID]raft.NodeID{"a": "c", "c": "a"}[plan.Groups[0].Survivor]
-				require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member(other)))
-				l.await(1, want, "a", "c")
-			})
-		})
-	}
 }
 
 func TestRemovedReplicaIsAddedAgainAfterDamagedRecords(t *testing.T) {
@@ -504,39 +400,6 @@ func TestPlanGivesAStateUpToNoOtherSurvivor(t *testing.T) {
 	})
 }
 
-// The plan for c is made after a has been recovered.
-func TestLaterPlanGivesAStateUpToTheRecoveredGroup(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 5, wholeLogs, func(t *testing.T, l *ledgers) {
-		l.begin(1, five...)
-		time.Sleep(convergeTime)
-		l.stop("c", "a", "b", "d", "e") // a leader that stops hands over, and c must not get an entry that a lacks
-		require.NoError(t, l.recoverHost("a", l.describe("a")))
-		require.NoError(t, l.recoverHost("c", l.describe("a", "c")))
-		l.start("a", "c")
-		require.NoError(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		l.requireGoesOn("a", "c")
-	})
-}
-
-// c has lost its directory and kept its database. Its own, living group moves the replica to d.
-func TestOwnGroupRemovesAReplicaBesideItsState(t *testing.T) {
-	t.Parallel()
-	for name, configure := range map[string]func(*raft.HostConfig){"without Admit": nil, "Admit refuses": admitNone} {
-		t.Run(name, func(t *testing.T) {
-			withLedgers(t, 4, configure, func(t *testing.T, l *ledgers) {
-				l.begin(1, abc...)
-				l.makeLeader(1, "a")
-				l.swapDisk("c", vfs.NewMemory())
-				time.Sleep(convergeTime)
-				require.NoError(t, l.leading(1).ReplaceMember(l.context(), "c", fixture.Member("d")))
-				time.Sleep(10 * convergeTime)
-				require.ErrorIs(t, l.node("c", 1).Err(), raft.ErrRemoved)
-			})
-		})
-	}
-}
-
 // a has entries in vain, and is recovered alone. Then c is found, with an acknowledged write that a lacks.
 func TestLaterPlanKeepsALogOfALaterTerm(t *testing.T) {
 	t.Parallel()
@@ -621,7 +484,7 @@ func TestJoiningIsNoProofForAnotherState(t *testing.T) {
 					l.start("b")
 					time.Sleep(convergeTime)
 					require.Equal(t, written, l.of("b", 1).Seen())
-					require.Contains(t, l.host("b").Overview(raft.ReadyOptions{}).Groups[0].Reason, remedy)
+					require.Contains(t, l.overview("b").Groups[0].Reason, remedy)
 					l.stop("b")
 				}
 				l.put("b", 1, nil) // as the error says

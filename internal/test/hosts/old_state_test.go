@@ -73,9 +73,7 @@ func (l *ledgers) createBesideStates(founders ...raft.NodeID) (mount func()) {
 		l.network.Isolate(id)
 	}
 	mount = l.unmount(founders...)
-	for _, id := range founders {
-		l.create(id, 1, founders...)
-	}
+	l.createOnAll(1, founders...)
 	l.network.Heal()
 	time.Sleep(convergeTime)
 	return mount
@@ -99,7 +97,7 @@ func TestInitialMemberWithAStateBootstrapsNothing(t *testing.T) {
 					require.Empty(t, l.leaderNow(1))
 					require.Equal(t, written, l.of("a", 1).Seen())
 					require.Contains(t, l.node("a", 1).Status().Reason, remedy)
-					require.Error(t, l.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+					require.Error(t, l.unready("a"))
 					l.crash("a")
 					l.start("a")
 					time.Sleep(convergeTime)
@@ -211,7 +209,7 @@ func (l *ledgers) requireRefuses(id raft.NodeID, state []string) {
 		l.eventually("the replica has stopped", func() bool { return l.has(id, 1) && l.node(id, 1).Err() != nil })
 		require.ErrorIs(l.t, l.node(id, 1).Err(), raft.ErrOtherDisk)
 		require.ErrorContains(l.t, l.node(id, 1).Err(), remedy)
-		require.NotEqual(l.t, raft.GroupRemoved, l.host(id).Overview(raft.ReadyOptions{}).Groups[0].State, "tools delete such a replica")
+		require.NotEqual(l.t, raft.GroupRemoved, l.overview(id).Groups[0].State, "tools delete such a replica")
 		require.Equal(l.t, state, l.of(id, 1).Seen())
 		l.stop(id)
 		l.start(id)
@@ -390,54 +388,5 @@ func planCountsOnNoLostState(t *testing.T, configure func(*raft.HostConfig)) {
 		require.Empty(t, lost.Discards)
 		require.Contains(t, lost.Warning, "had lost its data")
 		require.Equal(t, raft.GroupRecovery{Group: 1, HasMajority: true}, planWith(own))
-	})
-}
-
-// The survivor has led, and has appended entries in vain. The others have committed a command at one of these indexes.
-func TestRecoveredGroupKeepsAStateThatItsLogOnlySeemsToCover(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		require.NoError(t, l.leading(1).TransferLeadership(l.context(), "a"))
-		l.propose(1, "all have this")
-		l.network.Isolate("a")
-		for range 10 {
-			l.node("a", 1).ProposeAsync([]byte("in vain"), func(raft.Result, error) {})
-		}
-		time.Sleep(heartbeat)
-		l.stop("a")
-		l.network.Heal()
-		l.propose(1, "a lacks this")
-		time.Sleep(electionTimeout)
-		newer := l.of("c", 1).Seen()
-		l.stop("b", "c")
-		l.machines["c"].disk = vfs.NewMemory()
-		require.NoError(t, l.recoverHost("a", l.describe("a")))
-		l.start("a", "c")
-		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		require.Equal(t, newer, l.of("c", 1).Seen())
-	})
-}
-
-// Once the replica is admitted, the group shows nothing of the one that was lost.
-func TestProofOfALostReplicaOutlastsItsAdmission(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, abc...)
-		l.setOnOpen(func(_ raft.NodeID, isNew bool, _ *raft.Config) error {
-			if isNew {
-				return errors.New("interrupted")
-			}
-			return nil
-		})
-		l.wipe("c")
-		l.eventually("a leader has missed it", func() bool { return l.has("c", 1) })
-		require.NoError(t, l.leading(1).RemoveMember(l.context(), "c"))
-		require.Error(t, l.leading(1).AddVoter(l.context(), fixture.Member("c")))
-		l.eventually("the replica has stopped", func() bool { return l.has("c", 1) && l.node("c", 1).Err() != nil })
-		l.setOnOpen(nil)
-		l.create("c", 1, "a", "b")
-		require.NoError(t, l.leading(1).EnsureMember(l.context(), fixture.Member("c")))
-		l.requireGoesOn(abc...)
 	})
 }

@@ -88,24 +88,6 @@ func TestOlderCopyTakesPartInNoGroup(t *testing.T) {
 	}
 }
 
-func TestOlderCopyIsFoundAndHeldWhileReplicasDoNotRun(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 5, options{}, func(_ *testing.T, f *fleet) {
-		f.rollBack()
-		f.options.open = func(id raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-			if id == "c" && group == 1 {
-				return nil, errors.New("its database is locked")
-			} else if id == "c" {
-				time.Sleep(5 * electionTimeout)
-			}
-			return r, nil
-		}
-		f.start("c")
-		f.awaitOutdated("c", 2)
-		f.requireNothingLost()
-	})
-}
-
 // A replica that has not run has recorded nothing itself, and after the crash no leader is left that would notice.
 func TestOlderCopyIsRememberedForReplicasThatDidNotRun(t *testing.T) {
 	t.Parallel()
@@ -123,29 +105,6 @@ func TestOlderCopyIsRememberedForReplicasThatDidNotRun(t *testing.T) {
 		f.options.open = nil
 		f.start("c")
 		f.requireNothingLost()
-	})
-}
-
-func TestOlderCopyIsRepairedInAllGroups(t *testing.T) {
-	t.Parallel()
-	repairs := func(c *raft.HostConfig) {
-		admitAll(c)
-		c.Repair = true
-	}
-	inBubble(t, 5, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.rollBack()
-		f.start("c")
-		require.Equal(t, []string{"first", "second"}, f.awaitEqual(1, "c", "d", "e"))
-		f.requireNothingLost()
-		f.awaitEqual(2, abc...)
-		time.Sleep(convergeTime)
-		require.Equal(t, "a:voter b:voter c:voter ", f.roles(2))
-		require.EqualValues(t, 1, f.node("c", 1).Status().Repairs, "the proof from group 2 is about the disk before")
-		f.crash("c")
-		f.start("c")
-		time.Sleep(convergeTime)
-		require.Zero(t, f.node("c", 1).Status().Repairs+f.node("c", 2).Status().Repairs)
-		require.NoError(t, f.host("c").Overview(raft.ReadyOptions{}).Readiness.Err())
 	})
 }
 
@@ -176,7 +135,10 @@ func TestRecoveryMakesAReplicaOfAnOlderCopyRunAgain(t *testing.T) {
 		s.propose(2, "only here")
 		s.stopOnOlderCopy()
 
-		_, err := raft.RecoverCluster(s.groupPath("c", 2), fixture.Member("c"))
+		found, err := raft.VerifyDataDir(s.groupPath("c", 2))
+		require.NoError(t, err)
+		require.True(t, found.OlderCopy)
+		_, err = raft.RecoverCluster(s.groupPath("c", 2), fixture.Member("c"))
 		require.NoError(t, err)
 		s.start("c")
 		require.Equal(t, []string{"only here"}, s.awaitEqual(2, "c"))
@@ -230,101 +192,11 @@ func firstIsDurable() options {
 	}}
 }
 
-// No leader of group 1 is left that would notice.
-func TestStateAheadOfItsLogShowsAnOlderCopy(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 5, firstIsDurable(), func(t *testing.T, f *fleet) {
-		f.rollBack()
-		f.crash("d", "e")
-		f.start("c", "b")
-		f.awaitOutdated("c", 2)
-		time.Sleep(convergeTime)
-		f.start("a")
-		require.Equal(t, []string{"first", "second"}, f.awaitEqual(2, "a", "b"))
-	})
-}
-
-func TestOfflineToolsNameAnOlderCopy(t *testing.T) {
-	t.Parallel()
-	inTempSite(t, options{}, func(t *testing.T, s *site) {
-		s.start(abc...)
-		s.found(2)
-		s.makeLeader(1, "a")
-		s.stopOnOlderCopy()
-
-		found, err := raft.VerifyDataDir(s.groupPath("c", 2))
-		require.NoError(t, err)
-		require.Contains(t, found.String(), "older copy")
-		found, err = raft.RecoverCluster(s.groupPath("c", 2), fixture.Member("c"))
-		require.NoError(t, err)
-		require.True(t, found.OlderCopy)
-		found, err = raft.InspectSurvivor(s.groupPath("c", 2))
-		require.NoError(t, err)
-		require.False(t, found.OlderCopy)
-	})
-}
-
-// The copy was made while the replica waited to be added, so its log does not show that it has peers.
-func TestStateAheadOfItsLogGivesUpAReplicaWithAnEmptyLog(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, nil, func(t *testing.T, l *ledgers) {
-		l.begin(1, "c")
-		l.create("c", 2)
-		l.stop("c")
-		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 1000}}, nil)
-		l.start("c")
-		l.awaitOutdated("c", 2)
-	})
-}
-
-func TestStateAheadOfAnEmptyLogIsRepaired(t *testing.T) {
-	t.Parallel()
-	withLedgers(t, 3, func(c *raft.HostConfig) { admitAll(c); c.Repair = true }, func(t *testing.T, l *ledgers) {
-		l.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			_, hasEntries := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: hasEntries && to == "c"}
-		})
-		for _, id := range abc {
-			l.create(id, 1, abc...)
-		}
-		l.eventually("c follows", func() bool { return l.node("c", 1).Status().Leader != "" })
-		l.stop("c")
-		l.propose(1, "1")
-		l.network.Intercept(nil)
-		l.of("c", 1).ApplyBatch([]raft.Command{{Index: 3}}, nil)
-		l.start("c")
-		l.awaitRepair("c", 1)
-	})
-}
-
-// Group 3 had one member when the copy was made, and has grown since.
-func TestStateAheadOfItsLogGivesUpAReplicaThatSeemsAlone(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, firstIsDurable(), func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.create("c", 3, "c")
-		f.propose(3, "first")
-		time.Sleep(electionTimeout)
-		older := f.machines["c"].disk.CrashClone(vfs.CrashLose, 0)
-		for _, id := range []raft.NodeID{"a", "b"} {
-			require.NoError(t, f.leading(3).AddVoter(f.context(), fixture.Member(id)))
-		}
-		f.propose(1, "second")
-		time.Sleep(electionTimeout)
-		f.crash(abc...)
-		f.machines["c"].disk = older
-		f.start("c")
-		f.awaitOutdated("c", 3)
-	})
-}
-
 // The copy was made while the durable replica waited to be added.
 func TestStateAheadOfAnEmptyLogShowsAnOlderCopy(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 5, firstIsDurable(), func(t *testing.T, f *fleet) {
-		for _, id := range abc {
-			f.create(id, 2, abc...)
-		}
+		f.createOnAll(2, abc...)
 		f.propose(2, "first")
 		f.awaitEqual(2, abc...)
 		f.makeLeader(2, "a")

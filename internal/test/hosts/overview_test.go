@@ -1,15 +1,12 @@
 package hosts_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
@@ -96,63 +93,5 @@ func TestOverviewListsTroubledGroupsFirst(t *testing.T) {
 		require.Regexp(t, "^node: group 6: it was stopped; applied: group 5: .*; leader: 2 groups, such as group 4: ", f.unready("a"))
 		require.NotContains(t, f.host("a").Overview(raft.ReadyOptions{WithoutLeader: true}).Readiness.Err().Error(), "group 4")
 		require.Contains(t, f.states("b"), "6:degraded", "its leader misses a")
-	})
-}
-
-func TestStatusNamesTheBusiestGroups(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(12)
-		for range 40 {
-			for _, group := range append(groups, 11, 11, 5) {
-				f.propose(group, "load")
-			}
-			time.Sleep(time.Second)
-		}
-		busiest := f.host("b").Status().Busiest
-		require.Len(t, busiest, 10)
-		require.Equal(t, []raft.GroupID{11, 5}, []raft.GroupID{busiest[0].Group, busiest[1].Group})
-		require.InDelta(t, 3, busiest[0].EntriesPerSecond, .3)
-		time.Sleep(80 * time.Second)
-		require.Empty(t, f.host("b").Status().Busiest)
-	})
-}
-
-func TestLogAndEventsOfAHostDoNotGrowWithItsGroups(t *testing.T) {
-	t.Parallel()
-	groups := testenv.Size(20, 40)
-	core, logs := observer.New(zap.DebugLevel)
-	o := options{configure: func(c *raft.HostConfig) {
-		if c.ID == "a" {
-			c.Logger = zap.New(core)
-		}
-	}}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.sleepOn("b", f.found(groups))
-		require.NoError(t, f.host("c").Drain(f.context(), true))
-		time.Sleep(convergeTime)
-		logs.TakeAll()
-		ctx, cancel := context.WithCancel(t.Context())
-		ofHost, ofNodes := f.host("a").Events(ctx), []<-chan raft.Event{}
-		for _, n := range f.host("a").Nodes() {
-			ofNodes = append(ofNodes, n.Events(ctx))
-		}
-		f.network.Isolate("b")
-		time.Sleep(convergeTime + 4*electionTimeout)
-		cancel()
-
-		elected := logs.FilterMessage("become leader")
-		require.Equal(t, 4, elected.FilterLevelExact(zap.InfoLevel).Len())
-		require.Equal(t, groups-4, elected.FilterLevelExact(zap.DebugLevel).Len())
-		require.Equal(t, 1, logs.FilterField(zap.String("action", "become leader")).FilterField(zap.Int("lines", groups-4)).Len())
-		require.Equal(t, 1, logs.FilterMessage("lose peer").Len())
-		require.Len(t, ofHost, logs.Len()-logs.FilterLevelExact(zap.DebugLevel).Len())
-		for _, events := range ofNodes {
-			var actions []string
-			for e := range events {
-				actions = append(actions, e.Action)
-			}
-			require.Contains(t, actions, "become leader")
-		}
 	})
 }

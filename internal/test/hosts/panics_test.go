@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -31,18 +32,6 @@ func TestPanicInAdmitStopsOnlyItsReplica(t *testing.T) {
 	})
 }
 
-func TestPanicInTheCallbackOfARefusedCommandStopsOnlyItsReplica(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(2)
-		f.makeLeader(1, "a")
-		for range 2 { // the second time it has stopped
-			f.node("b", 1).ProposeAsync(nil, func(raft.Result, error) { panic("a bug") })
-			f.requireStopsAlone(f.node("b", 1))
-		}
-	})
-}
-
 func TestPanicInTheCallbackOfAnAppliedCommandStopsOnlyItsReplica(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
@@ -60,5 +49,29 @@ func TestPanicInTheCallbackOfAnAppliedCommandStopsOnlyItsReplica(t *testing.T) {
 		for range cap(called) {
 			testenv.Await(t, called, "each callback")
 		}
+	})
+}
+
+// brokenDatabase is a durable state machine that panics when it is first read.
+type brokenDatabase struct{ fixture.Counter }
+
+func (*brokenDatabase) AppliedIndex() (raft.Index, error)             { panic("a damaged page") }
+func (*brokenDatabase) Sync() (raft.Index, error)                     { return 0, nil }
+func (*brokenDatabase) ApplyBatch([]raft.Command, []raft.ApplyResult) {}
+
+func TestPanicInAppliedIndexStopsOnlyItsReplica(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, options{}, func(t *testing.T, f *fleet) {
+		f.foundAlone(2)
+		f.stop("a")
+		f.options.open = func(_ raft.NodeID, group raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
+			if group == 1 {
+				return new(brokenDatabase), nil
+			}
+			return r, nil
+		}
+		f.start("a")
+		require.ErrorContains(t, f.node("a", 1).Err(), "a damaged page")
+		f.propose(2, "still")
 	})
 }

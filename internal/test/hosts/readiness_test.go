@@ -2,7 +2,6 @@ package hosts_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -88,23 +86,6 @@ func TestWipedHostIsNotReadyWhileItIsCutOffFromAPeer(t *testing.T) {
 	})
 }
 
-func TestWipedHostIsNotReadyWhileAGroupDoesNotAdmitIt(t *testing.T) {
-	t.Parallel()
-	o := options{configure: admitAll, open: func(_ raft.NodeID, group raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
-		if group > 1 {
-			c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
-		}
-		return r, nil
-	}}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(3))
-		f.wipe("c")
-		f.create("c", 3, abc...)
-		time.Sleep(2 * convergeTime)
-		require.ErrorContains(t, f.unready("c"), "member: 2 groups")
-	})
-}
-
 // Its admission comes so late that its peers do not announce the group any more, and takes a while to commit.
 func TestWipedHostIsNotReadyBeforeItVotes(t *testing.T) {
 	t.Parallel()
@@ -148,38 +129,6 @@ func TestReplicaThatHasGivenUpItsVoteIsNotJoining(t *testing.T) {
 	})
 }
 
-// The group is younger than the host, and the replica cannot keep working until a leader consents.
-func TestReplicaBetweenTwoDisksIsNotJoining(t *testing.T) {
-	t.Parallel()
-	noScrubs := func(c *raft.HostConfig) {
-		repairs(c)
-		c.ScrubInterval, c.LogCacheBytes = -1, 1
-		c.Admit = func(context.Context, raft.JoinRequest) error { return raft.ErrNotAccepted }
-	}
-	slowly := func(_ raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		r.before = func(command []byte) {
-			if string(command) == "slow" {
-				time.Sleep(electionTimeout)
-			}
-		}
-		return r, nil
-	}
-	inBubble(t, 4, options{configure: noScrubs, open: slowly}, func(t *testing.T, f *fleet) {
-		time.Sleep(convergeTime)
-		f.found(1)
-		n := f.create("c", 2, "c")
-		f.propose(2, "first")
-		f.awaitReady("c")
-		for _, command := range []string{"slow", "the victim", "later"} {
-			n.ProposeAsync([]byte(command), nil)
-			time.Sleep(heartbeat / 2)
-		}
-		f.flip("c", ".wal", "the victim") // before it is applied, so no snapshot can take its place
-		f.eventually("c leaves its disk", func() bool { return slices.Contains(f.node("c", 2).Status().Causes, raft.CauseRepairing) })
-		require.ErrorContains(t, f.unready("c"), "node: group 2")
-	})
-}
-
 func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -195,32 +144,6 @@ func TestHostThatLacksAMemberIsNotReady(t *testing.T) {
 	})
 }
 
-func TestHostStaysReadyWhenItDeletesARemovedReplica(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(2))
-		f.awaitReady("c")
-		require.NoError(t, f.leading(2).RemoveMember(f.context(), "c"))
-		f.eventually("c learns of it", func() bool { return f.states("c") == "2:removed 1:healthy " })
-		f.remove("c", 2)
-		require.NoError(t, f.unready("c"))
-	})
-}
-
-func TestReplicaThatMissedItsRemovalFindsOut(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(2))
-		f.stop("c")
-		require.NoError(t, f.leading(2).RemoveMember(f.context(), "c"))
-		time.Sleep(convergeTime)
-		f.start("c")
-		f.awaitReady("c")
-		f.remove("c", 2)
-		f.awaitReady("c")
-	})
-}
-
 func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -230,9 +153,7 @@ func TestHostStaysReadyWhileItGainsGroups(t *testing.T) {
 		f.slowDisks(10 * time.Millisecond)
 		ctx, added, leader := f.context(), make(chan error, 1), f.leading(9)
 		go func() { added <- leader.AddVoter(ctx, fixture.Member("c")) }()
-		for _, id := range abc {
-			f.create(id, 2, abc...)
-		}
+		f.createOnAll(2, abc...)
 		f.eventually("c has all groups", func() bool {
 			require.NoError(t, f.unready("c"))
 			return f.states("c") == "1:healthy 2:healthy 9:healthy "
@@ -258,20 +179,6 @@ func TestHostIsNotReadyBeforeItsStartOrAfterItsStop(t *testing.T) {
 	})
 }
 
-func TestFormerMemberIsNeitherAwaitedNorMissed(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-		require.NoError(t, f.leading(1).RemoveMember(f.context(), "b"))
-		f.remove("b", 1)
-		f.stop("c")
-		f.start("c")
-		f.awaitReady("c")
-		require.Equal(t, []raft.HostPeer{{ID: "c"}, {ID: "d"}}, f.host("a").Status().Peers)
-	})
-}
-
 func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{configure: admitNone}, func(t *testing.T, f *fleet) {
@@ -284,71 +191,6 @@ func TestReplicaThatTurnsOutToReplaceAnotherIsNotJoining(t *testing.T) {
 		f.network.Heal()
 		time.Sleep(4 * electionTimeout)
 		require.Equal(t, "1:leaderless ", f.states("c"))
-	})
-}
-
-func TestNewVoterThatAppliesNothingIsNotJoining(t *testing.T) {
-	t.Parallel()
-	var release chan struct{} // made in the bubble
-	o := options{open: func(id raft.NodeID, _ raft.GroupID, _ *raft.Config, r *recorder) (raft.StateMachine, error) {
-		if id == "d" {
-			r.before = func([]byte) { <-release }
-		}
-		return r, nil
-	}}
-	inBubble(t, 4, o, func(t *testing.T, f *fleet) {
-		release = make(chan struct{})
-		defer close(release)
-		f.found(1)
-		_, err := f.leading(1).ChangeMembers(f.context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: fixture.UpdateTo("d", raft.Voter).Member})
-		require.NoError(t, err)
-		time.Sleep(42 * electionTimeout) // a state machine counts as stalled after 40
-		require.Equal(t, "1:unready ", f.states("d"))
-	})
-}
-
-func TestUnfinishedFoundingHoldsUpNoRollingUpdate(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		f.create("c", 2, abc...)
-		f.stop("c")
-		f.start("c")
-		f.awaitReady("c")
-		require.Equal(t, "2:joining 1:healthy ", f.states("c"))
-	})
-}
-
-func TestRenamedHostIsNotReadyWithoutTheReplicasThatItRefuses(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: admitAll}, func(t *testing.T, f *fleet) {
-		groups := f.found(2)
-		f.options.configure = func(c *raft.HostConfig) { admitAll(c); c.Cluster = "renamed" }
-		f.stop("a")
-		f.start("a")
-		f.awaitReady("a")
-		f.sleepOn("a", groups[:1])
-		f.sleepOn("b", groups[1:])
-		f.wipe("c")
-		time.Sleep(2 * convergeTime)
-		require.ErrorContains(t, f.unready("c"), "the first of group 2")
-	})
-}
-
-func TestVoterThatHasMissedItsPromotionIsNotJoining(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		f.create("d", 9, "d")
-		f.sleepOn("a", f.found(1))
-		f.awaitReady("d")
-		f.slowDisks(10 * time.Millisecond)
-		ctx, added, leader := f.context(), make(chan error, 1), f.leading(1)
-		go func() { added <- leader.AddVoter(ctx, fixture.Member("d")) }()
-		f.awaitRoles(1, cVotes+"d:voter ")
-		f.network.Isolate("d")
-		require.NoError(t, <-added)
-		time.Sleep(convergeTime)
-		require.ErrorContains(t, f.unready("d"), "group 1")
 	})
 }
 
@@ -388,38 +230,6 @@ func TestLeaderIsNotReadyWhileANewVoterLacksTheLog(t *testing.T) {
 	})
 }
 
-func TestNewLeaderIsReadyWithoutAVoterThatHadCaughtUp(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(1)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-		f.sleepOn("d", groups)
-		f.crash("d")
-		time.Sleep(convergeTime)
-		f.propose(1, "wakes it")
-		require.NoError(t, f.unready(f.leader(1)))
-	})
-}
-
-func TestLearnerThatLosesItsLeaderBeforeTheLogIsNotJoining(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
-		f.create("d", 9, "d")
-		f.sleepOn("a", f.found(1))
-		f.awaitReady("d")
-		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			_, isAppend := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: isAppend && to == "d"}
-		})
-		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
-		time.Sleep(2 * electionTimeout)
-		require.NoError(t, f.unready("d"))
-		f.network.Isolate("d")
-		time.Sleep(convergeTime)
-		require.ErrorContains(t, f.unready("d"), "group 1", "ChangeMembers may have promoted it")
-	})
-}
-
 // The leader would stop when it reads the entry for a host that has lost its disk.
 func TestHostWithDamageIsNotReady(t *testing.T) {
 	t.Parallel()
@@ -438,46 +248,83 @@ func TestHostWithDamageIsNotReady(t *testing.T) {
 	})
 }
 
-func TestRepairedHostIsReadyBeforeTheNextScrub(t *testing.T) {
+func (f *fleet) areAllReady() bool {
+	return !slices.ContainsFunc(f.ids, func(id raft.NodeID) bool { return f.unready(id) != nil })
+}
+
+// foundApart founds a group on a, b and c, and group 9 on c, d and e. That one tells c nothing about a and b.
+func (f *fleet) foundApart(group raft.GroupID, leader raft.NodeID) {
+	for i := range 3 {
+		f.create(f.ids[i], group, abc...)
+		f.create(f.ids[i+2], 9, f.ids[2:]...)
+	}
+	time.Sleep(time.Minute) // founders wait several election timeouts, and some tests have long ones
+	f.makeLeader(group, leader)
+	f.makeLeader(9, "d")
+	time.Sleep(2 * electionTimeout)
+}
+
+// A host without its disk may take itself for complete. Then the host of a leader holds up the rolling update.
+func TestLateLeaderIsNotReadyUntilAWipedVoterIsBack(t *testing.T) {
 	t.Parallel()
-	rareScrubs := func(c *raft.HostConfig) { repairs(c); c.ScrubInterval = time.Minute }
-	inBubble(t, 3, options{configure: rareScrubs}, func(t *testing.T, f *fleet) {
-		groups := f.found(1)
-		f.propose(1, "the victim")
-		f.propose(1, "later")
-		f.sleepOn("a", groups)
-		f.flip("c", ".wal", "the victim")
-		time.Sleep(time.Minute + convergeTime)
-		require.NotZero(t, f.node("c", 1).Status().LastRepair)
-		require.NoError(t, f.unready("c"))
+	for _, group := range []raft.GroupID{0, 1}[:testenv.Size(1, 2)] { // group 0 has no pulses
+		inBubble(t, 5, options{configure: admitAll}, func(t *testing.T, f *fleet) {
+			f.foundApart(group, "c")
+			f.network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+				r, isVote := message.(*raft.VoteRequest)
+				return raft.Verdict{Drop: isVote && raft.GroupID(r.Group) == group}
+			})
+			f.network.Isolate("c")
+			f.wipe("c")
+			f.network.Heal()
+			time.Sleep(16 * electionTimeout) // its peers announce a group for 10 election timeouts
+			for _, id := range []raft.NodeID{"a", "b"} {
+				f.network.Delay(id, "c", heartbeat, heartbeat) // so the leader commits before c refuses it
+			}
+			f.network.Intercept(nil)
+			leader := f.leader(group)
+			f.awaitReady(leader)
+			require.True(t, f.has("c", group))
+			require.Equal(t, cVotes, f.roles(group))
+			f.eventually("all hosts are ready", f.areAllReady)
+			f.wipe(leader)
+			f.propose(group, "it has a majority")
+		})
+	}
+}
+
+func TestLeaderIsNotReadyWithAStoppedVoterButIsWithAStoppedLearner(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 4, options{}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(2))
+		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
+		f.awaitReady(f.ids...)
+		require.NoError(t, f.node("d", 1).Stop(f.context()))
+		time.Sleep(convergeTime)
+		require.NoError(t, f.unready("a"))
+		require.NoError(t, f.node("c", 1).Stop(f.context()))
+		time.Sleep(convergeTime)
+		require.ErrorContains(t, f.unready("a"), "group 1: voter c")
 	})
 }
 
-func TestWipedHostHearsOfASleeperWithAMuchLongerTimeout(t *testing.T) {
-	testenv.FullOnly(t, "needs minutes of heartbeats")
+// Only the replica knows the first address of c, from Create. It tries both in turn while it is awake.
+func TestBusyLeaderIsNotReadyWhileItTriesTwoAddresses(t *testing.T) {
 	t.Parallel()
-	o := options{configure: func(c *raft.HostConfig) {
-		admitAll(c)
-		if c.ID < "c" {
-			c.ElectionTimeout *= 20
-		}
-	}}
-	inBubble(t, 5, o, func(t *testing.T, f *fleet) {
-		f.foundApart(1, "a")
-		f.crash("c")
-		for _, id := range []raft.NodeID{"a", "b"} { // they forget the timeout of c
-			f.stop(id)
-			f.start(id)
-		}
-		time.Sleep(time.Minute)
-		time.Sleep(time.Until(time.Now().Truncate(3 * time.Second).Add(3*time.Second + heartbeat))) // just after a pulse
-		f.machines["c"].disk = vfs.NewMemory()
+	inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
+		f.sleepOn("a", f.found(1))
+		f.stop("c")
+		f.machines["c"].address = "elsewhere"
 		f.start("c")
-		f.eventually("c has group 1", func() bool {
-			require.Error(t, f.unready("c"))
-			return f.has("c", 1)
-		})
-		time.Sleep(time.Minute)
-		f.awaitReady(f.ids...)
+		time.Sleep(convergeTime)
+		f.stop("c")
+		for began := time.Now(); time.Since(began) < convergeTime; time.Sleep(heartbeat) {
+			f.propose(1, "keeps it awake")
+			if time.Since(began) > 2*electionTimeout {
+				require.ErrorContains(t, f.unready("a"), "it looks for c at several addresses")
+			}
+		}
+		f.start("c")
+		f.eventually("all hosts are ready", f.areAllReady)
 	})
 }

@@ -21,9 +21,7 @@ import (
 func (f *fleet) loseThreeOfFive() {
 	for i, members := range [][]raft.NodeID{abc, {"a", "c", "d"}, f.ids, f.ids} {
 		group := raft.GroupID(i + 1)
-		for _, id := range members {
-			f.create(id, group, members...)
-		}
+		f.createOnAll(group, members...)
 		f.leader(group)
 		time.Sleep(electionTimeout)
 		f.makeLeader(group, "c")
@@ -135,20 +133,6 @@ func TestRecoveryRefusesADescriptionThatIsOutOfDate(t *testing.T) {
 		files := f.machines["a"].disk.Files()
 		require.ErrorContains(t, f.recoverHost("a", survivors), "has changed since it was inspected")
 		require.Equal(t, files, f.machines["a"].disk.Files())
-	})
-}
-
-func TestRecoveryChoosesBetweenNoTwoClusters(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 2, options{}, func(t *testing.T, f *fleet) {
-		f.create("a", 1, "a")
-		f.create("b", 1, "b")
-		time.Sleep(5 * electionTimeout)
-		f.stop("a", "b")
-		plan, err := raft.PlanRecovery(f.describe("a", "b")...)
-		require.NoError(t, err)
-		require.Contains(t, plan.Groups[0].Warning, "different clusters")
-		require.Equal(t, raft.GroupRecovery{Group: 1, Warning: plan.Groups[0].Warning}, plan.Groups[0])
 	})
 }
 

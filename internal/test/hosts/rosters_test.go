@@ -9,12 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/engine"
-	"github.com/raft/raft/internal/recovery"
 )
 
 func (f *fleet) groupOn(id raft.NodeID, group raft.GroupID) raft.GroupStatus {
-	groups := f.host(id).Overview(raft.ReadyOptions{}).Groups
+	groups := f.overview(id).Groups
 	return groups[slices.IndexFunc(groups, func(g raft.GroupStatus) bool { return g.Group == group })]
 }
 
@@ -45,22 +43,6 @@ func TestHostsThatKnowEachOtherReportTwoClustersUnderOneNumber(t *testing.T) {
 		require.True(t, f.groupOn("a", 1).Asleep)
 
 		f.remove("b", 1)
-		f.awaitOtherClusters("a", 1)
-	})
-}
-
-func TestRecoveredReplicaReportsItsOldGroupWithoutPeers(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.found(1)
-		f.stop(abc...)
-		_, err := recovery.RecoverDir(f.machines["a"].disk, "host/groups/1", raft.Member{ID: "a"}, engine.RandomOdd)
-		require.NoError(t, err)
-		f.start(abc...)
-		f.awaitOtherClusters("a", 1, "b", "c")
-		f.awaitOtherClusters("b", 1, "a")
-		f.stop("b", "c")
-		time.Sleep(30 * electionTimeout)
 		f.awaitOtherClusters("a", 1)
 	})
 }
@@ -125,8 +107,8 @@ func TestFailureOfOneReplicaHoldsUpAnUpdate(t *testing.T) {
 		_, err := f.makeLeader(1, "a").Propose(f.context(), []byte("poison"))
 		require.NoError(t, err)
 		time.Sleep(40 * electionTimeout)
-		require.Error(t, f.host("c").Overview(raft.ReadyOptions{}).Readiness.Err())
-		require.Error(t, f.host("a").Overview(raft.ReadyOptions{}).Readiness.Err())
+		require.Error(t, f.unready("c"))
+		require.Error(t, f.unready("a"))
 	})
 }
 

@@ -1,14 +1,12 @@
 package hosts_test
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -49,21 +47,6 @@ func (f *fleet) requireReturn() {
 	require.Equal(f.t, cVotes, f.roles(2))
 	require.Equal(f.t, []string{"first", "the victim", "later"}, f.awaitEqual(2, abc...))
 	f.awaitAsleep([]raft.GroupID{1, 2}, abc...)
-}
-
-func TestHostThatIsWipedWhileItReturnsHeals(t *testing.T) {
-	t.Parallel()
-	for _, isWiped := range testenv.Size([]bool{true}, []bool{false, true}) {
-		for _, stage := range []string{cIsVacant, cLearns} {
-			t.Run(fmt.Sprint(stage, isWiped), func(t *testing.T) {
-				inBubble(t, 3, options{configure: repairs}, func(_ *testing.T, f *fleet) {
-					f.beginReturn(isWiped, stage)
-					f.wipe("c")
-					f.requireReturn()
-				})
-			})
-		}
-	}
 }
 
 // Only the leader's question reaches the host.
@@ -131,49 +114,5 @@ func TestVacancyOpensNoReplicaOverATombstone(t *testing.T) {
 		require.ErrorContains(t, f.unready("c"), "group 2")
 		f.create("c", 2, abc...)
 		f.requireReturn()
-	})
-}
-
-func TestEnsureMemberGivesAVacancyToTheOldDisk(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		f.slowDisk("b", 10*time.Millisecond)
-		f.stop("c")
-		c := f.machines["c"]
-		old := c.disk
-		c.disk = vfs.NewMemory() // its volume is not mounted
-		f.start("c")
-		f.awaitRoles(1, cIsVacant)
-		f.crash("c")
-		c.disk = old
-		f.start("c")
-		time.Sleep(convergeTime)
-		require.Error(t, f.unready("c"))
-		require.NoError(t, f.leading(1).EnsureMember(f.context(), fixture.Member("c")))
-		f.awaitReady("c")
-		require.Equal(t, cVotes, f.roles(1))
-	})
-}
-
-func TestFounderThatNoLeaderHasHeardHealsWithoutPeers(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: repairs}, func(t *testing.T, f *fleet) {
-		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			switch message.(type) {
-			case *raft.ForwardRequest, *raft.ForwardResponse:
-				return raft.Verdict{}
-			}
-			return raft.Verdict{Drop: from == "c" || to == "c"}
-		})
-		for _, id := range abc {
-			f.create(id, 1, abc...)
-		}
-		f.propose(1, "first")
-		f.wipe("c")
-		f.create("c", 1)
-		f.network.Intercept(nil)
-		f.awaitReady("c")
-		require.Equal(t, []string{"first"}, f.awaitEqual(1, abc...))
 	})
 }

@@ -24,23 +24,6 @@ var comparing = options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config
 	return forgetful{r}, nil
 }}
 
-func TestSleepersRepeatAnIncompleteComparison(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, comparing, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		_, _ = f.recorder("c", 1).Apply([]byte("diverges"))
-		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			m, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && m.Kind == raft.ForwardChecksum && (from == "c" || to == "c")}
-		})
-		time.Sleep(compareInterval + 2*time.Second)
-		f.network.Intercept(nil)
-		time.Sleep(compareInterval)
-		require.Equal(t, []raft.NodeID{"c"}, f.node("a", 1).Status().Comparison.Differing)
-		require.Equal(t, "1:degraded 1:unready ", f.states("a")+f.states("c"))
-	})
-}
-
 func TestSleepersCompareAMemberThatHasRestarted(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]func(*fleet){

@@ -1,11 +1,9 @@
 package hosts_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -181,32 +179,6 @@ func TestIsolatedSleeperServesNoStaleRead(t *testing.T) {
 	})
 }
 
-func TestLeadersSleepOnWithoutAHostAndCallItWhenItReturns(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(8)
-		f.sleepOn("a", groups)
-		terms := f.terms(groups)
-		_, others := f.countRequests(func() {
-			f.stop("c")
-			time.Sleep(10 * electionTimeout)
-		})
-		require.Zero(t, others)
-		f.propose(1, "missed")
-		f.awaitAsleep(groups, "a", "b")
-		f.requireQuiet(10 * electionTimeout)
-
-		f.start("c")
-		time.Sleep(electionTimeout - 1) // before any of its replicas asks
-		for _, group := range groups {
-			require.Equal(t, raft.NodeID("a"), f.node("c", group).Leader().Leader)
-		}
-		require.Equal(t, []string{"first", "missed"}, f.recorder("c", 1).Seen())
-		f.awaitAsleep(groups, abc...)
-		require.Equal(t, terms, f.terms(groups))
-	})
-}
-
 func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
@@ -216,20 +188,6 @@ func TestSleeperStepsDownWithoutAMajority(t *testing.T) {
 		time.Sleep(2 * electionTimeout)
 		require.False(t, f.node("a", 1).Leader().IsSelf)
 		require.True(t, f.node("a", 2).Leader().IsSelf)
-	})
-}
-
-func TestStoppedFollowerIsCalledRarely(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.found(2)
-		f.sleepOn("a", groups)
-		require.NoError(t, f.node("c", 1).Stop(f.context()))
-		time.Sleep(6 * electionTimeout)
-		_, others := f.countRequests(func() { time.Sleep(10 * electionTimeout) })
-		require.InDelta(t, 10, others, 1)
-		f.create("c", 1)
-		f.awaitAsleep(groups, abc...)
 	})
 }
 
@@ -248,49 +206,6 @@ func TestSleeperRemovesOnlyADeadLearner(t *testing.T) {
 	})
 }
 
-// summed counts how often it was asked for its checksum.
-type summed struct {
-	*recorder
-	sums *atomic.Int64
-}
-
-func (s summed) Checksum() (uint64, error) {
-	s.sums.Add(1)
-	return uint64(len(s.Seen())), nil
-}
-
-func TestSleepersCompareTheirStatesOnceAfterTheLastCommand(t *testing.T) {
-	t.Parallel()
-	var sums atomic.Int64
-	o := options{open: func(_ raft.NodeID, _ raft.GroupID, c *raft.Config, r *recorder) (raft.StateMachine, error) {
-		c.CompareInterval = 10 * time.Second
-		return summed{r, &sums}, nil
-	}}
-	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
-		f.found(1)
-		time.Sleep(time.Minute)
-		require.EqualValues(t, 3, sums.Load())
-		f.propose(1, "second")
-		time.Sleep(time.Minute)
-		require.EqualValues(t, 6, sums.Load())
-	})
-}
-
-func TestSleeperCompactsItsLogWhenOthersNeedTheRoom(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 3, options{configure: func(c *raft.HostConfig) { c.LogBytes = 1 << 20 }}, func(t *testing.T, f *fleet) {
-		groups := f.found(4)
-		f.write(1, 30, make([]byte, 10<<10))
-		f.awaitAsleep(groups, abc...)
-		require.Zero(t, f.node("a", 1).Status().SnapshotIndex)
-		for _, group := range groups[1:] {
-			f.write(group, 8, make([]byte, 10<<10))
-		}
-		time.Sleep(10 * electionTimeout)
-		require.NotZero(t, f.node("a", 1).Status().SnapshotIndex)
-	})
-}
-
 // manyGroups is more than a host lets elect or call at a time.
 const manyGroups = 300
 
@@ -298,44 +213,15 @@ const manyGroups = 300
 func (f *fleet) foundIdle(n int) (groups []raft.GroupID) {
 	for group := range raft.GroupID(n) {
 		groups = append(groups, group+1)
-		for _, id := range abc {
-			f.create(id, group+1, abc...)
-		}
+		f.createOnAll(group+1, abc...)
 	}
 	f.awaitAsleep(groups, abc...)
 	return groups
 }
 
-func TestHostBoundsItsElections(t *testing.T) {
-	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
-	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		groups := f.foundIdle(manyGroups)
-		f.sleepOn("b", groups)
-		var mu sync.Mutex
-		var began []time.Time
-		f.network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			mu.Lock()
-			defer mu.Unlock()
-			if _, isVote := message.(*raft.VoteRequest); isVote && from == "a" && to == "b" {
-				began = append(began, time.Now())
-			}
-			return raft.Verdict{Drop: true}
-		})
-		time.Sleep(3 * electionTimeout)
-		f.network.Intercept(nil)
-		f.awaitAsleep(groups, abc...)
-		mu.Lock()
-		defer mu.Unlock()
-		require.Greater(t, len(began), 256)
-		for i, at := range began[256:] {
-			require.GreaterOrEqual(t, at.Sub(began[i]), electionTimeout)
-		}
-	})
-}
-
 // Only a can campaign, and its new leaders cannot fall asleep.
 func TestIdleGroupKeepsItsPlaceAmongTheElectionsUntilItSleepsOrWorks(t *testing.T) {
+	testenv.FullOnly(t, "needs more groups than a host lets elect or call at a time")
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
 		groups := f.foundIdle(manyGroups)
@@ -398,32 +284,6 @@ func TestWipedHostGetsItsReplicasBackAFewAtATimeAndFoundsNoneAgain(t *testing.T)
 	})
 }
 
-func TestGroupSleepsAgainAfterARestoreAndChangesOfMembers(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 4, options{configure: withLeases}, func(t *testing.T, f *fleet) {
-		groups := f.found(2)
-		f.sleepOn("a", groups)
-		var b bytes.Buffer
-		_, err := f.node("a", 1).Backup(f.context(), &b)
-		require.NoError(t, err)
-		time.Sleep(convergeTime)
-		_, err = f.node("a", 1).Restore(f.context(), &b)
-		require.NoError(t, err)
-		f.awaitAsleep(groups, abc...)
-		f.stop("c")
-		time.Sleep(convergeTime)
-		require.NoError(t, f.leading(1).AddLearner(f.context(), fixture.Member("d")))
-		time.Sleep(convergeTime)
-		f.awaitAsleep(groups[:1], "a", "b", "d")
-		require.NoError(t, f.leading(1).RemoveMember(f.context(), "c"))
-		time.Sleep(convergeTime)
-		require.NoError(t, f.leading(1).AddVoter(f.context(), fixture.Member("d")))
-		time.Sleep(convergeTime)
-		require.NoError(t, f.leading(1).RemoveMember(f.context(), "a"))
-		f.awaitAsleep(groups[:1], "b", "d")
-	})
-}
-
 // The leader adds d while its own request is lost, so the group sleeps before d looks again. Its metadata follow that.
 func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 	t.Parallel()
@@ -440,19 +300,22 @@ func TestSleeperNoticesThatItHasJoined(t *testing.T) {
 	})
 }
 
-// The restart ends the link long before silence would, and the leader has done nothing since it noticed the loss of c.
-func TestSleepingLeaderOutlastsAQuickRestartOfItsLastFollower(t *testing.T) {
+func TestWaitingReadersLetTheirGroupSleep(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
-		f.sleepOn("a", f.found(1))
-		term := f.node("a", 1).Status().Term
-		f.crash("c")
-		time.Sleep(30 * electionTimeout)
-		f.network.Isolate("b") // so it cannot say that it stops
-		f.crash("b")
-		f.start("b")
-		f.network.Heal()
-		time.Sleep(convergeTime)
-		require.Equal(t, term, f.leading(1).Status().Term)
+		groups := f.found(1)
+		var readers []*fixture.Reader
+		for _, id := range abc {
+			require.NoError(t, f.node(id, 1).RetainLog(t.Context(), 1))
+			readers = append(readers, fixture.StartReader(t, f.node(id, 1), 1))
+		}
+		f.awaitAsleep(groups, abc...)
+		f.requireQuiet(testenv.Size(20*electionTimeout, time.Hour))
+		f.propose(1, "second")
+		synctest.Sleep(2 * heartbeat)
+		for _, r := range readers {
+			require.Equal(t, []string{"first", "second"}, r.Seen())
+		}
+		f.awaitAsleep(groups, abc...)
 	})
 }

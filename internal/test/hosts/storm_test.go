@@ -26,9 +26,7 @@ func TestAllGroupsSettleAfterAnElectionStorm(t *testing.T) {
 		for range *idleGroups {
 			group := raft.GroupID(len(all) + 1)
 			all = append(all, group)
-			for _, id := range abc {
-				f.create(id, group, abc...)
-			}
+			f.createOnAll(group, abc...)
 		}
 		for _, group := range all {
 			f.leader(group)

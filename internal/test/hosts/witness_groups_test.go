@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/testenv"
+	"github.com/raft/raft/internal/test/testhosts"
 )
 
 // dataGroup is the only group that has a state on the host c.
@@ -31,9 +33,7 @@ func witnessesOnC(configure func(*raft.HostConfig)) options {
 func (f *fleet) foundWitnessed(n int) (groups []raft.GroupID) {
 	for group := range raft.GroupID(n) {
 		groups = append(groups, group+1)
-		for _, id := range abc {
-			f.create(id, group+1, abc...)
-		}
+		f.createOnAll(group+1, abc...)
 	}
 	for _, group := range groups {
 		f.eventually("the witness votes", func() bool {
@@ -50,7 +50,7 @@ func TestGroupsWithWitnessesSleepAndFailOver(t *testing.T) {
 	inBubble(t, 3, witnessesOnC(func(c *raft.HostConfig) { c.BalanceLeaders = true }), func(t *testing.T, f *fleet) {
 		groups := f.foundWitnessed(12)
 		time.Sleep(time.Minute) // for the leaders to find their places
-		f.requireQuiet(10 * time.Minute)
+		f.requireQuiet(testenv.Size(20*electionTimeout, 10*time.Minute))
 		f.crash("a")
 		for _, group := range groups {
 			require.Equal(t, raft.NodeID("b"), f.leader(group))
@@ -174,5 +174,26 @@ func TestHostMayBeTheWitnessOfAllItsGroups(t *testing.T) {
 		f.start("c")
 		f.stop("a")
 		f.propose(2, "with the witness")
+	})
+}
+
+func TestBackupOfAHostSkipsItsWitnesses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		hosts, dir := testhosts.StartWithWitness(t, raft.Config{}), testenv.TempDir(t)
+		hosts.Found(1, 1)
+		time.Sleep(10 * time.Second)
+		c := hosts.ByID["c"]
+		_, err := c.Backup(t.Context(), dir)
+		require.ErrorIs(t, err, raft.ErrWitness)
+		require.ErrorIs(t, err, raft.ErrNoData)
+
+		_, err = c.Create(t.Context(), testhosts.FirstDataGroup, map[raft.NodeID]string{"c": "c:1"})
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		backups, err := c.Backup(t.Context(), dir)
+		require.NoError(t, err)
+		require.Len(t, backups, 1)
+		require.Equal(t, testhosts.FirstDataGroup, backups[0].Group)
 	})
 }

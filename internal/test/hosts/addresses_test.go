@@ -1,7 +1,6 @@
 package hosts_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -74,27 +73,58 @@ func TestEnsureMemberPassesOverAnotherClusterAtTheOldAddress(t *testing.T) {
 	})
 }
 
-// A rebalance is interrupted while it brings a replica back to a host that has had one.
-func TestAbandonedAdditionAfterADeletionLeavesTheHostReady(t *testing.T) {
+// Group 2 keeps the old address of its former founder, and asks it from time to time whether it is in another cluster.
+func TestRefusalsInOneGroupKeepTheAddressOfAnotherGroupsLeader(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 3, options{}, func(t *testing.T, f *fleet) {
+	o := options{connect: overPipes(testenv.NewPipeNetwork()), configure: func(c *raft.HostConfig) { c.ForwardProposals = true }}
+	inBubble(t, 3, o, func(t *testing.T, f *fleet) {
 		f.found(2)
-		leader := f.makeLeader(2, "a")
-		require.NoError(t, leader.RemoveMember(f.context(), "c"))
+		require.NoError(t, f.makeLeader(2, "b").RemoveMember(f.context(), "c"))
 		f.remove("c", 2)
-		time.Sleep(20 * electionTimeout)
-		f.network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-			_, isAnswer := message.(*raft.VoteResponse)
-			return raft.Verdict{Drop: isAnswer && to == "a"}
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*electionTimeout)
-		defer cancel()
-		require.Error(t, leader.AddVoter(ctx, fixture.Member("c")))
-		f.network.Intercept(nil)
-		time.Sleep(4 * electionTimeout)
+		f.makeLeader(1, "a")
 		f.stop("c")
+		f.machines["c"].address = "elsewhere"
 		f.start("c")
-		require.Equal(t, raft.GroupJoining, f.groupOn("c", 2).State)
-		f.eventually("c is ready", func() bool { return f.unready("c") == nil })
+		time.Sleep(convergeTime)
+		f.makeLeader(1, "c")
+		for range 4 {
+			time.Sleep(convergeTime)
+			_, err := f.node("a", 1).Propose(f.context(), []byte("forwarded"))
+			require.NoError(t, err)
+		}
 	})
+}
+
+// startCopies starts copies of hosts under another name, at their own addresses.
+func (f *fleet) startCopies(ids ...raft.NodeID) *fleet {
+	addresses, o := map[raft.NodeID]string{}, f.options
+	o.configure = func(c *raft.HostConfig) {
+		c.Cluster, c.Peers, c.HeartbeatInterval = "copy", addresses, electionTimeout/10
+	}
+	copies := newFleet(f.t, len(f.ids), o)
+	for _, id := range ids {
+		addresses[id] = "copy of " + string(id)
+		copies.machines[id].address, copies.machines[id].disk = addresses[id], f.machines[id].disk.CrashClone(vfs.CrashLose, 0)
+	}
+	copies.start(ids...)
+	return copies
+}
+
+// The originals answer pulses at the addresses in the logs of the copies.
+func TestCopiesFindEachOtherBesideTheirOriginals(t *testing.T) {
+	t.Parallel()
+	for count := range testenv.Size(1, 4) {
+		inBubble(t, 3, options{connect: overPipes(testenv.NewPipeNetwork())}, func(t *testing.T, f *fleet) {
+			groups := f.found(1 + count)
+			f.awaitAsleep(groups, abc...)
+			copies := f.startCopies(abc...)
+			time.Sleep(2 * convergeTime)
+			for _, id := range abc {
+				for _, n := range copies.host(id).Nodes() {
+					copies.eventually("a copy reads", func() bool { _, err := n.ReadIndex(f.context()); return err == nil })
+				}
+			}
+			f.awaitAsleep(groups, abc...)
+		})
+	}
 }
