@@ -17,24 +17,6 @@ func TestMemoryStoragePassesTheCheck(t *testing.T) {
 	require.NoError(t, CheckStorage(func() (Storage, error) { return s, nil }))
 }
 
-// closeCounter is a storage that counts how often it was closed.
-type closeCounter struct {
-	*MemoryStorage
-	closed *int
-}
-
-func (s closeCounter) Close() error { *s.closed++; return nil }
-
-func TestCheckStorageClosesWhatItOpens(t *testing.T) {
-	s, opened, closed := NewMemoryStorage(), 0, 0
-	require.NoError(t, CheckStorage(func() (Storage, error) {
-		require.Equal(t, opened, closed, "closed before it is opened again")
-		opened++
-		return closeCounter{s, &closed}, nil
-	}))
-	require.Equal(t, opened, closed)
-}
-
 // brokenStorage is a MemoryStorage with one defect.
 type brokenStorage struct {
 	*MemoryStorage

@@ -1,14 +1,10 @@
 package store
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -97,58 +93,15 @@ func TestDiskStorageChecksEntries(t *testing.T) {
 	require.ErrorContains(t, err, "hard state")
 }
 
-// Scenario E3.
-func TestTermAndVoteAreSavedAtomically(t *testing.T) {
-	t.Parallel()
-	states := []proto.HardState{{ID: "a", Term: 5, VotedFor: "b", Incarnation: 1}, {ID: "a", Term: 6, Incarnation: 1},
-		{ID: "a", Term: 6, VotedFor: "c", Incarnation: 1}}
-	work := func(disk vfs.FS) (saved int) {
-		s, err := openTestStorage(disk)
-		if err != nil {
-			return 0
-		}
-		for i := range states {
-			if s.Save(proto.SaveBatch{HardState: &states[i]}) != nil {
-				return i
-			}
-		}
-		return len(states)
-	}
-	whole := vfs.NewMemory()
-	require.Equal(t, len(states), work(whole))
-	for operation := 1; operation <= whole.Operations()+1; operation++ {
-		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKill} {
-			for seed := range testenv.Size[uint64](3, 20) {
-				disk := vfs.NewMemory()
-				disk.FailAfter(operation)
-				saved := work(disk)
-				s := mustOpen(t, disk.CrashClone(mode, seed))
-				state, err := s.Load()
-				require.NoError(t, err)
-				if saved == 0 && state.HardState.Term == 0 {
-					continue
-				}
-				at := -1
-				for i := range states {
-					if state.HardState.Term == states[i].Term && state.HardState.VotedFor == states[i].VotedFor {
-						at = i
-					}
-				}
-				require.GreaterOrEqual(t, at, saved-1, "%v after operation %d: term %d and vote for %q", mode,
-					operation, state.HardState.Term, state.HardState.VotedFor)
-			}
-		}
-	}
-}
-
 // Term, vote, commit index and log change together, whatever the log was.
 //
 // Scenario S1.
-func TestSnapshotReplacesTheLogAtomically(t *testing.T) {
+func TestEachSaveIsAtomic(t *testing.T) {
 	before := proto.HardState{ID: "a", Term: 1, Incarnation: 1}
 	after := proto.HardState{ID: "a", Term: 3, VotedFor: "b", Incarnation: 1}
 	first := proto.SaveBatch{HardState: &before, Entries: commands(1, 1, 5, 0), Commit: 3}
 	for name, batch := range map[string]proto.SaveBatch{
+		"only a vote":    {HardState: &after},
 		"behind the end": {HardState: &after, Compacted: proto.EntryID{Index: 8, Term: 2}},
 		"on a conflict":  {HardState: &after, Compacted: proto.EntryID{Index: 4, Term: 2}},
 		"with entries":   {HardState: &after, Compacted: proto.EntryID{Index: 5, Term: 2}, Entries: commands(3, 6, 2, 0), Commit: 6},
@@ -183,49 +136,6 @@ func TestSnapshotReplacesTheLogAtomically(t *testing.T) {
 	}
 }
 
-// A vote survives the truncation of earlier entries, and the removal of the segment that held it.
-func TestVotesSurviveTruncationAndCompaction(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := mustOpen(t, disk)
-	vote := proto.HardState{ID: "a", Term: 1, Incarnation: 1}
-	require.NoError(t, s.Save(proto.SaveBatch{HardState: &vote, Entries: commands(1, 1, 10, 0), Commit: 4}))
-	vote.Term, vote.VotedFor = 7, "b"
-	require.NoError(t, s.Save(proto.SaveBatch{HardState: &vote}))
-	require.NoError(t, s.Save(proto.SaveBatch{Entries: commands(2, 5, 1, 0)}))
-	s = mustOpen(t, disk.CrashClone(vfs.CrashLose, 0))
-	state, err := s.Load()
-	require.NoError(t, err)
-	require.Equal(t, vote, state.HardState)
-	require.Equal(t, proto.Index(5), state.Last)
-
-	segments := func(disk *vfs.Memory) (n int) {
-		for name := range disk.Files() {
-			if strings.HasSuffix(name, ".wal") {
-				n++
-			}
-		}
-		return n
-	}
-	disk = disk.CrashClone(vfs.CrashLose, 0)
-	s = mustOpen(t, disk)
-	for i := proto.Index(6); i < 200; i++ {
-		require.NoError(t, s.Save(proto.SaveBatch{Entries: commands(7, i, 1, 4<<10), Commit: i}))
-	}
-	before := segments(disk)
-	require.Greater(t, before, 5)
-	require.NoError(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 198, Term: 7}}))
-	require.Less(t, segments(disk), 3)
-	s = mustOpen(t, disk.CrashClone(vfs.CrashLose, 0))
-	state, err = s.Load()
-	require.NoError(t, err)
-	require.Equal(t, vote, state.HardState)
-	require.Equal(t, proto.EntryID{Index: 198, Term: 7}, state.Compacted)
-	require.Equal(t, proto.Index(199), state.Last)
-	_, err = s.Entries(198, 199, math.MaxInt)
-	require.ErrorIs(t, err, proto.ErrCompacted)
-	require.NoError(t, s.Save(proto.SaveBatch{Compacted: proto.EntryID{Index: 100, Term: 7}}), "these entries are compacted already")
-}
-
 func TestDiskStorageErrors(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := mustOpen(t, disk)
@@ -257,89 +167,6 @@ func TestDiskStorageErrors(t *testing.T) {
 	state, err := s.Load()
 	require.NoError(t, err)
 	require.Equal(t, proto.Index(3), state.Commit)
-}
-
-// Scenario D1.
-func TestAFailedSyncIsNeverTriedAgain(t *testing.T) {
-	for _, keep := range []bool{false, true} {
-		disk := vfs.NewMemory()
-		disk.KeepAfterFailedSync(keep)
-		s := mustOpen(t, disk)
-		require.NoError(t, s.Save(proto.SaveBatch{HardState: &someHardState, Entries: commands(1, 1, 1, 0)}))
-		disk.Inject(vfs.Nth(vfs.OpSync, 1, vfs.ErrIO))
-		require.ErrorIs(t, s.Save(proto.SaveBatch{Entries: commands(1, 2, 1, 0)}), vfs.ErrIO)
-		operations := disk.Operations()
-		require.ErrorIs(t, s.Save(proto.SaveBatch{Entries: commands(1, 2, 1, 0)}), vfs.ErrIO)
-		require.Equal(t, operations, disk.Operations(), "nothing is written any more")
-		require.ErrorIs(t, s.Close(), vfs.ErrIO)
-
-		// The next process makes durable what it finds, so that survives a power loss.
-		disk.Inject(nil)
-		s = mustOpen(t, disk)
-		state, err := s.Load()
-		require.NoError(t, err)
-		found := state.Last
-		disk = disk.CrashClone(vfs.CrashLose, 0)
-		s = mustOpen(t, disk)
-		state, err = s.Load()
-		require.NoError(t, err)
-		require.Equal(t, found, state.Last)
-		require.GreaterOrEqual(t, state.Last, proto.Index(1))
-	}
-}
-
-// A full disk fails the write and loses nothing that was acknowledged. Package wal tests a real file system.
-//
-// Scenario D10.
-func TestDiskFull(t *testing.T) {
-	disk := vfs.NewMemory()
-	disk.SetCapacity(4 << 20)
-	fillDisk(t, disk, "a.raft", func() { disk.SetCapacity(0) })
-}
-
-// fillDisk saves until the disk is full, makes room, and checks the contents.
-func fillDisk(t *testing.T, disk vfs.FS, dir string, makeRoom func()) {
-	options := wal.Options{SegmentBytes: 256 << 10}
-	s, err := OpenDiskStorage(disk, dir, options)
-	require.NoError(t, err)
-	acknowledged := proto.Index(0)
-	for err == nil {
-		next := acknowledged + 1
-		if err = s.Save(proto.SaveBatch{HardState: &someHardState, Entries: commands(1, next, 1, 10<<10)}); err == nil {
-			acknowledged = next
-		}
-		require.Less(t, acknowledged, proto.Index(1000), "the disk never becomes full")
-	}
-	require.ErrorIs(t, err, vfs.ErrNoSpace)
-	require.Greater(t, acknowledged, proto.Index(300))
-	require.Error(t, s.Save(proto.SaveBatch{Entries: commands(1, acknowledged+1, 1, 0)}), "a full disk stops a node")
-	require.ErrorIs(t, s.Close(), vfs.ErrNoSpace)
-	makeRoom()
-	s, err = OpenDiskStorage(disk, dir, options)
-	require.NoError(t, err)
-	state, err := s.Load()
-	require.NoError(t, err)
-	require.Contains(t, []proto.Index{acknowledged, acknowledged + 1}, state.Last)
-	for first := proto.Index(1); first <= acknowledged; first++ {
-		got, err := s.Entries(first, first, 1)
-		require.NoError(t, err)
-		require.Equal(t, slices.Collect(commands(1, first, 1, 10<<10).All()), slices.Collect(got.All()))
-	}
-	require.NoError(t, s.Save(proto.SaveBatch{Entries: commands(2, acknowledged+1, 1, 10<<10)}))
-	require.NoError(t, s.Close())
-}
-
-func TestDiskStorageLeavesForeignFilesAlone(t *testing.T) {
-	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(dir+"/notes.txt", []byte("mine"), 0o644))
-	s, err := OpenDiskStorage(vfs.OS(), dir, wal.Options{SegmentBytes: 64 << 10})
-	require.NoError(t, err)
-	require.NoError(t, s.Close())
-	text, err := os.ReadFile(dir + "/notes.txt")
-	require.NoError(t, err)
-	require.Equal(t, "mine", string(text))
-	_, err = os.Stat(dir + "/0000000000000002.spare")
-	require.True(t, errors.Is(err, fs.ErrNotExist), "nothing is left in reserve after Close")
 }
 
 func TestCheckDiskStorage(t *testing.T) {

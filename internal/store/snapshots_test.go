@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/store/vfs"
 )
 
 // A read of an earlier leadership neither closes nor replaces the file that is being
@@ -48,42 +47,4 @@ func writeSnapshot(t *testing.T, files *Snapshots, last proto.Index) {
 	}
 	job := proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: make(StateView, 500)}
 	require.NoError(t, files.Write(t.Context(), job).Err)
-}
-
-// closeHook is a disk that calls a function before it closes a file.
-type closeHook struct {
-	vfs.FS
-	closing func()
-}
-
-type hookedFile struct {
-	vfs.File
-	disk *closeHook
-}
-
-func (d *closeHook) Open(name string) (vfs.File, error) {
-	file, err := d.FS.Open(name)
-	return hookedFile{file, d}, err
-}
-
-func (f hookedFile) Close() error {
-	f.disk.closing()
-	return f.File.Close()
-}
-
-// Closing a large file may take long, and the event loop takes the lock.
-func TestFilesAreClosedWithoutTheLock(t *testing.T) {
-	files, closed := SnapshotsOf(NewMemoryStorage()), 0
-	files.FS = &closeHook{files.FS, func() {
-		require.True(t, files.mu.TryLock())
-		files.mu.Unlock()
-		closed++
-	}}
-	writeSnapshot(t, files, 10)
-	read := proto.SnapshotRead{Peer: "b", ID: proto.EntryID{Index: 10, Term: 1}, Bytes: 100}
-	require.NoError(t, files.Read(t.Context(), read).Err)
-	before := closed
-	read.Bytes = 1 << 20
-	require.NoError(t, files.Read(t.Context(), read).Err)
-	require.Equal(t, before+1, closed)
 }

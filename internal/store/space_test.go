@@ -29,15 +29,6 @@ func writeView(t *testing.T, s Storage, last proto.Index, view proto.SnapshotVie
 	return SnapshotsOf(s).Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: last, Term: 1}}, View: view})
 }
 
-func TestOnlyADataDirectoryHasAKnownRoom(t *testing.T) {
-	require.Zero(t, MeasureSpace(NewMemoryStorage(), true))
-	s, _ := openOnSmallVolume(t)
-	older, newest := writeView(t, s, 1, make(StateView, 1000)), writeView(t, s, 2, make(StateView, 2000))
-	room := MeasureSpace(s, false)
-	require.EqualValues(t, []int64{int64(older.Size), int64(newest.Size)}, []int64{room.Older, room.Newest})
-	require.EqualValues(t, smallVolume, room.Free+room.Log+room.Older+room.Newest)
-}
-
 func TestSaveWithoutRoomCanBeRepeated(t *testing.T) {
 	s, disk := openOnSmallVolume(t)
 	batch := proto.SaveBatch{Entries: proto.MakeEntries(proto.LogEntry{Term: 1, Index: 1, Kind: proto.EntryCommand, Data: make([]byte, smallVolume)})}

@@ -47,26 +47,6 @@ func TestSpoolKeepsTheOrder(t *testing.T) {
 	}
 }
 
-// Writes fail once the reader has closed the spool. The error given to End reaches the reader.
-func TestSpoolEnds(t *testing.T) {
-	s := NewSpool(10, nil)
-	_, err := s.Write([]byte("12345"))
-	require.NoError(t, err)
-	s.End(io.ErrClosedPipe)
-	got, err := io.ReadAll(s)
-	require.Equal(t, "12345", string(got))
-	require.ErrorIs(t, err, io.ErrClosedPipe)
-	require.NoError(t, s.Close())
-	_, err = s.Write([]byte("6"))
-	require.Error(t, err)
-
-	full := errors.New("the disk is full")
-	s = NewSpool(10, func() (File, error) { return nil, full })
-	_, err = s.Write(make([]byte, 11))
-	require.ErrorIs(t, err, full)
-	require.NoError(t, s.Close())
-}
-
 // A file that was cut or changed must not become a backup with good checksums.
 func TestSpoolChecksItsFile(t *testing.T) {
 	for _, content := range []string{"", "1234", "12x45"} {

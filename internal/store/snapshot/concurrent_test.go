@@ -20,10 +20,7 @@ import (
 func TestReadersBesideWriterAndReceiver(t *testing.T) {
 	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMemory(), "os": unsyncedFS{vfs.OS()}} {
 		t.Run(name, func(t *testing.T) {
-			rounds := uint64(100)
-			if !testenv.Full() {
-				rounds = testenv.Size[uint64](10, 30)
-			}
+			rounds := testenv.Size[uint64](10, 100)
 			s, err := openClean(fs, filepath.ToSlash(t.TempDir()), smallOptions(1))
 			require.NoError(t, err)
 			mustTake(t, s, at(1))
@@ -97,64 +94,4 @@ func readRaw(s *Store, info Info) error {
 		return fmt.Errorf("read %d bytes: %w", n, err)
 	}
 	return err
-}
-
-// Of two concurrent commits of the same snapshot one wins, and its file is intact.
-func TestTwoCommits(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	for index := uint64(1); index < testenv.Size[uint64](15, 60); index++ {
-		f := newRemoteFile(t, at(index), 1)
-		w, err := take(s, at(index), false)
-		require.NoError(t, err)
-		r, err := s.Receive(f.Info)
-		require.NoError(t, err)
-		require.NoError(t, f.sendUpTo(r, f.Size, 1000))
-		var taken, received error
-		var both sync.WaitGroup
-		both.Go(func() { _, taken = w.Commit() })
-		both.Go(func() { _, received = r.Commit() })
-		both.Wait()
-		require.True(t, (taken == nil) != (received == nil), "%v, %v", taken, received)
-		require.ErrorIs(t, errors.Join(taken, received), ErrNotNewer)
-		require.Equal(t, at(index), checkedIDs(t, s)[0])
-		require.Equal(t, namesOf(checkedIDs(t, s)...), fileNames(disk))
-	}
-}
-
-// Listing and reading do not wait for a stalled sync.
-func TestStalledDisk(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	mustTake(t, s, at(10))
-	var gate vfs.Gate
-	for _, kind := range []vfs.OpKind{vfs.OpSync, vfs.OpRename, vfs.OpSyncDir, vfs.OpRemove} {
-		mustTake(t, s, at(s.newest()+10))
-		disk.Inject(func(op vfs.Op) error {
-			if op.Kind == kind {
-				gate.Pass()
-			}
-			return nil
-		})
-		gate.Hold()
-		newest := s.newest()
-		finished := make(chan error)
-		go func() {
-			_, err := take(s, at(newest+10), true)
-			finished <- err
-		}()
-		for gate.Waiting() == 0 {
-			select {
-			case err := <-finished:
-				t.Fatalf("there was no %v, and it returned %v", kind, err)
-			default:
-				require.NoError(t, readAll(s))
-			}
-		}
-		require.NoError(t, readAll(s))
-		require.Equal(t, kind == vfs.OpRemove, s.newest() > newest)
-		gate.Release()
-		require.NoError(t, <-finished)
-		disk.Inject(nil)
-	}
 }

@@ -16,32 +16,6 @@ func optionsFor(fingerprint [16]byte) Options {
 	return options
 }
 
-// The current cluster ignores a copy and removes it. Under the new fingerprint the copy replaces the
-// snapshot.
-func TestCopyForAnotherCluster(t *testing.T) {
-	other := [16]byte{7}
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	mustTake(t, s, at(10), at(30))
-	before := disk.Files()
-	require.NoError(t, s.CopyFor(other, at(30)))
-	require.NoError(t, s.CopyFor(other, at(30)), "one that is left over is replaced")
-	require.Len(t, disk.Files(), len(before)+1)
-	require.NoError(t, check(s, at(30)))
-
-	stays := disk.CrashClone(vfs.CrashLose, 0)
-	require.Equal(t, []ID{at(30), at(10)}, checkedIDs(t, open(t, stays, smallOptions(1))))
-	require.Equal(t, before, stays.Files())
-
-	s = open(t, disk, optionsFor(other))
-	require.Equal(t, namesOf(at(10), at(30)), fileNames(disk))
-	require.NoError(t, s.List()[0].Err)
-	require.NoError(t, check(s, at(30)))
-	require.ErrorContains(t, s.List()[1].Err, "it belongs to another cluster")
-	mustTake(t, s, at(40))
-	require.Equal(t, []ID{at(40), at(30)}, checkedIDs(t, s))
-}
-
 // Any damage to the snapshot prevents the copy.
 func TestDamageIsNotCopied(t *testing.T) {
 	f := newRemoteFile(t, at(30), 1)

@@ -98,11 +98,8 @@ type crasher struct {
 }
 
 func newCrasher(t testing.TB) *crasher {
-	c := &crasher{t: t, options: smallOptions(1), disk: vfs.NewMemory(), scatterSeeds: 6, files: map[string]remoteFile{}, arrived: map[string]int64{}}
+	c := &crasher{t: t, options: smallOptions(1), disk: vfs.NewMemory(), scatterSeeds: testenv.Size(1, 6), files: map[string]remoteFile{}, arrived: map[string]int64{}}
 	c.stride = testenv.Size(5, 1)
-	if !testenv.Full() {
-		c.scatterSeeds = 1
-	}
 	return c
 }
 

@@ -56,10 +56,7 @@ func checkDamaged(t testing.TB, f remoteFile, file []byte) (corrupt *vfs.Corrupt
 func TestEveryBit(t *testing.T) {
 	t.Parallel()
 	f := newRemoteFile(t, at(3), 1)
-	stride := 1
-	if !testenv.Full() {
-		stride = testenv.Size(71, 23)
-	}
+	stride := testenv.Size(71, 1)
 	for bit := 0; bit < 8*len(f.bytes); bit += stride {
 		file := slices.Clone(f.bytes)
 		file[bit/8] ^= 1 << (bit % 8)
@@ -80,10 +77,7 @@ func TestEveryBit(t *testing.T) {
 func TestEveryLength(t *testing.T) {
 	t.Parallel()
 	f := newRemoteFile(t, at(3), 1)
-	stride := 1
-	if !testenv.Full() {
-		stride = 17
-	}
+	stride := testenv.Size(17, 1)
 	for length := 0; length < len(f.bytes); length += stride {
 		_, foundAtOpen := checkDamaged(t, f, f.bytes[:length])
 		require.True(t, foundAtOpen)
@@ -259,32 +253,6 @@ func TestAnnouncedSizes(t *testing.T) {
 	}
 }
 
-// The store remembers damage, whichever call finds it.
-func TestCorruptionWhileOpen(t *testing.T) {
-	f := newRemoteFile(t, at(3), 1)
-	for _, offset := range []int64{20, headerBytes + 5, f.Size / 2, f.Size - 5} {
-		for how, find := range map[string]func(*Store) error{
-			"verify": func(s *Store) error { return s.Verify(t.Context(), f.ID) },
-			"read":   func(s *Store) error { return check(s, f.ID) },
-			"raw": func(s *Store) error {
-				raw, err := s.Raw(f.ID)
-				if err != nil {
-					return err
-				}
-				return errors.Join(s.Verify(t.Context(), f.ID), raw.Close())
-			},
-		} {
-			disk := diskWith(t, f.ID, f.bytes)
-			s := open(t, disk, smallOptions(1))
-			require.Equal(t, []ID{f.ID}, checkedIDs(t, s))
-			require.NoError(t, disk.Corrupt(dir+"/"+fileName(f.ID), offset, 1))
-			require.NoError(t, s.List()[0].Err)
-			require.ErrorAs(t, find(s), new(*vfs.CorruptError), how)
-			require.ErrorAs(t, s.List()[0].Err, new(*vfs.CorruptError), how)
-		}
-	}
-}
-
 // A damaged snapshot does not count. It is removed once an intact one is committed, even an older one.
 func TestFallBack(t *testing.T) {
 	disk := vfs.NewMemory()
@@ -303,4 +271,21 @@ func TestFallBack(t *testing.T) {
 	require.NoError(t, newRemoteFile(t, at(20), 1).receive(s, 100))
 	require.Equal(t, []ID{at(20), at(10)}, checkedIDs(t, s))
 	require.Equal(t, namesOf(at(10), at(20)), fileNames(disk))
+}
+
+// The headers have valid checksums and impossible numbers.
+func TestImpossibleHeaders(t *testing.T) {
+	good := header{id: ID{1, 0}, chunk: maxChunkBytes, metadata: maxMetadataBytes}
+	got, err := decodeHeader(good.encode())
+	require.NoError(t, err)
+	require.Equal(t, good, got)
+	for _, change := range []func(*header){
+		func(h *header) { h.id.Index = 0 }, func(h *header) { h.chunk = 0 },
+		func(h *header) { h.chunk++ }, func(h *header) { h.metadata++ },
+	} {
+		h := good
+		change(&h)
+		_, err := decodeHeader(h.encode())
+		require.ErrorContains(t, err, "impossible values")
+	}
 }

@@ -43,10 +43,7 @@ func mustBeReported(failed []vfs.Op) bool {
 func TestFaultAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	steps := workload(t)
-	cases, stride := 0, 1
-	if !testenv.Full() {
-		stride = testenv.Size(41, 7)
-	}
+	cases, stride := 0, testenv.Size(41, 1)
 	for _, length := range []int{1, 4} {
 		for _, fault := range []error{vfs.ErrIO, vfs.ErrNoSpace} {
 			for first := 1; ; first += stride {

@@ -55,10 +55,7 @@ func (g generated) checksum() uint32 {
 // Taking, verifying, reading, sending or receiving a snapshot of any size needs memory for a few chunks
 // only.
 func TestMemoryIsBounded(t *testing.T) {
-	size := int64(64 << 20)
-	if !testenv.Full() {
-		size = testenv.Size[int64](4<<20, 8<<20)
-	}
+	size := testenv.Size[int64](4<<20, 64<<20)
 	const bound = 4 * 256 << 10
 	want := generated{size: size}.checksum()
 	fs := unsyncedFS{vfs.OS()}

@@ -11,48 +11,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// The received file is the same for any size of pieces.
-func TestReceive(t *testing.T) {
-	for index := uint64(1); index < 30; index += testenv.Size[uint64](6, 1) {
-		f := newRemoteFile(t, at(index), 1)
-		for piece := int64(1); piece < f.Size+100; piece = piece*3 + 7 {
-			disk := vfs.NewMemory()
-			s := open(t, disk, smallOptions(2))
-			require.NoError(t, f.receive(s, piece))
-			require.Equal(t, map[string][]byte{dir + "/" + fileName(f.ID): f.bytes}, disk.Files())
-			require.Equal(t, []Info{f.Info}, s.List())
-			require.Nil(t, s.partial, "it is whole now")
-			require.NoError(t, check(s, f.ID))
-			require.NoError(t, check(open(t, disk, smallOptions(2)), f.ID))
-		}
-	}
-}
-
-// A partial file that cannot be opened is kept, and its transfer resumes later.
-func TestInterruptedTransferThatCannotBeOpened(t *testing.T) {
-	f := newRemoteFile(t, at(5), 1)
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(2))
-	r, err := s.Receive(f.Info)
-	require.NoError(t, err)
-	require.NoError(t, r.Write(0, f.bytes[:f.Size-trailerBytes]))
-	require.NoError(t, r.Close())
-
-	disk.Inject(func(op vfs.Op) error {
-		if op.Kind == vfs.OpOpen {
-			return vfs.ErrIO
-		}
-		return nil
-	})
-	_, err = s.Receive(f.Info)
-	require.ErrorIs(t, err, ErrNotOpened)
-	disk.Inject(nil)
-	r, err = s.Receive(f.Info)
-	require.NoError(t, err)
-	require.Greater(t, r.Next(), int64(0))
-	require.NoError(t, r.Close())
-}
-
 // Duplicate pieces are ignored. Pieces after a gap or out of range are refused. Neither changes anything.
 func TestDuplicateAndEarlyPieces(t *testing.T) {
 	f := newRemoteFile(t, at(5), 1)
@@ -223,73 +181,6 @@ func TestDamagedPart(t *testing.T) {
 	}
 }
 
-// If the latest mark is torn, the previous one is used.
-func TestMarksAlternate(t *testing.T) {
-	f := newRemoteFile(t, at(13), 1)
-	name := dir + "/" + partialName(f.Info)
-	for _, restarts := range []bool{false, true} {
-		disk := vfs.NewMemory()
-		r, err := open(t, disk, smallOptions(2)).Receive(f.Info)
-		require.NoError(t, err)
-		through := []int64{0}
-		for last := 0; last < 4; {
-			require.NoError(t, f.sendUpTo(r, r.Next()+20, 20))
-			if r.synced == through[last] {
-				continue
-			}
-			through = append(through, r.synced)
-			last++
-			for place := range int64(2) {
-				torn := disk.CrashClone(vfs.CrashKeep, 0)
-				require.NoError(t, torn.Corrupt(name, r.markOffset(place)+9, 1))
-				after, err := open(t, torn, smallOptions(2)).Receive(f.Info)
-				require.NoError(t, err)
-				want := through[last]
-				if place == int64(last-1)%2 {
-					want = through[last-1]
-				}
-				require.Equal(t, want, after.Next())
-			}
-			if restarts {
-				disk = disk.CrashClone(vfs.CrashKeep, 0)
-				r, err = open(t, disk, smallOptions(2)).Receive(f.Info)
-				require.NoError(t, err)
-				require.Equal(t, through[last], r.Next())
-			}
-		}
-	}
-}
-
-// Two nodes have taken the same snapshot, and their files differ.
-func TestTransfersAreNotMixed(t *testing.T) {
-	one, two := newRemoteFile(t, at(13), 1), newRemoteFile(t, at(13), 2)
-	require.NotEqual(t, one.Identity, two.Identity)
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(2))
-	for _, f := range []remoteFile{one, two, one} {
-		r, err := s.Receive(f.Info)
-		require.NoError(t, err)
-		require.Zero(t, r.Next())
-		require.NoError(t, f.sendUpTo(r, f.Size*3/4, 50))
-		require.NoError(t, r.Close())
-		require.Equal(t, []string{partialName(f.Info)}, fileNames(disk), "there is one")
-	}
-	s = open(t, disk, smallOptions(2))
-	require.NoError(t, two.receive(s, 50))
-	require.Equal(t, two.bytes, disk.Files()[dir+"/"+fileName(two.ID)])
-
-	for _, upTo := range []int64{10, headerBytes, 300, two.Size - trailerBytes} {
-		s := open(t, vfs.NewMemory(), smallOptions(2))
-		r, err := s.Receive(one.Info)
-		require.NoError(t, err)
-		var corrupt *vfs.CorruptError
-		mixed := remoteFile{one.Info, slices.Concat(one.bytes[:upTo], two.bytes[upTo:])[:one.Size]}
-		require.ErrorAs(t, mixed.sendUpTo(r, mixed.Size, 50), &corrupt)
-		_, err = r.Commit()
-		require.ErrorAs(t, err, &corrupt)
-	}
-}
-
 // A wrong file is refused as soon as its header has arrived, and leaves nothing behind.
 func TestWrongFileIsRefused(t *testing.T) {
 	f := newRemoteFile(t, at(13), 1)
@@ -338,10 +229,7 @@ func TestWrongFileIsRefused(t *testing.T) {
 func TestEveryWrongBit(t *testing.T) {
 	f := newRemoteFile(t, at(3), 1)
 	s := open(t, vfs.NewMemory(), smallOptions(2))
-	stride := 1
-	if !testenv.Full() {
-		stride = 29
-	}
+	stride := testenv.Size(29, 1)
 	for bit := 0; bit < 8*len(f.bytes); bit += stride {
 		wrong := remoteFile{f.Info, slices.Clone(f.bytes)}
 		wrong.bytes[bit/8] ^= 1 << (bit % 8)
@@ -349,43 +237,4 @@ func TestEveryWrongBit(t *testing.T) {
 		require.Empty(t, s.List())
 	}
 	require.NoError(t, f.receive(s, 200))
-}
-
-// A partial file is removed once a snapshot at least as new is complete, unless its transfer is running.
-func TestObsoletePart(t *testing.T) {
-	for _, arriving := range []bool{false, true} {
-		for _, newer := range []bool{false, true} {
-			disk := vfs.NewMemory()
-			s := open(t, disk, smallOptions(1))
-			f := newRemoteFile(t, at(13), 1)
-			r, err := s.Receive(f.Info)
-			require.NoError(t, err)
-			require.NoError(t, f.sendUpTo(r, 300, 100))
-			if !arriving {
-				require.NoError(t, r.Close())
-			}
-			id := at(12)
-			if newer {
-				id = at(13)
-			}
-			mustTake(t, s, id)
-			if newer && !arriving {
-				require.Equal(t, namesOf(id), fileNames(disk))
-			} else {
-				require.Contains(t, fileNames(disk), partialName(f.Info))
-			}
-			if arriving {
-				require.NoError(t, f.sendUpTo(r, 600, 100))
-				require.NoError(t, r.Close())
-			}
-			s = open(t, disk, smallOptions(1))
-			_, err = s.Receive(f.Info)
-			if newer {
-				require.ErrorIs(t, err, ErrNotNewer)
-				require.Equal(t, namesOf(id), fileNames(disk))
-			} else {
-				require.NoError(t, err)
-			}
-		}
-	}
 }

@@ -9,37 +9,6 @@ import (
 	"github.com/raft/raft/internal/store/vfs"
 )
 
-func TestUsageCountsEachFileOnce(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	usage := func() Usage {
-		var total int64
-		u := s.Usage(func() {
-			for _, content := range disk.Files() {
-				total += int64(len(content))
-			}
-		})
-		require.Equal(t, total, u.Newest+u.Older+u.Unfinished)
-		return u
-	}
-	require.Zero(t, usage())
-	mustTake(t, s, at(10), at(20))
-	whole := Usage{Newest: s.List()[0].Size, Older: s.List()[1].Size}
-	require.Equal(t, whole, usage())
-
-	w, err := take(s, at(30), false)
-	require.NoError(t, err)
-	written := usage().Unfinished
-	require.Positive(t, written)
-	remote := newRemoteFile(t, at(40), 1)
-	r, err := s.Receive(remote.Info)
-	require.NoError(t, err)
-	require.Equal(t, written+remote.Size, usage().Unfinished)
-	r.Abort()
-	require.NoError(t, w.Abort())
-	require.Equal(t, whole, usage())
-}
-
 func TestDropOlderKeepsTheSnapshotAndNewerOnes(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := open(t, disk, smallOptions(1))

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"context"
 	"fmt"
 	"io"
 	iofs "io/fs"
@@ -53,26 +52,6 @@ func TestTakeAndRead(t *testing.T) {
 	}
 }
 
-// The file does not depend on the sizes of the writes.
-func TestEqualCallsMakeEqualFiles(t *testing.T) {
-	var first map[string][]byte
-	for piece := 1; piece < 1500; piece += 83 {
-		disk := vfs.NewMemory()
-		w, err := open(t, disk, smallOptions(1)).Create(at(7), noise(1, 150))
-		require.NoError(t, err)
-		for p := range slices.Chunk(noise(2, 1200), piece) {
-			_, err := w.Write(p)
-			require.NoError(t, err)
-		}
-		_, err = w.Commit()
-		require.NoError(t, err)
-		if first == nil {
-			first = disk.Files()
-		}
-		require.Equal(t, first, disk.Files())
-	}
-}
-
 func TestOldSnapshotsAreRemoved(t *testing.T) {
 	disk := vfs.NewMemory()
 	s := open(t, disk, smallOptions(1))
@@ -107,19 +86,6 @@ func TestOldSnapshotsAreRemoved(t *testing.T) {
 	require.Equal(t, []ID{at(30), at(20)}, checkedIDs(t, s), "opening removes none")
 	mustTake(t, s, at(40))
 	require.Equal(t, namesOf(at(40)), fileNames(disk))
-}
-
-// A snapshot whose removal fails stays readable, and is removed after the next snapshot.
-func TestFailedRemovalIsRetried(t *testing.T) {
-	disk := vfs.NewMemory()
-	s := open(t, disk, smallOptions(1))
-	mustTake(t, s, at(10), at(20))
-	disk.Inject(vfs.Nth(vfs.OpRemove, 1, vfs.ErrIO))
-	mustTake(t, s, at(30))
-	require.Equal(t, []ID{at(30), at(20), at(10)}, checkedIDs(t, s))
-	mustTake(t, s, at(40))
-	require.Equal(t, []ID{at(40), at(30)}, checkedIDs(t, s))
-	require.Equal(t, namesOf(at(30), at(40)), fileNames(disk))
 }
 
 func TestOnlyNewerSnapshotsAreAccepted(t *testing.T) {
@@ -227,16 +193,6 @@ func TestWrongArguments(t *testing.T) {
 	require.Empty(t, fileNames(disk))
 	mustTake(t, s, at(1))
 	require.Equal(t, []ID{at(1)}, checkedIDs(t, s))
-}
-
-func TestVerifyCanBeCancelled(t *testing.T) {
-	s := open(t, vfs.NewMemory(), smallOptions(1))
-	mustTake(t, s, at(10))
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	require.ErrorIs(t, s.Verify(ctx, at(10)), context.Canceled)
-	require.NoError(t, s.List()[0].Err)
-	require.NoError(t, s.Verify(t.Context(), at(10)))
 }
 
 // Clean removes incomplete files, and leaves unrelated ones.

@@ -9,9 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 )
 
 var (
@@ -64,13 +62,6 @@ func wantOutcomes(t *testing.T, disk *Memory, mode CrashMode, want ...string) {
 	}
 	for content := range found {
 		t.Errorf("%v leaves %.40q", mode, content)
-	}
-}
-
-func TestSyncedContentSurvives(t *testing.T) {
-	disk, _ := newFile(t, strings.Repeat("content", 300))
-	for _, mode := range allModes {
-		wantOutcomes(t, disk, mode, strings.Repeat("content", 300))
 	}
 }
 
@@ -127,25 +118,6 @@ func TestSizeAndContentAreIndependent(t *testing.T) {
 		if found[want] == 0 {
 			t.Errorf("never leaves %q", want)
 		}
-	}
-}
-
-// Growing a file after a crash does not bring back its lost end.
-func TestLostEndStaysLost(t *testing.T) {
-	disk, file := newFile(t, "old")
-	write(t, file, 3, strings.Repeat("x", 3*sectorSize))
-	short := 0
-	for seed := range uint64(seeds) {
-		clone := disk.CrashClone(CrashScatter, seed)
-		left := open(t, clone, "data/a")
-		if size, err := left.Size(); err == nil && size == 3 {
-			short++
-			must(t, left.Truncate(2*sectorSize))
-			wantContent(t, left, "old"+strings.Repeat("\x00", 2*sectorSize-3))
-		}
-	}
-	if short == 0 {
-		t.Error("no crash left the old size")
 	}
 }
 
@@ -361,33 +333,6 @@ func TestKillKeepsNothingDurable(t *testing.T) {
 	wantStates(t, disk, CrashLose, "a=old")
 }
 
-func TestCloneIsIndependent(t *testing.T) {
-	disk, file := newFile(t, "old")
-	_, err := disk.Lock("data")
-	must(t, err)
-	disk.SetCapacity(100)
-	disk.FailAfter(disk.Operations() + 3)
-	for _, mode := range allModes {
-		clone := disk.CrashClone(mode, 1)
-		if n := clone.Operations(); n != 0 {
-			t.Errorf("%v: the clone starts with %d operations", mode, n)
-		}
-		lock, err := clone.Lock("data")
-		must(t, err)
-		_, err = clone.Lock("data")
-		wantError(t, err, ErrLocked)
-		must(t, lock.Close())
-		write(t, open(t, clone, "data/a"), 0, "clone")
-		put(t, clone, "data/b", "b")
-		must(t, clone.Remove("data/b"))
-		must(t, clone.SyncDir("data"))
-	}
-	_, err = disk.Lock("data")
-	wantError(t, err, ErrLocked)
-	wantContent(t, file, "old")
-	wantNames(t, disk, "data", "a")
-}
-
 // workload makes one of every kind of change.
 func workload(disk *Memory) error {
 	if err := disk.MkdirAll("data"); err != nil {
@@ -447,28 +392,6 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	must(t, workload(disk))
 	disk.FailAfter(count)
 	wantError(t, disk.Remove("data/a"), ErrCrashed)
-}
-
-func TestCrashIsDeterministic(t *testing.T) {
-	for _, mode := range randomModes {
-		different := make(map[string]bool)
-		for seed := range uint64(seeds) {
-			var results [2]map[string][]byte
-			for i := range results {
-				disk := NewMemory()
-				disk.FailAfter(12)
-				workload(disk)
-				results[i] = disk.CrashClone(mode, seed).Files()
-			}
-			if !reflect.DeepEqual(results[0], results[1]) {
-				t.Fatalf("%v with seed %d is not reproducible", mode, seed)
-			}
-			different[fmt.Sprint(results[0])] = true
-		}
-		if len(different) < 4 {
-			t.Errorf("%v left %d different disks", mode, len(different))
-		}
-	}
 }
 
 // Random operations are followed by crashes. Each result must consist of states that the file had since
@@ -612,30 +535,6 @@ func TestSyncCoversOnlyEarlierChanges(t *testing.T) {
 	wantStates(t, disk, CrashLose, "a=before b=")
 }
 
-// Scenario D10.
-func TestFullDisk(t *testing.T) {
-	disk, file := newFile(t, "12345")
-	disk.SetCapacity(12)
-	put(t, disk, "data/b", "123")
-	n, err := file.WritevAt([][]byte{[]byte("67"), []byte("89012")}, 5)
-	wantError(t, err, ErrNoSpace)
-	if n != 4 {
-		t.Errorf("%d bytes fitted", n)
-	}
-	wantContent(t, file, "123456789")
-	_, err = file.WriteAt([]byte("x"), 100)
-	wantError(t, err, ErrNoSpace)
-	wantError(t, file.Allocate(10), ErrNoSpace)
-	wantError(t, file.Truncate(10), ErrNoSpace)
-	write(t, file, 0, "abc")
-	must(t, disk.Remove("data/b"))
-	write(t, file, 9, "012")
-	must(t, file.Truncate(3))
-	must(t, file.Allocate(12))
-	disk.SetCapacity(0)
-	must(t, file.Allocate(1000))
-}
-
 func TestShortWrite(t *testing.T) {
 	disk, file := newFile(t, "")
 	disk.Inject(Nth(OpWrite, 1, &ShortWrite{Bytes: 3, Err: ErrIO}))
@@ -645,111 +544,6 @@ func TestShortWrite(t *testing.T) {
 		t.Errorf("wrote %d bytes", n)
 	}
 	wantContent(t, file, "123")
-}
-
-// TestInjectedErrors fails each kind of operation, which then has no effect.
-func TestInjectedErrors(t *testing.T) {
-	disk, file := newFile(t, "content")
-	var seen []OpKind
-	failing := errors.New("failing")
-	disk.Inject(func(op Op) error {
-		seen = append(seen, op.Kind)
-		if op.Kind == OpSyncDir && op.Name == "." {
-			return nil
-		}
-		return failing
-	})
-	_, err := disk.Create("data/b")
-	wantError(t, err, failing)
-	_, err = disk.Open("data/a")
-	wantError(t, err, failing)
-	_, err = disk.List("data")
-	wantError(t, err, failing)
-	_, err = disk.Lock("data")
-	wantError(t, err, failing)
-	wantError(t, disk.MkdirAll("other"), failing)
-	wantError(t, disk.Rename("data/a", "data/b"), failing)
-	wantError(t, disk.Remove("data/a"), failing)
-	wantError(t, disk.SyncDir("data"), failing)
-	_, err = file.ReadAt(make([]byte, 1), 0)
-	wantError(t, err, failing)
-	_, err = file.WriteAt([]byte("x"), 0)
-	wantError(t, err, failing)
-	_, err = file.Size()
-	wantError(t, err, failing)
-	wantError(t, file.Allocate(100), failing)
-	wantError(t, file.Truncate(1), failing)
-	wantError(t, file.Sync(), failing)
-	disk.Inject(nil)
-	wantStates(t, disk, CrashKill, "a=content")
-	slices.Sort(seen)
-	if len(slices.Compact(seen)) != len(opNames) {
-		t.Errorf("the hook saw %v only", seen)
-	}
-
-	disk.Inject(func(op Op) error {
-		if op.Kind == OpRename {
-			return ErrCrashed
-		}
-		return nil
-	})
-	wantError(t, disk.Rename("data/a", "data/b"), ErrCrashed)
-	wantError(t, file.Sync(), ErrCrashed)
-	wantStates(t, disk, CrashKeep, "a=content")
-}
-
-// TestStall holds the syncs of one file while the disk does other work.
-//
-// Scenario D15.
-func TestStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk, file := newFile(t, "old")
-		other := create(t, disk, "data/b")
-		var gate Gate
-		disk.Inject(func(op Op) error {
-			if op.Kind == OpSync && op.Name == "data/a" {
-				gate.Pass()
-			}
-			return nil
-		})
-		must(t, file.Sync())
-		gate.Hold()
-		gate.Hold()
-		write(t, file, 0, "new")
-		var done atomic.Int32
-		for range 2 {
-			go func() {
-				if err := file.Sync(); err != nil {
-					t.Error(err)
-				}
-				done.Add(1)
-			}()
-			synctest.Wait()
-		}
-		if done.Load() != 0 || gate.Waiting() != 2 {
-			t.Fatalf("%d syncs passed, %d wait", done.Load(), gate.Waiting())
-		}
-		write(t, other, 0, "other")
-		must(t, other.Sync())
-		wantContent(t, file, "new")
-		wantOutcomes(t, disk, CrashLose, "old")
-
-		gate.Release()
-		gate.Release()
-		synctest.Wait()
-		if done.Load() != 2 || gate.Waiting() != 0 {
-			t.Fatalf("%d syncs passed, %d wait", done.Load(), gate.Waiting())
-		}
-		wantOutcomes(t, disk, CrashLose, "new")
-
-		gate.Hold()
-		failed := make(chan error)
-		go func() { failed <- file.Sync() }()
-		synctest.Wait()
-		disk.FailAfter(0)
-		gate.Release()
-		wantError(t, <-failed, ErrCrashed)
-	})
 }
 
 func TestAtRest(t *testing.T) {

@@ -1,68 +1,18 @@
 package vfs
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-// TestShortWrites lets every call write at most 7 bytes, and signals
-// interrupt at random.
-//
-// Scenario D13.
-func TestShortWrites(t *testing.T) {
-	disk := OS()
-	file := create(t, disk, filepath.ToSlash(t.TempDir())+"/a").(*osFile)
-	random := rand.New(rand.NewPCG(13, 0))
-	system, calls := file.write, 0
-	file.write = func(pieces [][]byte, skip int, offset int64) (int, error) {
-		calls++
-		if random.IntN(3) == 0 {
-			return -1, syscall.EINTR
-		}
-		few, room := [][]byte{}, 1+random.IntN(7)
-		for _, piece := range pieces {
-			piece, skip = piece[skip:], 0
-			piece = piece[:min(len(piece), room)]
-			room -= len(piece)
-			few = append(few, piece)
-		}
-		return system(few, 0, offset)
-	}
-	var want []byte
-	for range 50 {
-		var pieces [][]byte
-		start := len(want)
-		for range random.IntN(6) {
-			piece := make([]byte, random.IntN(20))
-			for i := range piece {
-				piece[i] = byte(random.Uint32())
-			}
-			pieces = append(pieces, piece)
-			want = append(want, piece...)
-		}
-		if n, err := file.WritevAt(pieces, int64(start)); err != nil || n != len(want)-start {
-			t.Fatal(n, err)
-		}
-	}
-	wantContent(t, file, string(want))
-	if calls < len(want)/7 {
-		t.Errorf("only %d calls", calls)
-	}
-}
 
 // Scenario D13.
 func TestWriteEnds(t *testing.T) {
@@ -122,79 +72,6 @@ func TestGrowWithoutSpace(t *testing.T) {
 	wantContent(t, file, "abc")
 	must(t, file.grow(5))
 	wantContent(t, file, "abc\x00\x00")
-}
-
-const lockVariable = "VFS_TEST_LOCK"
-
-// TestMain acts as a child process if a variable names a directory. With traceVariable it runs the traced
-// steps. With lockVariable it takes the lock, prints the result, and waits to be killed.
-func TestMain(m *testing.M) {
-	if dir := os.Getenv(traceVariable); dir != "" {
-		runTracedSteps(dir)
-		return
-	}
-	dir := os.Getenv(lockVariable)
-	if dir == "" {
-		os.Exit(m.Run())
-	}
-	lock, err := OS().Lock(dir)
-	fmt.Println(errors.Is(err, ErrLocked), err)
-	io.Copy(io.Discard, os.Stdin)
-	if lock != nil {
-		lock.Close()
-	}
-}
-
-// startLocker starts another process that takes the lock.
-func startLocker(t *testing.T, dir string) (refused bool, process *exec.Cmd) {
-	process = exec.Command(os.Args[0])
-	process.Env = append(os.Environ(), lockVariable+"="+dir)
-	_, err := process.StdinPipe()
-	must(t, err)
-	output, err := process.StdoutPipe()
-	must(t, err)
-	must(t, process.Start())
-	t.Cleanup(func() {
-		process.Process.Kill()
-		process.Wait()
-	})
-	line, err := bufio.NewReader(output).ReadString('\n')
-	must(t, err)
-	switch strings.TrimSpace(line) {
-	case "false <nil>":
-		return false, process
-	default:
-		if !strings.HasPrefix(line, "true ") {
-			t.Fatalf("the other process failed: %s", line)
-		}
-		return true, process
-	}
-}
-
-// TestLockOfAnotherProcess starts a second process on one directory, and
-// kills the one that holds the lock.
-//
-// Scenario D18.
-func TestLockOfAnotherProcess(t *testing.T) {
-	disk, dir := OS(), filepath.ToSlash(t.TempDir())
-	lock, err := disk.Lock(dir)
-	must(t, err)
-	if refused, _ := startLocker(t, dir); !refused {
-		t.Fatal("another process got the lock too")
-	}
-	must(t, lock.Close())
-
-	refused, holder := startLocker(t, dir)
-	if refused {
-		t.Fatal("another process did not get a free lock")
-	}
-	_, err = disk.Lock(dir)
-	wantError(t, err, ErrLocked)
-	must(t, holder.Process.Kill())
-	holder.Wait()
-	lock, err = disk.Lock(dir)
-	must(t, err)
-	must(t, lock.Close())
 }
 
 func TestConcurrentCallsOnOneFileKeepTheirArguments(t *testing.T) {

@@ -14,6 +14,15 @@ import (
 
 const traceVariable = "VFS_TEST_TRACE"
 
+// TestMain acts as the traced process if traceVariable names a directory.
+func TestMain(m *testing.M) {
+	if dir := os.Getenv(traceVariable); dir != "" {
+		runTracedSteps(dir)
+		return
+	}
+	os.Exit(m.Run())
+}
+
 // tracedStep is one step of the traced process, with the system calls that it must make. DIR is an
 // existing directory, and UP is its parent.
 type tracedStep struct {

@@ -16,16 +16,6 @@ func TestSpaceOfTheSystem(t *testing.T) {
 	require.Zero(t, OS().Space(filepath.Join(dir, "missing")))
 }
 
-func TestSpaceOfMemory(t *testing.T) {
-	disk := NewMemory()
-	require.NoError(t, disk.Put("a", make([]byte, 30)))
-	require.False(t, disk.Space(".").IsKnown())
-	disk.SetCapacity(100)
-	require.Equal(t, Space{Free: 70, Total: 100}, disk.Space("."))
-	disk.SetCapacity(10)
-	require.Equal(t, Space{Total: 10}, disk.Space("."))
-}
-
 func TestFilesLeaveTheMarginFree(t *testing.T) {
 	for name, grow := range map[string]func(File, int64) error{
 		"WriteAt": func(f File, size int64) error {

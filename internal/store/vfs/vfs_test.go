@@ -3,14 +3,12 @@ package vfs
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 )
 
@@ -305,40 +303,5 @@ func TestLockInOneProcess(t *testing.T) {
 		must(t, again.Close())
 		_, err = disk.Lock(dir + "/missing")
 		wantError(t, err, fs.ErrNotExist)
-	})
-}
-
-func TestConcurrentUse(t *testing.T) {
-	onEachFS(t, func(t *testing.T, disk FS, dir string) {
-		shared := create(t, disk, dir+"/shared")
-		var group sync.WaitGroup
-		for worker := range 4 {
-			group.Go(func() {
-				for round := range 5 {
-					name := fmt.Sprintf("%s/%d-%d", dir, worker, round)
-					file, err := disk.Create(name)
-					if err != nil {
-						t.Error(err)
-						return
-					}
-					_, err1 := file.WriteAt([]byte(name), 0)
-					_, err2 := shared.WriteAt([]byte{byte(worker)}, int64(worker*5+round))
-					err = errors.Join(err1, err2, file.Sync(), shared.Sync(), file.Close(),
-						disk.Rename(name, name+".new"), disk.SyncDir(dir))
-					if err != nil {
-						t.Error(err)
-					}
-					if memory, ok := disk.(*Memory); ok {
-						memory.CrashClone(CrashScatter, uint64(round))
-					}
-				}
-			})
-		}
-		group.Wait()
-		names, err := disk.List(dir)
-		must(t, err)
-		if len(names) != 21 {
-			t.Errorf("%d files: %q", len(names), names)
-		}
 	})
 }

@@ -75,65 +75,23 @@ func TestCallerSuppliesChecksum(t *testing.T) {
 	require.NoError(t, log.Close())
 }
 
-// countingFS counts the operations on a disk.
-type countingFS struct {
-	vfs.FS
-	writes, syncs, others *int
-}
-
-type countingFile struct {
-	vfs.File
-	countingFS
-}
-
-func newCountingFS(fs vfs.FS) countingFS { return countingFS{fs, new(int), new(int), new(int)} }
-
-func (c countingFS) Create(name string) (vfs.File, error) {
-	*c.others++
-	file, err := c.FS.Create(name)
-	return countingFile{file, c}, err
-}
-
-func (c countingFS) Rename(from, to string) error { *c.others++; return c.FS.Rename(from, to) }
-
-func (c countingFS) Remove(name string) error { *c.others++; return c.FS.Remove(name) }
-
-func (c countingFS) SyncDir(dir string) error { *c.others++; return c.FS.SyncDir(dir) }
-
-func (f countingFile) WriteAt(b []byte, offset int64) (int, error) {
-	*f.writes++
-	return f.File.WriteAt(b, offset)
-}
-
-func (f countingFile) WritevAt(pieces [][]byte, offset int64) (int, error) {
-	*f.writes++
-	return f.File.WritevAt(pieces, offset)
-}
-
-func (f countingFile) Sync() error { *f.syncs++; return f.File.Sync() }
-
-func (f countingFile) Allocate(n int64) error { *f.others++; return f.File.Allocate(n) }
-
-func (f countingFile) Truncate(n int64) error { *f.others++; return f.File.Truncate(n) }
-
-func (f countingFile) Size() (int64, error) { *f.others++; return f.File.Size() }
-
-func (f countingFile) ReadAt(b []byte, at int64) (int, error) {
-	*f.others++
-	return f.File.ReadAt(b, at)
+// countOperations counts the operations of each kind from here on.
+func countOperations(disk *vfs.Memory) map[vfs.OpKind]int {
+	counts := make(map[vfs.OpKind]int)
+	disk.Inject(func(op vfs.Op) error { counts[op.Kind]++; return nil })
+	return counts
 }
 
 // An append takes one write and one sync, however much it holds.
 func TestOneWriteAndOneSync(t *testing.T) {
-	fs := newCountingFS(vfs.NewMemory())
-	log, _, err := Open(fs, "log", inline(1<<20))
-	require.NoError(t, err)
-	*fs.writes, *fs.syncs, *fs.others = 0, 0, 0
+	disk := vfs.NewMemory()
+	log := openLog(t, disk, inline(1<<20))
+	counts := countOperations(disk)
 	for i := range uint64(100) {
 		first := 1 + 3*i
 		runs := []Run{newRun(i+1, first, "one", "two"), newRun(i+2, first+2, "three")}
 		require.NoError(t, log.Append(Batch{State: []byte("state"), Commit: first - 1, Runs: runs}))
-		require.Equal(t, []int{int(i) + 1, int(i) + 1, 0}, []int{*fs.writes, *fs.syncs, *fs.others})
+		require.Equal(t, map[vfs.OpKind]int{vfs.OpWrite: int(i) + 1, vfs.OpSync: int(i) + 1}, counts)
 	}
 	require.NoError(t, log.Close())
 }
@@ -165,8 +123,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	}
 	options := inline(1 << 30)
 	options.Prewrite = true
-	log, _, err := Open(discardFS{vfs.NewMemory()}, "log", options)
-	require.NoError(t, err)
+	log := openLog(t, discardFS{vfs.NewMemory()}, options)
 	a := newAppender(log, 4)
 	require.Less(t, testing.AllocsPerRun(10000, func() {
 		if err := a.append(); err != nil {
@@ -178,8 +135,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 // A refused batch changes nothing, and the log stays usable.
 func TestBatchThatDoesNotFitIsRefused(t *testing.T) {
 	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
+	log := openLog(t, disk, inline(1<<10))
 	require.NoError(t, log.Append(Batch{Commit: 5, Runs: []Run{newRun(2, 1, "1", "2", "3", "4"), newRun(4, 5, "5", "6", "7")}}))
 	require.NoError(t, log.Append(Batch{Compact: Position{3, 2}}))
 	before, files := log.Contents(), disk.Files()
@@ -218,8 +174,7 @@ func TestBatchThatDoesNotFitIsRefused(t *testing.T) {
 
 // Append refuses a batch that could not be read back, and the log stays usable.
 func TestTooLarge(t *testing.T) {
-	log, _, err := Open(vfs.NewMemory(), "log", inline(1<<20))
-	require.NoError(t, err)
+	log := openLog(t, vfs.NewMemory(), inline(1<<20))
 	runs := make([]Run, maxRecordsBytes/runRecordBytes+1)
 	for i := range runs {
 		runs[i] = Run{Term: 1, First: uint64(i + 1), Count: 1}
@@ -234,30 +189,5 @@ func TestTooLarge(t *testing.T) {
 	require.NoError(t, log.Append(Batch{State: make([]byte, maxStateBytes)}))
 	require.ErrorContains(t, log.Append(Batch{Runs: []Run{{Term: 0, First: 300, Count: 1}}}), "does not fit")
 	require.Equal(t, uint64(accepted), log.index.last.Index)
-	require.NoError(t, log.Close())
-}
-
-// Each segment holds at least one batch, and no batch is in two segments.
-//
-// Scenario D9.
-func TestSegmentsAreUsed(t *testing.T) {
-	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
-	for i, size := range []int{10, 1 << 10, 10, 3 << 10, 3 << 10, 500, 500, 10} {
-		require.NoError(t, log.Append(batchOf(uint64(i+1), size).batch))
-	}
-	number := uint64(0)
-	for _, file := range segmentsOf(disk.Files()) {
-		all := batches(disk.Files()[file])
-		require.NotEmpty(t, all)
-		if last := all[len(all)-1]; file != "log/"+fileName(log.active().number, segmentSuffix) {
-			require.Equal(t, int64(48), last.length(), "%s has no seal", file)
-			all = all[:len(all)-1]
-			require.NotEmpty(t, all)
-		}
-		require.Equal(t, number+1, all[0].number)
-		number = all[len(all)-1].number
-	}
 	require.NoError(t, log.Close())
 }

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"testing"
 	"time"
 
@@ -18,68 +17,6 @@ import (
 const entryBytes = 128
 
 var batchSizes = []int{1, 64, 1024}
-
-// bareLoop is the baseline. It writes as many bytes as a log, to files that are prepared in the same way.
-type bareLoop struct {
-	fs       vfs.FS
-	dir      string
-	size     int64
-	file     vfs.File
-	next     chan vfs.File
-	number   int
-	position int64
-}
-
-func newBareLoop(tb testing.TB, dir string, size int64) *bareLoop {
-	b := &bareLoop{fs: vfs.OS(), dir: dir, size: size, next: make(chan vfs.File, 1)}
-	b.prepare(tb)
-	b.file = <-b.next
-	go b.prepare(tb)
-	return b
-}
-
-func (b *bareLoop) prepare(tb testing.TB) {
-	b.number++
-	file, err := b.fs.Create(fmt.Sprintf("%s/%d", b.dir, b.number))
-	if err == nil {
-		err = file.Allocate(b.size)
-	}
-	if err == nil {
-		err = file.Sync()
-	}
-	if err == nil {
-		err = b.fs.SyncDir(b.dir)
-	}
-	if err != nil {
-		tb.Error(err)
-	}
-	b.next <- file
-}
-
-func (b *bareLoop) write(tb testing.TB, bytes []byte) error {
-	if b.position+int64(len(bytes)) > b.size {
-		if err := b.file.Close(); err != nil {
-			return err
-		}
-		b.file, b.position = <-b.next, 0
-		go b.prepare(tb)
-	}
-	if _, err := b.file.WriteAt(bytes, b.position); err != nil {
-		return err
-	}
-	b.position += int64(len(bytes))
-	return b.file.Sync()
-}
-
-func (b *bareLoop) close(tb testing.TB) {
-	require.NoError(tb, b.file.Close())
-	require.NoError(tb, (<-b.next).Close())
-}
-
-// batchBytes is how many bytes a log writes for a batch of one run.
-func batchBytes(count int) int {
-	return int(align(int64(headBytes + runRecordBytes + count*entryBytes)))
-}
 
 // appender appends batches of one size.
 type appender struct {
@@ -126,23 +63,6 @@ func BenchmarkAppend(b *testing.B) {
 				}
 			}
 			require.NoError(b, log.Close())
-		})
-	}
-}
-
-func BenchmarkBareLoop(b *testing.B) {
-	for _, count := range batchSizes {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			bare := newBareLoop(b, filepath.ToSlash(b.TempDir()), 64<<20)
-			bytes := noise(batchBytes(count))
-			b.SetBytes(int64(count * entryBytes))
-			b.ReportAllocs()
-			for b.Loop() {
-				if err := bare.write(b, bytes); err != nil {
-					b.Fatal(err)
-				}
-			}
-			bare.close(b)
 		})
 	}
 }
@@ -210,44 +130,5 @@ func watchHeap(most *uint64) (done func()) {
 	return func() {
 		close(stop)
 		<-ended
-	}
-}
-
-// BenchmarkAppendAgainstBareLoop alternates between the two, so that other load on the disk affects both
-// alike. Run it with -benchtime 60s.
-func BenchmarkAppendAgainstBareLoop(b *testing.B) {
-	for _, count := range batchSizes {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			log := openReal(b, b.TempDir())
-			a := newAppender(log, count)
-			bare := newBareLoop(b, filepath.ToSlash(b.TempDir()), 64<<20)
-			bytes := noise(batchBytes(count))
-			var appends, writes []time.Duration
-			for b.Loop() {
-				before := time.Now()
-				require.NoError(b, a.append())
-				middle := time.Now()
-				require.NoError(b, bare.write(b, bytes))
-				appends, writes = append(appends, middle.Sub(before)), append(writes, time.Since(middle))
-			}
-			require.NoError(b, log.Close())
-			bare.close(b)
-			b.ReportMetric(0, "ns/op") // would be the sum of both
-			reportLatency(b, "append", appends)
-			reportLatency(b, "bare", writes)
-		})
-	}
-}
-
-// reportLatency reports the mean, the median and the 99th percentile.
-func reportLatency(b *testing.B, name string, samples []time.Duration) {
-	var total time.Duration
-	for _, d := range samples {
-		total += d
-	}
-	slices.Sort(samples)
-	b.ReportMetric(float64(total)/float64(len(samples)), name+"-mean-ns")
-	for _, percent := range []int{50, 99} {
-		b.ReportMetric(float64(samples[(len(samples)-1)*percent/100]), fmt.Sprintf("%s-p%d-ns", name, percent))
 	}
 }

@@ -22,8 +22,7 @@ func entryText(index, term uint64) string { return fmt.Sprintf("entry %d of term
 
 // Several goroutines read while the log is appended to, truncated, compacted, restarted and closed.
 func TestReadBesideAppend(t *testing.T) {
-	log, _, err := Open(vfs.NewMemory(), "log", Options{SegmentBytes: 2 << 10})
-	require.NoError(t, err)
+	log := openLog(t, vfs.NewMemory(), Options{SegmentBytes: 2 << 10})
 	var readers sync.WaitGroup
 	var closing, done atomic.Bool
 	var read atomic.Int64
@@ -126,8 +125,7 @@ func TestFailedRemoval(t *testing.T) {
 
 func checkFailedRemoval(t *testing.T, kind vfs.OpKind, nth int) {
 	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
-	require.NoError(t, err)
+	log := openLog(t, disk, Options{SegmentBytes: 1 << 10})
 	for log.active().number < maxRecycled+3 { // enough for a removal, even if a recycled file is reused at once
 		require.NoError(t, log.Append(batchOf(log.index.last.Index+1, 300).batch))
 	}

@@ -35,12 +35,9 @@ type crasher struct {
 }
 
 func newCrasher(t *testing.T, segment int64) *crasher {
-	c := &crasher{t: t, options: inline(segment), scatterSeeds: 8, acked: &model{}, pending: &model{}}
+	c := &crasher{t: t, options: inline(segment), scatterSeeds: testenv.Size(2, 8), acked: &model{}, pending: &model{}}
 	c.wrap = func(disk *vfs.Memory) vfs.FS { return disk }
 	c.stride = testenv.Size(7, 1)
-	if !testenv.Full() {
-		c.scatterSeeds = 2
-	}
 	return c
 }
 
@@ -186,12 +183,12 @@ func (c *crasher) crashInRecovery(disk *vfs.Memory, at string) {
 func workload() []step { return newGenerator(921, 2<<10).steps(200) }
 
 // The main guarantee of the package: an acknowledged batch survives a crash, and every batch is atomic.
+// Some batches hold only a vote.
+//
+// Scenario E1.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	steps := workload()
-	if !testenv.Full() {
-		steps = steps[:60]
-	}
+	steps := workload()[:testenv.Size(60, 200)]
 	kinds, w := make(map[string]int), &model{}
 	for _, s := range steps {
 		kinds[w.kind(s)]++
@@ -248,10 +245,7 @@ func TestRestartIsAtomic(t *testing.T) {
 // The log creates and removes its files in the background.
 func TestCrashWithBackground(t *testing.T) {
 	t.Parallel()
-	steps := workload()
-	if !testenv.Full() {
-		steps = steps[:40]
-	}
+	steps := workload()[:testenv.Size(40, 200)]
 	c := newCrasher(t, 2<<10)
 	c.scatterSeeds, c.background = 2, true
 	c.run(steps)
@@ -260,10 +254,7 @@ func TestCrashWithBackground(t *testing.T) {
 
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
-	steps := workload()[:25]
-	if !testenv.Full() {
-		steps = steps[:testenv.Size(2, 4)]
-	}
+	steps := workload()[:testenv.Size(2, 25)]
 	c := newCrasher(t, 2<<10)
 	c.scatterSeeds, c.crashRecoveries = 1, true
 	c.stride = testenv.Size(3, 1) // applies to the first crash and again to the second
@@ -277,8 +268,7 @@ func TestCrashInRecovery(t *testing.T) {
 func TestGarbage(t *testing.T) {
 	options := inline(8 << 10)
 	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", options)
-	require.NoError(t, err)
+	log := openLog(t, disk, options)
 	c := newCrasher(t, 8<<10)
 	for _, s := range []step{batchOf(1, 700), batchOf(2, 20), batchOf(3, 2000)} {
 		c.pending = c.acked
@@ -291,10 +281,7 @@ func TestGarbage(t *testing.T) {
 	all := batches(whole)
 	torn := all[len(all)-1]
 	random := rand.New(rand.NewPCG(1, 1))
-	rounds := 3000
-	if !testenv.Full() {
-		rounds = testenv.Size(60, 300)
-	}
+	rounds := testenv.Size(60, 3000)
 	for seed := range rounds {
 		file := slices.Clone(whole)
 		for at := torn.at; at < torn.end()+1024; at = (at/512 + 1) * 512 {
@@ -369,8 +356,7 @@ func TestNamesAreDurable(t *testing.T) {
 		options := c.options
 		options.Inline = inlined
 		disk := vfs.NewMemory()
-		log, _, err := Open(disk, "log", options)
-		require.NoError(t, err)
+		log := openLog(t, disk, options)
 		c.requireLog(disk.CrashClone(vfs.CrashLose, 0), c.acked, "first start")
 		for i := range uint64(40) {
 			s := batchOf(i+1, 100)
@@ -419,29 +405,6 @@ func TestLargeEntries(t *testing.T) {
 	c := newCrasher(t, segment)
 	c.scatterSeeds = 2
 	c.run(steps)
-}
-
-// Append returns only once the vote is durable. An earlier crash leaves the previous vote.
-//
-// Scenario E1.
-func TestVoteIsDurable(t *testing.T) {
-	disk := vfs.NewMemory()
-	log, _, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
-	require.NoError(t, log.Append(Batch{State: []byte("term 5, no vote")}))
-	voted := false
-	disk.Inject(func(op vfs.Op) error {
-		require.False(t, voted)
-		_, contents, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", inline(1<<10))
-		require.NoError(t, err)
-		require.Equal(t, "term 5, no vote", string(contents.State))
-		return nil
-	})
-	require.NoError(t, log.Append(Batch{State: []byte("term 6, vote for A")}))
-	voted = true
-	_, contents, err := Open(disk.CrashClone(vfs.CrashLose, 0), "log", inline(1<<10))
-	require.NoError(t, err)
-	require.Equal(t, "term 6, vote for A", string(contents.State))
 }
 
 // TestTermAndVoteTogether crashes at each operation between three pairs of a

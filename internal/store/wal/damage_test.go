@@ -46,10 +46,7 @@ func (s *fixture) flipOutcomes(name string) []flipOutcome {
 // Scenario D2.
 func TestEveryBit(t *testing.T) {
 	t.Parallel()
-	stride := 1
-	if !testenv.Full() {
-		stride = testenv.Size(211, 23)
-	}
+	stride := testenv.Size(211, 1)
 	flips, refused := 0, 0
 	for _, s := range fixtures(t) {
 		for _, name := range s.order {
@@ -78,10 +75,7 @@ func TestEveryBit(t *testing.T) {
 // Scenario D4.
 func TestEveryLength(t *testing.T) {
 	t.Parallel()
-	stride := 1
-	if !testenv.Full() {
-		stride = testenv.Size(97, 13)
-	}
+	stride := testenv.Size(97, 1)
 	for _, s := range fixtures(t) {
 		for _, name := range s.order {
 			size := len(s.files[name])
@@ -151,8 +145,7 @@ func TestBatchesOfTwoHistories(t *testing.T) {
 	files := make([][]byte, 2)
 	for i := range files {
 		disk := vfs.NewMemory()
-		log, _, err := Open(disk, "log", inline(1<<10))
-		require.NoError(t, err)
+		log := openLog(t, disk, inline(1<<10))
 		for k, text := range []string{"first", fmt.Sprintf("second of %d", i), "third"} {
 			require.NoError(t, log.Append(Batch{Runs: []Run{newRun(1, uint64(k+1), text)}}))
 		}

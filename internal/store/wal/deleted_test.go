@@ -14,8 +14,7 @@ import (
 func TestNothingIsAppendedAfterTheSegmentIsDeleted(t *testing.T) {
 	for _, size := range []int{1, 2 << 10} {
 		disk := vfs.NewMemory()
-		log, _, err := Open(disk, "log", inline(1<<10))
-		require.NoError(t, err)
+		log := openLog(t, disk, inline(1<<10))
 		require.NoError(t, log.CheckName())
 		require.NoError(t, disk.Remove(log.active().name))
 		require.ErrorAs(t, log.CheckName(), new(*CorruptError))
@@ -29,8 +28,7 @@ func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
 	for filled := uint64(0); filled < 40; filled += testenv.Size[uint64](12, 1) {
 		disk, options := vfs.NewMemory(), inline(256<<10)
 		options.Prewrite = true
-		log, _, err := Open(disk, "log", options)
-		require.NoError(t, err)
+		log := openLog(t, disk, options)
 		next := func(i uint64) Batch { return Batch{Runs: []Run{rawRun(1, i+1, strings.Repeat("x", 10<<10))}} }
 		for i := range filled {
 			require.NoError(t, log.Append(next(i)))
@@ -45,8 +43,7 @@ func TestNothingIsAppendedAfterTheSegmentIsEmptied(t *testing.T) {
 func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
 	for _, replace := range []bool{false, true} {
 		disk := vfs.NewMemory()
-		log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10})
-		require.NoError(t, err)
+		log := openLog(t, disk, Options{SegmentBytes: 1 << 10})
 		for i := uint64(1); i <= 40; i++ {
 			require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1, i, strings.Repeat("x", 300))}}))
 			log.background.Wait()
@@ -67,16 +64,4 @@ func TestObsoleteFilesMayBeDeletedOrReplaced(t *testing.T) {
 		require.EqualValues(t, 40, contents.Last.Index)
 		require.NoError(t, log.Close())
 	}
-}
-
-// BenchmarkCheckName is what each Append pays to notice a deleted file.
-func BenchmarkCheckName(b *testing.B) {
-	log := openReal(b, b.TempDir())
-	b.ReportAllocs()
-	for b.Loop() {
-		if err := log.CheckName(); err != nil {
-			b.Fatal(err)
-		}
-	}
-	require.NoError(b, log.Close())
 }

@@ -47,10 +47,7 @@ func TestShortWrite(t *testing.T) {
 // failEach repeats a workload, and fails a different operation each time.
 func failEach(t *testing.T, keep bool, failure func(n int) func(vfs.Op) error) {
 	steps := newGenerator(3, 1<<10).steps(60)
-	stride := 1
-	if !testenv.Full() {
-		stride = testenv.Size(29, 7)
-	}
+	stride := testenv.Size(29, 1)
 	for n := 1; ; n += stride {
 		c := newCrasher(t, 1<<10)
 		disk := vfs.NewMemory()
@@ -113,10 +110,7 @@ func (c *crasher) checkStopped(disk *vfs.Memory, log *Log, err error) {
 // Scenario D10.
 func TestFullDisk(t *testing.T) {
 	steps := newGenerator(5, 1<<10).steps(40)
-	stride := int64(97)
-	if !testenv.Full() {
-		stride = 997
-	}
+	stride := testenv.Size[int64](997, 97)
 	capacity := int64(1)
 	for ; ; capacity += stride {
 		c := newCrasher(t, 1<<10)
@@ -190,10 +184,7 @@ func chop(call func([]byte, int64) (int, error), b []byte, offset int64) (int, e
 // Scenario D13.
 func TestChoppyDisk(t *testing.T) {
 	t.Parallel()
-	steps := newGenerator(11, 1<<10).steps(8)
-	if !testenv.Full() {
-		steps = steps[:3]
-	}
+	steps := newGenerator(11, 1<<10).steps(testenv.Size(3, 8))
 	c := newCrasher(t, 1<<10)
 	c.scatterSeeds = 2
 	c.wrap = func(disk *vfs.Memory) vfs.FS { return choppyFS{disk} }

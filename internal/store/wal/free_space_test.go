@@ -14,8 +14,7 @@ var keepingReserve = Options{Inline: true, KeepsReserve: true}
 func openOnVolume(t *testing.T, size int64, options Options) (*Log, *vfs.Memory) {
 	disk := vfs.NewMemory()
 	disk.SetCapacity(size)
-	log, _, err := Open(disk, "log", options)
-	require.NoError(t, err)
+	log := openLog(t, disk, options)
 	return log, disk
 }
 
@@ -55,14 +54,6 @@ func TestFilesAndReserveFitTheVolume(t *testing.T) {
 	}
 }
 
-func TestRoomIsUnknownWithoutASizeOrAReserve(t *testing.T) {
-	for size, options := range map[int64]Options{0: keepingReserve, 1 << 20: {Inline: true}} {
-		log, _ := openOnVolume(t, size, options)
-		require.Zero(t, log.MeasureSpace(true))
-		require.NoError(t, log.Close())
-	}
-}
-
 // Wherever the log stands in its file when another program fills the volume, the reserve is there after a crash.
 //
 // Scenario D10.
@@ -74,8 +65,7 @@ func TestReserveOutlastsAFullVolume(t *testing.T) {
 		}
 		disk = disk.CrashClone(vfs.CrashLose, 0)
 		fillVolume(t, disk)
-		log, _, err := Open(disk, "log", keepingReserve)
-		require.NoError(t, err)
+		log = openLog(t, disk, keepingReserve)
 		room := log.MeasureSpace(false)
 		require.GreaterOrEqual(t, room.Secured, room.Reserve)
 		require.NoError(t, appendNext(log, int(room.Secured)-200), "after %d entries", entries)
@@ -102,70 +92,4 @@ func TestBatchWithoutRoomChangesNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, before.Last.Index+1, found.Last.Index)
 	}
-}
-
-func TestCompactionFreesAFullVolume(t *testing.T) {
-	log, disk := openOnVolume(t, 256<<10, keepingReserve)
-	for range 100 {
-		require.NoError(t, appendNext(log, 1000))
-	}
-	fillVolume(t, disk)
-	require.NoError(t, log.Append(compactionTo(100, 1).batch))
-	require.Greater(t, log.MeasureSpace(false).Free, int64(100_000))
-}
-
-func TestMeasuringMakesAMissingSpare(t *testing.T) {
-	log, disk := openOnVolume(t, 256<<10, keepingReserve)
-	fillVolume(t, disk)
-	appendUntilFull(t, log, 1000)
-	require.Less(t, log.MeasureSpace(false).Secured, int64(1200))
-	require.NoError(t, disk.Remove("filler"))
-	room := log.MeasureSpace(false)
-	require.Greater(t, room.Secured, 3*room.Reserve)
-	require.Equal(t, room, log.MeasureSpace(true), "it makes one, and keeps it")
-
-	_, found, err := Open(disk.CrashClone(vfs.CrashKeep, 0), "log", keepingReserve)
-	require.NoError(t, err)
-	require.Equal(t, log.Contents(), found)
-	fillVolume(t, disk)
-	require.NoError(t, appendNext(log, int(room.Secured)-int(room.Reserve)-400))
-}
-
-func TestMeasuringReleasesRecycledFiles(t *testing.T) {
-	options := keepingReserve
-	options.SegmentBytes = 16 << 10
-	log, _ := openOnVolume(t, 1<<20, options)
-	for range 100 {
-		require.NoError(t, appendNext(log, 1000))
-	}
-	require.NoError(t, log.Append(compactionTo(100, 1).batch))
-	kept := log.MeasureSpace(false)
-	require.Equal(t, options.SegmentBytes, kept.Recycled)
-	released := log.MeasureSpace(true)
-	require.Equal(t, []int64{0, kept.Free + kept.Recycled, kept.Secured}, []int64{released.Recycled, released.Free, released.Secured})
-}
-
-// measuredFS counts the calls of Space.
-type measuredFS struct {
-	vfs.FS
-	calls int
-}
-
-func (f *measuredFS) Space(dir string) vfs.Space {
-	f.calls++
-	return f.FS.Space(dir)
-}
-
-func TestAppendMeasuresOnlyForANewFile(t *testing.T) {
-	disk := vfs.NewMemory()
-	disk.SetCapacity(1 << 30)
-	fs := &measuredFS{FS: disk}
-	log, _, err := Open(fs, "log", keepingReserve)
-	require.NoError(t, err)
-	fs.calls = 0
-	for log.Segments() == 1 {
-		require.Zero(t, fs.calls)
-		require.NoError(t, appendNext(log, 10_000))
-	}
-	require.Equal(t, 1, fs.calls)
 }

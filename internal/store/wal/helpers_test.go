@@ -7,7 +7,11 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"testing"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/raft/raft/internal/store/vfs"
 	"github.com/raft/raft/internal/wire/crc32c"
 )
 
@@ -121,4 +125,11 @@ func fixRunChecksums(records, bodies []byte) {
 		}
 		records = records[size:]
 	}
+}
+
+func openLog(t testing.TB, fs vfs.FS, options Options) *Log {
+	t.Helper()
+	log, _, err := Open(fs, "log", options)
+	require.NoError(t, err)
+	return log
 }

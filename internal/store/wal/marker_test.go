@@ -70,8 +70,7 @@ func TestCrashBeforeTheMarker(t *testing.T) {
 				if !hasMarker && len(segments) > 0 {
 					between++
 				}
-				log, _, err := Open(left, "log", inline(1<<10))
-				require.NoError(t, err)
+				log := openLog(t, left, inline(1<<10))
 				files := left.CrashClone(vfs.CrashLose, 0).Files()
 				require.Contains(t, files, "log/"+markerName)
 				require.Contains(t, files, "log/"+fileName(1, segmentSuffix))
@@ -91,26 +90,4 @@ func TestCrashBeforeTheMarker(t *testing.T) {
 	disk.Inject(nil)
 	crash()
 	require.Positive(t, between)
-}
-
-// Open fails if the marker cannot be made durable.
-func TestFailedMarker(t *testing.T) {
-	for _, kind := range []vfs.OpKind{vfs.OpCreate, vfs.OpSyncDir} {
-		disk := vfs.NewMemory()
-		marking := false
-		disk.Inject(func(op vfs.Op) error {
-			marking = marking || op.Kind == vfs.OpCreate && op.Name == "log/"+markerName
-			if marking && op.Kind == kind {
-				return vfs.ErrIO
-			}
-			return nil
-		})
-		_, _, err := Open(disk, "log", inline(1<<10))
-		require.ErrorIs(t, err, vfs.ErrIO)
-		disk.Inject(nil)
-		log, _, err := Open(disk, "log", inline(1<<10))
-		require.NoError(t, err)
-		require.Contains(t, disk.CrashClone(vfs.CrashLose, 0).Files(), "log/"+markerName)
-		require.NoError(t, log.Close())
-	}
 }

@@ -346,10 +346,7 @@ func applyStep(fs vfs.FS, log *Log, options Options, s step) (*Log, error) {
 
 // TestModel applies random steps to a log and its model, and compares them after each step.
 func TestModel(t *testing.T) {
-	runs, steps := 40, 150
-	if !testenv.Full() {
-		runs, steps = testenv.Size(4, 8), testenv.Size(50, 80)
-	}
+	runs, steps := testenv.Size(4, 40), testenv.Size(50, 150)
 	for seed := range uint64(runs) {
 		segment := []int64{1 << 10, 1<<10 + 3, 3000, 1 << 14}[seed%4]
 		checkModel(t, newGenerator(seed, segment), segment, steps, seed%3 > 0)

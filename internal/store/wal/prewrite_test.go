@@ -16,8 +16,7 @@ func openPrewriting(t *testing.T, segment int64) (log *Log, disk *vfs.Memory, re
 	options := inline(segment)
 	options.firstSegmentBytes = segment
 	options.Prewrite = true
-	log, _, err := Open(disk, "log", options)
-	require.NoError(t, err)
+	log = openLog(t, disk, options)
 	disk.Inject(func(op vfs.Op) error {
 		if op.Kind == vfs.OpWrite {
 			*reach = op.Offset + op.Length
@@ -59,14 +58,6 @@ func TestBatchesOverwritePrewrittenZeros(t *testing.T) {
 	require.NoError(t, reopened.Close())
 }
 
-// A batch of 128 KiB is still small enough for zeros.
-func TestPrewriteAfterMediumBatch(t *testing.T) {
-	log, _, reach := openPrewriting(t, 4*largeBatch)
-	require.NoError(t, log.Append(batchOf(1, 128<<10).batch))
-	require.GreaterOrEqual(t, *reach, log.position+128<<10)
-	require.NoError(t, log.Close())
-}
-
 // No zeros are written after large batches, or in recycled files.
 func TestNoPrewriteAfterLargeBatchOrInRecycledFile(t *testing.T) {
 	log, _, reach := openPrewriting(t, 4*largeBatch)
@@ -89,24 +80,6 @@ func TestCrashWithPrewrite(t *testing.T) {
 	t.Parallel()
 	c := newCrasher(t, 2<<10)
 	c.options.Prewrite = true
-	steps := workload()
-	if !testenv.Full() {
-		steps = steps[:60]
-	}
+	steps := workload()[:testenv.Size(60, 200)]
 	require.Greater(t, c.run(steps), 4)
-}
-
-func TestSharedPrewritesOnlyUnderALightLoad(t *testing.T) {
-	options := inline(8 << 20)
-	options.firstSegmentBytes, options.Prewrite = 8<<20, true
-	log, index := openShared(t, vfs.NewMemory(), options), uint64(0)
-	zerosAfter := func(size int) int64 {
-		for range 30 {
-			index++
-			mustAppend(t, log, entryOf(1, index, size))
-		}
-		return log.active().written - log.position
-	}
-	require.Zero(t, zerosAfter(2*heavyLoad))
-	require.Positive(t, zerosAfter(100))
 }

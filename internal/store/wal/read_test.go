@@ -11,8 +11,7 @@ import (
 
 // A read locks each file once. A second read lock would deadlock with a pending close.
 func TestReadLocksOnce(t *testing.T) {
-	log, _, err := Open(vfs.NewMemory(), "log", inline(1<<20))
-	require.NoError(t, err)
+	log := openLog(t, vfs.NewMemory(), inline(1<<20))
 	for i := range uint64(3) {
 		require.NoError(t, log.Append(Batch{State: make([]byte, 2*maxGap), Runs: []Run{newRun(1, i+1, "entry")}}))
 	}

@@ -14,8 +14,7 @@ import (
 // longLog returns a closed log of 40 entries whose first segments are removed, and the names of the others.
 func longLog(t *testing.T) (disk *vfs.Memory, names []string) {
 	disk = vfs.NewMemory()
-	log, _, err := Open(disk, "log", inline(1<<10))
-	require.NoError(t, err)
+	log := openLog(t, disk, inline(1<<10))
 	for i := uint64(1); i <= 40; i++ {
 		require.NoError(t, log.Append(Batch{Runs: []Run{rawRun(1+i/7, i, fmt.Sprintf("%60d.", i))}}))
 	}

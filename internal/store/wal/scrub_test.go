@@ -23,9 +23,7 @@ func grow(t *testing.T, log *Log, entries int) {
 }
 
 func openSmall(t *testing.T, disk vfs.FS) *Log {
-	log, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 10, Inline: true})
-	require.NoError(t, err)
-	return log
+	return openLog(t, disk, Options{SegmentBytes: 1 << 10, Inline: true})
 }
 
 // Scrub checks every byte that was written, before and after a restart, and no other.
@@ -91,4 +89,31 @@ func TestTornPaddingIsNotDamage(t *testing.T) {
 	log = openSmall(t, disk)
 	require.EqualValues(t, 3, log.Contents().Last.Index)
 	require.NoError(t, log.Scrub(noPause))
+}
+
+// The damage is in the active segment, and is found before or after the compaction.
+func TestCompactionRemovesKnownDamage(t *testing.T) {
+	read := func(log *Log) error { _, err := log.Read(1, 3, 1<<10); return err }
+	scrub := func(log *Log) error { return log.Scrub(noPause) }
+	for _, c := range []struct {
+		find        func(*Log) error
+		isCompacted bool
+	}{{read, false}, {scrub, false}, {scrub, true}} {
+		disk := vfs.NewMemory()
+		log := openSmall(t, disk)
+		grow(t, log, 3)
+		name := segmentsOf(disk.Files())[0]
+		require.NoError(t, disk.Corrupt(name, int64(bytes.Index(disk.Files()[name], []byte("entry 2"))), 1))
+		compaction := Batch{Compact: log.Contents().Last}
+		if c.isCompacted {
+			require.NoError(t, log.Append(compaction))
+		}
+		require.ErrorAs(t, c.find(log), new(*CorruptError))
+		require.NoError(t, log.Append(compaction))
+		require.NoError(t, scrub(log))
+
+		want := log.Contents()
+		after := openSmall(t, disk.CrashClone(vfs.CrashKill, 0))
+		require.Equal(t, want, after.Contents())
+	}
 }

@@ -22,13 +22,6 @@ func compactionOf(key, index uint64) Change {
 	return Change{Key: key, Compact: Position{index, 1}}
 }
 
-// countOperations counts the operations of each kind from here on.
-func countOperations(disk *vfs.Memory) map[vfs.OpKind]int {
-	counts := make(map[vfs.OpKind]int)
-	disk.Inject(func(op vfs.Op) error { counts[op.Kind]++; return nil })
-	return counts
-}
-
 func TestSharedRefusesChangesOneByOne(t *testing.T) {
 	disk := vfs.NewMemory()
 	log := openShared(t, disk, inline(1<<20))

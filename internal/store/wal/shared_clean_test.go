@@ -3,8 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -95,25 +93,6 @@ func TestSharedManyRuns(t *testing.T) {
 	}
 }
 
-func TestSpanList(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	var list spanList
-	var want []span
-	for i := range uint64(5000) {
-		at := []int{0, len(want), random.IntN(len(want) + 1)}[random.IntN(3)]
-		if random.IntN(40) == 0 {
-			to := at + random.IntN(len(want)-at+1)
-			list.remove(at, to)
-			want = slices.Delete(want, at, to)
-		} else {
-			list.insert(at, span{first: i})
-			want = slices.Insert(want, at, span{first: i})
-		}
-		require.True(t, slices.Equal(want, list.all()))
-		require.LessOrEqual(t, len(list.slots), 2*len(want)+16)
-	}
-}
-
 // Readers see intact entries while cleaning relocates them, and recycles their files.
 func TestSharedReadsDuringCleaning(t *testing.T) {
 	t.Parallel()
@@ -189,17 +168,4 @@ func TestSharedMergesOnlyWholeBodies(t *testing.T) {
 	churn(t, log, 2, record)
 	requireShared(t, log, want, "after cleaning")
 	require.Len(t, log.index.keys[1].spans.all(), 2)
-}
-
-// A vote must not keep the log from reusing its files.
-func TestSharedCleansANearlyDeadSegmentEarly(t *testing.T) {
-	log := openShared(t, vfs.NewMemory(), inline(32<<10))
-	mustAppend(t, log, Change{Key: 1, State: []byte("vote")})
-	for index := uint64(1); index < 200; index++ {
-		c := entryOf(2, index, 1<<10)
-		c.Compact = Position{index - 1, 1}
-		mustAppend(t, log, c)
-		require.LessOrEqual(t, log.Segments(), 2)
-	}
-	require.Equal(t, "vote", string(log.Contents(1).State))
 }

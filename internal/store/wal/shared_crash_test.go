@@ -53,10 +53,7 @@ func TestSharedCrashAtEveryOperation(t *testing.T) {
 	for seed := range testenv.Size[uint64](1, 2) {
 		var acked, pending sharedModel
 		disk, cases, relocations := vfs.NewMemory(), 0, 0
-		stride, twiceEvery := 1, testenv.Size(19, 37)
-		if !testenv.Full() {
-			stride = testenv.Size(37, 11)
-		}
+		stride, twiceEvery := testenv.Size(37, 1), testenv.Size(19, 37)
 		crashAtEachOperation(disk, stride, func(crashed *vfs.Memory, at string) {
 			if cases++; cases%twiceEvery == 0 {
 				crashAtEachOperation(crashed, min(stride, 3), func(again *vfs.Memory, then string) {

@@ -57,10 +57,7 @@ func TestSharedEveryByte(t *testing.T) {
 	t.Parallel()
 	s := newSharedFixture(t)
 	readOnly := Options{ReadOnly: true}
-	intact, stride := openShared(t, s.disk.CrashClone(vfs.CrashKeep, 0), readOnly), int64(1)
-	if !testenv.Full() {
-		stride = testenv.Size[int64](17, 5)
-	}
+	intact, stride := openShared(t, s.disk.CrashClone(vfs.CrashKeep, 0), readOnly), testenv.Size[int64](17, 1)
 	for _, name := range s.order {
 		file := s.files[name]
 		all := batches(file)

@@ -13,8 +13,7 @@ func TestShrinkSurvivesACrashAtEachOperation(t *testing.T) {
 	for operation, isDone := 1, false; !isDone; operation++ {
 		disk := vfs.NewMemory()
 		disk.SetCapacity(1 << 30)
-		log, _, err := Open(disk, "log", keepingReserve)
-		require.NoError(t, err)
+		log := openLog(t, disk, keepingReserve)
 		require.NoError(t, appendNext(log, 10_000))
 		require.NoError(t, log.Append(Batch{State: []byte("a vote"), Compact: log.Contents().Last}))
 		want, before := log.Contents(), log.MeasureSpace(false).Files

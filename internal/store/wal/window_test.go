@@ -65,8 +65,7 @@ func TestLaterBatchOnAWindowBoundary(t *testing.T) {
 			options := inline(4 << 20)
 			options.firstSegmentBytes = options.SegmentBytes
 			disk := vfs.NewMemory()
-			log, _, err := Open(disk, "log", options)
-			require.NoError(t, err)
+			log := openLog(t, disk, options)
 			require.NoError(t, log.Append(Batch{Runs: []Run{{Term: 1, First: 1, Count: 1, Body: []byte("one")}}}))
 			start := log.position
 			require.NoError(t, log.Append(Batch{Runs: []Run{{Term: 1, First: 2, Count: 1, Body: bodyForLength(border - before)}}}))
