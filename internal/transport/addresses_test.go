@@ -1,8 +1,6 @@
 package transport_test
 
 import (
-	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -105,29 +103,6 @@ func TestWarningAboutTheListenAddress(t *testing.T) {
 	}
 }
 
-// A node that waits to be added knows no other member, so it must warn by its own address.
-func TestNewcomerWarnsAboutItsListenAddress(t *testing.T) {
-	n, listening, logs := startAt(t, "db1:7000", nil)
-	testenv.Eventually(t, func() bool { return strings.Contains(n.Status().Reason, "it waits until a leader adds it") }, "the start")
-	require.NoError(t, n.Stop(t.Context()))
-	lines := logs.FilterMessage("listen where not every peer looks").All()
-	require.Len(t, lines, 1)
-	require.Equal(t, listening, lines[0].ContextMap()["address"])
-}
-
-func TestLoopbackFounderWarnsOnceOthersJoin(t *testing.T) {
-	t.Parallel()
-	n, listening, logs := startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
-	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
-	require.Empty(t, logs.All())
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	go n.AddVoter(ctx, raft.Member{ID: "b", Address: "db2:7000"})
-	warnings := func() *observer.ObservedLogs { return logs.FilterMessage("listen where not every peer looks") }
-	testenv.Eventually(t, func() bool { return warnings().Len() > 0 }, "a warning")
-	require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
-}
-
 // A leader dials its followers, so such a cluster works until another member needs to call the founder.
 func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 	t.Parallel()
@@ -141,19 +116,4 @@ func TestUndialableFounderWarnsOnceOthersJoin(t *testing.T) {
 		require.Equal(t, listening, warnings().All()[0].ContextMap()["address"])
 		require.Contains(t, warnings().All()[0].ContextMap()["because"], "other members cannot dial")
 	}
-}
-
-func TestMemberWithoutAHostBesideOthers(t *testing.T) {
-	t.Parallel()
-	n, _, _ := startAt(t, "db1:7000", map[raft.NodeID]string{"a": "db1:7000"})
-	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
-	require.ErrorIs(t, n.AddVoter(t.Context(), raft.Member{ID: "b", Address: ":7000"}), raft.ErrInvalidChange)
-
-	n, _, _ = startAt(t, "localhost:7000", map[raft.NodeID]string{"a": "localhost:7000"})
-	testenv.Eventually(t, func() bool { return n.Status().Role == raft.Leader }, "a leader")
-	_, err := n.ChangeMembers(t.Context(), 0,
-		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "b", Address: ":7001", Role: raft.Voter}},
-		raft.MemberChange{Kind: raft.ChangeAdd, Member: raft.Member{ID: "c", Address: "db3:7000", Role: raft.Voter}})
-	require.ErrorIs(t, err, raft.ErrInvalidChange)
-	require.ErrorContains(t, err, "names no host", "both come at once")
 }

@@ -3,8 +3,10 @@ package transport_test
 import (
 	"bytes"
 	"math/rand/v2"
+	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -50,7 +52,7 @@ func TestLargeCommandsOverTCPAreOnAllDisks(t *testing.T) {
 	}
 	storages := map[raft.NodeID]*summedStorage{}
 	peers, newTransport := loopbackPeers(t)
-	testClusterWith(t, peers, newTransport, 40_000, func(id raft.NodeID) raft.Storage {
+	testCluster(t, peers, newTransport, 40_000, func(id raft.NodeID) raft.Storage {
 		storages[id] = &summedStorage{DiskStorage: open(id)}
 		return storages[id]
 	})
@@ -94,7 +96,7 @@ func TestTCPBodiesArriveUnchanged(t *testing.T) {
 				received <- m
 				respond(&raft.AppendResponse{Success: true}, nil)
 			}
-			stream, _ := openTestStream(a.transportNode, b.id)
+			stream := a.OpenAppendStream(b.local.ID, func(*raft.AppendResponse) {}, func(err error) { t.Error(err) })
 			defer stream.Close()
 			random := rand.NewChaCha8([32]byte{1})
 			runAt := func(index raft.Index, most uint64) proto.EntryRun {
@@ -104,7 +106,7 @@ func TestTCPBodiesArriveUnchanged(t *testing.T) {
 			}
 			var sent []*raft.AppendEntries
 			for i := range raft.Index(30) {
-				m := &raft.AppendEntries{Header: a.headerTo(b.transportNode), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
+				m := &raft.AppendEntries{Header: a.headerTo(b), Term: 3, PrevLogIndex: 2 * i, PrevLogTerm: 3, Entries: proto.EntriesOfRuns([]proto.EntryRun{runAt(2*i+1, 200_000), runAt(2*i+2, 100)})}
 				sent = append(sent, m)
 				require.True(t, stream.Send(m))
 			}
@@ -117,4 +119,74 @@ func TestTCPBodiesArriveUnchanged(t *testing.T) {
 			}
 		})
 	}
+}
+
+// loopbackPeers returns three members that listen on ports of their own.
+func loopbackPeers(t *testing.T) (map[raft.NodeID]string, func(raft.NodeID) raft.Transport) {
+	peers := map[raft.NodeID]string{}
+	listeners := map[raft.NodeID]net.Listener{}
+	for _, id := range []raft.NodeID{"a", "b", "c"} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		listeners[id], peers[id] = l, l.Addr().String()
+	}
+	return peers, func(id raft.NodeID) raft.Transport {
+		return raft.NewTCPTransport(peers, 500*time.Millisecond, raft.WithListener(listeners[id]))
+	}
+}
+
+// testCluster has 40 commands of at least so many bytes applied, with the leader stopped
+// in the middle.
+func testCluster(t *testing.T, peers map[raft.NodeID]string, newTransport func(raft.NodeID) raft.Transport, bytes int, newStorage func(raft.NodeID) raft.Storage) {
+	nodes := map[raft.NodeID]*raft.Node{}
+	machines := map[raft.NodeID]*countingMachine{}
+	for id := range peers {
+		config := raft.NewConfig(id, peers[id], peers)
+		config.Storage = newStorage(id)
+		config.HeartbeatInterval, config.ElectionTimeout = 50*time.Millisecond, 600*time.Millisecond // no busy machine is so slow
+		config.DiskStallLimit = time.Minute                                                          // but its disk can be
+		machines[id] = new(countingMachine)
+		nodes[id] = runNode(t, config, machines[id], newTransport(id))
+	}
+	ctx := testenv.Context(t)
+	propose := func(command string) {
+		for {
+			for _, n := range nodes {
+				result, err := n.Propose(ctx, []byte(command))
+				if err == nil {
+					require.NotEmpty(t, result.Response)
+					return
+				}
+				require.ErrorIs(t, err, raft.ErrNotAccepted)
+			}
+			require.NoError(t, ctx.Err(), "no leader")
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+	awaitApplied := func(count int64) {
+		for id := range nodes {
+			require.Eventually(t, func() bool { return machines[id].applied.Load() == count }, 5*time.Second, time.Millisecond)
+		}
+	}
+	for i := range 20 {
+		propose(strings.Repeat("x", bytes+i))
+	}
+	awaitApplied(20) // or chance decides whether a message has entries of two terms
+	for id, n := range nodes {
+		if s := n.Status(); s.Role == raft.Leader {
+			require.NoError(t, n.Stop(ctx))
+			delete(nodes, id)
+			break
+		}
+	}
+	for i := range 20 {
+		propose(strings.Repeat("y", bytes+i))
+	}
+	awaitApplied(40)
+	var sums []int64
+	for id, n := range nodes {
+		require.NoError(t, n.Stop(ctx))
+		sums = append(sums, machines[id].sum.Load())
+	}
+	require.Equal(t, sums[0], sums[1])
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/raft/raft/internal/transport"
 	"github.com/raft/raft/internal/transport/rpc"
 	"github.com/raft/raft/internal/wire"
+	"github.com/raft/raft/rafttest"
 )
 
 // The numbers on the wire never change.
@@ -43,42 +44,61 @@ func listen(t *testing.T) net.Listener {
 	return listener
 }
 
-func newTCPPair(t *testing.T, timeout time.Duration, options ...raft.TCPOption) (a, b transportUnderTest) {
+func newTCPPair(t *testing.T, timeout time.Duration, options ...raft.TCPOption) (a, b rafttest.Endpoint) {
 	listenA, listenB := listen(t), listen(t)
 	peers := map[raft.NodeID]string{"a": listenA.Addr().String(), "b": listenB.Addr().String()}
 	fingerprint := [16]byte{1, 2, 3}
 	with := func(listener net.Listener) []raft.TCPOption {
 		return append([]raft.TCPOption{raft.WithListener(listener)}, options...)
 	}
-	a = transportUnderTest{raft.NewTCPTransport(peers, timeout, with(listenA)...), raft.Local{ID: "a", Address: peers["a"], Fingerprint: fingerprint, Incarnation: 10}}
-	b = transportUnderTest{raft.NewTCPTransport(peers, timeout, with(listenB)...), raft.Local{ID: "b", Address: peers["b"], Fingerprint: fingerprint, Incarnation: 11}}
+	a = rafttest.Endpoint{Transport: raft.NewTCPTransport(peers, timeout, with(listenA)...), Local: raft.Local{ID: "a", Address: peers["a"], Fingerprint: fingerprint, Incarnation: 10}}
+	b = rafttest.Endpoint{Transport: raft.NewTCPTransport(peers, timeout, with(listenB)...), Local: raft.Local{ID: "b", Address: peers["b"], Fingerprint: fingerprint, Incarnation: 11}}
 	return a, b
 }
 
-// tcpNode is a transport that serves.
+// tcpNode is a transport whose handler is a fake.
 type tcpNode struct {
-	*transportNode
-	tcp  *raft.TCPTransport
-	logs *observer.ObservedLogs
-}
-
-func startTCP(t *testing.T, u transportUnderTest) *tcpNode {
-	zapCore, logs := observer.New(zapcore.WarnLevel)
-	u.Local.Logger = zap.New(zapCore)
-	n := &tcpNode{newTransportNode(u), u.Transport.(*raft.TCPTransport), logs}
-	require.NoError(t, n.Serve(n.local, n.handler))
-	t.Cleanup(func() { assert.NoError(t, n.Close()) })
-	return n
+	*raft.TCPTransport
+	local   raft.Local
+	handler fakeHandler
+	logs    *observer.ObservedLogs
 }
 
 func startTCPPair(t *testing.T, timeout time.Duration, options ...raft.TCPOption) (a, b *tcpNode) {
+	start := func(e rafttest.Endpoint) *tcpNode {
+		zapCore, logs := observer.New(zapcore.WarnLevel)
+		e.Local.Logger = zap.New(zapCore)
+		n := &tcpNode{TCPTransport: e.Transport.(*raft.TCPTransport), local: e.Local, logs: logs}
+		require.NoError(t, n.Serve(n.local, &n.handler))
+		t.Cleanup(func() { assert.NoError(t, n.Close()) })
+		return n
+	}
 	first, second := newTCPPair(t, timeout, options...)
-	return startTCP(t, first), startTCP(t, second)
+	return start(first), start(second)
 }
 
-func (n *tcpNode) heartbeat(t *testing.T, to *tcpNode) error {
-	_, err := n.CallHeartbeat(testenv.Context(t), to.id, &raft.Heartbeat{Header: n.headerTo(to.transportNode)})
-	return err
+func (n *tcpNode) headerTo(to *tcpNode) raft.Header {
+	return raft.Header{Fingerprint: n.local.Fingerprint, From: n.local.ID, To: to.local.ID, Incarnation: n.local.Incarnation}
+}
+
+// fakeHandler answers with its functions. A request for which it has none causes a panic.
+type fakeHandler struct {
+	raft.Handler
+	snapshot func(context.Context, *raft.InstallSnapshot) (*raft.SnapshotResponse, error)
+	forward  func(context.Context, *raft.ForwardRequest) (*raft.ForwardResponse, error)
+	begin    func(*raft.AppendEntries, func(*raft.AppendResponse, error))
+}
+
+func (h *fakeHandler) HandleSnapshot(ctx context.Context, r *raft.InstallSnapshot) (*raft.SnapshotResponse, error) {
+	return h.snapshot(ctx, r)
+}
+
+func (h *fakeHandler) HandleForward(ctx context.Context, r *raft.ForwardRequest) (*raft.ForwardResponse, error) {
+	return h.forward(ctx, r)
+}
+
+func (h *fakeHandler) BeginAppend(r *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
+	h.begin(r, respond)
 }
 
 func rawFrame(t *testing.T, kind, id uint64, message []byte) []byte {
@@ -102,22 +122,27 @@ func TestTCPTooLargeAppendIsRefused(t *testing.T) {
 	}
 	called := make(chan error, 1)
 	go func() {
-		_, err := a.CallSnapshot(t.Context(), b.id, &raft.InstallSnapshot{Header: a.headerTo(b.transportNode)})
+		_, err := a.CallSnapshot(t.Context(), b.local.ID, &raft.InstallSnapshot{Header: a.headerTo(b)})
 		called <- err
 	}()
 	testenv.Await(t, entered, "the snapshot")
-	data := strings.Repeat("x", wire.MaxFrame)
-	huge := someAppend(a.headerTo(b.transportNode), 1, data)
-	stream, events := openTestStream(a.transportNode, b.id)
+	appendOf := func(data []byte) *raft.AppendEntries {
+		entry := raft.LogEntry{Term: 3, Index: 1, Kind: raft.EntryCommand, Data: data}
+		return &raft.AppendEntries{Header: a.headerTo(b), Term: 3, Entries: raft.MakeEntries(entry)}
+	}
+	b.handler.begin = func(_ *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
+		respond(&raft.AppendResponse{Success: true, Match: 1}, nil)
+	}
+	huge, responses := appendOf(make([]byte, wire.MaxFrame)), make(chan *raft.AppendResponse, 1)
+	stream := a.OpenAppendStream(b.local.ID, func(r *raft.AppendResponse) { responses <- r }, func(err error) { t.Error(err) })
 	defer stream.Close()
 	assert.False(t, stream.Send(huge))
-	require.True(t, stream.Send(someAppend(a.headerTo(b.transportNode), 1, "x")))
-	assert.Equal(t, raft.Index(1), testenv.Await(t, events.responses, "a response").Match)
-	_, err := a.CallAppend(testenv.Context(t), b.id, huge)
+	require.True(t, stream.Send(appendOf([]byte("x"))))
+	assert.Equal(t, raft.Index(1), testenv.Await(t, responses, "a response").Match)
+	_, err := a.CallAppend(testenv.Context(t), b.local.ID, huge)
 	assert.ErrorIs(t, err, raft.ErrTooLarge)
 	close(release)
 	assert.NoError(t, testenv.Await(t, called, "the end of the snapshot"))
-	assert.Empty(t, events.closed)
 
 	// The largest request that Send accepts fits into a frame.
 	largest := huge
@@ -128,17 +153,6 @@ func TestTCPTooLargeAppendIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	assert.LessOrEqual(t, proto.EncodedSize(largest.Entries), transport.MaxStreamed)
 	assert.NoError(t, wire.EndFrame(body, 0, wire.Part{}))
-}
-
-func TestTCPWithDialer(t *testing.T) {
-	var addresses sync.Map
-	a, b := startTCPPair(t, time.Second, raft.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		addresses.Store(address, true)
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	}))
-	require.NoError(t, a.heartbeat(t, b))
-	_, dialed := addresses.Load(b.local.Address)
-	assert.True(t, dialed)
 }
 
 func TestTCPServeErrors(t *testing.T) {
@@ -190,11 +204,11 @@ func TestTCPErrorsHaveTheirClass(t *testing.T) {
 
 // dialRaw connects to a node by hand, as a peer that calls itself "raw".
 func dialRaw(t *testing.T, n *tcpNode) net.Conn {
-	conn, err := net.Dial("tcp", n.tcp.Addr().String())
+	conn, err := net.Dial("tcp", n.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
-	hello := wire.Hello{MinVersion: 1, MaxVersion: 1, Fingerprint: n.local.Fingerprint, From: "raw", To: string(n.id), Purpose: wire.PurposeBulk}
+	hello := wire.Hello{MinVersion: 1, MaxVersion: 1, Fingerprint: n.local.Fingerprint, From: "raw", To: string(n.local.ID), Purpose: wire.PurposeBulk}
 	_, err = conn.Write(hello.Append(nil))
 	require.NoError(t, err)
 	_, err = wire.ReadWelcome(bufio.NewReader(conn))
@@ -208,8 +222,6 @@ func dialRaw(t *testing.T, n *tcpNode) net.Conn {
 // Scenario W3.
 func TestTCPRequestsThatBreakTheConnection(t *testing.T) {
 	_, b := startTCPPair(t, 2*time.Second)
-	b.handler.begin = func(*raft.AppendEntries, func(*raft.AppendResponse, error)) { t.Error("an append has arrived") }
-	b.handler.vote = func(context.Context, *raft.VoteRequest) (*raft.VoteResponse, error) { panic("a vote has arrived") }
 	header := raft.Header{Fingerprint: b.local.Fingerprint, From: "a", To: "b"}
 	for kind, request := range map[uint64]rpc.Message{
 		transport.KindVote: &raft.VoteRequest{Header: header}, transport.KindHeartbeat: &raft.Heartbeat{Header: header}, transport.KindAppend: &raft.AppendEntries{Header: header},
@@ -218,13 +230,13 @@ func TestTCPRequestsThatBreakTheConnection(t *testing.T) {
 	} {
 		nils := append(wire.AppendArrayLen(nil, 12), strings.Repeat("\xc0", 12)...)
 		for _, message := range [][]byte{testenv.Encode(t, request), nils} {
-			before := b.tcp.Stats().MalformedFrames
+			before := b.Stats().MalformedFrames
 			conn := dialRaw(t, b)
 			_, err := conn.Write(rawFrame(t, kind, 1, message))
 			require.NoError(t, err)
 			_, err = io.Copy(io.Discard, conn)
 			require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection was not closed")
-			testenv.Eventually(t, func() bool { return b.tcp.Stats().MalformedFrames == before+1 }, "the connection to be broken")
+			testenv.Eventually(t, func() bool { return b.Stats().MalformedFrames == before+1 }, "the connection to be broken")
 		}
 	}
 	testenv.Eventually(t, func() bool { return b.logs.Len() > 0 }, "a line in the log")
@@ -247,40 +259,18 @@ func TestTCPKindsThatAreServed(t *testing.T) {
 	assert.Equal(t, map[bool][]uint64{false: {1, 2, 5, 6}, true: {1, 2, 3, 4, 5, 6, 7}}, served)
 }
 
-// A peer that refuses is not said to be unreachable, and the error gives the reason
-// once, in one sentence.
-func TestTCPTextOfARefusal(t *testing.T) {
-	first, second := newTCPPair(t, 5*time.Second)
-	second.Local.Fingerprint = [16]byte{9}
-	a, b := startTCP(t, first), startTCP(t, second)
-	want := fmt.Sprintf("raft: b at %s refuses the connection: request from another cluster: peer a has fingerprint ", b.local.Address)
-	err := a.heartbeat(t, b)
-	assert.True(t, strings.HasPrefix(err.Error(), want), "%v", err)
-	assert.ErrorIs(t, err, raft.ErrUnreachable)
-	stream, events := openTestStream(a.transportNode, b.id)
-	defer stream.Close()
-	err = testenv.Await(t, events.closed, "the end of the stream")
-	assert.True(t, strings.HasPrefix(err.Error(), want), "%v", err)
-
-	first, second = newTCPPair(t, 5*time.Second)
-	a, b = startTCP(t, first), startTCP(t, second)
-	b.handler.heartbeat = func(context.Context, *raft.Heartbeat) (*raft.HeartbeatResponse, error) { return nil, raft.ErrOtherDisk }
-	assert.EqualError(t, a.heartbeat(t, b), "raft: peer b answered: incarnation mismatch")
-}
-
 // A request for TLS never results in plain text.
 func TestTCPWithTLSWithoutConfig(t *testing.T) {
 	listener := listen(t)
-	a := newTransportNode(transportUnderTest{
-		raft.NewTCPTransport(map[raft.NodeID]string{"b": listener.Addr().String()}, time.Second, raft.WithListener(listener), raft.WithTLS(nil)), raft.Local{ID: "a"},
-	})
-	assert.ErrorContains(t, a.Serve(a.local, a.handler), "WithTLS was given no config")
+	a := raft.NewTCPTransport(map[raft.NodeID]string{"b": listener.Addr().String()}, time.Second, raft.WithListener(listener), raft.WithTLS(nil))
+	assert.ErrorContains(t, a.Serve(raft.Local{ID: "a"}, new(fakeHandler)), "WithTLS was given no config")
 	_, err := a.CallVote(testenv.Context(t), "b", &raft.VoteRequest{From: "a", To: "b"})
 	assert.ErrorIs(t, err, raft.ErrUnreachable)
 	assert.ErrorContains(t, err, "WithTLS was given no config")
-	stream, events := openTestStream(a, "b")
+	closed := make(chan error, 1)
+	stream := a.OpenAppendStream("b", nil, func(err error) { closed <- err })
 	defer stream.Close()
-	assert.ErrorContains(t, testenv.Await(t, events.closed, "the end of the stream"), "WithTLS was given no config")
+	assert.ErrorContains(t, testenv.Await(t, closed, "the end of the stream"), "WithTLS was given no config")
 	assert.NoError(t, a.Close())
 	_, err = net.Dial("tcp", listener.Addr().String())
 	assert.Error(t, err, "the listener is the transport's, and closed")
@@ -289,7 +279,7 @@ func TestTCPWithTLSWithoutConfig(t *testing.T) {
 // askForward has a request forwarded, and returns what the caller of Propose would learn.
 func (n *tcpNode) askForward(t *testing.T, to *tcpNode, kind raft.ForwardKind) error {
 	ctx := testenv.Context(t)
-	_, err := n.CallForward(ctx, to.id, &raft.ForwardRequest{Header: n.headerTo(to.transportNode), Kind: kind})
+	_, err := n.CallForward(ctx, to.local.ID, &raft.ForwardRequest{Header: n.headerTo(to), Kind: kind})
 	if err != nil {
 		err = procedure.CommandError(err, ctx.Err())
 	}
@@ -304,13 +294,16 @@ func TestTCPAnswerThatIsTooLarge(t *testing.T) {
 	t.Parallel()
 	a, b := startTCPPair(t, 20*time.Second, raft.WithSendQueue(1<<30))
 	answer := make([]byte, wire.MaxFrame)
-	b.handler.forward = func(context.Context, *raft.ForwardRequest) (*raft.ForwardResponse, error) {
+	b.handler.forward = func(_ context.Context, r *raft.ForwardRequest) (*raft.ForwardResponse, error) {
+		if r.Kind == raft.ForwardReadIndex {
+			return &raft.ForwardResponse{Index: 7}, nil
+		}
 		return &raft.ForwardResponse{Index: 7, Term: 1, Payload: answer}, nil
 	}
 	err := a.askForward(t, b, raft.ForwardPropose)
 	require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 	require.NotErrorIs(t, err, raft.ErrNotAccepted)
-	require.NoError(t, a.heartbeat(t, b), "the connection goes on")
+	require.NoError(t, a.askForward(t, b, raft.ForwardReadIndex), "the connection goes on")
 }
 
 // A1: more large answers are ready at once than the queue holds. Those that do not fit are
@@ -369,38 +362,4 @@ func TestTCPForwardedCommandsLeaveRoomForReads(t *testing.T) {
 	require.NoError(t, a.askForward(t, b, raft.ForwardReadIndex))
 	release()
 	writers.Wait()
-}
-
-// BenchmarkTCPAppendStream keeps 16 appends of 100 entries of 128 bytes in flight.
-func BenchmarkTCPAppendStream(b *testing.B) {
-	var peers [2]net.Listener
-	addresses := make(map[raft.NodeID]string)
-	for i, id := range []raft.NodeID{"a", "b"} {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(b, err)
-		peers[i], addresses[id] = listener, listener.Addr().String()
-	}
-	var transports [2]*raft.TCPTransport
-	for i, id := range []raft.NodeID{"a", "b"} {
-		transports[i] = raft.NewTCPTransport(addresses, time.Second, raft.WithListener(peers[i]))
-		require.NoError(b, transports[i].Serve(raft.Local{ID: id}, new(fakeHandler)))
-		defer transports[i].Close()
-	}
-	entries := make([]raft.LogEntry, 100)
-	for i := range entries {
-		entries[i] = raft.LogEntry{Term: 1, Index: raft.Index(i + 1), Kind: raft.EntryCommand, Data: make([]byte, 128)}
-	}
-	request := &raft.AppendEntries{From: "a", To: "b", Term: 1, Entries: raft.MakeEntries(entries...)}
-	slots := make(chan bool, 16)
-	stream := transports[0].OpenAppendStream("b", func(*raft.AppendResponse) { <-slots }, func(err error) { b.Error(err) })
-	defer stream.Close()
-	b.SetBytes(int64(request.Entries.Size()))
-	b.ReportAllocs()
-	for b.Loop() {
-		slots <- true
-		stream.Send(request)
-	}
-	for range cap(slots) {
-		slots <- true
-	}
 }

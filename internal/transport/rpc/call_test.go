@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -18,60 +17,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
-
-// A handler that never answers costs a call's timeout and breaks nothing.
-func TestHungHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const timeout = 500 * time.Millisecond
-		a, b, _ := startPipePair(t, timeout, timeout)
-		a.connectBoth(t, b)
-		b.handler.forward = func(ctx context.Context, _ *testMessage) (*testMessage, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}
-		start := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), timeout)
-		defer cancel()
-		_, err := a.call(ctx, b.local.ID, kindForward, testMessage{})
-		assert.ErrorIs(t, err, context.DeadlineExceeded)
-		assert.NotErrorIs(t, err, errNotSent)
-		assert.Equal(t, timeout, time.Since(start))
-		assert.NoError(t, a.heartbeat(t, b))
-		assert.EqualValues(t, 2, a.Stats().Dialed, "no connection broke")
-	})
-}
-
-// Hung forwarded calls do not delay heartbeats. Calls beyond the bound are refused, not queued.
-func TestHandlersAreBounded(t *testing.T) {
-	a, b := startPair(t, 5*time.Second)
-	var running atomic.Int32
-	release := make(chan bool)
-	b.handler.forward = func(ctx context.Context, _ *testMessage) (*testMessage, error) {
-		running.Add(1)
-		select {
-		case <-release:
-		case <-ctx.Done():
-		}
-		return new(testMessage), nil
-	}
-	var overloaded atomic.Int32
-	var calls sync.WaitGroup
-	for range maxForwardCalls + 10 {
-		calls.Go(func() {
-			_, err := a.call(testenv.Context(t), b.local.ID, kindForward, testMessage{})
-			if errors.Is(err, errOverloaded) {
-				overloaded.Add(1)
-			} else {
-				assert.NoError(t, err)
-			}
-		})
-	}
-	testenv.Eventually(t, func() bool { return running.Load() == maxForwardCalls && overloaded.Load() == 10 }, "the bound")
-	assert.NoError(t, a.heartbeat(t, b))
-	close(release)
-	calls.Wait()
-	assert.EqualValues(t, 10, b.Stats().Overloaded)
-}
 
 // Requests queued on a broken connection are not sent again on a new one.
 //

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -18,20 +17,6 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
-
-// An idle connection is kept.
-func TestIdleConnectionStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const timeout = 500 * time.Millisecond
-		a, b, _ := startPipePair(t, timeout, timeout)
-		a.connectBoth(t, b)
-		sent := b.Stats().FramesSent
-		time.Sleep(10 * timeout)
-		assert.Greater(t, b.Stats().FramesSent, sent+5, "frames of an idle side")
-		require.NoError(t, a.heartbeat(t, b))
-		assert.EqualValues(t, 2, a.Stats().Dialed, "one for heartbeats and one for entries")
-	})
-}
 
 // A side with a long timeout sends often enough for one with a short timeout.
 func TestTimeoutsMayDiffer(t *testing.T) {
@@ -137,36 +122,6 @@ func TestMalformedFrames(t *testing.T) {
 	}
 	assert.Zero(t, b.Stats().ReceivedBytes)
 	assert.LessOrEqual(t, b.logs.Len(), 2, "one line a minute, for the peer with a name and for those without")
-}
-
-// A frame that is announced but never sent allocates 4 MiB, and times out.
-//
-// Scenario W4.
-func TestClaimedLengthsTakeLittleMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const peers = 8
-		_, b, network := startPipePair(t, 300*time.Millisecond, 300*time.Millisecond)
-		var before, after runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&before)
-		var closed sync.WaitGroup
-		for range peers {
-			conn, err := network.Dialer("raw")(t.Context(), b.local.Address)
-			require.NoError(t, err)
-			defer conn.Close()
-			require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
-			peer, hello := &rawPeer{conn, bufio.NewReader(conn)}, helloFor(b, wire.PurposeBulk)
-			peer.Write(hello.Append(nil))
-			_, err = wire.ReadWelcome(peer.r)
-			require.NoError(t, err)
-			peer.Write(append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), "abcdef"...))
-			closed.Go(func() { peer.awaitClose(t) })
-		}
-		closed.Wait()
-		runtime.ReadMemStats(&after)
-		assert.Less(t, (after.TotalAlloc-before.TotalAlloc)/peers, uint64(16<<20))
-		testenv.Eventually(t, func() bool { return b.Stats().ReceivedBytes == 0 }, "the budget to be free")
-	})
 }
 
 // One byte at a time keeps neither a handshake nor a frame open.

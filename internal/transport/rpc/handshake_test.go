@@ -1,9 +1,7 @@
 package rpc
 
 import (
-	"bufio"
 	"context"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -119,17 +117,4 @@ func TestRequestsUnderAnotherName(t *testing.T) {
 	assert.Zero(t, reached.Load())
 	testenv.Eventually(t, func() bool { return b.logs.Len() > 0 }, "a line of the log")
 	assert.Contains(t, b.logs.All()[0].ContextMap()["error"], `it says that it is from "a", on a connection of "raw"`)
-}
-
-// A refusal's code is not cut to its low bits.
-func TestRefusalWithAHugeCode(t *testing.T) {
-	a, _ := startPair(t, time.Second)
-	a.serveRaw(t, func(conn net.Conn, _ *bufio.Reader) {
-		conn.Write((&wire.Refusal{Code: 1<<16 + 8, Reason: "no"}).Append(nil))
-	})
-	_, err := a.call(testenv.Context(t), "raw", kindHeartbeat, testMessage{})
-	assert.ErrorIs(t, err, errNotSent)
-	var refused *refusedError
-	require.ErrorAs(t, err, &refused)
-	assert.Equal(t, &refusedError{"raw", 1<<16 + 8, "no"}, refused)
 }

@@ -23,7 +23,6 @@ type proxy struct {
 
 type proxyLink struct {
 	client, server net.Conn
-	dropping       atomic.Bool // bytes are discarded in both directions
 	stalled        atomic.Bool // nothing is read from the client
 }
 
@@ -78,10 +77,8 @@ func (p *proxy) copy(link *proxyLink, to, from net.Conn, rate int64) {
 		if rate > 0 {
 			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
 		}
-		if !link.dropping.Load() {
-			if _, err := to.Write(buffer[:n]); err != nil {
-				return
-			}
+		if _, err := to.Write(buffer[:n]); err != nil {
+			return
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"math/big"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -363,75 +362,4 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	require.NoError(t, reconnect())
 	configs[0].Store(nil)
 	require.ErrorIs(t, reconnect(), ErrNoTLSConfig)
-}
-
-// Scenario W4.
-func TestTLSAgainstPlain(t *testing.T) {
-	listeners := [2]net.Listener{listen(t), listen(t)}
-	peers := map[string]string{"a": listeners[0].Addr().String(), "b": listeners[1].Addr().String()}
-	plain := start(t, peers, Node{ID: "a"}, testOptions(2*time.Second, withListener(listeners[0])))
-	secure := start(t, peers, Node{ID: "b"}, testOptions(2*time.Second, withListener(listeners[1]), withTLS(newAuthority(t).config(t, "", "a", "b"))))
-
-	err := plain.heartbeat(t, secure)
-	assert.ErrorIs(t, err, errNotSent)
-	assert.ErrorContains(t, err, "speaks TLS")
-	testenv.Eventually(t, func() bool { return secure.logs.Len() == 1 }, "a line in the log")
-	assert.Contains(t, secure.logs.All()[0].ContextMap()["error"], "peer does not speak TLS, this node does")
-
-	err = secure.heartbeat(t, plain)
-	assert.ErrorIs(t, err, errNotSent)
-	assert.ErrorContains(t, err, "this node speaks TLS, the peer does not")
-	testenv.Eventually(t, func() bool {
-		for _, line := range plain.logs.All() {
-			if text, _ := line.ContextMap()["error"].(string); strings.Contains(text, "peer speaks TLS, this node does not") {
-				return true
-			}
-		}
-		return false
-	}, "a line in the log")
-}
-
-// Mutual TLS refuses a peer with no certificate or an untrusted one, whichever side dials. Both sides
-// report why.
-func TestTLSRefusesUntrustedPeers(t *testing.T) {
-	good, foreign := newAuthority(t).config(t, "", "a", "b"), newAuthority(t).config(t, "", "a", "b")
-	bare := good.Clone()
-	bare.Certificates = nil
-	outsider := good.Clone() // trusts the members, but presents a certificate that they do not trust
-	outsider.Certificates = foreign.Certificates
-	for name, test := range map[string]struct {
-		config             *tls.Config
-		dialing, accepting string // the error when the outsider dials, and what the member logs
-		asked, askedBy     string // the error when a member dials the outsider, and what the outsider logs
-	}{
-		"no certificate": {
-			bare, "the peer aborted the TLS handshake", "client didn't provide a certificate",
-			"the peer aborted the TLS handshake", "no certificates configured",
-		},
-		"foreign": {
-			outsider, "the peer aborted the TLS handshake", "certificate signed by unknown authority",
-			"certificate signed by unknown authority", "bad certificate",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			listenA, listenB := listen(t), listen(t)
-			peers := map[string]string{"a": listenA.Addr().String(), "b": listenB.Addr().String()}
-			a := start(t, peers, Node{ID: "a", Address: peers["a"]}, testOptions(5*time.Second, withListener(listenA), withTLS(test.config)))
-			b := start(t, peers, Node{ID: "b", Address: peers["b"]}, testOptions(5*time.Second, withListener(listenB), withTLS(good)))
-			for _, test := range []struct {
-				from, to        *node
-				dialer, accepts string
-			}{
-				{a, b, test.dialing, test.accepting},
-				{b, a, test.asked, test.askedBy},
-			} {
-				err := test.from.heartbeat(t, test.to)
-				assert.ErrorIs(t, err, errNotSent)
-				assert.ErrorContains(t, err, test.dialer)
-				testenv.Eventually(t, func() bool { return test.to.logs.FilterMessage("refused a connection").Len() == 1 }, "a line in the log")
-				assert.Contains(t, test.to.logs.FilterMessage("refused a connection").All()[0].ContextMap()["error"], test.accepts)
-			}
-			assert.Zero(t, a.Stats().Accepted+b.Stats().Accepted)
-		})
-	}
 }

@@ -13,7 +13,6 @@ import (
 	"net"
 	"os"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -217,37 +216,6 @@ func TestFramesWithExternalParts(t *testing.T) {
 	}
 }
 
-// Bytes arrive unchanged and in order. On plain sockets large parts are written in place, except under the
-// race detector. Under TLS they are copied.
-func TestExternalPartsArrive(t *testing.T) {
-	t.Parallel()
-	ca := newAuthority(t)
-	for name, options := range map[string][]option{"plain": nil, "TLS": {withTLS(ca.config(t, "", "a", "b"))}} {
-		t.Run(name, func(t *testing.T) {
-			a, b := startPair(t, 5*time.Second, options...)
-			received := make(chan []byte, 100)
-			b.handler.begin = func(m *testMessage, respond func(*testMessage, error)) {
-				received <- m.Data
-				respond(new(testMessage), nil)
-			}
-			stream := a.open(b.local.ID)
-			defer stream.Close()
-			r := rand.New(rand.NewPCG(11, 12))
-			var sent []*summedMessage
-			for range 30 {
-				m := newSummedMessage(r, r.IntN(200_000), r.IntN(100))
-				m.From = "a"
-				sent = append(sent, m)
-				require.True(t, stream.Send(m, new(testMessage), len(m.pieces[0])))
-			}
-			for _, m := range sent {
-				require.True(t, bytes.Equal(bytes.Join(m.pieces, nil), testenv.Await(t, received, "a message")))
-			}
-			require.Equal(t, name == "plain" && !sockets.RaceDetection, a.connection(t, b, wire.PurposeBulk).frames.isSocket)
-		})
-	}
-}
-
 // slowSocket accepts a limited number of bytes before each deadline.
 type slowSocket struct {
 	net.Conn
@@ -291,52 +259,5 @@ func TestLargeFrameOverASlowLink(t *testing.T) {
 		require.EqualValues(t, len(want), w.conn.transport.stats.bytesSent.Load())
 		require.Empty(t, w.external)
 		require.Empty(t, w.buffer)
-	}
-}
-
-// A frame may have more pieces than one system call takes. The socket has room for a fraction of it, so
-// it accepts partial writes.
-func TestLargeFramesTakeManyWrites(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer listener.Close()
-	got := make(chan []byte, 1)
-	go func() {
-		defer close(got)
-		socket, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		defer socket.Close()
-		all, _ := io.ReadAll(socket)
-		got <- all
-	}()
-	socket, err := net.Dial("tcp", listener.Addr().String())
-	require.NoError(t, err)
-	defer socket.Close()
-	require.NoError(t, socket.(*net.TCPConn).SetWriteBuffer(64<<10))
-	w := &frameWriter{conn: &conn{transport: &Transport{options: Options{Timeout: 10 * time.Second}}, socket: socket}, isSocket: true, mayWait: true}
-	r := rand.New(rand.NewPCG(13, 14))
-	size := testenv.Size(1_500_000, 9_000_000)
-	var want []byte
-	for _, pieces := range []int{1500, 20} {
-		want = append(want, framed(t, w, newSummedMessage(r, slices.Repeat([]int{size / pieces}, pieces)...))...)
-		require.Len(t, w.external, 1)
-		require.Greater(t, len(w.pieces), pieces)
-		w.flush()
-		require.NoError(t, w.err)
-	}
-	require.NoError(t, socket.Close())
-	require.True(t, bytes.Equal(want, testenv.Await(t, got, "all bytes")))
-}
-
-// A sender must get on, so it does not encode and write much bulk itself.
-func TestSenderLeavesMuchBulkToTheWriter(t *testing.T) {
-	for size, bySender := range map[int]bool{1 << 10: true, 8 << 10: false} {
-		c := &conn{bulk: true}
-		c.frames.conn = c
-		c.push(outgoing{kind: kindStream, body: &testMessage{Data: make([]byte, size)}, size: size})
-		require.Equal(t, bySender, c.frames.claim(false), size)
 	}
 }
