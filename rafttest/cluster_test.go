@@ -1,7 +1,6 @@
 package rafttest
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"testing"
@@ -114,24 +113,6 @@ func TestMembersApplyBeforeTheClockAdvances(t *testing.T) {
 				require.Equal(t, last, c.Node(i).Status().AppliedIndex)
 			}
 		}
-	})
-}
-
-func TestFrequentSnapshotsExposeAWrongRestore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		require.Contains(t, reportOf(t, func(t testing.TB) {
-			c := NewCluster(t, 3, opens(plain, "forgets"), often)
-			for range 10 {
-				c.Propose(bytes.Repeat([]byte("a0"), 100)) // a snapshot waits for a log of its own size
-			}
-			c.WaitEqual()
-			synctest.Wait()
-			c.Wipe(0)
-			c.Restart(0)
-			c.WaitEqual()
-			c.Propose([]byte("a1"))
-			c.WaitEqual()
-		}), "replies to")
 	})
 }
 

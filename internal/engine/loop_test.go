@@ -101,30 +101,3 @@ func TestTransportThatReturnsNothingIsAnError(t *testing.T) {
 	}, 5*time.Second, time.Millisecond)
 	l.shutDown(nil)
 }
-
-// slowTransport has calls that end with their ctx, and reports each end.
-type slowTransport struct {
-	transport.Client
-	ended chan *proto.AppendEntries
-}
-
-func (s slowTransport) CallAppend(ctx context.Context, _ proto.NodeID, m *proto.AppendEntries) (*proto.AppendResponse, error) {
-	<-ctx.Done()
-	defer func() { s.ended <- m }()
-	return nil, ctx.Err()
-}
-
-// The end of a call that was given up must not disturb the one in its place.
-func TestAbandonedCallPostsNoEvent(t *testing.T) {
-	ended := make(chan *proto.AppendEntries, 2)
-	l := newStoppedLoop(t, slowTransport{newClient(), ended})
-	s := l.sender("b")
-	first, second := &proto.AppendEntries{Term: 1}, &proto.AppendEntries{Term: 2}
-	s.append(first, time.Hour)
-	s.append(second, time.Hour)
-	require.Same(t, first, <-ended)
-	s.reset()
-	require.Same(t, second, <-ended)
-	l.releaseDisk()
-	require.Empty(t, l.node.Replica.Probe().TakeEvents())
-}

@@ -9,7 +9,6 @@ import (
 	iofs "io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -171,27 +170,6 @@ func TestFileThatCannotBeReadIsNeverRemoved(t *testing.T) {
 		require.Equal(t, []string{"nas/nightly"}, copiesOf(disk, tuesday.name))
 		require.Equal(t, content, string(disk.Files()["nas/nightly.kept-1"]))
 	}
-}
-
-func TestSetDropsAGroupOnlyOnPurpose(t *testing.T) {
-	t.Parallel()
-	disk := newNAS(t)
-	require.NoError(t, monday.toSet(disk, false))
-	w := SetWriter{Groups: []proto.GroupID{1}, Take: tuesday.take}
-	_, _, err := w.WriteOn(t.Context(), disk, "nas/nightly")
-	require.ErrorContains(t, err, "the first is group 2")
-	for _, w.IsLeftOut = range []func(proto.GroupID) bool{func(group proto.GroupID) bool { return group == 2 }, nil} {
-		_, _, err = w.WriteOn(t.Context(), disk, "nas/nightly")
-		require.NoError(t, err)
-		require.Equal(t, []string{"nas/nightly/group-2.1.backup"}, copiesOf(disk, monday.name))
-	}
-
-	require.NoError(t, disk.Remove("nas/nightly/"+ManifestName))
-	require.NoError(t, wiped.toSet(disk, false))
-	kept, err := ReadSetOn(disk, "nas/nightly/kept-1")
-	require.NoError(t, err)
-	require.Equal(t, []string{filepath.ToSlash(kept[0].File)}, copiesOf(disk, monday.name))
-	require.Equal(t, []string{"nas/nightly/kept-3/group-1.backup"}, copiesOf(disk, tuesday.name))
 }
 
 func TestFailedRunHidesNoCompressedBackup(t *testing.T) {

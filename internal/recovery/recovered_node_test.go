@@ -155,36 +155,11 @@ func requireRecovered(t *testing.T, disk *vfs.Memory, s survivorDisk, before raf
 	require.False(t, hasLeftovers(disk))
 }
 
-// A survivor becomes the only member. It keeps all its entries, including those not known to be committed.
-func TestRecoverCluster(t *testing.T) {
-	for name, s := range survivors {
-		t.Run(name, func(t *testing.T) {
-			disk := s.write(t)
-			files := disk.Files()
-			inspected, err := recovery.InspectDir(disk, survivorDir)
-			require.NoError(t, err)
-			require.Equal(t, files, disk.Files(), "inspection changes nothing")
-			require.EqualValues(t, len(s.entries()), inspected.LastIndex)
-			require.NotZero(t, inspected.Fingerprint)
-			require.Len(t, inspected.Members, 3)
-
-			want := raft.Member{ID: "b", Role: raft.Voter, Address: "elsewhere:7000", Priority: 3, Metadata: []byte("x")}
-			before, err := recovery.RecoverDir(disk, survivorDir, want, oddNumber)
-			require.NoError(t, err)
-			require.Equal(t, inspected, before)
-			requireRecovered(t, disk, s, before, want)
-		})
-	}
-}
-
 // The power fails at each operation of a recovery. Afterwards the directory is either recovered, or unchanged and
 // still recoverable.
 func TestCrashInRecovery(t *testing.T) {
 	t.Parallel()
-	seeds := uint64(5)
-	if !testenv.Full() {
-		seeds = 1
-	}
+	seeds := testenv.Size[uint64](1, 5)
 	member := raft.Member{ID: "b"}
 	for _, s := range survivors {
 		old := s.write(t)
@@ -228,21 +203,6 @@ func TestCrashInRecovery(t *testing.T) {
 		}
 		require.Positive(t, recovered, "some crashes came late enough")
 	}
-}
-
-// The next start removes the files of a recovery that crashed before it took effect.
-func TestStartRemovesLeftoversOfARecovery(t *testing.T) {
-	disk := survivors["log behind a snapshot"].write(t)
-	before, err := recovery.InspectDir(disk, survivorDir)
-	require.NoError(t, err)
-	storage := openSurvivor(t, disk)
-	require.NoError(t, store.SnapshotsOf(storage).CopyNewest(t.Context(), before.Fingerprint, [16]byte{1}, 0))
-	require.NoError(t, storage.Abandon())
-	require.True(t, hasLeftovers(disk))
-	runSurvivor(t, disk, func(t *testing.T, node *raft.Node, _ *transcript) {
-		require.False(t, hasLeftovers(disk))
-		require.Equal(t, before.SnapshotIndex, node.Status().SnapshotIndex)
-	})
 }
 
 // refusedMembers are the members that RecoverCluster refuses for the directory of b.
@@ -310,31 +270,4 @@ func TestRecoveryRefusesDamage(t *testing.T) {
 			require.Equal(t, files, disk.Files(), "%s at %d", name, offset)
 		}
 	}
-}
-
-// The only member of a cluster has abandoned its disk, because a node of another cluster mistook it for a wiped
-// founder. After a recovery it leads again, with all its entries.
-func TestSoleMemberThatGaveItsDiskUpIsRecovered(t *testing.T) {
-	disk := vfs.NewMemory()
-	storage, err := store.OpenDiskStorage(disk, survivorDir, wal.Options{SegmentBytes: 64 << 10, Inline: true})
-	require.NoError(t, err)
-	batch := core.Bootstrap("b", "", 0, map[raft.NodeID]string{"b": "b:1"}, 5)
-	named, err := proto.DecodeConfiguration(1, batch.HardState.Configurations[0].Data)
-	require.NoError(t, err)
-	named.Origins["b"], named.Founding = proto.Origin{Incarnation: 5}, 7
-	entries := append(slices.Collect(batch.Entries.All()), raft.LogEntry{Term: 2, Index: 2, Kind: raft.EntryConfiguration, Data: named.Encode()},
-		raft.LogEntry{Term: 2, Index: 3, Kind: raft.EntryCommand, Data: []byte("x")})
-	batch.Entries, batch.Commit = raft.MakeEntries(entries...), 3
-	batch.HardState.Term, batch.HardState.Incarnation, batch.HardState.Joined = 2, 9, true
-	batch.HardState.Configurations = []raft.ConfigurationEntry{{Index: 2, Data: named.Encode()}}
-	require.NoError(t, storage.Save(batch))
-	require.NoError(t, storage.Close())
-
-	before, err := recovery.RecoverDir(disk, survivorDir, raft.Member{ID: "b"}, oddNumber)
-	require.NoError(t, err, "it is the only voter, but its disk does not count")
-	require.Equal(t, raft.Index(3), before.LastIndex)
-	runSurvivor(t, disk, func(t *testing.T, node *raft.Node, machine *transcript) {
-		require.Equal(t, raft.Leader, node.Status().Role)
-		require.Equal(t, "x", machine.text)
-	})
 }

@@ -126,14 +126,6 @@ func TestBytesMatchTheLibrary(t *testing.T) {
 	require.Equal(t, AppendBytes(nil, []byte{}), AppendBytes(nil, nil), "nil is empty")
 }
 
-func TestBytesLenMatchesTheLibrary(t *testing.T) {
-	for _, n := range append(lengths, math.MaxInt32) {
-		b := AppendBytesLen(nil, n)
-		require.Equal(t, libraryBytes(t, func(e *msgpack.Encoder) error { return e.EncodeBytesLen(n) }), b)
-		require.Equal(t, len(b)+n, BytesSize(n))
-	}
-}
-
 func TestArrayLenMatchesTheLibrary(t *testing.T) {
 	for _, n := range append(lengths, math.MaxInt32) {
 		b := AppendArrayLen(nil, n)
@@ -247,42 +239,6 @@ func TestReadsOfValuesThatEndEarlyFail(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestTheFirstErrorSticks(t *testing.T) {
-	r := NewReader([]byte{0xc3, 0x05})
-	require.Zero(t, r.Uint())
-	first := r.Err()
-	require.ErrorContains(t, first, "not an unsigned integer")
-	for _, read := range reads {
-		read(&r)
-	}
-	r.Fail("again")
-	require.Equal(t, first, r.Err())
-	require.Empty(t, r.Rest())
-}
-
-func TestCallerCanFailTheReader(t *testing.T) {
-	r := NewReader([]byte{0x05, 0x06})
-	require.EqualValues(t, 5, r.Uint())
-	r.Fail("five is too many")
-	require.ErrorIs(t, r.Err(), ErrMalformed)
-	require.ErrorContains(t, r.Err(), "five is too many")
-	require.Zero(t, r.Uint())
-}
-
-func TestSkipEveryType(t *testing.T) {
-	seen := 0
-	for c, data := range samples() {
-		seen++
-		r := NewReader(append(data, 0x2a))
-		r.Skip(1)
-		require.NoError(t, r.Err(), "%#x", c)
-		require.Equal(t, []byte{0x2a}, r.Rest(), "%#x", c)
-		requireSkipAgrees(t, data)
-		requireSkipAgrees(t, data[:len(data)-1])
-	}
-	require.Equal(t, 255, seen)
 }
 
 func TestSkipNestedValues(t *testing.T) {

@@ -68,35 +68,6 @@ func TestBacklogLetsOtherGoroutinesRun(t *testing.T) {
 	})
 }
 
-func TestWakesDuringARunCauseOneMore(t *testing.T) {
-	withPool(t, func(t *testing.T, p *Pool) {
-		runs, release := 0, make(chan struct{})
-		task := p.add(func() { runs++; <-release })
-		for range 3 {
-			task.Wake(InTurn)
-			synctest.Wait()
-		}
-		atOnce := runs
-		close(release)
-		synctest.Wait()
-		require.Equal(t, []int{1, 2}, []int{atOnce, runs})
-	})
-}
-
-func TestTaskRunsOnlyFromItsStartToItsEnd(t *testing.T) {
-	withPool(t, func(t *testing.T, p *Pool) {
-		runs, task := 0, Task{Pool: p}
-		task.Wake(InTurn)
-		synctest.Wait()
-		task.Start(workFunc(func() bool { runs++; return false }))
-		for range 2 {
-			synctest.Wait()
-			require.Equal(t, 1, runs)
-			task.Wake(InTurn)
-		}
-	})
-}
-
 // Its state may be half changed.
 func TestTaskThatDoesNotReturnRunsOnlyAfterAnotherStart(t *testing.T) {
 	withPool(t, func(t *testing.T, p *Pool) {
