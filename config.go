@@ -489,7 +489,8 @@ func (c *Config) replicaSettings(machine replica.MachineFuncs, hasStreams bool) 
 			HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout,
 			CheckAddress: func(string, []string) error { return nil },
 		},
-		RequireExisting: c.RequireExisting, Witness: c.Witness,
+		MaxCommandBytes: c.MaxCommandBytes, MaxSessions: c.MaxSessions, SessionReplyBytes: c.SessionReplyBytes,
+		ForwardProposals: c.ForwardProposals, RequireExisting: c.RequireExisting, Witness: c.Witness,
 		MaxPendingBytes: c.MaxPendingBytes, MaxBatchBytes: c.MaxBatchBytes,
 	}
 	if admit := c.Admit; admit != nil {

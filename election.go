@@ -37,7 +37,7 @@ type Leadership struct {
 //
 // Use the answer for routing only. A leader that is cut off still considers itself the leader for about an
 // election timeout, and longer if its process is paused. A read that must be current needs [Node.ReadIndex].
-func (n *Node) Leader() Leadership { return Leadership(n.engine.Leader()) }
+func (n *Node) Leader() Leadership { return Leadership(n.replica.Leader()) }
 
 // WatchLeader returns a new channel that reports the leadership. The first value is available at once and is the
 // current leadership, which may be "no leader": its field Leader is then empty. Each later value is a change. To
@@ -79,7 +79,7 @@ func (n *Node) WaitForLeader(ctx context.Context) (Leadership, error) {
 //
 // A [Node.Restore] that succeeds begins a new term, so the job starts again on the new state.
 func (n *Node) WhileLeading(ctx context.Context, job func(context.Context)) error {
-	return n.engine.WhileLeading(ctx, job)
+	return n.replica.WhileLeading(ctx, job)
 }
 
 // TransferLeadership hands leadership over to the voter to, and returns once that voter leads (thesis §3.10). Call

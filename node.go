@@ -3,8 +3,6 @@ package raft
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
 
 	"github.com/raft/raft/internal/engine"
 	"github.com/raft/raft/internal/replica"
@@ -21,13 +19,7 @@ type Node struct {
 	replica   *replica.Replica
 	transport *transport.Transport
 
-	// pool holds waiters between calls of Propose. Each node has its own, because a channel made in
-	// a testing/synctest bubble must not leave it.
-	pool sync.Pool
-
-	own      atomic.Pointer[ownSession] // nil until Execute needs a session, and after that has expired
-	forwards atomic.Int64               // asynchronous commands on their way to the leader
-	tuning   tuning
+	tuning tuning
 }
 
 // NewNode checks the configuration and returns a node that is ready to run. It writes nothing. The
@@ -62,7 +54,6 @@ func newNode(given *Config, config Config, sm StateMachine, t *transport.Transpo
 	parts.Replica.Procedures.CheckAddress = t.CheckMember
 	n.engine = newEngine(parts, t)
 	n.replica, n.tuning.current = n.engine.Replica, &n.config
-	n.pool.New = func() any { return n.replica.Inbox.NewWaiter() }
 	return n
 }
 

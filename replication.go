@@ -2,11 +2,8 @@ package raft
 
 import (
 	"context"
-	"fmt"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/session"
-	"github.com/raft/raft/internal/replica"
 )
 
 // How commands enter the log, and the messages that replicate them. The rules are in
@@ -33,67 +30,10 @@ import (
 //     time, the outcome is unknown.
 //   - A member whose disk is full returns the leader's result without having applied the command.
 func (n *Node) Propose(ctx context.Context, command []byte) (Result, error) {
-	if err := n.checkCommand(command); err != nil {
-		return Result{}, err
-	}
-	return n.propose(ctx, EntryCommand, command, attempt{forwards: n.config.ForwardProposals})
+	return resultOf(n.replica.Propose(ctx, command))
 }
 
-// attempt holds the options of one attempt to propose an entry.
-type attempt struct {
-	forwards  bool // if another node leads
-	timeouts  int  // limits the wait for another leader's answer, see [replica.Forwarding]
-	inSession session.Pending
-}
-
-// propose is Propose for an entry of any kind whose outcome the applier knows.
-func (n *Node) propose(ctx context.Context, kind EntryKind, data []byte, a attempt) (Result, error) {
-	w, err := n.enqueue(ctx, kind, data, a)
-	if err != nil {
-		return Result{}, err
-	}
-	if party := w.Party(); party != nil {
-		<-party
-	}
-	if !w.HasOutcome() {
-		if err := awaitAlone(ctx, w); err != nil {
-			return Result{}, err
-		}
-	}
-	result, err := w.TakeOutcome()
-	n.pool.Put(w)
-	return Result(result), err
-}
-
-// enqueue leaves an entry for the loop, and returns the waiter that gets its outcome.
-func (n *Node) enqueue(ctx context.Context, kind EntryKind, data []byte, a attempt) (*replica.Waiter, error) {
-	if ctx.Err() != nil {
-		return nil, replica.CancelledInQueue(ctx)
-	}
-	if common := n.replica.LastCommonKind(); kind > common {
-		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", ErrNotAccepted, ErrUnsupported, kind, common)
-	}
-	w := n.pool.Get().(*replica.Waiter)
-	w.Term, w.ContextDone, w.InSession = n.engine.BoundTerm(ctx), ctx.Done(), a.inSession
-	if a.forwards {
-		w.Context, w.Deadline, w.Timeouts = ctx, n.replica.DeadlineOf(ctx), a.timeouts
-	}
-	if err := n.replica.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
-		n.replica.Meters.Refused.Add(1)
-		return nil, err
-	}
-	return w, nil
-}
-
-// awaitAlone waits for the outcome of a command. It returns an error if ctx ends first.
-func awaitAlone(ctx context.Context, w *replica.Waiter) error {
-	select {
-	case <-w.Ready:
-		return nil
-	case <-ctx.Done():
-		return w.Abandon(ctx)
-	}
-}
+func resultOf(result proto.Result, err error) (Result, error) { return Result(result), err }
 
 // ProposeAsync replicates a copy of command and does not wait for the outcome. The node calls done exactly once,
 // on one of its goroutines and never from inside ProposeAsync. done gets what Propose would have returned, or
@@ -113,34 +53,13 @@ func (n *Node) ProposeAsync(command []byte, done func(Result, error)) {
 		done = func(Result, error) {}
 	}
 	n.engine.AwaitCallbacks()
-	err := n.checkCommand(command)
-	switch leader := n.replica.Header().To; {
-	case err != nil:
-	case n.config.ForwardAll && leader != "" && leader != n.config.ID:
-		err = n.forwardAsync(command, done)
-	default:
-		err = n.replica.Inbox.Enqueue(EntryCommand, command, callback(done))
-	}
-	if err == ErrOverloaded {
-		n.replica.Meters.Refused.Add(1)
-	}
-	if err != nil {
-		n.engine.CallBack(func() { done(Result{}, err) })
-	}
+	n.replica.ProposeAsync(command, callback(done))
 }
 
 // callback is the function of a ProposeAsync. It fits into an interface without an allocation.
 type callback func(Result, error)
 
 func (f callback) Complete(result proto.Result, err error) { f(Result(result), err) }
-
-func (n *Node) checkCommand(command []byte) error {
-	if len(command) > n.config.MaxCommandBytes {
-		n.replica.Meters.Refused.Add(1)
-		return fmt.Errorf("%w: %d bytes, MaxCommandBytes is %d", ErrTooLarge, len(command), n.config.MaxCommandBytes)
-	}
-	return nil
-}
 
 // Resolve finds the outcome of a command from the Index and Term of an [*OutcomeUnknownError]. It returns true if
 // the entry is committed, and thus is or will be applied. It returns false if the entry is not committed and never

@@ -2,14 +2,8 @@ package raft
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
-	"fmt"
-	"sync"
-	"time"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
 )
 
@@ -26,56 +20,26 @@ import (
 //
 // A Session belongs to the node that opened it. While that node does not lead, it forwards commands to the leader.
 type Session struct {
-	node   *Node
-	id     Index // in the log
-	name   Index // for clients, see [proto.SessionNames]
-	client *session.Client
-	_      [0]func() // a Session is not comparable
+	session replica.Session
+	_       [0]func() // a Session is not comparable
 }
 
 // OpenSession opens a session for a client, by appending an entry to the log. It works on any member, and retries
 // until ctx ends, even while there is no leader. The errors are those of [Node.Propose]. An unknown outcome may
 // leave an unused session behind.
 func (n *Node) OpenSession(ctx context.Context) (*Session, error) {
-	data, err := n.sessionOpening()
+	s, err := n.replica.OpenSession(ctx)
 	if err != nil {
 		return nil, err
 	}
-	result, err := n.proposeUntilKnown(ctx, EntryOpenSession, data, session.Pending{}, replica.Retries{})
-	if err != nil {
-		return nil, err
-	}
-	opened := EntryID{Index: result.Index, Term: result.Term}
-	name := n.replica.SessionName(opened)
-	if len(result.Response) == 8 { // another node leads, and has named it
-		name = Index(binary.BigEndian.Uint64(result.Response))
-	}
-	return &Session{node: n, id: proto.SessionID(opened), name: name, client: session.NewClient()}, nil
-}
-
-// sessionID returns the ID under which the log knows the session with a name.
-func (n *Node) sessionID(ctx context.Context, name Index) (Index, error) {
-	names, commit := n.replica.SessionNames()
-	if names.MayMisread(name, n.Leader().Term, commit) {
-		if _, err := n.Read(ctx, ReadOptions{Retry: true}); err != nil {
-			return 0, fmt.Errorf("%w: %w", ErrNotAccepted, err)
-		}
-		names, _ = n.replica.SessionNames()
-	}
-	return names.ID(name, n.Leader().Term), nil
-}
-
-// sessionOpening returns the data of an entry that opens a session, with this node's settings.
-func (n *Node) sessionOpening() ([]byte, error) {
-	opening := proto.SessionOpening{MaxSessions: uint64(n.config.MaxSessions), MaxReplyBytes: uint64(n.config.SessionReplyBytes)}
-	return opening.Marshal()
+	return &Session{session: s}, nil
 }
 
 // ID returns the number that identifies the session. The cluster never uses the same ID again, and another group or cluster
 // answers it with [ErrSessionExpired]. The ID is the index of the entry that opened the session, plus a multiple of 2^48, so it
 // does not fit a float64. Each cluster draws that multiple from 16,384 numbers. It rises by a random amount with each
 // [RecoverCluster] and [RestoreBackup], and by one step with each [Node.Restore].
-func (s *Session) ID() Index { return s.name }
+func (s *Session) ID() Index { return s.session.Name }
 
 // SessionPlace is the position of a command in a session. It is for clients in other processes, which number their
 // own commands. Such a client may repeat a command on any member, with the same position.
@@ -99,33 +63,7 @@ type SessionPlace struct {
 // [ErrNotAccepted] if the command was not executed and never will be, and otherwise
 // [ErrOutcomeUnknown].
 func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
-	if err := s.node.checkCommand(command); err != nil {
-		return Result{}, err
-	}
-	place, err := s.begin(ctx)
-	if err != nil {
-		return Result{}, err
-	}
-	return s.proposeAt(ctx, place, command, replica.Retries{})
-}
-
-// begin assigns the next position to a command. It waits while the session's window is full.
-func (s *Session) begin(ctx context.Context) (proto.SessionPlace, error) {
-	sequence, firstAwaited, ok := s.client.Begin(ctx.Done())
-	if !ok {
-		return proto.SessionPlace{}, replica.CancelledInQueue(ctx)
-	}
-	return proto.SessionPlace{Session: s.id, Sequence: sequence, FirstAwaited: firstAwaited}, nil
-}
-
-// proposeAt proposes a checked command at the place that begin has returned, and frees that.
-func (s *Session) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, tries replica.Retries) (Result, error) {
-	pending := session.Pending{Client: s.client, Sequence: place.Sequence}
-	result, err := s.node.proposeAt(ctx, place, command, pending, tries)
-	if err != nil { // a success has ended it
-		pending.End()
-	}
-	return result, err
+	return resultOf(s.session.Propose(ctx, command))
 }
 
 // ProposeInSession is [Session.Propose] for a client in another process, which numbers its commands itself. A
@@ -140,110 +78,15 @@ func (s *Session) proposeAt(ctx context.Context, place proto.SessionPlace, comma
 // FirstAwaited. An error describes only this call. An earlier call for the same command may have had another
 // outcome.
 func (n *Node) ProposeInSession(ctx context.Context, at SessionPlace, command []byte) (Result, error) {
-	place := proto.SessionPlace(at)
-	if err := place.Validate(); err != nil {
-		return Result{}, fmt.Errorf("%w: %w", ErrNotAccepted, err)
-	}
-	err := n.checkCommand(command)
-	if err == nil {
-		place.Session, err = n.sessionID(ctx, at.Session)
-	}
-	if err != nil {
-		return Result{}, err
-	}
-	return n.proposeAt(ctx, place, command, session.Pending{}, replica.Retries{})
+	return resultOf(n.replica.ProposeInSession(ctx, proto.SessionPlace(at), command))
 }
-
-// proposeAt proposes a checked command at a valid place in a session.
-func (n *Node) proposeAt(ctx context.Context, place proto.SessionPlace, command []byte, pending session.Pending, tries replica.Retries) (Result, error) {
-	buffer := sessionBuffers.Get().(*[]byte)
-	defer sessionBuffers.Put(buffer)
-	data := (&proto.SessionCommand{SessionPlace: place, Command: command}).Append((*buffer)[:0])
-	if len(data) < replica.LargeCommand {
-		*buffer = data
-	}
-	return n.proposeUntilKnown(ctx, EntrySessionCommand, data, pending, tries)
-}
-
-// sessionBuffers hold the entry of a command while it is proposed. Each attempt copies it.
-var sessionBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Close ends the session, as [Node.CloseSession] does.
-func (s *Session) Close(ctx context.Context) error { return s.node.closeSession(ctx, s.id) }
+func (s *Session) Close(ctx context.Context) error { return s.session.Close(ctx) }
 
 // CloseSession ends a session: no further command is executed in it. CloseSession retries until ctx ends. If the
 // session does not exist, it does nothing. A session that is never closed, for example because its client crashed,
 // stays until a new session needs its slot, see Config.MaxSessions.
 func (n *Node) CloseSession(ctx context.Context, id Index) error {
-	id, err := n.sessionID(ctx, id)
-	if err != nil {
-		return err
-	}
-	return n.closeSession(ctx, id)
-}
-
-func (n *Node) closeSession(ctx context.Context, id Index) error {
-	data, err := (&proto.SessionClosing{Session: id}).Marshal()
-	if err != nil {
-		return err
-	}
-	if _, err = n.proposeUntilKnown(ctx, EntryCloseSession, data, session.Pending{}, replica.Retries{}); errors.Is(err, ErrSessionExpired) {
-		return nil
-	}
-	return err
-}
-
-// proposeUntilKnown proposes an entry until its outcome is known. The entry must do no harm if it
-// is in the log twice.
-func (n *Node) proposeUntilKnown(ctx context.Context, kind EntryKind, data []byte, pending session.Pending, tries replica.Retries) (result Result, err error) {
-	values := n.replica.WatchValues(kind, data)
-	defer func() {
-		if value := values.End(result.Index); result.Value == nil { // an earlier attempt may have executed the command
-			result.Value = value
-		}
-	}()
-	return n.retry(ctx, tries, func(timeouts int) (Result, error) {
-		return n.propose(ctx, kind, data, attempt{forwards: true, timeouts: timeouts, inSession: pending})
-	})
-}
-
-// retry makes attempts until one ends in a way that another would not change.
-func (n *Node) retry(ctx context.Context, tries replica.Retries, try func(timeouts int) (Result, error)) (Result, error) {
-	for {
-		tried := n.Leader()
-		result, err := try(tries.Timeouts())
-		if !tries.MayRetry(ctx, err) || n.engine.BoundTerm(ctx) != 0 && !errors.Is(err, ErrDiskFull) { // the term has ended
-			return result, tries.Outcome(ctx, err)
-		}
-		if !n.awaitLeader(ctx, tried) {
-			return Result{}, tries.Outcome(ctx, fmt.Errorf("%w, and then: %w", err, n.replica.StoppedWaiting(ctx)))
-		}
-	}
-}
-
-// awaitLeader waits until it makes sense to propose again, because this node knows a leader. The leader that was just
-// tried gets its next attempt after a pause. awaitLeader returns false if ctx ends or the node stops first.
-func (n *Node) awaitLeader(ctx context.Context, tried Leadership) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	leaders := n.WatchLeader(ctx)
-	var paused <-chan time.Time
-	for {
-		select {
-		case present, open := <-leaders:
-			switch {
-			case !open:
-				return false
-			case present.Leader == "":
-			case present != tried:
-				return true
-			default:
-				paused = time.After(n.config.HeartbeatInterval)
-			}
-		case <-paused:
-			return true
-		case <-n.replica.Inbox.Ended: // Run may return much later, for example if the disk hangs
-			return false
-		}
-	}
+	return n.replica.CloseSession(ctx, id)
 }

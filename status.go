@@ -349,9 +349,3 @@ func (n *Node) statusOf(ctx context.Context, id NodeID) (s Status, err error) {
 	}
 	return s, nil
 }
-
-// statusForPeer returns the status as JSON, to which later releases can add.
-func (n *Node) statusForPeer() (Result, error) {
-	data, err := json.Marshal(n.Status())
-	return Result{Response: data}, err
-}

@@ -24,9 +24,6 @@ type callbacks struct {
 	group   sync.WaitGroup
 }
 
-// CallBack has f called on the goroutine for callbacks.
-func (n *Node) CallBack(f func()) { n.callbacks.add(f) }
-
 // AwaitCallbacks slows a proposer down while too many callbacks are pending.
 func (n *Node) AwaitCallbacks() { n.callbacks.slowDown() }
 

@@ -48,7 +48,7 @@ func (h *Host) Drain(ctx context.Context, on bool) error {
 
 func (h *Host) leaders() (leaders []*hostedHome) {
 	for _, home := range h.sortedHomes() {
-		if home.node.Leader().IsSelf {
+		if home.node.Replica.Leader().IsSelf {
 			leaders = append(leaders, home)
 		}
 	}

@@ -2,30 +2,24 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"slices"
+
+	"github.com/raft/raft/internal/replica"
 )
 
 // Some calls end the jobs of their node by their own effect, such as a transfer of leadership. If a job makes such a
 // call with its context, the end of that context must not hide the result.
 
-// jobEnded is the cause with which a node ends the context of a job.
-type jobEnded struct{ node *Node }
-
-func (e jobEnded) Error() string { return fmt.Sprintf("node %s has ended the job", e.node.settings.ID) }
-
-func (jobEnded) Unwrap() error { return context.Canceled }
-
-// outlastJobs returns the context for a call that may end the jobs of these nodes. It ends with ctx, unless one of
-// the nodes ends ctx with a job. It keeps the deadline of ctx in any case.
-func outlastJobs(ctx context.Context, nodes ...*Node) (_ context.Context, release func()) {
-	if ctx.Err() != nil || !slices.ContainsFunc(nodes, func(n *Node) bool { return n.BoundTerm(ctx) != 0 }) {
+// outlastJobs returns the context for a call that may end the jobs of these replicas. It ends with ctx, unless one of
+// them ends ctx with a job. It keeps the deadline of ctx in any case.
+func outlastJobs(ctx context.Context, replicas ...*replica.Replica) (_ context.Context, release func()) {
+	if ctx.Err() != nil || !slices.ContainsFunc(replicas, func(r *replica.Replica) bool { return r.BoundTerm(ctx) != 0 }) {
 		return ctx, func() {}
 	}
 	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		cause := context.Cause(ctx)
-		if end, _ := cause.(jobEnded); ctx.Err() == context.Canceled && !slices.Contains(nodes, end.node) {
+		if end, _ := cause.(replica.JobEnded); ctx.Err() == context.Canceled && !slices.Contains(replicas, end.By) {
 			cancel(cause)
 		}
 	})
@@ -39,14 +33,14 @@ func outlastJobs(ctx context.Context, nodes ...*Node) (_ context.Context, releas
 
 // OutlastJobs is outlastJobs for one node.
 func (n *Node) OutlastJobs(ctx context.Context) (_ context.Context, release func()) {
-	return outlastJobs(ctx, n)
+	return outlastJobs(ctx, n.Replica)
 }
 
 // outlastJobs is the function of that name for all replicas of the host.
 func (h *Host) outlastJobs(ctx context.Context) (_ context.Context, release func()) {
-	var nodes []*Node
+	var replicas []*replica.Replica
 	for _, home := range h.sortedHomes() {
-		nodes = append(nodes, home.node)
+		replicas = append(replicas, home.node.Replica)
 	}
-	return outlastJobs(ctx, nodes...)
+	return outlastJobs(ctx, replicas...)
 }

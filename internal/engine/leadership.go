@@ -7,33 +7,29 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// Leader is raft.Node.Leader.
-func (n *Node) Leader() replica.Leadership {
-	if l := n.leadership.Load(); l != nil {
-		return *l
-	}
-	return replica.Leadership{}
-}
-
 // WatchLeader is raft.Node.WatchLeader, with the values that convert returns.
 func WatchLeader[L any](ctx context.Context, n *Node, convert func(replica.Leadership) L) <-chan L {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	ch := make(chan L, 1)
-	ch <- convert(n.Leader())
+	ch <- convert(n.tellWatchers())
 	return Watch(ctx, &n.watchers, ch, func(l replica.Leadership, _ *L) L { return convert(l) })
 }
 
-// PublishLeadership tells the watchers who leads, in place of what they have not read yet.
-func (l *loop) PublishLeadership(leadership replica.Leadership) {
-	n := l.node
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.Leader() != leadership {
-		n.leadership.Store(&leadership)
-		n.endJobs()
-		n.watchers.send(leadership)
+// PublishLeadership implements [replica.Env].
+func (l *loop) PublishLeadership(replica.Leadership) {
+	l.node.mu.Lock()
+	defer l.node.mu.Unlock()
+	l.node.tellWatchers()
+}
+
+// tellWatchers tells the watchers who leads, in place of what they have not read yet, and returns that. mu is held.
+func (n *Node) tellWatchers() replica.Leadership {
+	if present := n.Replica.Leader(); present != n.told {
+		n.told = present
+		n.watchers.send(present)
 	}
+	return n.told
 }
 
 // WatchLeader implements [replica.Env], if the transport is over TCP.

@@ -194,8 +194,8 @@ func (l *loop) Log(n replica.LogLine, shortage error) {
 
 func (l *loop) Warn(action string, err error) { l.node.log.Warn(action, zap.Error(err)) }
 
-func (l *loop) CallBack(done replica.Caller, err error) {
-	l.node.callbacks.add(func() { done.Complete(proto.Result{}, err) })
+func (l *loop) CallBack(done replica.Caller, result proto.Result, err error) {
+	l.node.callbacks.add(func() { done.Complete(result, err) })
 }
 
 // Call implements [replica.Env].

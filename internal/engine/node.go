@@ -62,20 +62,16 @@ type Node struct {
 	starting sync.Once     // closes started
 	storage  store.Storage // set by Run before anything else uses it
 
-	hasJobs atomic.Bool // WhileLeading was called, so a context may name a term
-
 	finding atomic.Value // the text of the last damage that was logged
 
 	Events    Watchers[Event]
 	watchers  Watchers[replica.Leadership]
 	callbacks callbacks
 
-	leadership atomic.Pointer[replica.Leadership] // what the watchers know; stored under mu
-
 	mu       sync.Mutex // guards what follows
 	ran      bool
 	stopping bool
-	jobs     map[*runningJob]bool
+	told     replica.Leadership // to the watchers
 }
 
 // NodeMaker is [NewNode], or its counterpart on a host.
@@ -94,7 +90,7 @@ func newNode(parts Parts, t *transport.Transport, home home) *Node {
 	logger, lines := logging.NewQueue(s.Logger)
 	n := &Node{
 		Handler: parts.Handler, Scrubber: scrub.New(s.ScrubInterval, s.ScrubRate),
-		settings: s, home: home, transport: t, logQueue: lines, jobs: map[*runningJob]bool{},
+		settings: s, home: home, transport: t, logQueue: lines,
 		started: make(chan struct{}), done: make(chan struct{}),
 	}
 	n.loop = newLoop(n)

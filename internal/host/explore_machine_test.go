@@ -302,7 +302,9 @@ func (r *run) Run(j replica.Job)           { r.jobs = append(r.jobs, func() { r.
 func (r *run) CloseStream(peer proto.NodeID)             { delete(r.appends, peer) }
 func (r *run) UpdatePeers(peers map[proto.NodeID]string) { r.tenant.UpdatePeers(peers) }
 func (r *run) CloseStreams()                             { clear(r.appends) }
-func (r *run) CallBack(done replica.Caller, err error)   { done.Complete(proto.Result{}, err) }
+func (r *run) CallBack(done replica.Caller, result proto.Result, err error) {
+	done.Complete(result, err)
+}
 
 func (r *run) BeginDisk()                                   {}
 func (r *run) WatchLeader(proto.Term, proto.NodeID, uint64) {}

@@ -92,7 +92,7 @@ func (r *Replica) RunProcedure(ctx context.Context, p procedure.Procedure) (prot
 		return proto.Result{}, CancelledInQueue(ctx)
 	}
 	o := newOutcome[proto.Result]()
-	if t := r.Begin(ctx, p, o.set); !arrives(ctx, r.env, o.ready) && !r.Interrupt(t) {
+	if t := r.Begin(ctx, p, o.set); !arrives(ctx, r.env, o.ready) && !r.interrupt(t) {
 		return proto.Result{}, CancelledInQueue(ctx)
 	}
 	return o.get(r.env)

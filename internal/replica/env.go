@@ -28,8 +28,7 @@ type (
 type Env interface {
 	scheduler
 	RepairEnv
-	CallerEnv
-	Random() uint64 // odd, so that it can be an incarnation
+	Random() uint64 // odd, so that it can be an incarnation; any goroutine may call it
 
 	// UpdatePeers replaces the addresses of other nodes, before the requests that follow.
 	UpdatePeers(addresses map[proto.NodeID]string)
@@ -61,12 +60,13 @@ type Env interface {
 	Warn(action string, err error)
 	// PublishLeadership reports a change of the leader or the term.
 	PublishLeadership(Leadership)
-	// CallBack passes an error to a callback, which must not hold up the turn. Any goroutine may call it.
-	CallBack(done Caller, err error)
+	// CallBack passes an outcome to a callback, which must not hold up the turn. Any goroutine may call it.
+	CallBack(done Caller, result proto.Result, err error)
 }
 
 // scheduler is the part of an [Env] that any goroutine may use.
 type scheduler interface {
+	CallerEnv
 	Now() time.Duration // on a monotonic clock
 	Wake()              // has the replica turn soon
 }

@@ -76,7 +76,7 @@ func (e *manualEnv) Warn(action string, _ error) { e.actions = append(e.actions,
 
 func (e *manualEnv) PublishLeadership(Leadership) {}
 
-func (e *manualEnv) CallBack(done Caller, err error) { done.Complete(proto.Result{}, err) }
+func (e *manualEnv) CallBack(done Caller, result proto.Result, err error) { done.Complete(result, err) }
 
 // runJob does the oldest job, and returns its result.
 func (e *manualEnv) runJob() core.Event {

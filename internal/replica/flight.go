@@ -44,7 +44,7 @@ type timeLimits struct {
 type passenger struct {
 	caller forwardable // nil once it is completed
 	entry  []byte      // encoded
-	values ValueWatch
+	values valueWatch
 
 	hasOutcome bool // from the leader
 	result     proto.Result
@@ -105,7 +105,7 @@ func (f *flight) board(p *passenger) {
 		return
 	}
 	if kind, data, _ := wire.ReadEntry(p.entry); proto.EntryKind(kind) == proto.EntryCommand {
-		p.values = f.replica.WatchValues(proto.EntryCommand, data)
+		p.values = f.replica.watchValues(proto.EntryCommand, data)
 	}
 }
 

@@ -41,15 +41,19 @@ type forwardable interface {
 	completeInAnyOrder(proto.Result, error)
 }
 
-// ForwardingCallback is a caller that does not wait, and whose entry may be forwarded. Its Callback must not block.
-type ForwardingCallback struct {
+// forwardingCallback is a caller that does not wait, and whose entry may be forwarded. Its Callback must not block.
+type forwardingCallback struct {
 	Forwarding
 	Callback
 }
 
+func newForwardingCallback(timeouts int, done Callback) *forwardingCallback {
+	return &forwardingCallback{Context: context.Background(), Timeouts: timeouts, Callback: done}
+}
+
 func (f *Forwarding) forwarding() *Forwarding { return f }
 
-func (c *ForwardingCallback) completeInAnyOrder(result proto.Result, err error) {
+func (c *forwardingCallback) completeInAnyOrder(result proto.Result, err error) {
 	c.Callback(result, err)
 }
 

@@ -10,15 +10,10 @@ import (
 	"github.com/raft/raft/internal/wire"
 )
 
-// Guests are the commands of a [proto.CommandList] on the leader. They pass through its inbox like those of its own callers,
-// and are never forwarded again. Whoever serves the call takes these steps:
-//
-//	EnqueueWait   or EnqueueReserved, with capacity for NextBytes, until that is 0
-//	Done          waits for this channel, or for the context of the call
-//	Abandon       if the context has ended
-//	Answer        otherwise
-type Guests struct {
-	Done chan struct{} // closed when each has its outcome
+// guests are the commands of a [proto.CommandList] on the leader. They pass through its inbox like those of its own callers,
+// and are never forwarded again.
+type guests struct {
+	done chan struct{} // closed when each has its outcome
 
 	replica  *Replica
 	from     proto.NodeID
@@ -33,7 +28,7 @@ type Guests struct {
 const GuestBytes = 128
 
 type guest struct {
-	of   *Guests
+	of   *guests
 	kind proto.EntryKind
 	data []byte
 
@@ -49,19 +44,19 @@ func (g *guest) Complete(result proto.Result, err error) {
 	g.of.countOutcome()
 }
 
-func (gs *Guests) countOutcome() {
+func (gs *guests) countOutcome() {
 	if gs.left.Add(-1) == 0 {
-		close(gs.Done)
+		close(gs.done)
 	}
 }
 
-// NewGuests reads a ForwardCommands. A command for which check returns an error has that as its outcome.
-func (r *Replica) NewGuests(request *proto.ForwardRequest, check func(proto.EntryKind, []byte) error) (*Guests, error) {
+// newGuests reads a ForwardCommands. A command that this node does not propose has the reason as its outcome.
+func (r *Replica) newGuests(request *proto.ForwardRequest) (*guests, error) {
 	var list proto.CommandList
 	if err := list.Unmarshal(request.Payload); err != nil {
 		return nil, err
 	}
-	gs := &Guests{Done: make(chan struct{}), replica: r, from: request.From, ticket: list.Ticket, commands: slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]}
+	gs := &guests{done: make(chan struct{}), replica: r, from: request.From, ticket: list.Ticket, commands: slices.Grow(spareGuests.take(), int(list.Count))[:list.Count]}
 	gs.left.Store(int32(list.Count) + 1)
 	for i := range gs.commands {
 		g := &gs.commands[i]
@@ -70,7 +65,7 @@ func (r *Replica) NewGuests(request *proto.ForwardRequest, check func(proto.Entr
 		if !proto.IsListable(g.kind) {
 			return nil, fmt.Errorf("%w: an entry of kind %d among forwarded commands", proto.ErrInvalidMessage, kind)
 		}
-		if err := check(g.kind, data); err != nil {
+		if err := r.checkForwarded(g.kind, data); err != nil {
 			g.isRefused = true
 			g.Complete(proto.Result{}, err)
 		}
@@ -80,7 +75,7 @@ func (r *Replica) NewGuests(request *proto.ForwardRequest, check func(proto.Entr
 }
 
 // next returns the commands that enter the inbox next, and what they count there. They are as many as its bound allows.
-func (gs *Guests) next() (commands []guest, size int) {
+func (gs *guests) next() (commands []guest, size int) {
 	commands = gs.commands[gs.enqueued:]
 	for i := range commands {
 		if commands[i].isRefused {
@@ -95,24 +90,8 @@ func (gs *Guests) next() (commands []guest, size int) {
 	return commands, size
 }
 
-// NextBytes returns the capacity that the next call of EnqueueReserved needs, or 0 if no command is left.
-func (gs *Guests) NextBytes() int {
-	_, size := gs.next()
-	return size
-}
-
-// EnqueueReserved leaves the next commands for the loop, all at once, so that they share a write.
-func (gs *Guests) EnqueueReserved() {
-	commands, _ := gs.next()
-	if err := gs.enqueue(commands); err != nil {
-		gs.RefuseRest(err)
-		return
-	}
-	gs.enqueued += len(commands)
-}
-
-// RefuseRest ends the commands that have not entered the inbox.
-func (gs *Guests) RefuseRest(err error) {
+// refuseRest ends the commands that have not entered the inbox.
+func (gs *guests) refuseRest(err error) {
 	for ; gs.enqueued < len(gs.commands); gs.enqueued++ {
 		if g := &gs.commands[gs.enqueued]; !g.isRefused {
 			gs.replica.Meters.Refused.Add(1)
@@ -121,18 +100,23 @@ func (gs *Guests) RefuseRest(err error) {
 	}
 }
 
-// EnqueueWait leaves all commands for the loop, and waits in line for capacity. If ctx ends first, it refuses the rest.
-func (gs *Guests) EnqueueWait(ctx context.Context) {
-	for size := gs.NextBytes(); size > 0; size = gs.NextBytes() {
-		if err := gs.replica.Inbox.awaitCapacity(ctx, size); err != nil {
-			gs.RefuseRest(err)
+// enqueueAll leaves the commands for the loop, as many at once as it can, so that they share a write. It waits in line
+// for capacity. If ctx ends first, it refuses the rest.
+func (gs *guests) enqueueAll(ctx context.Context) {
+	for commands, size := gs.next(); size > 0; commands, size = gs.next() {
+		err := gs.replica.Inbox.awaitCapacity(ctx, size)
+		if err == nil {
+			err = gs.enqueue(commands)
+		}
+		if err != nil {
+			gs.refuseRest(err)
 			return
 		}
-		gs.EnqueueReserved()
+		gs.enqueued += len(commands)
 	}
 }
 
-func (gs *Guests) enqueue(commands []guest) error {
+func (gs *guests) enqueue(commands []guest) error {
 	q := &gs.replica.Inbox
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -155,9 +139,9 @@ func (gs *Guests) enqueue(commands []guest) error {
 	return nil
 }
 
-// Abandon takes the commands out of the inbox that are still there, because nobody waits for them. It returns the
+// abandon takes the commands out of the inbox that are still there, because nobody waits for them. It returns the
 // outcome of the whole list.
-func (gs *Guests) Abandon(ctx context.Context) error {
+func (gs *guests) abandon(ctx context.Context) error {
 	q := &gs.replica.Inbox
 	q.mu.Lock()
 	defer q.unlock()

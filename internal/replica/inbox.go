@@ -127,7 +127,7 @@ func (q *Inbox) unlock() {
 	q.granted = nil
 	q.mu.Unlock()
 	for _, w := range granted {
-		close(w.Ready)
+		close(w.ready)
 	}
 }
 

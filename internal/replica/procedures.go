@@ -78,9 +78,9 @@ func (r *Replica) beginOwn(p procedure.Procedure) *Task {
 	return r.Begin(r.jobs, p, func(proto.Result, error) {})
 }
 
-// Interrupt notifies a task that its context has ended, and reports whether done will still be called. It is not
+// interrupt notifies a task that its context has ended, and reports whether done will still be called. It is not
 // if the task has not begun, because the replica may never turn. Any goroutine may call it.
-func (r *Replica) Interrupt(t *Task) bool {
+func (r *Replica) interrupt(t *Task) bool {
 	if r.tasks.closedBecause() == nil && t.isClaimed.CompareAndSwap(false, true) {
 		return false
 	}

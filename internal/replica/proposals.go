@@ -16,9 +16,9 @@ import (
 type proposalQueue struct {
 	batches        []*batch // in order
 	pending        int      // bytes of batches, and of reserved capacity
-	waiting        []*CapacityWaiter
+	waiting        []*capacityWaiter
 	cancelledWaits int               // how many of those waiting are cancelled
-	granted        []*CapacityWaiter // to be woken once mu is unlocked
+	granted        []*capacityWaiter // to be woken once mu is unlocked
 	lastBytes      int               // of the last proposals dequeued, without large ones, as a guess for the next
 	lastCount      int               // how many these were
 }
@@ -49,12 +49,12 @@ type Callback func(proto.Result, error)
 
 func (f Callback) Complete(result proto.Result, err error) { f(result, err) }
 
-// CapacityWaiter is a caller that waits for capacity in the queue of proposals.
-type CapacityWaiter struct {
+// capacityWaiter is a caller that waits for capacity in the queue of proposals.
+type capacityWaiter struct {
 	bytes     int
 	granted   bool
 	cancelled bool
-	Ready     chan struct{}
+	ready     chan struct{} // closed once the bytes are reserved
 }
 
 // Queued returns how many proposals wait for the loop, or for capacity.
@@ -89,8 +89,8 @@ func (q *Inbox) Enqueue(kind proto.EntryKind, command []byte, c driver.Caller) e
 	return nil
 }
 
-// EnqueueAtOnce leaves a small entry for the loop, even if the queue is full. Its caller has one at a time.
-func (q *Inbox) EnqueueAtOnce(kind proto.EntryKind, data []byte, c driver.Caller) error {
+// enqueueAtOnce leaves a small entry for the loop, even if the queue is full. Its caller has one at a time.
+func (q *Inbox) enqueueAtOnce(kind proto.EntryKind, data []byte, c driver.Caller) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed == nil {
@@ -169,28 +169,20 @@ func (q *Inbox) EnqueueWait(ctx context.Context, kind proto.EntryKind, command [
 
 // awaitCapacity waits until size bytes are reserved for the caller.
 func (q *Inbox) awaitCapacity(ctx context.Context, size int) error {
-	w := q.BeginWaitForCapacity(size)
-	select {
-	case <-w.Ready:
-		return nil
-	case <-ctx.Done():
-		q.EndWaitForCapacity(w)
-		return CancelledInQueue(ctx)
-	}
-}
-
-// BeginWaitForCapacity begins a wait for size bytes of capacity. They are reserved when Ready is closed.
-func (q *Inbox) BeginWaitForCapacity(size int) *CapacityWaiter {
-	w := &CapacityWaiter{bytes: size, Ready: make(chan struct{})}
+	w := &capacityWaiter{bytes: size, ready: make(chan struct{})}
 	q.mu.Lock()
-	defer q.unlock()
 	q.waiting = append(q.waiting, w)
 	q.grantCapacity()
-	return w
+	q.unlock()
+	if arrives(ctx, q.scheduler, w.ready) {
+		return nil
+	}
+	q.endWaitForCapacity(w)
+	return CancelledInQueue(ctx)
 }
 
-// EndWaitForCapacity ends a wait for capacity, and gives it back if it was granted meanwhile.
-func (q *Inbox) EndWaitForCapacity(w *CapacityWaiter) {
+// endWaitForCapacity ends a wait for capacity, and gives it back if it was granted meanwhile.
+func (q *Inbox) endWaitForCapacity(w *capacityWaiter) {
 	q.mu.Lock()
 	defer q.unlock()
 	if w.granted {
@@ -203,11 +195,11 @@ func (q *Inbox) EndWaitForCapacity(w *CapacityWaiter) {
 
 // cancelWait cancels a wait for capacity. Cancelled waits are removed together, because many may be
 // cancelled at the same moment and the loop needs the lock. Called with mu held.
-func (q *Inbox) cancelWait(w *CapacityWaiter) {
+func (q *Inbox) cancelWait(w *capacityWaiter) {
 	w.cancelled = true
 	q.cancelledWaits++
 	if 2*q.cancelledWaits > len(q.waiting) {
-		q.waiting = slices.DeleteFunc(q.waiting, func(w *CapacityWaiter) bool { return w.cancelled })
+		q.waiting = slices.DeleteFunc(q.waiting, func(w *capacityWaiter) bool { return w.cancelled })
 		q.cancelledWaits = 0
 	}
 }

@@ -37,6 +37,10 @@ type Replica struct {
 	Inbox Inbox
 	Gate  Gate
 
+	callers    proposers
+	leaderJobs leaderJobs
+	finished   chan struct{} // closed by Finish
+
 	state     replicaState
 	tasks     tasks
 	forwarder forwarder
@@ -60,6 +64,7 @@ type Replica struct {
 	isAsleep      atomic.Bool
 	shortfall     atomic.Pointer[driver.Shortfall] // nil: none
 	knowsLeader   atomic.Bool
+	leader        atomic.Pointer[knownLeader]
 	hasLostDisk   atomic.Bool
 	sleepingTurns atomic.Uint64
 	tuning        atomic.Pointer[Tuning]       // nil: the settings hold
@@ -88,12 +93,15 @@ type Settings struct {
 	Procedures procedure.Settings
 	Admit      func(context.Context, proto.JoinRequest) error
 
-	RequireExisting bool
-	Witness         bool
-	MaxPendingBytes int
-	MaxBatchBytes   int       // of the commands that gather in the inbox
-	Epoch           time.Time // when the clock of the env was 0, for Status
-	Budgets         *Budgets  // nil without a host
+	MaxCommandBytes, MaxSessions, SessionReplyBytes int
+
+	ForwardProposals bool
+	RequireExisting  bool
+	Witness          bool
+	MaxPendingBytes  int
+	MaxBatchBytes    int       // of the commands that gather in the inbox
+	Epoch            time.Time // when the clock of the env was 0, for Status
+	Budgets          *Budgets  // nil without a host
 
 	// LogCeiling is set with Budgets. It returns [driver.Allowance.LogCeiling].
 	LogCeiling func(all, ownUnwritten int64) int64
@@ -165,7 +173,7 @@ type diskState struct {
 func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	r := &Replica{
 		settings: settings, env: env, lacksChecker: machine.CheckBackup == nil && !settings.Witness,
-		last: proto.Status{ID: settings.Core.ID},
+		last: proto.Status{ID: settings.Core.ID}, finished: make(chan struct{}),
 	}
 	r.machine, r.Gate.left.L = machine.guarded().behind(&r.Gate), &r.Gate.mu
 	r.Inbox.init(settings.MaxPendingBytes, settings.MaxBatchBytes, env)
@@ -174,6 +182,8 @@ func New(settings Settings, machine MachineFuncs, env Env) *Replica {
 	}
 	r.lease.clock, r.tasks.alarm = env, NoAlarm
 	r.commonKind.Store(uint32(proto.LastKind))
+	r.callers.waiters.New = func() any { return r.Inbox.NewWaiter() }
+	r.leader.Store(&knownLeader{changed: make(chan struct{})})
 	r.identity.Store(new(proto.Header))
 	r.sessionNames.Store(new(proto.SessionNames))
 	return r
@@ -273,9 +283,6 @@ func (r *Replica) CompleteStatus(s *proto.Status) {
 
 // Header returns the header of a request to the leader. It is zero without a disk. Any goroutine may call it.
 func (r *Replica) Header() proto.Header { return *r.identity.Load() }
-
-// LastCommonKind returns the last kind of entries that may be proposed. Any goroutine may call it.
-func (r *Replica) LastCommonKind() proto.EntryKind { return proto.EntryKind(r.commonKind.Load()) }
 
 // HasStopped reports whether the replica has stopped. Only its owner may call it.
 func (r *Replica) HasStopped() bool { return r.state == stateStopped }

@@ -15,8 +15,8 @@ import (
 // Sessions in the log and in snapshots (thesis §6.3): their entries, and how these change the
 // [session.Table] that the applier keeps.
 
-// SessionName returns the name of a session whose entry this node has applied. Any goroutine may call it.
-func (r *Replica) SessionName(opened proto.EntryID) proto.Index {
+// sessionName returns the name of a session whose entry this node has applied. Any goroutine may call it.
+func (r *Replica) sessionName(opened proto.EntryID) proto.Index {
 	return r.sessionNames.Load().Name(proto.SessionID(opened))
 }
 

@@ -39,6 +39,9 @@ func (p Probe) Gathered() []Command { return p.r.applier.commands }
 // PendingBytes returns what the queue of proposals counts against its bound.
 func (p Probe) PendingBytes() int { return p.r.Inbox.pending }
 
+// WaitingForCapacity returns how many callers wait because the queue of proposals is full.
+func (p Probe) WaitingForCapacity() int { return len(p.r.Inbox.waiting) - p.r.Inbox.cancelledWaits }
+
 // HasFlights reports whether the replica keeps anything for commands that it has forwarded.
 func (p Probe) HasFlights() bool {
 	f := &p.r.forwarder

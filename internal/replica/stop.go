@@ -61,7 +61,7 @@ func (r *Replica) Stop(cause error) {
 	r.Gate.stop(stopped) // at the same moment, so that no reader succeeds once the cause can be seen
 	r.mu.Unlock()
 	r.state = stateStopped
-	r.env.PublishLeadership(Leadership{Term: r.LastStatus().Term})
+	r.announce(Leadership{Term: r.LastStatus().Term})
 	left := r.Inbox.close(stopped)
 	if wasServing {
 		r.endWork(cause) // first, because these requests came before those in the inbox
@@ -75,6 +75,7 @@ func (r *Replica) Finish(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cause = cmp.Or(err, r.cause)
+	close(r.finished)
 }
 
 // leaveDisk is Stop for a replica that continues with another disk. The applier completes its task,
@@ -85,7 +86,7 @@ func (r *Replica) leaveDisk(damage error) {
 	r.env.Log(core.LogLine{Action: "repair storage", Fact: proto.ErrorText(damage), Term: last.Term, IsWarning: true}, nil)
 	r.identity.Store(new(proto.Header))
 	r.ShowInactive(last, proto.CauseRepairing, "it asks a leader to let it rejoin without its damaged data: "+proto.ErrorText(damage))
-	r.env.PublishLeadership(Leadership{Term: last.Term})
+	r.announce(Leadership{Term: last.Term})
 	r.state = stateBetweenDisks
 	if wasServing {
 		r.stopApplier, r.savesState = r.applier.stop, r.mustSaveState(damage)

@@ -284,10 +284,10 @@ func (r *Replica) endWaits(w *driver.Work) {
 // refuseCaller ends the wait for a proposal with an error. A turn must not run a user's callback.
 func (r *Replica) refuseCaller(c driver.Caller, err error) {
 	switch c.(type) {
-	case *Waiter, *guest, *ForwardingCallback:
+	case *Waiter, *guest, *forwardingCallback:
 		c.Complete(proto.Result{}, err)
 	default:
-		r.env.CallBack(c, err)
+		r.env.CallBack(c, proto.Result{}, err)
 	}
 }
 
@@ -296,7 +296,7 @@ func (r *Replica) publishLeadership(v *driver.View) {
 	if is := (Leadership{Term: v.Term, Leader: v.Leader, Address: v.LeaderAddress, IsSelf: v.Role == proto.Leader}); is != r.leadership {
 		r.leadership = is
 		r.knowsLeader.Store(is.Leader != "")
-		r.env.PublishLeadership(is)
+		r.announce(is)
 	}
 }
 

@@ -60,30 +60,30 @@ type indexedValue struct {
 // maxValues bounds the values of one key. The oldest is dropped first.
 const maxValues = 1 << 16
 
-// ValueWatch is a caller for whom values are kept. The zero watch keeps none.
-type ValueWatch struct {
+// valueWatch is a caller for whom values are kept. The zero watch keeps none.
+type valueWatch struct {
 	log   *valueLog
 	kept  *keptValues
 	after proto.Index // it needs no value up to here
 }
 
-// WatchValues keeps the value of an entry with this kind and data, if that is applied from now on, until End. Any
+// watchValues keeps the value of an entry with this kind and data, if that is applied from now on, until End. Any
 // goroutine may call it.
-func (r *Replica) WatchValues(kind proto.EntryKind, data []byte) ValueWatch {
+func (r *Replica) watchValues(kind proto.EntryKind, data []byte) valueWatch {
 	var c proto.SessionCommand
 	switch {
 	case r.machine.ApplyBatch == nil: // Apply returns no value
-		return ValueWatch{}
+		return valueWatch{}
 	case kind == proto.EntryCommand:
 		return r.values.watch(keyOf(data))
 	case kind == proto.EntrySessionCommand && c.Unmarshal(data) == nil:
 		return r.values.watch(keyInSession(c.SessionPlace))
 	default:
-		return ValueWatch{}
+		return valueWatch{}
 	}
 }
 
-func (l *valueLog) watch(key commandKey) ValueWatch {
+func (l *valueLog) watch(key commandKey) valueWatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.watched == nil {
@@ -99,11 +99,11 @@ func (l *valueLog) watch(key commandKey) ValueWatch {
 		k.watches = append(k.watches, watchCount{after: k.last})
 	}
 	k.watches[len(k.watches)-1].count++
-	return ValueWatch{log: l, kept: k, after: k.last}
+	return valueWatch{log: l, kept: k, after: k.last}
 }
 
 // End ends the watch, and must be called once. It returns the value of the command at index, or nil if that is not kept.
-func (w ValueWatch) End(index proto.Index) (value any) {
+func (w valueWatch) End(index proto.Index) (value any) {
 	l, k := w.log, w.kept
 	if l == nil {
 		return nil

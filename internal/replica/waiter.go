@@ -9,12 +9,7 @@ import (
 	"github.com/raft/raft/internal/proto/session"
 )
 
-// Waiter is a blocked caller of Propose. After its command is enqueued, the caller takes these steps:
-//
-//	Party        waits for this channel alone, if there is one
-//	HasOutcome   if not, waits for Ready or for its context
-//	Abandon      if the context has ended
-//	TakeOutcome  unless Abandon has returned an error
+// Waiter is a blocked caller of Propose. [Replica.propose] has the order of its steps.
 type Waiter struct {
 	Term        proto.Term      // the only one in which its command may enter the log; 0: any
 	ContextDone <-chan struct{} // of the caller

@@ -61,9 +61,7 @@ func (n *Node) Receive(request proto.PeerRequest, respond func(proto.PeerRespons
 }
 
 func (n *Node) Propose(command []byte, done func(proto.Result, error)) {
-	if err := n.replica.Inbox.Enqueue(proto.EntryCommand, command, replica.Callback(done)); err != nil {
-		done(proto.Result{}, err)
-	}
+	n.replica.ProposeAsync(command, replica.Callback(done))
 }
 
 // End closes a view that is being streamed, because its goroutine would outlive the process.
@@ -129,7 +127,9 @@ func (n *Node) Run(j replica.Job) {
 	n.host.Later(Files, func() { n.replica.Post(j.Do()) })
 }
 
-func (n *Node) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+func (n *Node) CallBack(done replica.Caller, result proto.Result, err error) {
+	done.Complete(result, err)
+}
 
 // The host finds peers by their IDs, sees no process end, and keeps no log.
 

@@ -22,27 +22,6 @@ var endedContext = func() context.Context {
 	return ctx
 }()
 
-// block calls step after every event, until it reports that the call has ended. If the process ends
-// first, block calls lost. A caller outlasts a repair. A replica that stops in order must end all calls.
-func (n *node) block(timeout time.Duration, step func(expired bool) bool, lost func()) {
-	r, expired := n.replica, false
-	timer := n.world.After(timeout, func() { expired = true })
-	n.world.Poll(func() bool {
-		runs := n.replica == r
-		switch {
-		case step(expired && runs):
-		case runs:
-			return false
-		case r.HasStopped():
-			n.judge.Failf("every call ends", "%s has stopped, and a caller still waits", r.ID())
-		default:
-			lost()
-		}
-		timer.Cancel()
-		return true
-	})
-}
-
 // hasCallers reports whether the node holds anything for a read or for a command that is in its queue or forwarded.
 func (n *node) hasCallers() bool {
 	if n.driver == nil {
@@ -125,7 +104,9 @@ func (c *client) callStopped(r *replica.Replica) {
 	_, readErr := r.Read(ctx, proto.ReadOptions{Level: proto.ReadLocal})
 	_, retryErr := r.Read(ctx, proto.ReadOptions{Retry: true})
 	_, snapshotErr := r.TakeSnapshot(ctx)
-	errs := []error{groupErr, readErr, retryErr, snapshotErr, r.Inbox.Enqueue(proto.EntryCommand, []byte("late"), r.Inbox.NewWaiter())}
+	_, commandErr := r.Propose(ctx, []byte("late"))
+	_, executeErr := r.Execute(ctx, []byte("late"))
+	errs := []error{groupErr, readErr, retryErr, snapshotErr, commandErr, executeErr, r.WhileLeading(ctx, func(context.Context) {})}
 	for _, err := range errs {
 		if !errors.Is(err, proto.ErrStopped) || !strings.Contains(err.Error(), reason) {
 			c.judge.Failf("documented errors", "%s has stopped with %q, and its calls end with %v", r.ID(), reason, errs)

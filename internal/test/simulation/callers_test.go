@@ -44,23 +44,31 @@ type callContext struct {
 	context.Context
 	end      func()
 	deadline time.Time // zero if its caller cancels it instead
+	contextOrigin
+}
 
+type contextOrigin struct {
+	parent  context.Context
 	replica *replica.Replica
-	event   int // in which it was made
+	event   int
 	timeout time.Duration
 }
 
 func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
 // newContext returns a context that ends after timeout, or never if that is 0. Calls that begin together share one.
-func (n *node) newContext(timeout time.Duration) *callContext {
-	if c := n.lastContext; c != nil && timeout > 0 && c.timeout == timeout && c.event == n.world.Events() && c.replica == n.replica && c.Err() == nil {
+func (n *node) newContext(parent context.Context, timeout time.Duration) *callContext {
+	made := contextOrigin{parent, n.replica, n.world.Events(), timeout}
+	if c := n.lastContext; c != nil && timeout > 0 && c.contextOrigin == made && c.Err() == nil {
 		return c
 	}
-	ctx, cancel := context.WithCancelCause(context.Background())
-	c := &callContext{Context: ctx, end: func() { cancel(errTimeout) }, replica: n.replica, event: n.world.Events(), timeout: timeout}
+	ctx, cancel := context.WithCancelCause(parent)
+	c := &callContext{Context: ctx, contextOrigin: made, end: func() { cancel(errTimeout) }}
 	if timeout > 0 {
 		n.world.After(timeout, c.end)
+		if n.random.IntN(2) == 0 {
+			c.deadline = time.Time{}.Add(n.clock.Now() + timeout)
+		}
 	}
 	n.lastContext = c
 	return c
@@ -68,7 +76,7 @@ func (n *node) newContext(timeout time.Duration) *callContext {
 
 // newCaller returns a caller of the present process, with such a context.
 func (n *node) newCaller(timeout time.Duration) *caller {
-	return &caller{node: n, replica: n.replica, ctx: n.newContext(timeout)}
+	return &caller{node: n, replica: n.replica, ctx: n.newContext(context.Background(), timeout)}
 }
 
 // call has a new caller run do.

@@ -145,6 +145,14 @@ func (c *client) timeout() time.Duration {
 	return clientTimeout
 }
 
+// patience is timeout for a call that retries. It is mostly short, or clients would do little while there is no leader.
+func (c *client) patience() time.Duration {
+	if c.random.IntN(32) > 0 {
+		return 20 * time.Millisecond
+	}
+	return c.timeout()
+}
+
 // awaitAnswers returns a function to call for each answer. The client continues after the last answer, or after a
 // timeout. Its calls may still end later.
 func (c *client) awaitAnswers(answers int) (answered func()) {
@@ -215,13 +223,17 @@ func (c *client) read(n *node, burst int) {
 	answered := c.awaitAnswers(burst)
 	for range burst {
 		c.sent++
-		options := proto.ReadOptions{Level: c.settings.levels[c.random.IntN(len(c.settings.levels))], Retry: c.random.IntN(8) == 0}
+		options := proto.ReadOptions{Level: c.settings.levels[c.random.IntN(len(c.settings.levels))], Retry: c.random.IntN(32) == 0}
 		if c.random.IntN(4) == 0 {
 			options.MaxStaleness = time.Duration(c.random.Int64N(int64(2 * electionTimeout)))
 		}
 		if c.random.IntN(3) == 0 {
 			options.MinIndex = c.wrote
 		}
-		n.readRegister(c.number, fmt.Sprintf("%d.%d get k%d", c.number, c.sent, c.random.IntN(4)), options, c.timeout(), answered)
+		timeout := c.timeout()
+		if options.Retry {
+			timeout = heartbeatInterval // enough for a few attempts
+		}
+		n.readRegister(c.number, fmt.Sprintf("%d.%d get k%d", c.number, c.sent, c.random.IntN(4)), options, timeout, answered)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raft/raft/internal/core"
@@ -147,16 +148,18 @@ func failing[T any](method func() (T, error), fails func() bool) func() (T, erro
 
 // execute applies a command, without what [client.submit] has appended to it.
 func (m *stateMachine) execute(c replica.Command) replica.ApplyResult {
-	if len(c.Data) == m.node.settings.largest {
-		c.Data = bytes.TrimRight(c.Data, padding)
-	}
 	var asError bool
-	c.Data, asError = bytes.CutSuffix(c.Data, []byte(errorSuffix))
+	isLong := bytes.HasSuffix(c.Data, []byte(errorSuffix+padding))
+	c.Data, asError = bytes.CutSuffix(bytes.TrimRight(c.Data, padding), []byte(errorSuffix))
 	var results [1]replica.ApplyResult
 	m.ApplyBatch([]replica.Command{c}, results[:])
 	m.node.spent += time.Duration(m.node.slowApply * float64(2*replica.SlowChunk))
 	if asError {
-		return replica.ApplyResult{Err: errors.New(string(results[0].Response))}
+		text := string(results[0].Response)
+		if isLong { // so that the outcomes of a list may exceed a message
+			text += strings.Repeat(padding, min(m.node.settings.batchBytes, 60<<10))
+		}
+		return replica.ApplyResult{Err: errors.New(text)}
 	}
 	return results[0]
 }

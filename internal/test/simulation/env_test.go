@@ -102,7 +102,9 @@ func (e env) Log(note core.LogLine, _ error) {
 	n.world.Log(sim.Line{Kind: note.Action, Node: n.number, Peer: n.numberOf(note.Peer), Text: n.name + note.Fact})
 }
 
-func (e env) CallBack(done replica.Caller, err error) { done.Complete(proto.Result{}, err) }
+func (e env) CallBack(done replica.Caller, result proto.Result, err error) {
+	done.Complete(result, err)
+}
 
 // Warn counts a warning. No simulated code panics on purpose, so a replica must not have recovered from that.
 func (e env) Warn(action string, err error) {
@@ -164,6 +166,9 @@ func (e env) Call(_ context.Context, a procedure.AskPeer, done func(*proto.Forwa
 	}
 	n.callPeer(a.Request, a.Timeout, func(response *proto.ForwardResponse, err error) {
 		if n.process == process && n.replica != nil {
+			if a.Request.Kind == proto.ForwardSessionCommand && err == errTimeout {
+				n.world.Count("forwarded attempts without an answer")
+			}
 			done(response, err)
 		}
 	})
@@ -176,8 +181,8 @@ func (n *node) callPeer(call *proto.ForwardRequest, timeout time.Duration, done 
 		request := mustDecode[proto.ForwardRequest](b)
 		if request.Kind == proto.ForwardOutcomes && !to.faultsOver && to.random.IntN(8) == 0 { // as a connection with too many calls
 			respond(nil, proto.ErrOverloaded)
-		} else if respond, isAdmitted := to.admitForwarded(request, respond); isAdmitted {
-			to.replica.Receive(request, to.forwardResponder(request, timeout, respond))
+		} else {
+			to.serveForwarded(request, timeout, respond)
 		}
 	}
 	n.carry(to, call, timeout, arrive, func(b []byte, err error) {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -9,9 +10,9 @@ import (
 	"github.com/raft/raft/internal/replica"
 )
 
-// A job is a client of one process, whose commands are bound to a term in which that process led, as with
-// raft.Node.WhileLeading. It never notices the end of its term, and its session retries regardless. So the replica
-// alone has to keep its commands out of later terms.
+// A job is a client of one process, whose commands WhileLeading binds to a term in which that process led.
+// It never notices the end of its term, and its session retries regardless. So the replica alone
+// has to keep its commands out of later terms.
 
 // firstJob is the number of the first client that is a job.
 const firstJob = 1000
@@ -21,6 +22,7 @@ type job struct {
 	host    *node
 	process int
 	term    proto.Term
+	ctx     context.Context
 }
 
 // jobRecords is what a simulation knows about its jobs.
@@ -29,21 +31,37 @@ type jobRecords struct {
 	terms map[string]proto.Term // by the data of an entry, the only term that it may have
 }
 
-// PublishLeadership starts a job in each term that the process leads.
+// PublishLeadership checks what callers learn.
 func (e env) PublishLeadership(l replica.Leadership) {
 	n := e.n
 	n.checkShownLeader(l.Leader, l.Term)
 	if l.IsSelf && n.isWitness {
 		n.judge.Failf("callers see no witness lead", "%s shows itself in term %d", n.id, l.Term)
 	}
-	if !l.IsSelf || n.faultsOver || n.settings.clients == 0 {
+	if j := n.leaderJob; j != nil && j.process == n.process && (!l.IsSelf || l.Term != j.term) && j.ctx.Err() == nil {
+		n.judge.Failf("a job ends with its term", "that of %s in term %d goes on under %+v", n.id, j.term, l)
+	}
+}
+
+// leadJobs starts a job in each term that a new process leads, while the faults last.
+func (n *node) leadJobs() {
+	left := n.settings.faultPhase - n.world.Now()
+	if n.faultsOver || left <= 0 || n.settings.clients == 0 {
 		return
 	}
-	n.jobRecords.begun++
-	number := firstJob + n.jobRecords.begun
-	c := &client{simulation: n.simulation, number: number, random: n.world.Random(fmt.Sprint(n.name, "job ", number))}
-	c.job = &job{host: n, process: n.process, term: l.Term}
-	n.world.After(0, c.work)
+	start := func(ctx context.Context) {
+		n.jobRecords.begun++
+		number := firstJob + n.jobRecords.begun
+		c := &client{simulation: n.simulation, number: number, random: n.world.Random(fmt.Sprint(n.name, "job ", number))}
+		c.job = &job{host: n, process: n.process, term: n.driver.Term(), ctx: ctx}
+		n.leaderJob = c.job
+		n.world.After(0, c.work)
+	}
+	n.call(left, func(ctx context.Context, r *replica.Replica) {
+		if err := r.WhileLeading(ctx, start); !errors.Is(err, errTimeout) && !errors.Is(err, proto.ErrStopped) {
+			n.judge.Failf("documented errors", "WhileLeading on %s returns %v", n.id, err)
+		}
+	})
 }
 
 // work proposes at intervals, until the faults or the process end.
@@ -71,10 +89,10 @@ func (j *job) running() *node {
 	return j.host
 }
 
-// proposeAndWait proposes an entry as a caller that blocks. That of a job is bound to its term.
-func (c *client) proposeAndWait(n *node, kind proto.EntryKind, data []byte, timeout time.Duration, done func(proto.Result, error)) {
+// proposeAndWait makes a call that proposes an entry with these data. That of a job is bound to its term.
+func (c *client) proposeAndWait(n *node, data []byte, timeout time.Duration, call proposal, done func(proto.Result, error)) {
 	if c.job == nil {
-		n.proposeAndWait(kind, data, 0, timeout, done)
+		n.proposeAndWait(context.Background(), timeout, call, done)
 		return
 	}
 	if c.jobRecords.terms == nil {
@@ -82,7 +100,7 @@ func (c *client) proposeAndWait(n *node, kind proto.EntryKind, data []byte, time
 	}
 	_, isRetry := c.jobRecords.terms[string(data)]
 	c.jobRecords.terms[string(data)] = c.job.term
-	n.proposeAndWait(kind, data, c.job.term, timeout, func(result proto.Result, err error) {
+	n.proposeAndWait(context.WithoutCancel(c.job.ctx), timeout, call, func(result proto.Result, err error) {
 		var elsewhere *proto.NotLeaderError
 		switch {
 		case errors.As(err, &elsewhere) && elsewhere.Leader != "":

@@ -30,10 +30,10 @@ type node struct {
 	snapshots int // entries between two snapshots
 	trailing  int // entries that it keeps behind a snapshot
 
-	listHandlers []*listHandler
-	callers      []*caller // that have had to wait
-	caller       *caller   // that runs at this moment
-	lastContext  *callContext
+	callers     []*caller // that have had to wait
+	caller      *caller   // that runs at this moment
+	leaderJob   *job      // the last one
+	lastContext *callContext
 
 	memberState
 	repairState

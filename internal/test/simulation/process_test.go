@@ -41,6 +41,7 @@ func (n *node) start() {
 // run starts a new replica on the disk.
 func (n *node) run(r *replica.Replica, e replica.Env) {
 	n.replica = r
+	n.leadJobs()
 	err := e.OpenDisk(context.Background())
 	if err == nil {
 		r.Serve()
@@ -75,6 +76,9 @@ func (n *node) replicaSettings() replica.Settings {
 		},
 		Admit:           n.admit,
 		MaxPendingBytes: n.settings.pending, MaxBatchBytes: dequeueBytes, Witness: n.isWitness,
+		// These differ between members.
+		MaxCommandBytes: max(commandBytes, n.settings.largest) + n.number, MaxSessions: n.settings.maxSessions + n.number%2,
+		SessionReplyBytes: n.settings.sessionBytes, ForwardProposals: n.settings.forwards,
 	}
 	if n.settings.lacksAdmit {
 		s.Admit, s.Procedures.HasAdmit = nil, false
@@ -227,9 +231,6 @@ func (n *node) end() {
 
 // exit ends a process whose replica has stopped.
 func (n *node) exit() {
-	for _, h := range n.listHandlers {
-		h.resume(false)
-	}
 	for _, c := range slices.Clone(n.callers) { // those that serve a peer hold memory of the host
 		c.poll()
 	}

@@ -9,6 +9,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/wire"
 )
 
 // enqueue puts an entry into the node's inbox, and calls done with its outcome.
@@ -21,7 +22,7 @@ func (n *node) enqueue(kind proto.EntryKind, data []byte, done func(proto.Result
 // propose proposes a client's command on the node, which may forward it to its leader. It calls ended with the
 // outcome recorded in op.
 func (n *node) propose(op *sim.Operation, ended func()) {
-	n.enqueueOrForward(proto.EntryCommand, []byte(op.Command), 0, func(result proto.Result, err error) {
+	n.proposeAsync([]byte(op.Command), func(result proto.Result, err error) {
 		n.recordOutcome(op, result, err)
 		ended()
 	})
@@ -48,69 +49,35 @@ func (n *node) recordOutcome(op *sim.Operation, result proto.Result, err error) 
 	n.world.Count("operations " + string(op.Outcome))
 }
 
-// proposeAndWait does what raft.Node.Propose does. A term other than 0 binds the entry.
-func (n *node) proposeAndWait(kind proto.EntryKind, data []byte, term proto.Term, timeout time.Duration, done func(proto.Result, error)) {
-	q, w := &n.replica.Inbox, n.replica.Inbox.NewWaiter()
-	hasLeftParty := false
-	w.Term = term
-	ctx, cancel := context.WithCancel(context.Background())
-	if n.settings.forwards {
-		w.Context = ctx
-		if n.random.IntN(2) == 0 { // else the caller cancels
-			w.Deadline = env{n}.Now() + timeout
+// proposal is a call that proposes an entry, and blocks.
+type proposal func(context.Context, *replica.Replica) (proto.Result, error)
+
+// proposeAndWait makes such a call, with a context that is derived from parent.
+func (n *node) proposeAndWait(parent context.Context, timeout time.Duration, call proposal, done func(proto.Result, error)) {
+	c := &caller{node: n, replica: n.replica, ctx: n.newContext(parent, timeout)}
+	waiting, lacksRoom := n.replica.Probe().WaitingForCapacity(), false
+	c.run(func(ctx context.Context, r *replica.Replica) {
+		result, err := call(ctx, r)
+		switch isGivenUp := errors.Is(err, errTimeout) && errors.Is(err, proto.ErrNotAccepted); {
+		case lacksRoom && isGivenUp && c.waits == 1:
+			n.world.Count("waits for room given up")
+		case lacksRoom:
+			n.world.Count("waits for room")
+		case isGivenUp:
+			n.world.Count("commands given up in the queue")
 		}
-	}
-	var room *replica.CapacityWaiter
-	err := q.Enqueue(kind, data, w)
-	if err == proto.ErrOverloaded {
-		room, err = q.BeginWaitForCapacity(replica.ProposalSize(len(data))), nil
-	}
-	n.block(timeout, func(expired bool) bool {
-		if room != nil {
-			switch granted := isReady(room.Ready); {
-			case expired || granted && n.random.IntN(16) == 0: // the context may end at that very moment
-				q.EndWaitForCapacity(room)
-				err = replica.CancelledInQueue(endedContext)
-				n.world.Count("waits for room given up")
-			case granted:
-				room, err = nil, q.EnqueueReserved(kind, data, w)
-				n.world.Count("waits for room")
-			default:
-				return false
-			}
-		}
-		hasOutcome := false
-		if party := w.Party(); party != nil && !hasLeftParty {
-			if !isReady(party) && !expired { // callers with one context would expire together
-				return false
-			}
-			hasLeftParty, hasOutcome = true, w.HasOutcome()
-		}
-		switch {
-		case err != nil:
-		case hasOutcome || isReady(w.Ready):
-		case !expired:
-			return false
-		default:
-			cancel()
-			if err = w.Abandon(endedContext); errors.Is(err, proto.ErrNotAccepted) {
-				n.world.Count("commands given up in the queue")
-			}
-		}
-		if err != nil {
-			done(proto.Result{}, err)
-		} else {
-			done(w.TakeOutcome())
-		}
-		cancel()
-		return true
-	}, cancel)
+		done(result, err)
+	})
+	lacksRoom = c.replica.Probe().WaitingForCapacity() > waiting
 }
+
+// commandBytes is more than a command takes without padding.
+const commandBytes = wardBytes + 40
 
 // What a client may append to a command. The state machine removes it.
 const (
 	errorSuffix = "!" // the state machine returns its response as an error
-	padding     = " " // up to LargeCommand bytes
+	padding     = " " // up to LargeCommand bytes; after errorSuffix it makes the error long
 )
 
 // largestProposal returns what a large command counts against the bounds, or 0 if there are none.
@@ -126,16 +93,22 @@ func (c *client) submit(n *node, op *sim.Operation, timeout time.Duration, ended
 	r, data := n.replica, op.Command
 	asError := c.random.IntN(10) == 0
 	if asError {
-		data += errorSuffix
+		data += errorSuffix + strings.Repeat(padding, c.random.IntN(2))
 	}
 	if c.settings.largest > 0 && c.random.IntN(30) == 0 {
 		data += strings.Repeat(padding, c.settings.largest-len(data))
+	} else if c.seeksFollowers() && c.random.IntN(4) == 0 { // too large for some members
+		data += strings.Repeat(padding, commandBytes+n.number+c.random.IntN(5)/4-len(data))
+		c.members.largest = max(c.members.largest, wire.EntrySize(len(data)))
 	}
-	c.proposeAndWait(n, proto.EntryCommand, []byte(data), timeout, func(result proto.Result, err error) {
+	call := func(ctx context.Context, r *replica.Replica) (proto.Result, error) {
+		return r.Propose(ctx, []byte(data))
+	}
+	c.proposeAndWait(n, []byte(data), timeout, call, func(result proto.Result, err error) {
 		var refusal *proto.ApplyError
 		switch isRefusal := errors.As(err, &refusal); {
 		case isRefusal && asError && refusal.Index == result.Index:
-			result.Response, err = []byte(refusal.Err.Error()), nil
+			result.Response, err = []byte(strings.TrimRight(refusal.Err.Error(), padding)), nil
 			c.world.Count("errors of state machines returned")
 		case isRefusal || asError && err == nil:
 			c.judge.Failf("exact outcomes", "%q, whose response is an error: %v, ends with %+v and %v", op.Command, asError, result, err)

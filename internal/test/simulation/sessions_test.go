@@ -10,15 +10,14 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
-	"github.com/raft/raft/internal/procedure"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 )
 
-// Clients with sessions do what raft.Session.Propose does, but on any node. They abandon an attempt that takes too
-// long, and make another elsewhere.
+// Clients with sessions live in other processes, and call ProposeInSession on any node. They abandon an attempt that
+// takes too long, and make another elsewhere. Some commands go through Execute instead.
 
 // checkSessions has the oracle compare the node's sessions with those of other nodes at the same entry.
 func (n *node) checkSessions(event core.Event) {
@@ -47,6 +46,8 @@ func (c *client) useSession(n *node) {
 		c.openSession(n)
 	case p == 0 && c.active == 0:
 		c.closeSession(n)
+	case p > 25:
+		c.execute(n)
 	case p == 1: // the client forgets its session
 		c.session, c.active = nil, 0
 		c.later()
@@ -59,34 +60,40 @@ func (c *client) useSession(n *node) {
 	}
 }
 
-// openSession opens a session. The bounds differ between members.
 func (c *client) openSession(n *node) {
 	if c.settings.durable && c.seed%2 == 0 && c.world.Now() < c.settings.faultPhase/2 {
 		c.later() // a durable machine is synced in place of a snapshot only while there is no session
 		return
 	}
-	opening := proto.SessionOpening{MaxSessions: uint64(c.settings.maxSessions + n.number%2), MaxReplyBytes: uint64(c.settings.sessionBytes)}
-	r, answered := n.replica, c.awaitAnswers(1)
-	n.enqueue(proto.EntryOpenSession, mustMarshal(&opening), func(result proto.Result, err error) {
-		if err == nil {
+	answered, recoveries := c.awaitAnswers(1), len(c.members.recovered)
+	n.call(c.patience(), func(ctx context.Context, r *replica.Replica) {
+		if s, err := r.OpenSession(ctx); err == nil {
 			c.world.Count("sessions opened")
-			opened := proto.EntryID{Index: result.Index, Term: result.Term}
-			c.session, c.active = &clientSession{session.NewClient(), proto.SessionID(opened), r.SessionName(opened), len(c.members.recovered)}, 0
+			c.session, c.active = &clientSession{session.NewClient(), s.ID, s.Name, recoveries}, 0
 		}
 		answered()
 	})
 }
 
 func (c *client) closeSession(n *node) {
-	closing := proto.SessionClosing{Session: c.session.id}
-	answered := c.awaitAnswers(1)
-	n.enqueue(proto.EntryCloseSession, mustMarshal(&closing), func(_ proto.Result, err error) {
-		if err == nil {
+	name, answered := c.session.name, c.awaitAnswers(1)
+	n.call(c.patience(), func(ctx context.Context, r *replica.Replica) {
+		if r.CloseSession(ctx, name) == nil {
 			c.world.Count("sessions closed")
 		}
 		answered()
 	})
 	c.session = nil
+}
+
+// execute proposes a command in the session that a node keeps for itself.
+func (c *client) execute(n *node) {
+	op, answered := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command()), c.awaitAnswers(1)
+	n.call(c.patience(), func(ctx context.Context, r *replica.Replica) {
+		result, err := r.Execute(ctx, []byte(op.Command))
+		c.recordInSession(op, result, err)
+		answered()
+	})
 }
 
 func mustMarshal(m interface{ Marshal() ([]byte, error) }) []byte {
@@ -177,10 +184,6 @@ func (x *sessionCommand) withResponse(result proto.Result, err error) (proto.Res
 func (x *sessionCommand) try(n *node) {
 	x.tries++
 	n.checkName(x.session)
-	data, err := (&proto.SessionCommand{SessionPlace: x.place, Command: []byte(x.data())}).Marshal()
-	if err != nil {
-		panic(err)
-	}
 	abandoned := false
 	x.world.After(x.upTo(electionTimeout), func() {
 		if !abandoned {
@@ -189,7 +192,7 @@ func (x *sessionCommand) try(n *node) {
 		}
 	})
 	last := n.driver.Last()
-	x.send(n, data, func(result proto.Result, err error) {
+	x.send(n, func(result proto.Result, err error) {
 		x.check(result, err)
 		if err == nil && result.Index <= last {
 			x.world.Count("retries found executed")
@@ -200,24 +203,20 @@ func (x *sessionCommand) try(n *node) {
 		}
 	})
 	if x.random.IntN(20) == 0 {
-		x.world.After(x.upTo(4*electionTimeout), func() { x.repeat(data) })
+		x.world.After(x.upTo(4*electionTimeout), x.repeat)
 	}
 }
 
-// send passes the entry of an attempt to a node, which may forward it. The leader gets less time than a Session
-// gives it, so that short faults end an attempt too.
-func (x *sessionCommand) send(n *node, data []byte, ended func(proto.Result, error)) {
-	done := func(result proto.Result, err error) { ended(x.withResponse(result, err)) }
-	if x.job != nil {
-		x.proposeAndWait(n, proto.EntrySessionCommand, data, clientTimeout, done)
-		return
+// send passes an attempt to a node, which retries and forwards it.
+func (x *sessionCommand) send(n *node, ended func(proto.Result, error)) {
+	place, command := x.place, []byte(x.data())
+	place.Session = x.session.name
+	call := func(ctx context.Context, r *replica.Replica) (proto.Result, error) {
+		return r.ProposeInSession(ctx, place, command)
 	}
-	n.enqueueOrForward(proto.EntrySessionCommand, data, x.open.Timeouts()/10, func(result proto.Result, err error) {
-		if errors.Is(err, procedure.ErrNoAnswer) {
-			x.world.Count("forwarded attempts without an answer")
-		}
-		done(result, err)
-	})
+	timeout := pick(x.random, x.timeout(), x.timeout(), x.timeout(), 12*electionTimeout) // enough to give up on a leader
+	entry := mustMarshal(&proto.SessionCommand{SessionPlace: x.place, Command: command})
+	x.proposeAndWait(n, entry, timeout, call, func(result proto.Result, err error) { ended(x.withResponse(result, err)) })
 }
 
 func (x *sessionCommand) upTo(most time.Duration) time.Duration {
@@ -230,7 +229,7 @@ func (x *sessionCommand) afterAttempt(result proto.Result, err error) {
 		return
 	}
 	retry := x.open.MayRetry(context.Background(), err) || errors.Is(err, proto.ErrNotAccepted)
-	if !retry || x.tries == maxTries {
+	if !retry || errors.Is(err, proto.ErrSessionExpired) || x.tries == maxTries {
 		x.end(result, x.open.Outcome(context.Background(), err))
 		return
 	}
@@ -250,12 +249,12 @@ func (x *sessionCommand) retry() {
 }
 
 // repeat delivers a late duplicate of an attempt, if the command is done.
-func (x *sessionCommand) repeat(data []byte) {
+func (x *sessionCommand) repeat() {
 	n := x.pickNode()
 	if x.ended != nil || x.op.Outcome != sim.Done || x.faultsOver || n == nil {
 		return
 	}
-	x.send(n, data, func(result proto.Result, err error) {
+	x.send(n, func(result proto.Result, err error) {
 		x.check(result, err)
 		if err == nil || errors.Is(err, proto.ErrReplyDropped) {
 			x.world.Count("late copies of commands in sessions")
@@ -277,21 +276,7 @@ func (x *sessionCommand) check(result proto.Result, err error) {
 // end records the outcome of the command, and returns it to the client.
 func (x *sessionCommand) end(result proto.Result, err error) {
 	x.session.End(x.place.Sequence)
-	x.op.Return = x.world.Now()
-	switch {
-	case err == nil:
-		x.op.Outcome, x.op.Index, x.op.Response = sim.Done, uint64(result.Index), string(result.Response)
-		x.wrote = max(x.wrote, result.Index)
-	case errors.Is(err, proto.ErrNotAccepted):
-		x.op.Outcome = sim.Refused
-	default:
-		x.op.Outcome = sim.Unknown
-	}
-	if errors.Is(err, proto.ErrReplyDropped) {
-		x.op.Executed = true
-		x.world.Count("replies dropped")
-	}
-	x.world.Count("commands in sessions " + string(x.op.Outcome))
+	x.recordInSession(x.op, result, err)
 	if x.session == x.client.session {
 		x.active--
 		if errors.Is(err, proto.ErrSessionExpired) {
@@ -301,6 +286,24 @@ func (x *sessionCommand) end(result proto.Result, err error) {
 	}
 	x.ended()
 	x.ended = nil
+}
+
+func (c *client) recordInSession(op *sim.Operation, result proto.Result, err error) {
+	op.Return = c.world.Now()
+	switch {
+	case err == nil:
+		op.Outcome, op.Index, op.Response = sim.Done, uint64(result.Index), string(result.Response)
+		c.wrote = max(c.wrote, result.Index)
+	case errors.Is(err, proto.ErrNotAccepted):
+		op.Outcome = sim.Refused
+	default:
+		op.Outcome = sim.Unknown
+	}
+	if errors.Is(err, proto.ErrReplyDropped) {
+		op.Executed = true
+		c.world.Count("replies dropped")
+	}
+	c.world.Count("commands in sessions " + string(op.Outcome))
 }
 
 // sessionTable is the encoding of the sessions in a snapshot.

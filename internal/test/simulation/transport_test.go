@@ -64,7 +64,12 @@ func sendCall[Request, Response any, Q interface {
 }](n *node, r core.Request) {
 	epoch, to := n.epoch, n.find(r.To)
 	arrive := func(b []byte, respond proto.Responder) {
-		to.receive(Q(mustDecode[Request, Q](b)), respond)
+		request := Q(mustDecode[Request, Q](b))
+		if call, isCall := any(request).(*proto.ForwardRequest); isCall && to.random.IntN(2) == 0 { // not every transport has a shortcut
+			to.serveForwarded(call, r.Timeout, respond)
+		} else {
+			to.receive(request, respond)
+		}
 	}
 	n.carry(to, r.Message, r.Timeout, arrive, func(b []byte, err error) {
 		switch {
