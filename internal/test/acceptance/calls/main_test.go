@@ -16,4 +16,13 @@ const (
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t,
+		TestProposeAsyncCallsBackExactlyOnce,
+		TestNothingIsAcknowledgedBeforeItIsDurable,
+		TestReadsOnEveryMember,
+		TestLeaseReadsOfAnIsolatedLeader,
+		TestExecuteRunsEachCommandOnceWhileLeadersChange,
+		TestCallsAfterStopEndAtOnce,
+	)
+}

@@ -16,4 +16,12 @@ const (
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t,
+		TestVoterIsAdded,
+		TestLeaderRemovesItself,
+		TestLeadershipIsTransferred,
+		TestWipedMemberHeals,
+		TestKilledLeadersAreReplacedAtOnce,
+	)
+}

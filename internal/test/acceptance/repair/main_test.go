@@ -15,4 +15,11 @@ const (
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t,
+		TestRepairedNodeKeepsItsState,
+		TestMajorityIsLostForGood,
+		TestStateOutlivesADeletedLog,
+		TestDivergedLeaderHandsOverForGood,
+	)
+}

@@ -15,4 +15,12 @@ const (
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t,
+		TestMoveLeavesNoCopyAndIsRestoredOnce,
+		TestRestoreEndsAllSessions,
+		TestRetainedEntriesOutlastSnapshotsAndRestarts,
+		TestDurableStateMachineGoesOnWhereItWas,
+		TestExecuteWaitsForDiskSpace,
+	)
+}

@@ -23,7 +23,12 @@ const (
 
 func TestMain(m *testing.M) { fixture.Main(m) }
 
-func TestHosted(t *testing.T) { fixture.RunHosted(t) }
+func TestHosted(t *testing.T) {
+	fixture.RunHosted(t,
+		TestWitnessHandsOverTheEntriesThatOnlyItHas,
+		TestWitnessForgetsWhatBothDataMembersHave,
+	)
+}
 
 // cluster remembers the commands that were acknowledged.
 type cluster struct {
