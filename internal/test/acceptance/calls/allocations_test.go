@@ -20,6 +20,7 @@ func TestAllocationsOfALoneCaller(t *testing.T) {
 	fixture.CheckInvariants(t, false)
 	c := fixture.StartLoopback(t, time.Second, func(config *raft.Config) *fixture.Counter {
 		config.DiskStallLimit = time.Minute // a busy disk must not change the leader
+		fixture.BeginBlank(t, *config)      // which spares the wait for a cluster that may exist
 		return new(fixture.Counter)
 	})
 	ctx, command := testenv.Context(t), make([]byte, 128)

@@ -185,6 +185,7 @@ func benchCluster(b testing.TB, connect connector) (leader, follower *raft.Node)
 		config := raft.NewConfig(id, addresses[id], addresses)
 		config.Storage = raft.NewMemoryStorage()
 		config.ElectionTimeout = time.Second // busy cores are no reason for an election
+		fixture.BeginBlank(b, config)        // which spares the wait for a cluster that may exist
 		node, err := raft.NewNode(config, new(fixture.Counter), transports[id])
 		require.NoError(b, err)
 		nodes[id] = node

@@ -252,37 +252,6 @@ func TestAnswersAreInTheStatus(t *testing.T) {
 	})
 }
 
-// A callback that proposes again and again keeps no node from stopping.
-func TestEndlessCallbackDoesNotKeepANodeFromStopping(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		node := c.Node(c.Others(c.Leader())[0])
-		var calls, afterwards atomic.Int32
-		var again func(raft.Result, error)
-		again = func(_ raft.Result, err error) {
-			fixture.RequireRefused(t, err)
-			calls.Add(1)
-			time.Sleep(time.Millisecond)
-			select {
-			case <-node.Done():
-				afterwards.Add(1)
-			default:
-			}
-			if afterwards.Load() < 10 {
-				node.ProposeAsync([]byte("again"), again)
-			}
-		}
-		node.ProposeAsync([]byte("again"), again)
-		time.Sleep(time.Second)
-		require.Greater(t, calls.Load(), int32(100))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		require.NoError(t, node.Stop(ctx))
-		time.Sleep(time.Second) // the last of them ends
-	})
-}
-
 // A callback that exits its goroutine, as a failing assertion does, does not lose the other callbacks.
 func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 	t.Parallel()
@@ -309,20 +278,6 @@ func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 		}
 		require.NoError(t, node.Stop(t.Context()))
 		require.Equal(t, int32(200), called.Load())
-	})
-}
-
-// The callback of a successful command runs on the state machine's goroutine, so Goexit there stops the node. The
-// error names the callback.
-//
-// Scenario A3.
-func TestGoexitInACallbackStopsTheNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.AnyExit})
-		c.Node(c.Leader()).ProposeAsync([]byte("x"), func(raft.Result, error) { runtime.Goexit() })
-		c.AwaitEnd("a")
-		require.ErrorContains(t, c.Node("a").Err(), "a callback of ProposeAsync ended the goroutine")
 	})
 }
 

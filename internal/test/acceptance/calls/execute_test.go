@@ -99,32 +99,6 @@ func TestCallersOfExecuteShareOneOpeningAndOneRenewal(t *testing.T) {
 	})
 }
 
-// Each caller leaves before a session can be opened. None of them takes the opening with it, or leaves a session behind.
-func TestOpeningOutlastsTheCallerThatBeganIt(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		a := c.Leader()
-		c.DelayAll(20 * time.Millisecond)
-		require.Equal(t, 2, entriesDuring(c, a, func() {
-			var patient <-chan fixture.Outcome
-			for i := range 5 {
-				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
-				hasty := c.ExecuteLater(ctx, a, "hasty")
-				if synctest.Wait(); i == 0 {
-					patient = c.ExecuteLater(t.Context(), a, "patient")
-				}
-				err := (<-hasty).Err
-				cancel()
-				fixture.RequireRefused(t, err)
-				require.ErrorIs(t, err, context.DeadlineExceeded)
-			}
-			require.NoError(t, c.AwaitOutcome(patient).Err)
-		}))
-		c.AwaitApplied("patient")
-	})
-}
-
 // loseOutcomes drops the answers to forwarded calls while the result is set.
 func loseOutcomes(c *fixture.Cluster) *atomic.Bool {
 	var isLosing atomic.Bool

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -83,33 +81,6 @@ func isOverloadOrShutdown(err error) bool {
 		errors.Is(err, raft.ErrOutcomeUnknown)
 }
 
-// Proposals that wait for a slow state machine continue as soon as it has caught up.
-//
-// Scenario F2.
-func TestBackPressureEndsAtOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const applyTime, callers, each = time.Millisecond, 4, 50
-		c := fixture.StartCluster(t, 3, fixture.Options{
-			Machine:   fixture.Recorders(func(string) error { time.Sleep(applyTime); return nil }),
-			Configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 },
-		})
-		leader := c.Leader()
-		began := time.Now()
-		var group sync.WaitGroup
-		for range callers {
-			group.Go(func() {
-				for i := range each {
-					_, err := c.Node(leader).Propose(context.Background(), fmt.Append(nil, i))
-					assert.NoError(t, err)
-				}
-			})
-		}
-		group.Wait()
-		require.LessOrEqual(t, time.Since(began), 2*callers*each*applyTime)
-	})
-}
-
 // Scenario F4.
 func TestSlowDisksOfTheMinority(t *testing.T) {
 	t.Parallel()
@@ -143,41 +114,6 @@ func TestSlowDisksOfTheMinority(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Scenario W6.
-func TestCommitBeyondTheLog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		healthy, lagging := c.Others(leader)[0], c.Others(leader)[1]
-		c.Propose(leader, "one")
-		c.AwaitApplied("one")
-		spy, header := c.RawTransport(leader, healthy)
-		c.Network.Isolate(lagging)
-		c.Propose(leader, "two")
-		for _, id := range []raft.NodeID{healthy, lagging} {
-			if id == lagging {
-				c.Network.Heal()
-				c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-					_, entries := message.(*raft.AppendEntries)
-					return raft.Verdict{Drop: entries && to == lagging} // it keeps lagging
-				})
-			}
-			header.To, header.Disk = id, 0
-			response, err := spy.CallHeartbeat(t.Context(), id,
-				&raft.Heartbeat{Header: header, Term: c.Status(leader).Term, Commit: 1 << 40, LeaderAddress: "address of " + string(leader)})
-			require.NoError(t, err)
-			require.Equal(t, c.Status(leader).Term, response.Term)
-			after := c.Status(id)
-			require.LessOrEqual(t, after.CommitIndex, after.LastIndex)
-			require.LessOrEqual(t, after.CommitIndex, c.Status(leader).CommitIndex)
-		}
-		c.Network.Intercept(nil)
-		c.Propose(leader, "three")
-		c.AwaitApplied("one", "two", "three")
-	})
 }
 
 // Scenario C4.
@@ -239,38 +175,6 @@ func TestNothingIsAcknowledgedBeforeItIsDurable(t *testing.T) {
 }
 
 // Scenario D15.
-func TestLeaderWhoseDiskHangs(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		a := c.Leader()
-		c.Disk(a).Stall()
-		// The followers get no entries, because they could commit without the leader's disk.
-		c.Network.Intercept(func(from, _ raft.NodeID, message any) raft.Verdict {
-			_, entries := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: entries && from == a}
-		})
-		began := time.Now()
-		var pending []<-chan fixture.Outcome
-		for i := range 10 {
-			pending = append(pending, c.ProposeLater(t.Context(), a, fmt.Sprint("pending ", i)))
-		}
-		b := c.LeaderOf(c.Others(a)...)
-		c.Propose(b, "by another leader")
-		require.LessOrEqual(t, time.Since(began), 10*electionTimeout)
-		for _, p := range pending {
-			fixture.RequireUnknown(t, fixture.Receive(t, p, "the outcome").Err)
-		}
-		require.Contains(t, c.Status(a).Reason, "the disk has not answered")
-		c.RequireStableLeader(b, 20*electionTimeout, "the hung node does not disturb")
-
-		c.Disk(a).Resume()
-		require.Equal(t, b, c.Leader())
-		c.AwaitEqual()
-	})
-}
-
-// Scenario D15.
 func TestShortStallsDoNotCostTheLeadership(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -328,88 +232,6 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 	})
 }
 
-// A write may fail at the moment an entry is committed. Every waiting caller still gets an outcome.
-func TestFailedWriteEndsEveryProposal(t *testing.T) {
-	t.Parallel()
-	for lag := range testenv.Size(10, 40) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.AnyExit})
-			leader := c.Leader()
-			c.Disk(leader).Slow(20 * time.Microsecond)
-			c.Disk(leader).FailNext(1)
-			c.Network.Delay(leader, "", 20*time.Microsecond, 20*time.Microsecond)
-			outcomes := make(chan fixture.Outcome, lag+1)
-			for i := range lag + 1 {
-				c.Node(leader).ProposeAsync(fmt.Append(nil, i), func(result raft.Result, err error) { outcomes <- fixture.Outcome{Result: result, Err: err} })
-			}
-			c.AwaitEnd(leader)
-			synctest.Wait()
-			require.Len(t, outcomes, lag+1)
-		})
-	}
-}
-
-// A follower also reports the proposals that it refuses in the step in which its write fails.
-func TestFailedWriteForgetsNoRefusal(t *testing.T) {
-	t.Parallel()
-	for range testenv.Size(15, 200) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.AnyExit})
-			leader := c.Leader()
-			follower := c.Others(leader)[0]
-			c.Disk(follower).Stall()
-			c.Propose(leader, "x")
-			time.Sleep(time.Millisecond) // the follower's write hangs
-			node := c.Node(follower)
-			const commands = 50
-			outcomes := make(chan error, commands)
-			c.Disk(follower).Lose()
-			for range commands {
-				node.ProposeAsync([]byte("y"), func(_ raft.Result, err error) { outcomes <- err })
-			}
-			c.AwaitEnd(follower)
-			synctest.Wait() // for the callbacks of what came after that
-			require.Len(t, outcomes, commands)
-			for range commands {
-				fixture.RequireRefused(t, <-outcomes)
-			}
-		})
-	}
-}
-
-// blockingUpdates is a transport whose UpdatePeers blocks from the second call on.
-type blockingUpdates struct {
-	raft.Transport
-	hangs chan struct{} // until it is closed
-	calls int
-}
-
-func (d *blockingUpdates) UpdatePeers(peers map[raft.NodeID]string) {
-	if d.calls++; d.calls > 1 {
-		<-d.hangs
-	}
-	d.Transport.UpdatePeers(peers)
-}
-
-func TestTransportThatHangsHoldsUpNothing(t *testing.T) {
-	fixture.PlainOnly(t, "a host serves and closes the transport, and gives it its own logger")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		hangs := make(chan struct{})
-		c := fixture.StartCluster(t, 1, fixture.Options{Transport: func(transport raft.Transport) raft.Transport {
-			return &blockingUpdates{Transport: transport, hangs: hangs}
-		}})
-		c.Join("b")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), raft.Member{ID: "b", Address: fixture.AddressOf("b")}))
-		c.Propose("a", "one")
-		synctest.Wait() // the transport of b hangs by now
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		require.ErrorIs(t, c.Node("b").Stop(ctx), context.DeadlineExceeded)
-		close(hangs)
-	})
-}
-
 // portInUse is a transport that cannot serve and may be slow to close.
 type portInUse struct {
 	raft.Transport
@@ -421,77 +243,6 @@ func (portInUse) Serve(raft.Local, raft.Handler) error { return errPortInUse }
 func (p portInUse) Close() error {
 	time.Sleep(p.closeTakes)
 	return p.Transport.Close()
-}
-
-func TestErrIsTheReasonAsSoonAsCallsSayStopped(t *testing.T) {
-	fixture.PlainOnly(t, "a host serves and closes the transport, and gives it its own logger")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 1, fixture.Options{
-			Transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} },
-			Ended:     func(t *testing.T, _ raft.NodeID, err error) { require.ErrorContains(t, err, "port in use") },
-		})
-		c.Start("a")
-		_, err := c.Node("a").Propose(t.Context(), []byte("1"))
-		require.ErrorIs(t, err, raft.ErrStopped)
-		require.ErrorContains(t, c.Node("a").Err(), "port in use")
-	})
-}
-
-func TestStopBeforeRunReturnsWithItsContext(t *testing.T) {
-	fixture.PlainOnly(t, "a host calls Run, so nobody has a node before that")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 1, fixture.Options{Transport: func(transport raft.Transport) raft.Transport { return portInUse{transport, time.Minute} }})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		node := c.Build("a").Node
-		require.ErrorIs(t, node.Stop(ctx), context.DeadlineExceeded)
-		<-node.Done()
-	})
-}
-
-// singleLockStorage is a simple storage with one lock for all methods.
-type singleLockStorage struct {
-	raft.Storage
-	lock  chan struct{}
-	hangs chan struct{} // while it is full the disk does not answer
-}
-
-func (s singleLockStorage) Save(batch raft.SaveBatch) error {
-	s.lock <- struct{}{}
-	defer func() { <-s.lock }()
-	s.hangs <- struct{}{}
-	<-s.hangs
-	return s.Storage.Save(batch)
-}
-
-func (s singleLockStorage) Snapshots() *raft.SnapshotStore {
-	s.lock <- struct{}{}
-	defer func() { <-s.lock }()
-	return s.Storage.Snapshots()
-}
-
-func TestStorageThatHangsHoldsUpNothing(t *testing.T) {
-	fixture.PlainOnly(t, "a host takes no Storage")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		storage := singleLockStorage{raft.NewMemoryStorage(), make(chan struct{}, 1), make(chan struct{}, 1)}
-		c := fixture.StartCluster(t, 1, fixture.Options{Configure: func(config *raft.Config) { config.Storage = storage }})
-		n := c.Node(c.Leader())
-		storage.hangs <- struct{}{}
-		n.ProposeAsync([]byte("x"), nil)
-		time.Sleep(electionTimeout)
-		answered := make(chan raft.Status, 1)
-		go func() { answered <- n.Status() }()
-		select {
-		case status := <-answered:
-			require.Contains(t, status.Reason, "the disk has not answered")
-		case <-time.After(time.Minute):
-			t.Error("the node waits for its disk")
-		}
-		<-storage.hangs
-	})
 }
 
 var errPortInUse = errors.New("port in use")

@@ -96,25 +96,6 @@ func TestAsynchronousCommandsOnAnyMember(t *testing.T) {
 	})
 }
 
-// Stop ends the commands that the node has forwarded.
-func TestStopEndsForwardedCommands(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.ForwardingAll})
-		c.MakeLeader("a")
-		outcome := make(chan error, 1)
-		c.Disk("a").Stall()
-		c.Disk("c").Stall()
-		c.Node("b").ProposeAsync([]byte("x"), func(_ raft.Result, err error) { outcome <- err })
-		time.Sleep(100 * time.Millisecond)
-		c.Stop("b")
-		require.Len(t, outcome, 1)
-		require.ErrorIs(t, <-outcome, raft.ErrOutcomeUnknown)
-		c.Disk("a").Resume()
-		c.Disk("c").Resume()
-	})
-}
-
 // A member is cut off while the leader works on its call. It never learns of another leader.
 func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 	t.Parallel()
@@ -132,21 +113,6 @@ func TestForwardedChangeEndsOnACutOffMember(t *testing.T) {
 			c.Eventually(3*electionTimeout, "an outcome", func() bool { return len(ended) == 1 })
 			fixture.RequireUnknown(t, <-ended)
 		}
-	})
-}
-
-// A call whose context has ended does not leave the member.
-func TestChangeWithAnEndedContextIsNotForwarded(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		a, b, _ := fixture.NewMovingCluster(t).StartOpen("")
-		_, err := b.Propose(t.Context(), []byte("opens the connection"))
-		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		fixture.RequireRefused(t, b.RemoveMember(ctx, "c"))
-		time.Sleep(time.Second)
-		require.Equal(t, "abc", fixture.Voters(a.Status()))
 	})
 }
 

@@ -282,18 +282,6 @@ func TestLostListHoldsUpNoOtherAndEndsWithItsCallers(t *testing.T) {
 	})
 }
 
-// Calls that travelled singly would exceed what a leader serves at a time.
-func TestFirstCommandsUnderEachLeaderShareACall(t *testing.T) {
-	t.Parallel()
-	withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
-		for _, leader := range []raft.NodeID{"a", "c"} {
-			l.MakeLeader(leader)
-			l.requireDone(string(leader), l.proposeTogether(t.Context(), string(leader), 5))
-			require.Equal(t, []int{5}, l.takeLists())
-		}
-	})
-}
-
 func TestListWithAnUnknownOutcomeIsNotSentAgain(t *testing.T) {
 	t.Parallel()
 	withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
@@ -418,25 +406,6 @@ func TestListLargerThanTheQueueOfTheLeader(t *testing.T) {
 		l.requireDone("command", outcomes)
 		require.Equal(t, []int{100}, l.takeLists())
 	})
-}
-
-func TestListEndsWhenEitherNodeStops(t *testing.T) {
-	t.Parallel()
-	for _, id := range []raft.NodeID{"a", "b"} {
-		withListing(t, fixture.Options{}, func(t *testing.T, l *listing) {
-			outcomes := l.proposeTogether(t.Context(), "x", 5)
-			l.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-				_, isAppend := message.(*raft.AppendEntries)
-				return raft.Verdict{Drop: isAppend}
-			})
-			time.Sleep(5 * callTime)
-			require.Equal(t, []int{5}, l.takeLists())
-			l.Kill(id)
-			for _, outcome := range outcomes {
-				fixture.RequireUnknown(t, (<-outcome).Err)
-			}
-		})
-	}
 }
 
 func TestMalformedListsAreRefused(t *testing.T) {

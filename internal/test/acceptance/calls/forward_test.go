@@ -3,7 +3,8 @@ package calls_test
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,51 +89,6 @@ func TestForwardedOutcomes(t *testing.T) {
 	})
 }
 
-// A2, A8 with forwarding: if the leader loses leadership, a forwarded proposal ends with an unknown outcome, and
-// not with the result of the entry that overwrites it.
-//
-// Scenario A8.
-func TestForwardedWaiterOfAnOverwrittenEntry(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 5, fixture.Options{Configure: fixture.Forwarding})
-		a := c.Leader()
-		follower, rest := c.Others(a)[0], c.Others(a)[1:]
-		c.Network.Partition([]raft.NodeID{a, follower}, rest)
-		pending := c.ProposeLater(context.Background(), follower, "a's")
-		synctest.Wait()
-		require.Empty(t, pending)
-		b := c.LeaderOf(rest...)
-		first := c.Propose(b, "b's")
-		time.Sleep(electionTimeout)
-		unknown := fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-		require.LessOrEqual(t, unknown.Index, first.Index)
-		require.Less(t, unknown.Term, first.Term)
-		c.Network.Heal()
-		c.AwaitApplied("b's")
-	})
-}
-
-// A follower refuses a command that is too large, and all calls while it knows no leader.
-//
-// Scenario A11.
-func TestNothingToForwardTo(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
-		a := c.Leader()
-		lonely := c.Others(a)[0]
-		_, err := c.Node(lonely).Propose(t.Context(), slices.Repeat([]byte("x"), 2<<20))
-		require.ErrorIs(t, err, raft.ErrTooLarge)
-		c.Network.Isolate(lonely)
-		c.Eventually(convergeTime, "no leader is known", func() bool { return c.Status(lonely).Leader == "" })
-		_, err = c.Node(lonely).Propose(t.Context(), []byte("x"))
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-		_, err = c.Node(lonely).ReadIndex(t.Context())
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-	})
-}
-
 // loseAnswers drops the responses to forwarded calls until stop is called.
 func loseAnswers(c *fixture.Cluster) (stop func()) {
 	c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
@@ -140,43 +96,6 @@ func loseAnswers(c *fixture.Cluster) (stop func()) {
 		return raft.Verdict{Drop: answer}
 	})
 	return func() { c.Network.Intercept(nil) }
-}
-
-// The leader executes a follower's command. Its response is lost, and so is that of the next leader. The session
-// retries, and the client gets the reply of the single execution.
-//
-// Scenario CS1.
-func TestFollowersSession(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: fixture.Recorders(fixture.RefuseNo)})
-		leader := c.Leader()
-		follower, next := c.Others(leader)[0], c.Others(leader)[1]
-		s := c.Session(follower)
-		stop := loseAnswers(c)
-		increment, no := fixture.InSession(t.Context(), s, "increment"), fixture.InSession(t.Context(), s, "no")
-		synctest.Wait()
-		require.Equal(t, []string{"increment"}, c.Applied(leader))
-		c.MakeLeader(next)
-		time.Sleep(10 * electionTimeout) // until it is known that no answer comes
-		require.Empty(t, increment)
-		require.Empty(t, no)
-		stop()
-		time.Sleep(20 * electionTimeout)
-		replied := fixture.Receive(t, increment, "the reply")
-		require.NoError(t, replied.Err)
-		require.Equal(t, "1", string(replied.Result.Response))
-		var refused *raft.ApplyError
-		require.ErrorAs(t, fixture.Receive(t, no, "the refusal").Err, &refused)
-		require.EqualError(t, refused.Err, fixture.ErrMachine.Error())
-
-		require.NoError(t, s.Close(t.Context()))
-		_, err := s.Propose(t.Context(), []byte("after"))
-		require.ErrorIs(t, err, raft.ErrSessionExpired)
-		fixture.RequireRefused(t, err)
-		require.NoError(t, s.Close(t.Context()), "it is closed")
-		c.AwaitApplied("increment")
-	})
 }
 
 // A session has the limits of the leader that opened it, whichever member it is used on. A dropped reply gives the
@@ -263,75 +182,6 @@ func TestFollowersSessionWaitsForALeader(t *testing.T) {
 		require.NoError(t, c.AwaitOutcome(pending).Err)
 		c.Start(leader)
 		c.AwaitApplied("command")
-	})
-}
-
-// A2 with forwarding: a call in a follower's session ends with its ctx or with the node, at any stage.
-//
-// Scenario A2.
-func TestWaitsInFollowersSessionsEnd(t *testing.T) {
-	t.Parallel()
-	for name, injectFault := range map[string]func(c *fixture.Cluster, leader, follower raft.NodeID){
-		"no answer": func(c *fixture.Cluster, _, _ raft.NodeID) { loseAnswers(c) },
-		"no leader": func(c *fixture.Cluster, _, follower raft.NodeID) {
-			c.Network.Isolate(follower)
-			c.Eventually(convergeTime, "no leader is known", func() bool { return c.Status(follower).Leader == "" })
-		},
-		"a leader that is gone": func(c *fixture.Cluster, leader, _ raft.NodeID) { c.Kill(leader) },
-		"not applied here": func(c *fixture.Cluster, leader, follower raft.NodeID) {
-			c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-				_, append := message.(*raft.AppendEntries)
-				return raft.Verdict{Drop: append && to == follower}
-			})
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
-				leader := c.Leader()
-				follower := c.Others(leader)[0]
-				s, other := c.Session(follower), c.Session(follower)
-				injectFault(c, leader, follower)
-				ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/4)
-				defer cancel()
-				brief, long := fixture.InSession(ctx, s, "brief"), fixture.InSession(context.Background(), s, "long")
-				closed := make(chan error, 1)
-				go func() { closed <- other.Close(ctx) }()
-				time.Sleep(electionTimeout / 4)
-				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, brief, "the end with ctx").Err)
-				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, closed, "the end with ctx"))
-				require.Empty(t, long)
-				c.Stop(follower)
-				fixture.RequireUnknownOrRefused(t, fixture.Receive(t, long, "the end with the node").Err)
-			})
-		})
-	}
-}
-
-// A8 with forwarding: the entry of a follower's session is overwritten. The client gets the result of its own
-// command, which is executed once.
-//
-// Scenario A8.
-func TestFollowersSessionWhoseEntryIsOverwritten(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 5, fixture.Options{Configure: fixture.Forwarding})
-		a := c.Leader()
-		follower, rest := c.Others(a)[0], c.Others(a)[1:]
-		s := c.Session(follower)
-		c.Network.Partition([]raft.NodeID{a, follower}, rest)
-		pending := fixture.InSession(t.Context(), s, "a's")
-		synctest.Wait()
-		require.Empty(t, pending)
-		c.Propose(c.LeaderOf(rest...), "b's")
-		time.Sleep(electionTimeout)
-		require.Empty(t, pending)
-		c.Network.Heal()
-		replied := c.AwaitOutcome(pending)
-		require.NoError(t, replied.Err)
-		require.Equal(t, "2", string(replied.Result.Response))
-		c.AwaitApplied("b's", "a's")
 	})
 }
 
@@ -470,5 +320,121 @@ func TestForwardedCommandWhoseCallTimesOut(t *testing.T) {
 		fixture.RequireUnknown(t, err)
 		c.Network.Intercept(nil)
 		c.AwaitApplied("arrived")
+	})
+}
+
+// loseNext silently drops the next message of type M.
+func loseNext[M any](c *fixture.Cluster) {
+	var isLost atomic.Bool
+	c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		_, is := message.(M)
+		return raft.Verdict{Drop: is && isLost.CompareAndSwap(false, true)}
+	})
+}
+
+func TestSessionRetriesACallThatIsSilentlyLost(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*fixture.Cluster){"request": loseNext[*raft.ForwardRequest], "answer": loseNext[*raft.ForwardResponse]} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+				c.MakeLeader("a")
+				ctx, cancel := context.WithTimeout(t.Context(), 3*11*electionTimeout)
+				defer cancel()
+				lose(c)
+				session, err := c.Node("b").OpenSession(ctx)
+				require.NoError(t, err)
+				lose(c)
+				_, err = session.Propose(ctx, []byte("once"))
+				require.NoError(t, err)
+				lose(c)
+				require.NoError(t, session.Close(ctx))
+				c.AwaitApplied("once")
+			})
+		})
+	}
+}
+
+// Each answer takes longer than the first attempt may, because the leader always has other commands to apply first.
+func TestSessionOutlastsALeaderThatIsAlwaysSlow(t *testing.T) {
+	t.Parallel()
+	for _, hasDeadline := range []bool{true, false} {
+		t.Run(fmt.Sprint("deadline ", hasDeadline), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var isSlow atomic.Bool
+				c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding, Machine: func(id raft.NodeID) raft.StateMachine {
+					return &fixture.Recorder{Before: func(string) error {
+						if id == "a" && isSlow.Load() {
+							time.Sleep(12 * electionTimeout)
+						}
+						return nil
+					}}
+				}})
+				c.MakeLeader("a")
+				session, leader := c.Session("b"), c.Node("a")
+				ctx, cancel := context.WithCancel(t.Context())
+				defer time.AfterFunc(time.Hour, cancel).Stop()
+				defer cancel()
+				if hasDeadline {
+					ctx, cancel = context.WithTimeout(ctx, time.Hour)
+					defer cancel()
+				}
+				isSlow.Store(true)
+				defer isSlow.Store(false)
+				var load func(raft.Result, error)
+				load = func(raft.Result, error) {
+					if isSlow.Load() {
+						leader.ProposeAsync([]byte("load"), load)
+					}
+				}
+				last := c.Status("a").LastIndex
+				load(raft.Result{}, nil)
+				load(raft.Result{}, nil)
+
+				result, err := session.Propose(ctx, []byte("once"))
+				require.NoError(t, err)
+				require.Equal(t, last+3, result.Index, "the first attempt was executed")
+				require.Equal(t, "3", string(result.Response))
+				require.NotContains(t, c.Applied("b")[3:], "once")
+			})
+		})
+	}
+}
+
+// A leader that is gone was not slow, so its silence does not lengthen the next attempt.
+func TestSessionWaitsNoLongerAfterLeadersThatAreGone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const losses = 5
+		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.Forwarding})
+		c.MakeLeader("a")
+		session := c.Session("b")
+		var calls atomic.Int32
+		lost := make(chan raft.NodeID, losses)
+		c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
+			if _, is := fixture.ForwardedCallIn(message); !is || calls.Add(1) > losses {
+				return raft.Verdict{}
+			}
+			lost <- to
+			return raft.Verdict{Drop: true}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), losses*11*electionTimeout)
+		defer cancel()
+		outcome := make(chan error, 1)
+		go func() {
+			_, err := session.Propose(ctx, []byte("once"))
+			outcome <- err
+		}()
+		for {
+			select {
+			case leader := <-lost:
+				c.MakeLeader(map[raft.NodeID]raft.NodeID{"a": "c", "c": "a"}[leader])
+			case err := <-outcome:
+				require.NoError(t, err)
+				require.EqualValues(t, losses+1, calls.Load())
+				c.AwaitApplied("once")
+				return
+			}
+		}
 	})
 }

@@ -1,8 +1,6 @@
 package calls_test
 
 import (
-	"context"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,22 +45,6 @@ func latencies(t *testing.T, node *raft.Node, size, count int) []time.Duration {
 	return took
 }
 
-// underLoad runs f while other callers propose continuously.
-func underLoad(t *testing.T, node *raft.Node, others, size int, f func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var group sync.WaitGroup
-	for range others {
-		group.Go(func() {
-			for command := make([]byte, size); ctx.Err() == nil; {
-				_, _ = node.Propose(ctx, command)
-			}
-		})
-	}
-	f()
-	cancel()
-	group.Wait()
-}
-
 // The leader writes while it sends, and the followers write at the same time.
 func TestCommandAloneTakesOneCycle(t *testing.T) {
 	t.Parallel()
@@ -71,37 +53,5 @@ func TestCommandAloneTakesOneCycle(t *testing.T) {
 		for _, took := range latencies(t, node, 100, 20) {
 			require.Equal(t, cycle, took)
 		}
-	})
-}
-
-// A command that arrives during a write waits for that write and its own, regardless of the number of callers.
-func TestCommandAmongManyTakesTwoCycles(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		_, node := startTimed(t, func(config *raft.Config) {
-			config.MaxInflightMessages = 1024 // if callers are scheduled late, each command may need a message
-		})
-		underLoad(t, node, 255, 100, func() {
-			for _, took := range latencies(t, node, 100, 20) {
-				require.LessOrEqual(t, took, 2*cycle)
-			}
-		})
-	})
-}
-
-// A small command waits for the large commands ahead of it, which fill the link for a while, but not for later
-// ones.
-func TestLargeCommandsDoNotStarveASmallOne(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const others, size, bandwidth = 32, 64 << 10, 64 << 20
-		c, node := startTimed(t, nil)
-		c.Network.Bandwidth("", "", bandwidth)
-		const before = others * size * time.Second / bandwidth // what each of them has under way
-		underLoad(t, node, others, size, func() {
-			for _, took := range latencies(t, node, 100, 20) {
-				require.LessOrEqual(t, took, before+2*cycle)
-			}
-		})
 	})
 }

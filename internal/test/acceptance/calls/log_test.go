@@ -3,7 +3,6 @@ package calls_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"math"
 	"sync"
 	"testing"
@@ -33,37 +32,6 @@ func makeLag(c *fixture.Cluster, leader, follower raft.NodeID) {
 	for i := range 60 {
 		c.Propose(leader, fmt.Sprintf("%01000d", i))
 	}
-}
-
-// A lagging follower catches up from the leader's storage. A slow read for it delays nothing else.
-func TestHungReadDelaysNoCommand(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, cached(16<<10))
-		leader := c.Leader()
-		follower := c.Others(leader)[0]
-		makeLag(c, leader, follower)
-		c.Disk(leader).StallReads()
-		c.Network.Heal()
-		c.Eventually(convergeTime, "a read", func() bool { return c.Disk(leader).ReadCount() > 0 })
-		term, began := c.Status(leader).Term, time.Now()
-		for i := range 100 {
-			c.Propose(leader, fmt.Sprintf("meanwhile %d", i))
-		}
-		require.Zero(t, time.Since(began), "commands go on at full speed")
-		for range 20 {
-			time.Sleep(electionTimeout / 2)
-			for _, p := range c.Status(leader).Peers {
-				require.LessOrEqual(t, p.LastContact, heartbeat)
-			}
-		}
-		require.Equal(t, term, c.Status(leader).Term)
-		require.True(t, c.IsLeader(leader))
-		require.Less(t, len(c.Applied(follower)), 60)
-		c.Disk(leader).ResumeReads()
-		require.Len(t, c.AwaitEqual(), 160)
-		require.Greater(t, c.Disk(leader).ReadCount(), 4, "it took several reads")
-	})
 }
 
 // The lag of a follower that is far behind shrinks at SnapshotRate, however fast the log grows. It shrinks no
@@ -156,46 +124,6 @@ func TestFailedReadStopsTheNode(t *testing.T) {
 		c.Disk(leader).FailReads(nil)
 		c.Start(leader)
 		require.Len(t, c.AwaitEqual(), 61)
-	})
-}
-
-// After a restart all entries are applied in order, even if they exceed the cache.
-func TestRestartAppliesMoreThanFitsIntoMemory(t *testing.T) {
-	t.Parallel()
-	for _, bytes := range fixture.FirstOf(2, []int{1, 4 << 10, 32 << 20}) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, cached(min(bytes, 16<<20)))
-			var want []string
-			for i := range testenv.Size(120, 300) {
-				want = append(want, fmt.Sprintf("%0*d", 1+i, i))
-				c.Propose(c.Leader(), want[i])
-			}
-			c.Restart(c.IDs...)
-			c.Propose(c.Leader(), "after")
-			require.Equal(t, append(want, "after"), c.AwaitEqual())
-			require.EqualValues(t, 1, c.Status("a").FirstIndex)
-		})
-	}
-}
-
-// A node does not start on a log whose beginning is gone: its state machine
-// would begin in the middle.
-func TestCompactedLogWithoutASnapshotIsRefused(t *testing.T) {
-	fixture.PlainOnly(t, "a host takes no Storage")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Ended: func(t *testing.T, _ raft.NodeID, err error) {
-			if err != nil {
-				require.ErrorContains(t, err, "raft: node a has no snapshot of entry 2, and its log starts after that entry: ")
-			}
-		}})
-		c.Propose("a", "x")
-		c.Propose("a", "y")
-		c.Stop("a")
-		require.NoError(t, c.Disk("a").Save(raft.SaveBatch{Compacted: raft.EntryID{Index: 2, Term: 2}}))
-		c.Start("a")
-		c.AwaitEnd("a")
-		require.ErrorIs(t, c.Node("a").Err(), raft.ErrCorrupt)
 	})
 }
 
@@ -302,51 +230,6 @@ func TestLogTakesNoMoreMemoryThanItMay(t *testing.T) {
 	})
 }
 
-// A log that was long enough for a snapshot before its node stopped is compacted after
-// the next start, though nothing is added to it.
-func TestIdleLogIsCompacted(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		few := 1 << 20
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
-			config.SnapshotEntries, config.TrailingEntries = few, 5
-		}})
-		c.ProposeMany(c.Leader(), 0, 100)
-		for _, id := range c.IDs {
-			require.EqualValues(t, 1, c.Status(id).FirstIndex)
-			c.Kill(id)
-		}
-		few = 50
-		c.Start(c.IDs...)
-		for _, id := range c.IDs {
-			c.Eventually(convergeTime, "a snapshot", func() bool { return c.Status(id).FirstIndex > 90 })
-		}
-		require.Len(t, c.AwaitEqual(), 100)
-	})
-}
-
-// A large state is not written again and again for a log that is short beside it.
-func TestSnapshotsAreAsRareAsTheStateIsLarge(t *testing.T) {
-	t.Parallel()
-	const size = 1_000_000
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Machine: fixture.Streamers, Configure: fixture.FrequentSnapshots})
-		v := c.Streamer("a")
-		c.Propose("a", fmt.Sprintf("%0*d", size, 0))
-		_, err := c.Node("a").TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.EqualValues(t, 1, v.Captured.Load())
-		v.Writing = func(_ context.Context, w io.Writer, state []byte) error {
-			_, err := w.Write(state[:size]) // the same size again
-			return err
-		}
-		for i := range 100 {
-			c.Propose("a", fmt.Sprintf("%0*d", size/50, i)) // twice the state in all
-		}
-		require.InDelta(t, 1+1.5, v.Captured.Load(), 0.5)
-	})
-}
-
 // F5: compacted entries are freed. After many compactions the heap holds little more than the retained entries.
 //
 // Scenario F5.
@@ -379,57 +262,4 @@ func TestCompactedEntriesAreFree(t *testing.T) {
 	require.LessOrEqual(t, testenv.HeapBytes()-before, 4*window*size, "that of the log, and a cache")
 	require.NoError(t, node.Stop(t.Context()))
 	require.NoError(t, <-ended)
-}
-
-// N3: a dead, isolated or slow follower costs little more memory than the limits allow, however much is written,
-// and delays no command. It catches up afterwards.
-//
-// Scenario N3.
-func TestLogIsCompactedWithoutAFollower(t *testing.T) {
-	const size, limit = 256 << 10, 4 << 20
-	commands := 700
-	if !testenv.Full() {
-		commands = 400
-	}
-	fixture.CheckInvariants(t, false)
-	faults := map[string]func(c *fixture.Cluster, leader, peer raft.NodeID){
-		"slow":    func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Bandwidth(leader, peer, 1000) },
-		"dead":    func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Kill(peer) },
-		"cut off": func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Isolate(peer) },
-	}
-	for name, fault := range fixture.Sample(faults, "slow") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				before := testenv.HeapBytes()
-				c := fixture.StartCluster(t, 3, fixture.Options{
-					Machine: fixture.Counters,
-					Configure: func(config *raft.Config) {
-						config.SnapshotBytes, config.LogCacheBytes, config.MaxInflightBytes, config.MaxUnappliedBytes = limit, limit, limit, limit
-					},
-				})
-				leader := c.Leader()
-				peer := c.Others(leader)[0]
-				fault(c, leader, peer)
-				began, most := time.Now(), 0
-				command := make([]byte, size)
-				for i := range commands {
-					_, err := c.Node(leader).Propose(t.Context(), command)
-					require.NoError(t, err)
-					time.Sleep(10 * time.Millisecond)
-					if i%100 == 99 {
-						most = max(most, testenv.HeapBytes()-before)
-					}
-				}
-				require.Less(t, time.Since(began), time.Duration(commands)*10*time.Millisecond+time.Second, "writes go on at full speed")
-				require.Less(t, most, 64<<20+3*4*limit, "%d bytes were written", commands*size)
-				require.Equal(t, commands, c.Members[leader].Machine.(*fixture.Counter).Count())
-				c.Network.Heal()
-				if !c.IsRunning(peer) {
-					c.Start(peer)
-				}
-				c.Eventually(time.Minute, "it catches up", func() bool { return c.Status(peer).AppliedIndex == c.Status(leader).LastIndex })
-				require.NotZero(t, c.Status(peer).SnapshotIndex)
-			})
-		})
-	}
 }

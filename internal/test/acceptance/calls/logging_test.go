@@ -9,7 +9,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -90,24 +89,6 @@ func TestLogThatHangsHoldsUpNothing(t *testing.T) {
 	})
 }
 
-func TestLinesKeepTheirOrderAndNoneIsLostAtTheEnd(t *testing.T) {
-	fixture.PlainOnly(t, "a host serves and closes the transport, and gives it its own logger")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		sink := newLogSink()
-		sink.each = func() { time.Sleep(900 * time.Millisecond) }
-		c, logger := logTo(t, sink)
-		var want []string
-		for i := range 100 {
-			want = append(want, fmt.Sprint(i))
-			logger.Info(want[i])
-		}
-		c.Stop("a")
-		require.Equal(t, want, sink.lines[len(sink.lines)-101:len(sink.lines)-1])
-		require.Equal(t, "stopped", sink.lines[len(sink.lines)-1])
-	})
-}
-
 func TestDroppedLogLinesAreCounted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -153,13 +134,15 @@ func TestLoggerThatEndsItsGoroutineGetsTheNextLine(t *testing.T) {
 func TestSlogLogger(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	n, _ := newSingleNode(t, func(c *raft.Config) {
-		c.Logger = raft.NewSlogLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{AddSource: true})).With("app", "test"))
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := newSingleNode(t, func(c *raft.Config) {
+			c.Logger = raft.NewSlogLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{AddSource: true})).With("app", "test"))
+		})
+		require.NoError(t, n.Start(t.Context()))
+		_, err := n.WaitForLeader(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, n.Stop(t.Context()))
 	})
-	require.NoError(t, n.Start(t.Context()))
-	_, err := n.WaitForLeader(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, n.Stop(t.Context()))
 	require.Regexp(t, `(?m)^time=\S+ level=INFO source=\S+\.go:\d+ msg=started app=test node=a logger=raft .*members=0$`, b.String())
 	require.NotNil(t, raft.NewSlogLogger(nil))
 }

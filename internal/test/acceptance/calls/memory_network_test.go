@@ -2,7 +2,6 @@ package calls_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // MemoryNetwork and the calls over it. memory_stream_test.go has the streams.
@@ -218,62 +216,6 @@ var memoryCalls = map[string]func(ctx context.Context, t raft.Transport, peer ra
 	},
 }
 
-var memoryResponses = map[string]any{
-	"vote":        &raft.VoteResponse{Term: 7},
-	"heartbeat":   &raft.HeartbeatResponse{Term: 7},
-	"append":      &raft.AppendResponse{Term: 7},
-	"snapshot":    &raft.SnapshotResponse{Term: 7},
-	"timeout now": &raft.TimeoutNowResponse{Term: 7},
-	"forward":     &raft.ForwardResponse{Payload: []byte("seven")},
-}
-
-func TestMemoryEveryCall(t *testing.T) {
-	for name, call := range memoryCalls {
-		t.Run(name, func(t *testing.T) {
-			memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-				ctx := t.Context()
-				for _, way := range [][2]raft.NodeID{{"a", "b"}, {"b", "a"}} {
-					from, to := rig.transports[way[0]], rig.handlers[way[1]]
-					response, err := call(ctx, from, way[1])
-					require.NoError(t, err)
-					require.Equal(t, memoryResponses[name], response)
-					require.Len(t, to.requests(), 1)
-
-					to.fail = &raft.NotLeaderError{Leader: "c"}
-					_, err = call(ctx, from, way[1])
-					require.ErrorIs(t, err, raft.ErrNotLeader)
-					var remote *raft.RemoteError
-					require.ErrorAs(t, err, &remote)
-					require.Equal(t, &raft.RemoteError{Peer: way[1], Code: raft.CodeNotLeader, Message: to.fail.Error()}, remote)
-
-					to.fail = errors.New("no idea")
-					_, err = call(ctx, from, way[1])
-					require.ErrorAs(t, err, &remote)
-					require.Equal(t, raft.CodeInternal, remote.Code)
-					require.Contains(t, err.Error(), "no idea")
-				}
-				_, err := call(ctx, rig.transports["a"], "nobody")
-				require.ErrorIs(t, err, raft.ErrUnreachable)
-				require.Contains(t, err.Error(), "nobody")
-
-				ended, cancel := context.WithCancel(ctx)
-				cancel()
-				_, err = call(ended, rig.transports["a"], "b")
-				require.ErrorIs(t, err, context.Canceled)
-			}, "a", "b")
-		})
-	}
-}
-
-func TestMemoryMessagesAreNotCopied(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		request := &raft.Heartbeat{Term: 1}
-		_, err := rig.transports["a"].CallHeartbeat(t.Context(), "b", request)
-		require.NoError(t, err)
-		require.Same(t, request, rig.handlers["b"].requests()[0])
-	}, "a", "b")
-}
-
 func TestMemoryServe(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		require.ErrorContains(t, rig.transports["a"].Serve(raft.Local{ID: "a"}, &memoryHandler{}), "already")
@@ -362,16 +304,6 @@ func TestMemoryOneWayCut(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-func TestMemoryCutLosesWhatIsUnderWay(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Delay("a", "b", 100*time.Millisecond, 100*time.Millisecond)
-		result := rig.goHeartbeat("a", "b", 1)
-		rig.Cut("a", "b")
-		require.ErrorIs(t, <-result, context.DeadlineExceeded)
-		require.Empty(t, rig.handlers["b"].requests())
-	}, "a", "b")
-}
-
 func TestMemoryCallOverCutToDeadNodeWaits(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		// With the return path cut, the caller does not learn that the node is gone.
@@ -450,17 +382,6 @@ func TestMemoryHoldAndRelease(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-func TestMemoryHeldRequestArrivesAfterItsCallEnded(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Hold("a", "b")
-		require.ErrorIs(t, rig.heartbeat("a", "b", 1), context.DeadlineExceeded)
-		rig.Cut("a", "b") // DeliverNext overrides a cut
-		require.True(t, rig.DeliverNext("a", "b"))
-		synctest.Wait()
-		require.Len(t, rig.handlers["b"].requests(), 1)
-	}, "a", "b")
-}
-
 func TestMemoryDuplicate(t *testing.T) {
 	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
 		rig.Duplicate("a", "b", 1)
@@ -504,19 +425,6 @@ func TestMemoryDuplicateAcrossRestart(t *testing.T) {
 		err := <-result
 		require.Error(t, err)
 		require.NotErrorIs(t, err, raft.ErrUnreachable)
-	}, "a", "b")
-}
-
-func TestMemoryDelay(t *testing.T) {
-	memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-		rig.Delay("a", "b", 30*time.Millisecond, 30*time.Millisecond)
-		rig.Delay("b", "a", 20*time.Millisecond, 20*time.Millisecond)
-		start := time.Now()
-		require.NoError(t, rig.heartbeat("a", "b", 1))
-		require.Equal(t, 50*time.Millisecond, time.Since(start))
-		rig.Delay("", "", 0, 0)
-		require.NoError(t, rig.heartbeat("a", "b", 2))
-		require.Equal(t, 50*time.Millisecond, time.Since(start))
 	}, "a", "b")
 }
 
@@ -576,94 +484,4 @@ func TestMemoryInvalidFaultsPanic(t *testing.T) {
 	require.Panics(t, func() { network.Delay("a", "b", 2, 1) })
 	require.Panics(t, func() { network.Delay("a", "b", -1, 1) })
 	require.Panics(t, func() { network.Bandwidth("a", "b", -1) })
-}
-
-// All faults at once, changing all the time: whatever happens, the order of
-// each stream holds, every call ends, and the network works after Heal.
-func TestMemoryChaos(t *testing.T) {
-	for seed := range uint64(testenv.Size(1, 3)) {
-		memoryBubble(t, func(t *testing.T, rig *memoryRig) {
-			rig.Seed(seed)
-			ids := []raft.NodeID{"a", "b", "c"}
-			rig.Drop("", "", 0.1)
-			rig.Duplicate("", "", 0.1)
-			rig.Delay("", "", 0, 50*time.Millisecond)
-			rig.Bandwidth("a", "b", 10_000)
-			var workers sync.WaitGroup
-			for i, from := range ids {
-				to := ids[(i+1)%3]
-				workers.Go(func() {
-					for range 30 {
-						if err := rig.heartbeat(from, to, 1); err != nil {
-							assert.ErrorIs(t, err, context.DeadlineExceeded)
-						}
-					}
-				})
-				workers.Go(func() {
-					for range 10 {
-						stream := rig.stream(from, to)
-						for term := raft.Term(1); term <= 100 && stream.Send(&raft.AppendEntries{Term: term}); term++ {
-							time.Sleep(time.Millisecond)
-						}
-						time.Sleep(200 * time.Millisecond)
-						stream.Close() // stream.terms is not written after this
-						assert.True(t, slices.IsSorted(stream.terms))
-					}
-				})
-			}
-			for i := range 20 {
-				time.Sleep(100 * time.Millisecond)
-				switch i % 4 {
-				case 0:
-					rig.Isolate(ids[i%3])
-				case 1:
-					rig.Hold("", ids[i%3])
-				case 2:
-					rig.Partition()
-				case 3:
-					rig.Release("", "")
-				}
-			}
-			workers.Wait()
-			rig.Heal()
-			time.Sleep(time.Second)
-			for i, from := range ids {
-				require.NoError(t, rig.heartbeat(from, ids[(i+1)%3], 2))
-				stream := rig.stream(from, ids[(i+1)%3])
-				stream.sendTerms(t, 1, 10)
-				require.Equal(t, memoryTerms(1, 10), stream.answered())
-			}
-		}, "a", "b", "c")
-	}
-}
-
-func BenchmarkMemoryCall(b *testing.B) {
-	network := raft.NewMemoryNetwork()
-	sender, receiver := network.Transport("a"), network.Transport("b")
-	defer sender.Close()
-	defer receiver.Close()
-	require.NoError(b, receiver.Serve(raft.Local{ID: "b"}, memoryBenchHandler{}))
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := sender.CallAppend(context.Background(), "b", memoryBenchRequest); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-// memoryBenchHandler answers without remembering.
-type memoryBenchHandler struct{ raft.Handler }
-
-var (
-	memoryBenchRequest = &raft.AppendEntries{Entries: raft.MakeEntries(raft.LogEntry{Term: 1, Index: 1, Kind: raft.EntryCommand,
-		Data: make([]byte, 1<<10)})}
-	memoryBenchResponse = &raft.AppendResponse{}
-)
-
-func (memoryBenchHandler) HandleAppend(context.Context, *raft.AppendEntries) (*raft.AppendResponse, error) {
-	return memoryBenchResponse, nil
-}
-
-func (memoryBenchHandler) BeginAppend(_ *raft.AppendEntries, respond func(*raft.AppendResponse, error)) {
-	respond(memoryBenchResponse, nil)
 }

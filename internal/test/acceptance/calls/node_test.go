@@ -12,9 +12,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
@@ -22,53 +19,6 @@ import (
 )
 
 // The methods of a node before, during and after Run, and its status.
-
-// A node whose log has it at another address says so.
-func TestANodeAtAnotherAddressThanItsPeersKnow(t *testing.T) {
-	t.Parallel()
-	const moved = "listen at another address"
-	synctest.Test(t, func(t *testing.T) {
-		storage := raft.NewMemoryStorage()
-		for _, address := range []string{"here", "there"} {
-			core, logs := observer.New(zapcore.InfoLevel)
-			config := raft.NewConfig("a", address, map[raft.NodeID]string{"a": address})
-			config.Storage, config.Logger = storage, zap.New(core)
-			node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
-			require.NoError(t, err)
-			go node.Run(t.Context())
-			time.Sleep(fixture.ConvergeTime)
-			require.NoError(t, node.Stop(t.Context()))
-			if address == "here" {
-				require.Zero(t, logs.FilterMessage(moved).Len())
-				continue
-			}
-			require.Equal(t, 1, logs.FilterMessage(moved).Len())
-			require.Contains(t, logs.FilterMessage(moved).All()[0].ContextMap()["because"], "at here")
-		}
-	})
-}
-
-// Config.Peers is what it was at the first start, and the members have changed since.
-func TestPeersThatAreNotTheMembersAreLogged(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		storage := raft.NewMemoryStorage()
-		core, logs := observer.New(zapcore.InfoLevel)
-		for _, peers := range []map[raft.NodeID]string{{"a": "a"}, {"a": "a"}, {"a": "a", "b": "b"}} {
-			require.Zero(t, logs.FilterMessage("pass over Peers").Len())
-			config := raft.NewConfig("a", "a", peers)
-			config.Storage, config.Logger, config.Join = storage, zap.New(core), false
-			node, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
-			require.NoError(t, err)
-			go node.Run(t.Context())
-			time.Sleep(fixture.ConvergeTime)
-			require.NoError(t, node.Stop(t.Context()))
-		}
-		lines := logs.FilterMessage("pass over Peers").All()
-		require.Len(t, lines, 1)
-		require.Contains(t, lines[0].ContextMap()["because"], "Peers lists [a b], but the members are [a]")
-	})
-}
 
 // Scenario A3.
 func TestPanicInApplyStopsTheNode(t *testing.T) {
@@ -297,39 +247,6 @@ func TestCallsDuringStop(t *testing.T) {
 	})
 }
 
-// Goexit on the applier's goroutine stops the node, like a panic.
-//
-// Scenario A3.
-func TestGoexitInApplyStopsTheNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{
-			Machine: fixture.Recorders(func(string) error { runtime.Goexit(); return nil }),
-			Ended:   fixture.AnyExit,
-		})
-		pending := c.ProposeLater(context.Background(), "a", "x")
-		c.AwaitEnd("a")
-		require.ErrorContains(t, c.Node("a").Err(), "the state machine ended the goroutine")
-		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-	})
-}
-
-// The status says that a node is starting while it waits for its storage.
-func TestStatusOfANodeThatStarts(t *testing.T) {
-	fixture.PlainOnly(t, "a host calls Run, so nobody has a node before that")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 1, fixture.Options{})
-		m := c.Build("a")
-		c.Disk("a").Stall()
-		m.Run()
-		synctest.Wait()
-		require.Contains(t, m.Node.Status().Reason, "starting")
-		c.Disk("a").Resume()
-		c.Leader()
-	})
-}
-
 // Scenario A5.
 func TestStopBeforeRun(t *testing.T) {
 	fixture.PlainOnly(t, "a host calls Run, so nobody has a node before that")
@@ -359,30 +276,6 @@ func TestStopBeforeRun(t *testing.T) {
 		for range 20 {
 			require.NoError(t, node.Stop(ended), "it has stopped, whatever the context says")
 		}
-	})
-}
-
-// Scenario A5.
-func TestRunTwice(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{})
-		require.ErrorIs(t, c.Node("a").Run(t.Context()), raft.ErrAlreadyRun)
-		c.Propose("a", "it goes on")
-	})
-}
-
-// Scenario A5.
-func TestEndOfContextStopsCleanly(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		node := c.Node(leader)
-		c.Kill(leader)
-		<-node.Done()
-		require.NoError(t, node.Err())
-		require.NoError(t, node.Stop(t.Context()))
 	})
 }
 

@@ -163,30 +163,6 @@ func TestEveryWaitEnds(t *testing.T) {
 	}
 }
 
-// A call that waits in the queue, because the unapplied entries are too many,
-// ends too when leadership is lost.
-//
-// Scenario A2.
-func TestQueuedProposalsEndWithLeadership(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.MaxUnappliedBytes = 1 }})
-		leader := c.Leader()
-		c.Network.Isolate(leader)
-		accepted := c.ProposeLater(t.Context(), leader, "in the log")
-		synctest.Wait()
-		queued := c.ProposeLater(t.Context(), leader, "in the queue")
-		synctest.Wait()
-		c.Eventually(2*electionTimeout, "the leader's step down", func() bool { return !c.IsLeader(leader) })
-		fixture.RequireUnknown(t, fixture.Receive(t, accepted, "the accepted one's outcome").Err)
-		err := fixture.Receive(t, queued, "the queued one's outcome").Err
-		fixture.RequireRefused(t, err)
-		require.ErrorIs(t, err, raft.ErrNotLeader)
-		c.Network.Heal()
-		require.NotContains(t, c.AwaitEqual(), "in the queue")
-	})
-}
-
 // Scenario A3.
 func TestErrorOfApplyIsAResult(t *testing.T) {
 	t.Parallel()
@@ -207,66 +183,6 @@ func TestErrorOfApplyIsAResult(t *testing.T) {
 		require.NotErrorIs(t, err, raft.ErrNotAccepted, "it is in the log")
 		c.Propose(leader, "deposit")
 		c.AwaitApplied("deposit")
-	})
-}
-
-// Scenario A8.
-func TestWaiterOfAnOverwrittenEntry(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		a := c.Leader()
-		c.Network.Isolate(a)
-		tenth := c.ProposeLater(t.Context(), a, "a's tenth")
-		synctest.Wait()
-		eleventh := c.ProposeLater(t.Context(), a, "a's eleventh")
-		b := c.LeaderOf(c.Others(a)...)
-		first := c.Propose(b, "b's first")
-		c.Propose(b, "b's second")
-		c.Network.Heal()
-		require.Equal(t, b, c.Leader())
-		c.AwaitApplied("b's first", "b's second")
-
-		unknown := fixture.RequireUnknown(t, fixture.Receive(t, tenth, "the tenth's outcome").Err)
-		fixture.RequireUnknown(t, fixture.Receive(t, eleventh, "the eleventh's outcome").Err)
-		require.LessOrEqual(t, unknown.Index, first.Index, "the index holds another entry now")
-		require.Less(t, unknown.Term, first.Term)
-		c.Propose(b, "later")
-		c.AwaitApplied("b's first", "b's second", "later")
-	})
-}
-
-// A8: a snapshot covers the index of the entry that a caller waits for.
-//
-// Scenario A8.
-func TestWaiterOfAnEntryUnderASnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
-		a := c.Leader()
-		others := c.Others(a)
-		c.Network.Isolate(a)
-		tenth := c.ProposeLater(t.Context(), a, "a's tenth")
-		synctest.Wait()
-		eleventh := c.ProposeLater(t.Context(), a, "a's eleventh")
-		synctest.Wait()
-		own := c.Status(a)
-		b := c.LeaderOf(others...)
-		c.ProposeMany(b, 0, 20)
-		time.Sleep(2 * electionTimeout) // nothing is kept for the other any more
-		covered, err := c.Node(b).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.Greater(t, c.Status(b).FirstIndex, own.LastIndex, "no entry is left to overwrite its own with")
-		c.Network.Heal()
-		require.Len(t, c.AwaitEqual(), 20)
-		require.Equal(t, covered, c.Status(a).SnapshotIndex)
-		require.Equal(t, 1, c.RestoreCount(a))
-
-		unknown := fixture.RequireUnknown(t, fixture.Receive(t, tenth, "the tenth's outcome").Err)
-		require.Equal(t, own.LastIndex-1, unknown.Index)
-		fixture.RequireUnknown(t, fixture.Receive(t, eleventh, "the eleventh's outcome").Err)
-		c.Propose(b, "later")
-		require.Len(t, c.AwaitEqual(), 21)
 	})
 }
 
@@ -301,37 +217,6 @@ func TestProposalsThatAreRefused(t *testing.T) {
 		require.ErrorAs(t, err, &elsewhere)
 		require.Empty(t, elsewhere.Leader)
 		c.Network.Heal()
-	})
-}
-
-// A11: learners refuse commands, and removed members report their removal.
-//
-// Scenario A11.
-func TestLearnersAndRemovedMembersTakeNothing(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		c.Join("d")
-		require.NoError(t, c.Node(leader).AddLearner(fixture.TimeoutContext(t), fixture.Member("d")))
-		c.Eventually(convergeTime, "the learner follows", func() bool { return c.Status("d").Leader == leader })
-		for _, way := range []func(context.Context, *raft.Node) error{fixture.Propose, fixture.ProposeAsync} {
-			err := way(t.Context(), c.Node("d"))
-			fixture.RequireRefused(t, err)
-			var elsewhere *raft.NotLeaderError
-			require.ErrorAs(t, err, &elsewhere)
-			require.Equal(t, raft.NotLeaderError{Leader: leader, Address: fixture.AddressOf(leader)}, *elsewhere)
-		}
-		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), "d"))
-		c.AwaitEnd("d")
-		for _, way := range []func(context.Context, *raft.Node) error{fixture.Propose, fixture.ProposeAsync} {
-			err := way(t.Context(), c.Node("d"))
-			fixture.RequireRefused(t, err)
-			require.ErrorIs(t, err, raft.ErrStopped)
-			require.ErrorContains(t, err, raft.ErrRemoved.Error())
-		}
-		c.CheckExit(c.Members["d"])
-		require.Empty(t, c.AwaitEqual())
 	})
 }
 

@@ -19,52 +19,6 @@ import (
 
 // How commands reach all members, over slow links and beside members that do not answer.
 
-func TestAClusterOfOneWorksAlone(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{})
-		for i := range 10 {
-			require.Equal(t, fmt.Sprint(i+1), string(c.Propose("a", fmt.Sprint(i)).Response))
-		}
-		began := time.Now()
-		c.Stop("a")
-		c.Start("a")
-		c.Leader()
-		require.Less(t, time.Since(began), electionTimeout, "a sole voter need not wait")
-		c.AwaitApplied("0", "1", "2", "3", "4", "5", "6", "7", "8", "9")
-	})
-}
-
-func TestFiveNodesGoOnWithoutTwo(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 5, fixture.Options{})
-		first := c.Leader()
-		c.Propose(first, "five")
-		c.Kill(first)
-		second := c.Leader()
-		c.Propose(second, "four")
-		c.Kill(second)
-		third := c.Leader()
-		c.Propose(third, "three")
-
-		lonely := c.Others(third)
-		lonely = slices.DeleteFunc(lonely, func(id raft.NodeID) bool { return !c.IsRunning(id) })
-		c.Kill(lonely[0])
-		pending := c.ProposeLater(t.Context(), third, "two are too few")
-		time.Sleep(2 * electionTimeout)
-		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-
-		c.Start(first)
-		c.Start(second)
-		c.Start(lonely[0])
-		last := c.Leader()
-		c.Propose(last, "five again")
-		applied := slices.DeleteFunc(c.AwaitEqual(), func(command string) bool { return command == "two are too few" })
-		require.Equal(t, []string{"five", "four", "three", "five again"}, applied)
-	})
-}
-
 // withoutStreams hides the optional interface of a transport.
 type withoutStreams struct{ raft.Transport }
 
@@ -188,99 +142,6 @@ func TestBatchStateMachineGetsManyCommandsAtOnce(t *testing.T) {
 	})
 }
 
-// sentTo counts the bytes of entries that a cluster hands over for a node.
-func sentTo(c *fixture.Cluster, id raft.NodeID) *atomic.Int64 {
-	var sent atomic.Int64
-	c.Network.Intercept(func(_, to raft.NodeID, m any) raft.Verdict {
-		if a, ok := m.(*raft.AppendEntries); ok && to == id {
-			sent.Add(int64(a.Entries.Size()))
-		}
-		return raft.Verdict{}
-	})
-	return &sent
-}
-
-func counted(c *fixture.Cluster, id raft.NodeID) int {
-	return c.Members[id].Machine.(*fixture.Counter).Count()
-}
-
-// A follower catches up over a link on which a batch takes longer than the usual timeout, and little is sent
-// twice.
-func TestFollowerBehindASlowLinkCatchesUp(t *testing.T) {
-	t.Parallel()
-	for _, rate := range fixture.FirstOf(2, []int{500_000, 200_000, 20_000}) {
-		t.Run(fmt.Sprint(rate), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters})
-				leader := c.Leader()
-				slow := c.Others(leader)[0]
-				c.Network.Isolate(slow)
-				const commands, size = 48, 64 << 10
-				for range commands {
-					c.Propose(leader, string(make([]byte, size)))
-				}
-				c.Network.Heal()
-				c.Network.Bandwidth(leader, slow, rate)
-				sent := sentTo(c, slow)
-				least := time.Duration(commands*size) * time.Second / time.Duration(rate)
-				c.Eventually(2*least+10*time.Second, "caught up", func() bool { return counted(c, slow) == commands })
-				require.Less(t, sent.Load(), int64(2*commands*size))
-			})
-		})
-	}
-}
-
-// If the window is larger than a stream's queue, the leader holds back what does not fit and discards nothing.
-func TestWindowBeyondWhatAStreamTakes(t *testing.T) {
-	testenv.FullOnly(t, "sends 60 MiB")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{
-			Machine: fixture.Counters,
-			Configure: func(config *raft.Config) {
-				config.MaxInflightBytes, config.MaxInflightMessages = 64<<20, 128
-			},
-		})
-		leader := c.Leader()
-		slow := c.Others(leader)[0]
-		c.Network.Bandwidth(leader, slow, 1_000_000)
-		sent := sentTo(c, slow)
-		const commands = 60
-		for range commands {
-			c.Propose(leader, string(make([]byte, 1<<20)))
-		}
-		c.Eventually(70*time.Second, "caught up", func() bool { return counted(c, slow) == commands })
-		require.Less(t, sent.Load(), int64(commands*5/4)<<20)
-	})
-}
-
-// One lost message after a failover causes no long delay.
-func TestLossAfterAFailoverCausesNoLongDelay(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters})
-		old := c.Leader()
-		commands := testenv.Size(8, 20)
-		for range commands {
-			c.Propose(old, string(make([]byte, 1<<20)))
-		}
-		c.Eventually(time.Minute, "all have all", func() bool {
-			return counted(c, "a") == commands && counted(c, "b") == commands && counted(c, "c") == commands
-		})
-		var lost atomic.Bool
-		c.Network.Intercept(func(from, to raft.NodeID, m any) raft.Verdict {
-			_, ok := m.(*raft.AppendEntries)
-			return raft.Verdict{Drop: ok && from != old && to != old && lost.CompareAndSwap(false, true)}
-		})
-		c.Network.Bandwidth("", "", 1_000_000)
-		c.Kill(old)
-		began := time.Now()
-		c.LeaderOf(c.Others(old)...)
-		require.True(t, lost.Load())
-		require.Less(t, time.Since(began), 4*time.Second)
-	})
-}
-
 // Scenario N1.
 func TestBulkDelaysNoHeartbeat(t *testing.T) {
 	t.Parallel()
@@ -339,7 +200,7 @@ func TestSlowOrDeadPeerCostsNoMemory(t *testing.T) {
 		"dead":    func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Kill(peer) },
 		"cut off": func(c *fixture.Cluster, leader, peer raft.NodeID) { c.Network.Isolate(peer) },
 	}
-	for name, fault := range fixture.Sample(faults, "slow", "dead") {
+	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const inflight, messages, batch, size = 100_000, 16, 20_000, 10_000

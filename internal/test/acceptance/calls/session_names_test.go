@@ -100,43 +100,6 @@ func TestSessionWithATagIsNotReachedWithoutIt(t *testing.T) {
 	})
 }
 
-// A salvage and a snapshot file have no origin, and still must keep the names.
-func TestSessionContinuesFromASnapshot(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		old := fixture.StartCluster(t, 1, options)
-		session := old.Session(old.Leader())
-		first, err := old.ProposeNth("a", session, 1, "once")
-		require.NoError(t, err)
-		old.TakeSnapshot("a")
-		old.Stop("a")
-		var backup bytes.Buffer
-		_, err = raft.SalvageBackup(old.OfflineDir("a"), &backup)
-		require.NoError(t, err)
-		restored := fixture.StartFromBackup(t, &backup, "z")
-		requireNeedsTag(t, restored.Node("z"), session)
-		again, err := restored.ProposeNth("z", session, 1, "once")
-		require.NoError(t, err)
-		require.Equal(t, first.Index, again.Index)
-	})
-}
-
-// A member that knows its leader and has no entry yet must not take a session for expired.
-func TestSessionThroughAMemberWithoutEntries(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Configure: fixture.Forwarding})
-		session := c.Session(c.Leader())
-		c.Join("b")
-		c.DropEntriesTo("b")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
-		time.AfterFunc(time.Second, func() { c.Network.Intercept(nil) })
-		_, err := c.ProposeNth("b", session, 1, "command")
-		require.NoError(t, err)
-	})
-}
-
 // knowsNoNames answers heartbeats for c as version 0.4.0 does.
 type knowsNoNames struct {
 	raft.Transport

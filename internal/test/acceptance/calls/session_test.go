@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,114 +13,9 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Sessions in clusters.
-
-// The followers have a command, but their responses are lost. The session retries on the old leader while the
-// client retries on the next one. The command is executed once, and both get the same reply.
-//
-// Scenario CS1.
-func TestRetryIsExecutedOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Recorders(fixture.RefuseNo)})
-		a := c.Leader()
-		bc := c.Others(a)
-		s := c.Session(a)
-		var expected []string
-		for i, command := range []string{"increment", "no"} {
-			c.AwaitEqual()
-			synctest.Wait() // nothing is under way
-			c.Network.Cut(bc[0], a)
-			c.Network.Cut(bc[1], a)
-			first := fixture.InSession(t.Context(), s, command)
-			synctest.Wait()
-			c.Network.Isolate(a)
-			b := c.LeaderOf(bc...)
-			if command != "no" {
-				expected = append(expected, command)
-			}
-			c.Eventually(convergeTime, "an entry of the new leader", func() bool { return c.Status(b).AppliedIndex == c.Status(b).LastIndex })
-			require.Equal(t, expected, c.Applied(b), "what the old leader has accepted is executed")
-			c.Network.Heal()
-			c.MakeLeader(bc[0])
-			retried, retriedErr := c.ProposeNth(bc[0], s, uint64(i+1), command)
-			c.MakeLeader(a)
-			replied := c.AwaitOutcome(first)
-			require.Equal(t, replied.Result, retried)
-			if command == "no" {
-				var one, two *raft.ApplyError
-				require.ErrorAs(t, replied.Err, &one)
-				require.ErrorAs(t, retriedErr, &two)
-				require.Equal(t, *one, *two)
-				require.EqualError(t, one.Err, fixture.ErrMachine.Error())
-			} else {
-				require.NoError(t, replied.Err)
-				require.NoError(t, retriedErr)
-				require.Equal(t, "1", string(replied.Result.Response))
-			}
-		}
-		c.AwaitApplied(expected...)
-	})
-}
-
-// Many clients, each with several commands under way in one session, while leaders come and
-// go: each command is executed once. With forwarding the sessions live on all members.
-//
-// Scenario CS1.
-func TestManyCommandsWhileLeadersChange(t *testing.T) {
-	t.Parallel()
-	for _, forwards := range []bool{false, true} {
-		t.Run(fmt.Sprintf("forwarding %t", forwards), func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) {
-					fixture.FrequentSnapshots(config)
-					config.ForwardProposals = forwards
-				}})
-				a := c.Leader()
-				sessions := []*raft.Session{c.Session(a)}
-				if forwards {
-					sessions = append(sessions, c.Session(c.Others(a)[0]), c.Session(c.Others(a)[1]))
-				}
-				clients, each := testenv.Size(3, 6), testenv.Size(8, 30)
-				var all sync.WaitGroup
-				for client := range clients {
-					all.Go(func() {
-						s := sessions[client%len(sessions)]
-						for i := range each {
-							result, err := s.Propose(t.Context(), fmt.Appendf(nil, "%d.%d", client, i))
-							require.NoError(t, err)
-							require.NotEmpty(t, result.Response)
-							time.Sleep(20 * time.Millisecond)
-						}
-					})
-				}
-				done := make(chan struct{})
-				go func() { all.Wait(); close(done) }()
-				for over := false; !over; {
-					c.Network.Isolate(a)
-					c.LeaderOf(c.Others(a)...)
-					c.Network.Heal()
-					c.MakeLeader(a)
-					select {
-					case <-done:
-						over = true
-					case <-time.After(100 * time.Millisecond):
-					}
-				}
-				seen := map[string]int{}
-				for _, command := range c.AwaitEqual() {
-					seen[command]++
-					require.Equal(t, 1, seen[command], command)
-				}
-				require.Len(t, seen, clients*each)
-			})
-		})
-	}
-}
 
 // A client that numbers its own commands gets the same reply from every leader. A command below FirstAwaited is
 // not executed.

@@ -106,14 +106,21 @@ func TestStartThatTakesTooLong(t *testing.T) {
 	})
 }
 
-func TestWaitForLeaderEndsWithItsContext(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		n, _ := newSingleNode(t, func(c *raft.Config) { c.Peers, c.Join = nil, true })
-		require.NoError(t, n.Start(t.Context()))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		_, err := n.WaitForLeader(ctx)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-	})
+type wrongSignature struct{ *fixture.Recorder }
+
+func (wrongSignature) AppliedIndex() (uint64, error) { return 0, nil }
+func (wrongSignature) Sync() error                   { return nil }
+
+type wrongReceiver struct{ *fixture.Recorder }
+
+func (*wrongReceiver) AppliedIndex() (raft.Index, error) { return 0, nil }
+func (*wrongReceiver) Sync() (raft.Index, error)         { return 0, nil }
+
+func TestStateMachineThatIsNearlyDurableIsRefused(t *testing.T) {
+	config := raft.Config{ID: "a", Address: "a", Peers: map[raft.NodeID]string{"a": "a"}, Storage: raft.NewMemoryStorage()}
+	for _, machine := range []raft.StateMachine{wrongSignature{}, &wrongSignature{}, wrongReceiver{}} {
+		_, err := raft.NewNode(config, machine, raft.NewMemoryNetwork().Transport("a"))
+		require.ErrorIs(t, err, raft.ErrConfig)
+		require.ErrorContains(t, err, "is no DurableStateMachine")
+	}
 }

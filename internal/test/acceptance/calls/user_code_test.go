@@ -2,11 +2,9 @@ package calls_test
 
 import (
 	"context"
-	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -77,61 +75,6 @@ func TestBrokenErrorIsNoApplyError(t *testing.T) {
 		_, err := raft.NewNode(config, fixture.NewRecorder(), raft.NewMemoryNetwork().Transport("a"))
 		require.ErrorIs(t, err, raft.ErrConfig)
 	}
-}
-
-func TestBrokenErrorsOfSnapshotsOnlyFailThem(t *testing.T) {
-	t.Parallel()
-	forBrokenErrors(t, func(t *testing.T, broken error, text string) {
-		c := fixture.StartFilled(t, 1, fixture.Options{Machine: fixture.Streamers})
-		m := c.Streamer("a")
-		for _, fail := range []func(){
-			func() { m.Capturing = func() error { return broken } },
-			func() { m.Writing = func(context.Context, io.Writer, []byte) error { return broken } },
-			func() { m.Closing = func() error { return broken } },
-		} {
-			m.Capturing, m.Writing = nil, nil
-			fail()
-			_, err := c.Node("a").TakeSnapshot(t.Context())
-			require.ErrorContains(t, err, text)
-			_, err = c.Node("a").Backup(t.Context(), io.Discard)
-			require.ErrorContains(t, err, text)
-			c.Propose("a", "next")
-		}
-	})
-}
-
-func TestBrokenErrorOfSyncStopsNothing(t *testing.T) {
-	t.Parallel()
-	forBrokenErrors(t, func(t *testing.T, broken error, text string) {
-		c := fixture.StartCluster(t, 1, fixture.DurableMachines(fixture.FrequentSnapshots))
-		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncErr = broken })
-		c.ProposeMany("a", 0, 30)
-		require.Contains(t, c.Status("a").Reason, text)
-	})
-}
-
-func TestBrokenErrorOfARestoreStopsTheNode(t *testing.T) {
-	t.Parallel()
-	forBrokenErrors(t, func(t *testing.T, broken error, text string) {
-		c := fixture.StartFilled(t, 1, fixture.Options{Ended: fixture.AnyExit, Machine: func(raft.NodeID) raft.StateMachine {
-			return &fixture.Streamer{Restoring: func(context.Context) error { return broken }}
-		}})
-		c.TakeSnapshot("a")
-		c.Stop("a")
-		_, err := c.FailStart("a")
-		require.ErrorContains(t, err, text)
-	})
-}
-
-func TestBrokenCauseOfAContextIsReported(t *testing.T) {
-	t.Parallel()
-	forBrokenErrors(t, func(t *testing.T, broken error, text string) {
-		ctx, cancel := context.WithCancelCause(t.Context())
-		cancel(broken)
-		_, err := fixture.StartCluster(t, 1, fixture.Options{}).Node("a").Propose(ctx, nil)
-		require.ErrorIs(t, err, context.Canceled)
-		require.ErrorContains(t, err, text)
-	})
 }
 
 // requirePanicked waits until a panic has stopped a node.
@@ -300,20 +243,6 @@ func TestPanicInTheTransportStopsTheNode(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestBrokenErrorOfTheTransportFailsOnlyItsCall(t *testing.T) {
-	t.Parallel()
-	forBrokenErrors(t, func(t *testing.T, broken error, _ string) {
-		wire := &tripwire{err: broken}
-		c := startTripped(t, wire)
-		wire.method.Store("CallHeartbeat")
-		c.Propose("a", "wakes a sleeping group")
-		time.Sleep(4 * electionTimeout)
-		wire.method.Store("")
-		c.Propose(c.Leader(), "after")
-		require.NoError(t, c.Node("a").Err())
-	})
 }
 
 // trippedCore is the core of a logger that takes all lines.

@@ -2,9 +2,12 @@ package calls_test
 
 import (
 	"context"
+	"io"
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -104,4 +107,40 @@ func TestAddressesAreCheckedThroughAWrapper(t *testing.T) {
 	}
 	assert.NoError(t, check("db1:7000", "db2:7000"))
 	assert.NoError(t, check("service/a", "service/b"), "the wrapper may translate these")
+}
+
+// sharedPort is a listener whose Accept does not end with Close.
+type sharedPort struct {
+	conns  chan net.Conn
+	closed chan struct{} // Close waits for it
+}
+
+func (l sharedPort) Accept() (net.Conn, error) { return <-l.conns, nil }
+func (l sharedPort) Close() error              { <-l.closed; return nil }
+func (sharedPort) Addr() net.Addr              { return &net.TCPAddr{Port: 1} }
+
+func startAloneAt(t *testing.T, address string, transport raft.Transport) *raft.Node {
+	config := raft.Config{ID: "a", Address: address, Peers: map[raft.NodeID]string{"a": address}, Storage: raft.NewMemoryStorage()}
+	node, err := raft.NewNode(config, new(fixture.Counter), transport)
+	require.NoError(t, err)
+	require.NoError(t, node.Start(t.Context()))
+	return node
+}
+
+func TestStopEndsWhateverTheListenerDoes(t *testing.T) {
+	t.Parallel()
+	for _, closeTakes := range []time.Duration{0, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			l := sharedPort{make(chan net.Conn), make(chan struct{})}
+			time.AfterFunc(closeTakes, func() { close(l.closed) })
+			node := startAloneAt(t, "a:1", raft.NewTCPTransport(nil, 0, raft.WithListener(l)))
+			require.NoError(t, node.Stop(fixture.TimeoutContext(t)))
+			require.NoError(t, node.Err())
+			client, late := net.Pipe()
+			l.conns <- late
+			_, err := client.Read(make([]byte, 1))
+			require.Equal(t, io.EOF, err)
+			<-l.closed
+		})
+	}
 }
