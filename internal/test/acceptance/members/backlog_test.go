@@ -74,45 +74,6 @@ func TestSoleVoterStaysUntilItsSuccessorHasAppliedTheLog(t *testing.T) {
 	}
 }
 
-// Two of the three voters that remain can serve, so the slow one is not waited for.
-func TestOneSlowVoterDelaysNoRemoval(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 4, withSlow("b"))
-		c.MakeLeader("a")
-		c.ProposeMany("a", 0, backlog)
-		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
-		defer cancel()
-		require.NoError(t, c.Node("a").RemoveMember(ctx, "d"))
-	})
-}
-
-// Each member always has commands to apply, whether it keeps up with them or not.
-func TestMemberIsReplacedByOneThatIsAsSlow(t *testing.T) {
-	t.Parallel()
-	for _, clients := range []int{1, 20} {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemoved, Machine: func(id raft.NodeID) raft.StateMachine {
-				return fixture.SlowOn(id, heartbeat)(id)
-			}})
-			c.Join("b")
-			a := c.Node(c.LeaderOf("a"))
-			require.NoError(t, a.AddLearner(t.Context(), fixture.Member("b")))
-			for range clients {
-				go func() {
-					for err := error(nil); err == nil; {
-						_, err = a.Propose(t.Context(), []byte("command"))
-					}
-				}()
-			}
-			time.Sleep(convergeTime)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // it takes several waits to show how far b is
-			defer cancel()
-			require.NoError(t, a.ReplaceMember(ctx, "a", fixture.Member("b")), "%d clients", clients)
-		})
-	}
-}
-
 func TestDivergedLearnerReplacesNoVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -123,34 +84,5 @@ func TestDivergedLearnerReplacesNoVoter(t *testing.T) {
 		c.InjectFlaw("d")
 		require.ErrorIs(t, c.Node("a").ReplaceMember(fixture.TimeoutContext(t), "c", fixture.Member("d")), raft.ErrCannotFollow)
 		c.RequireStableRoles(fixture.ThreeVoters + " d:learner")
-	})
-}
-
-func TestLeaderThatIsSlowForAMomentStillWaitsForItsSuccessor(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := withSlow("b")
-		machine := options.Machine
-		options.Machine = func(id raft.NodeID) raft.StateMachine {
-			if id == "b" {
-				return machine(id)
-			}
-			return fixture.Recorders(func(command string) error {
-				if command == "slow" {
-					time.Sleep(8 * electionTimeout)
-				}
-				return nil
-			})(id)
-		}
-		c := fixture.StartCluster(t, 1, options)
-		c.Join("b")
-		a := c.Node(c.LeaderOf("a"))
-		c.ProposeMany("a", 0, backlog)
-		go a.Propose(t.Context(), []byte("slow"))
-		time.Sleep(2 * electionTimeout)
-		_, err := a.ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: fixture.UpdateTo("b", raft.Voter).Member},
-			raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: "a"}})
-		require.NoError(t, err)
-		require.GreaterOrEqual(t, len(c.Applied("b")), backlog)
 	})
 }

@@ -20,7 +20,8 @@ import (
 
 // forEachNamePair runs a test for each way in which the Cluster names of an original and a copy can differ.
 func forEachNamePair(t *testing.T, f func(t *testing.T, production *site, copyName string)) {
-	for _, names := range fixture.FirstOf(1, [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}}) {
+	pairs := [][2]string{{"production", "staging"}, {"", "staging"}, {"production", ""}}
+	for _, names := range testenv.Size(pairs[:1], pairs) {
 		t.Run(fmt.Sprintf("%q copied as %q", names[0], names[1]), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				production := newSite(t, testenv.NewPipeNetwork(), "production", names[0])

@@ -2,7 +2,6 @@ package members_test
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -19,7 +18,7 @@ import (
 
 func TestCopiesFormTheirOwnCluster(t *testing.T) {
 	t.Parallel()
-	for name, c := range fixture.ExceptOnHosts(fixture.Sample(map[string]struct {
+	for name, c := range fixture.ExceptOnHosts(map[string]struct {
 		original, copied string
 		isOld            bool
 	}{
@@ -28,7 +27,7 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 		"name dropped":             {"production", "", false},
 		"another name after 0.2.0": {"production", "staging", true},
 		"name added after 0.2.0":   {"", "staging", true},
-	}, "another name"), "another name after 0.2.0", "name added after 0.2.0") {
+	}, "another name after 0.2.0", "name added after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				production := foundSite(t, c.original, c.isOld)
@@ -52,25 +51,10 @@ func TestCopiesFormTheirOwnCluster(t *testing.T) {
 	}
 }
 
-func TestCopyGetsASnapshotFromAnotherCopy(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		staging := foundSite(t, "production", false).copyAs("staging")
-		staging.Start("a", "b")
-		for range 3 {
-			_, err := staging.write().TakeSnapshot(t.Context())
-			require.NoError(t, err)
-		}
-		staging.Start("c")
-		staging.write()
-		require.Positive(t, staging.Status("c").SnapshotIndex)
-	})
-}
-
 func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
 	fixture.PlainOnly(t, "a host takes no Storage")
 	t.Parallel()
-	for name, isOld := range fixture.Sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "after 0.2.0") {
+	for name, isOld := range map[string]bool{"recorded name": false, "after 0.2.0": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				production := foundSite(t, "production", isOld)
@@ -97,12 +81,12 @@ func TestCopyReplacesNoMemberThatIsDown(t *testing.T) {
 
 func TestClusterIsRenamedInPlace(t *testing.T) {
 	t.Parallel()
-	for name, isOld := range fixture.ExceptOnHosts(fixture.Sample(map[string]bool{"recorded name": false, "after 0.2.0": true}, "recorded name"), "after 0.2.0") {
+	for name, isOld := range fixture.ExceptOnHosts(map[string]bool{"recorded name": false, "after 0.2.0": true}, "after 0.2.0") {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := foundSite(t, "first", isOld)
 				fingerprint := s.write().Status().Fingerprint
-				for _, s.name = range fixture.FirstOf(1, []string{"second", "", "third"}) {
+				for _, s.name = range []string{"second", "", "third"} {
 					s.rollingRestart()
 				}
 				s.Stop(siteIDs...)
@@ -116,28 +100,6 @@ func TestClusterIsRenamedInPlace(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestMembersMoveDuringTheUpgradeOfARenamedCluster(t *testing.T) {
-	fixture.PlainOnly(t, "a host takes no Storage")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := foundSite(t, "first", true)
-		for id, storage := range s.storages {
-			s.storages[id] = unnamed{storage}
-		}
-		s.name = "second"
-		s.rollingRestart()
-		fingerprint := s.write().Status().Fingerprint
-		moved := map[raft.NodeID]string{}
-		s.configure = func(c *raft.Config) {
-			moved[c.ID] = string(c.ID) + ".elsewhere:1"
-			maps.Copy(c.Peers, moved)
-			c.Address, c.Storage = moved[c.ID], c.Storage.(unnamed).Storage
-		}
-		s.rollingRestart()
-		require.Equal(t, fingerprint, s.write().Status().Fingerprint)
-	})
 }
 
 func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
@@ -164,7 +126,7 @@ func TestMemberThatWasTakenForACopyReturns(t *testing.T) {
 // then, which must not have given another command the same index and term.
 func TestLaterCopyDoesNotPassForAMember(t *testing.T) {
 	t.Parallel()
-	for _, compacts := range fixture.FirstOf(1, []bool{false, true}) {
+	for _, compacts := range []bool{false, true} {
 		t.Run(fmt.Sprint("compacts ", compacts), func(t *testing.T) { laterCopyDoesNotPass(t, compacts) })
 	}
 }

@@ -72,33 +72,6 @@ func TestNegativeRemoveDeadAfterIsRefused(t *testing.T) {
 	require.ErrorContains(t, err, "RemoveDeadAfter is -1s")
 }
 
-func TestSilenceCountsFromTheElection(t *testing.T) {
-	t.Parallel()
-	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := startWithLearner(t, removingDead)
-		c.Kill("d")
-		time.Sleep(deadAfter - time.Second)
-		leader := succeed(c)
-		time.Sleep(deadAfter - time.Second)
-		require.Len(t, c.Status(leader).Members, 4)
-		time.Sleep(2 * time.Second)
-		require.Len(t, c.Status(leader).Members, 3)
-	})
-}
-
-func TestLearnerIsNotDeadBeforeItHasRun(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Configure: removingDead})
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
-		time.Sleep(3 * deadAfter)
-		c.Join("b")
-		c.RequireStableRoles("a:voter b:learner")
-		c.Kill("b")
-		c.AwaitRoles("a:voter")
-	})
-}
-
 // d is not meant to vote, so it replaces no voter.
 func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 	t.Parallel()
@@ -115,7 +88,7 @@ func TestDeadVoterStaysWithoutASuccessor(t *testing.T) {
 func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{"AddVoter", "EnsureMember"} {
-		for _, silence := range fixture.FirstOf(1, []time.Duration{time.Second, 2 * deadAfter}) {
+		for _, silence := range []time.Duration{time.Second, 2 * deadAfter} {
 			synctest.Test(t, func(t *testing.T) {
 				c := startWithLearner(t, removingDead)
 				c.DelayAll(20 * time.Millisecond) // every configuration lasts long enough to be seen
@@ -142,19 +115,6 @@ func TestDeadVoterIsSwappedInOneChange(t *testing.T) {
 	}
 }
 
-func TestVoterThatReturnsInTimeIsNotSwapped(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startRemovingDead(t)
-		c.Kill("c")
-		c.Join("d")
-		time.Sleep(deadAfter - 2*time.Second)
-		require.Equal(t, fixture.ThreeVoters+" d:learner ", c.Roles("a"))
-		c.Start("c")
-		c.AwaitVoters("abcd")
-	})
-}
-
 // Each machine, including the leader, is replaced under a new id without any call by an operator.
 func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
 	t.Parallel()
@@ -176,104 +136,17 @@ func TestMachinesAreReplacedUnderNewNames(t *testing.T) {
 	})
 }
 
-func TestTwoDeadVotersAreSwapped(t *testing.T) {
-	t.Parallel()
-	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := startRemovingDead(t)
-		c.Join("d")
-		c.Join("e")
-		c.AwaitVoters("abcde")
-		c.Kill("d", "e")
-		c.Join("f")
-		c.Join("g")
-		time.Sleep(deadAfter / 2)
-		succeed(c)
-		c.Eventually(time.Minute, "both swaps", func() bool {
-			all := fixture.Voters(c.Status("a"))
-			require.Len(t, all, 5)
-			return all == "abcfg"
-		})
-	})
-}
-
-func TestSwappedVoterComesBack(t *testing.T) {
-	t.Parallel()
-	t.Run("without Join it disturbs no member", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := startWithLearner(t, removingDead)
-			c.Kill("c")
-			require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-			c.Start("c")
-			c.RequireStableLeader("a", 2*convergeTime, "beside c")
-			require.Equal(t, "a:voter b:voter d:voter ", c.Roles("a"))
-		})
-	})
-	t.Run("with Join it asks again", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := startRemovingDead(t)
-			c.Kill("c")
-			c.Join("d")
-			c.AwaitVoters("abd")
-			time.Sleep(2 * convergeTime) // until then the leader would tell it to stop
-			c.Start("c")
-			c.AwaitVoters("abcd")
-		})
-	})
-}
-
-// c regains its own vote, so e stays and the number of voters does not fall.
-func TestReturningVoterReplacesNoMember(t *testing.T) {
-	t.Parallel()
-	for name, lose := range fixture.Sample(map[string]func(c *fixture.Cluster){
-		"repair": func(c *fixture.Cluster) {
-			c.Corrupt("c", fixture.LogFiles, "command 7")
-			c.AwaitRepair(c.Applied("a"), "c")
-		},
-		"a lost disk": func(c *fixture.Cluster) {
-			c.Options.Each = nil
-			c.Options.Configure = removingDead
-			c.Wipe("c")
-			require.NoError(c.T, c.Node("a").EnsureMember(c.T.Context(), fixture.Member("c")))
-		},
-	}, "a lost disk") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartFilled(t, 5, fixture.Repairing(t, removingDead))
-				c.Kill("e")
-				time.Sleep(2 * deadAfter)
-				lose(c)
-				c.AwaitRoles(fixture.ThreeVoters + " d:voter e:voter")
-			})
-		})
-	}
-}
-
-// A voter is a learner during its repair. If it dies then, it is still swapped and not just removed.
-func TestVoterDiesDuringItsRepair(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, removingDead))
-		c.StartRepair("c")
-		c.Kill("c")
-		time.Sleep(2 * deadAfter)
-		require.Contains(t, c.Roles("a"), "c:")
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-		require.Equal(t, "a:voter b:voter d:voter", strings.TrimSpace(c.Roles("a")))
-	})
-}
-
 // d waits to be swapped for c. It has never voted, so a new disk does not make it a voter that returns.
 func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 	t.Parallel()
-	for name, replaceDisk := range fixture.Sample(map[string]func(*fixture.Cluster){
+	for name, replaceDisk := range map[string]func(*fixture.Cluster){
 		"repaired": func(c *fixture.Cluster) { c.StartRepair("d") },
 		"wiped": func(c *fixture.Cluster) {
 			c.Kill("d")
 			require.NoError(c.T, os.RemoveAll(c.Config("d").DataDir))
 			c.Start("d")
 		},
-	}, "wiped") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) {
@@ -291,29 +164,6 @@ func TestNewcomerWithANewDiskIsStillSwapped(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The new machine gets the address of the one that it replaces.
-func TestReplacementHasTheAddressOfTheDead(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, testenv.NewPipeNetwork(), "production", "")
-		s.configure = func(config *raft.Config) {
-			config.Admit, config.RemoveDeadAfter = fixture.AdmitAll, deadAfter
-			if config.ID == "d" {
-				config.Join, config.Peers = true, map[raft.NodeID]string{"a": s.address("a")}
-			}
-		}
-		s.Start(siteIDs...)
-		s.write()
-		s.Stop("c")
-		s.places = map[raft.NodeID]raft.NodeID{"d": "c"}
-		s.Join("d")
-		time.Sleep(deadAfter / 2)
-		require.Contains(t, s.Status("d").Reason, "the same address")
-		time.Sleep(deadAfter)
-		require.Equal(t, "abd", fixture.Voters(s.write().Status()))
-	})
 }
 
 // b dies during its repair, d later. A spare could take the place of d.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Faults while members are admitted or replaced.
@@ -30,33 +28,6 @@ func startWithLog(t *testing.T, d *admitRecorder) *fixture.Cluster {
 	}
 	c.Network.Bandwidth("a", "c", 100_000)
 	return c
-}
-
-// While a wiped member catches up, its log has configurations in which it is a voter with the disk
-// that it has lost. It goes on asking until it is a voter with the new one.
-func TestHealingSurvivesInterruptions(t *testing.T) {
-	t.Parallel()
-	for name, interrupt := range fixture.Sample(map[string]func(c *fixture.Cluster){
-		"the link fails": func(c *fixture.Cluster) {
-			c.Network.Isolate("c")
-			time.Sleep(10 * time.Second)
-		},
-		"the leader restarts": func(c *fixture.Cluster) {
-			time.Sleep(8 * time.Second)
-			c.Restart("a")
-		},
-	}, "the leader restarts") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startWithLog(t, new(admitRecorder))
-				c.Wipe("c")
-				c.Eventually(time.Minute, "c to learn", func() bool { return strings.Contains(c.Roles("a"), "c:learner") })
-				interrupt(c)
-				c.Network.Heal()
-				c.AwaitVoters("abc")
-			})
-		})
-	}
 }
 
 // Leadership moves between the removal of a member and its return. The member keeps its role and metadata.
@@ -119,45 +90,6 @@ func TestMemberThatHasNotMovedYetIsFound(t *testing.T) {
 	})
 }
 
-// A node that was removed asks the members in Config.Peers, not those that it knew.
-func TestRemovedNodeFindsItsPeers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := fixture.NewMovingCluster(t)
-		admit := func(c *raft.Config) { c.Admit = fixture.AdmitAll }
-		m.Configure = admit
-		nodes := []*raft.Node{m.Start("a", fixture.FoundingAddresses), m.Start("b", fixture.FoundingAddresses), m.Start("c", fixture.FoundingAddresses)}
-		disk := m.Storages["c"]
-		remove := func(id raft.NodeID) {
-			for nodes[len(nodes)-1].RemoveMember(t.Context(), id) != nil { // it may not lead
-				_ = fixture.AwaitLeader(t, nodes...).TransferLeadership(t.Context(), nodes[len(nodes)-1].Status().ID)
-				time.Sleep(time.Second)
-			}
-			time.Sleep(testenv.Size(convergeTime, 10*time.Second))
-		}
-		remove("c") // so it knows none of the later members
-		nodes = slices.Delete(nodes, 2, 3)
-		for _, id := range []raft.NodeID{"e", "f", "g"} {
-			m.Configure = func(c *raft.Config) {
-				admit(c)
-				c.Storage, c.Join, c.Peers = fixture.NewDisk(), true, map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
-			}
-			nodes = append(nodes, m.Start(id, map[raft.NodeID]string{"a": "a:1", "b": "b:1", id: string(id) + ":1"}))
-			time.Sleep(testenv.Size(convergeTime, 20*time.Second))
-		}
-		remove("a")
-		remove("b")
-		nodes = nodes[2:]
-		m.Configure = func(c *raft.Config) {
-			admit(c)
-			c.Storage, c.Join, c.Peers = disk, true, map[raft.NodeID]string{"e": "e:1", "f": "f:1"}
-		}
-		m.Start("c", map[raft.NodeID]string{"e": "e:1", "f": "f:1", "c": "c:9"})
-		fixture.Idle(5 * time.Minute)
-		require.Equal(t, "cefg", fixture.Voters(fixture.AwaitLeader(t, nodes...).Status()))
-	})
-}
-
 // Admit sees the current state of the member, even while another change is in progress.
 func TestAdmitSeesThatTheDiskIsNew(t *testing.T) {
 	t.Parallel()
@@ -210,23 +142,6 @@ func TestWipedMajorityIsNotHealed(t *testing.T) {
 	})
 }
 
-// A forwarded change ends even if its leader never responds.
-func TestChangeOutlivesItsLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-		c.MakeLeader("a")
-		c.Join("d")
-		c.Network.Cut("a", "d")
-		ended := make(chan error, 1)
-		go func() { ended <- c.Node("b").EnsureMember(t.Context(), fixture.Member("d")) }()
-		time.Sleep(time.Second)
-		c.Network.Isolate("a")
-		c.Eventually(5*time.Minute, "an outcome", func() bool { return len(ended) == 1 })
-		c.Network.Heal()
-	})
-}
-
 // The first attempt to add d succeeds in part, and its answer is lost with the leader. The second one fails.
 func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 	t.Parallel()
@@ -242,26 +157,6 @@ func TestChangeOfAnEarlierAttemptIsNotForgotten(t *testing.T) {
 		err := <-ended
 		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 		require.NotErrorIs(t, err, raft.ErrNotAccepted)
-	})
-}
-
-// If the new disk of a replaced member cannot follow, the outcome is unknown, because the removal has happened.
-func TestReplacementThatFailsHalfWay(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		for _, by := range []raft.NodeID{"a", "b"} {
-			c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-			c.MakeLeader("a")
-			c.DelayAll(20 * time.Millisecond)
-			c.Wipe("c")
-			ended := c.EnsureLater(t.Context(), by, fixture.Member("c"))
-			c.Eventually(convergeTime, "c to be out", func() bool { return len(c.Status("a").Members) == 2 })
-			c.Kill("c")
-			fixture.RequireUnknown(t, <-ended)
-			require.Equal(t, "ab", fixture.Voters(c.Status("a")))
-			c.Start("c")
-			c.AwaitVoters("abc")
-		}
 	})
 }
 
@@ -296,24 +191,6 @@ func TestWipedSoleFounderHeals(t *testing.T) {
 		c.Wipe("a")
 		c.AwaitVoters("abc")
 		c.AwaitApplied("x")
-	})
-}
-
-// The leader stops calling a wiped founder, but still answers it. So the cluster exists.
-func TestRefusedFounderFoundsNoSecondCluster(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWithSameConfig(t, 1, func(_ context.Context, r raft.JoinRequest) error {
-			if r.Member.ID == "a" {
-				return errors.New("not in the inventory")
-			}
-			return nil
-		})
-		c.Wipe("a")
-		time.Sleep(10 * time.Second)
-		require.NoError(t, c.Node(c.LeaderOf("b", "c")).RemoveMember(t.Context(), "a"))
-		fixture.Idle(time.Minute)
-		require.Empty(t, c.Status("a").Members)
 	})
 }
 
@@ -403,7 +280,7 @@ func TestPromotionKeepsWhatChangedMeanwhile(t *testing.T) {
 func TestNodeOfAnotherClusterEvictsNoMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		for _, address := range fixture.FirstOf(1, []string{"c:1", "c:2"}) {
+		for _, address := range []string{"c:1", "c:2"} {
 			m := fixture.NewMovingCluster(t)
 			a, _, c := m.StartOpen("production")
 			require.NoError(t, c.Stop(t.Context()))

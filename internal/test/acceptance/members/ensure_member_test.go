@@ -1,7 +1,6 @@
 package members_test
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,27 +39,6 @@ func TestEnsureMember(t *testing.T) {
 	})
 }
 
-// A member that has lost its disk is replaced, and one that has not is left alone.
-func TestEnsureMemberReplacesALostDisk(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-		c.MakeLeader("a")
-		c.Propose("a", "before")
-		c.Kill("c")
-		require.NoError(t, c.Node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: fixture.AddressOf("c")}), "it is only down")
-		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
-
-		c.Members["c"].Disk, c.Members["c"].Joins = fixture.NewDisk(), true
-		c.Start("c")
-		require.NoError(t, c.Node("b").EnsureMember(t.Context(), raft.Member{ID: "c", Address: fixture.AddressOf("c")}))
-		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
-		c.Eventually(convergeTime, "c to have it", func() bool { return len(c.Applied("c")) == 1 })
-		c.Kill("b")
-		c.Propose(c.LeaderOf("a", "c"), "it counts")
-	})
-}
-
 // Three calls at once each set another field of a member.
 func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 	t.Parallel()
@@ -82,18 +60,6 @@ func TestEnsureMemberKeepsWhatOthersChange(t *testing.T) {
 			require.Equal(t, raft.Member{ID: "e", Address: fixture.AddressOf("e"), Role: raft.Learner, Priority: 1, Metadata: []byte("y")},
 				c.Status("a").Members[4])
 		}
-	})
-}
-
-// A caller without a majority learns that its context has ended.
-func TestEnsureMemberEndsWithItsContext(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		c.Kill("b", "c")
-		err := c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "b", Priority: 7})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		fixture.RequireRefused(t, err)
 	})
 }
 

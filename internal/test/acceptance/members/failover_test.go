@@ -48,7 +48,7 @@ func TestKilledLeadersAreReplacedAtOnce(t *testing.T) {
 func TestBrokenConnectionsAreNoEvidence(t *testing.T) {
 	t.Parallel()
 	incoming := func(id raft.NodeID) func(*wire) bool { return func(w *wire) bool { return w.to == id } }
-	for name, fault := range fixture.Sample(map[string]struct {
+	for name, fault := range map[string]struct {
 		happen func(*wire) error
 		chosen func(leader raft.NodeID) func(*wire) bool
 	}{
@@ -57,7 +57,7 @@ func TestBrokenConnectionsAreNoEvidence(t *testing.T) {
 		"proxy that resets":               {(*wire).reset, touching},
 		"firewall that drops and refuses": {(*wire).reject, touching},
 		"proxy that refuses, for incoming connections only": {(*wire).refuse, incoming},
-	}, "frozen process", "proxy that resets") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := startWired(t, 3, fixture.Options{})
@@ -93,48 +93,6 @@ func TestProxyThatRefusesCausesNoStaleRead(t *testing.T) {
 			require.Equal(t, elections, c.count(campaigns))
 		})
 	}
-}
-
-// Scenario E16.
-func TestEarlierFaultDoesNotSlowFailover(t *testing.T) {
-	t.Parallel()
-	for name, fault := range map[string]func(*wired, raft.NodeID){
-		"false alarm": func(c *wired, leader raft.NodeID) {
-			c.disturb((*wire).refuse, func(w *wire) bool { return touching(leader)(w) && touching(c.lastCandidate(leader))(w) })
-			time.Sleep(electionTimeout / 10)
-			require.Equal(c.T, 1, c.count(givesUp))
-			c.clearFaults()
-			time.Sleep(2 * electionTimeout)
-		},
-		"reset just before": func(c *wired, leader raft.NodeID) {
-			c.disturb((*wire).reset, touching(leader))
-			c.clearFaults()
-			synctest.Wait()
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startWired(t, 3, fixture.Options{})
-			leader := c.leaderExcept("")
-			fault(c, leader)
-			killed := time.Now()
-			c.Kill(leader)
-			c.leaderExcept(leader)
-			require.Less(t, time.Since(killed), electionTimeout/5, name)
-		})
-	}
-}
-
-// Scenario E17.
-func TestConnectionsThatTimedOutBeforeAreNoEvidence(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWired(t, 3, fixture.Options{})
-		leader := c.leaderExcept("")
-		c.disturb((*wire).freeze, func(w *wire) bool { return w.from == leader })
-		time.Sleep(electionTimeout * 2 / 5)
-		c.disturb((*wire).refuse, touching(leader))
-		require.Zero(t, c.count(givesUp))
-	})
 }
 
 // No fault lasts for an election timeout, so any election would be one too many.

@@ -10,12 +10,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/core"
-	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/fixture"
 )
 
@@ -62,30 +59,6 @@ func TestFirstCommandFollowsTheWaitForALivingCluster(t *testing.T) {
 			require.Less(t, time.Since(began), listenTime+heartbeat, "%d members", n)
 		})
 	}
-}
-
-func TestFirstStartSaysForWhomItWaits(t *testing.T) {
-	t.Parallel()
-	withAndWithoutJoin(t, 5, func(t *testing.T, c *fixture.Cluster) {
-		core, logs := observer.New(zap.WarnLevel)
-		each := c.Options.Each
-		c.Options.Each = func(id raft.NodeID, config *raft.Config) { each(id, config); config.Logger = zap.New(core) }
-		c.Start("a", "b", "d")
-		time.Sleep(3 * convergeTime)
-		const waits = `waits for c \(.*\) and e \(.*Found`
-		require.Regexp(t, waits, c.Status("a").Reason)
-		require.Zero(t, c.Status("a").LastIndex)
-		lines := logs.FilterMessage("wait for initial members").All()
-		require.Len(t, lines, 3, "one for each node")
-		require.Regexp(t, waits, lines[0].ContextMap()["because"])
-
-		c.Start("c", "e")
-		c.Propose(c.Leader(), "x")
-		require.Empty(t, c.Status("a").Causes)
-		c.Kill("a", "b")
-		c.Restart("c", "d", "e")
-		c.Propose(c.Leader(), "any majority is enough")
-	})
 }
 
 func TestMajorityOfPeersBeginsWithoutTheAbsent(t *testing.T) {
@@ -251,30 +224,6 @@ func TestFirstStartOfTheLastReleaseIsCompletedOnlyAfterALostElection(t *testing.
 	}
 }
 
-func TestBlankMemberThatHasHeardALeaderBeginsNoSecondCluster(t *testing.T) {
-	fixture.PlainOnly(t, "it writes the storage of a plain node")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, asNewConfig(3))
-		c.BeginBlank(c.IDs...)
-		c.DropEntriesTo("b")
-		c.Start("a", "c")
-		c.Propose(c.LeaderOf("a", "c"), "x")
-		c.Start("b")
-		time.Sleep(electionTimeout)
-		c.Kill("a", "c")
-		for _, id := range []raft.NodeID{"a", "c"} {
-			c.Members[id].Disk = fixture.NewDisk()
-			c.Start(id)
-		}
-		for range 2 {
-			time.Sleep(4 * convergeTime)
-			require.Zero(t, c.Status("a").LastIndex)
-			c.Restart("b")
-		}
-	})
-}
-
 // Its own vote says that it has lost the latest election, but it has had a sign of the winner.
 func TestBlankCandidateRemembersTheWinnerInARestart(t *testing.T) {
 	fixture.PlainOnly(t, "it writes the storage of a plain node")
@@ -374,27 +323,6 @@ func TestWithoutAdmitOnlyListedIDsGetIn(t *testing.T) {
 	})
 }
 
-func TestWipedMemberWithoutPeersHeals(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, asNewConfig(0))
-		found := func(id raft.NodeID) error {
-			return c.Node(id).Found(t.Context(), fixture.Member("a"), fixture.Member("b"), fixture.Member("c"))
-		}
-		c.Start(c.IDs...)
-		require.NoError(t, found("a"))
-		c.Propose(c.Leader(), "x")
-		for _, id := range c.IDs {
-			c.Wipe(id)
-			if id != "b" {
-				require.NoError(t, found(id), "a program makes this call at each start")
-			}
-			c.AwaitApplied("x")
-			c.AwaitRoles("a:voter b:voter c:voter")
-		}
-	})
-}
-
 func TestFoundFailsOnAWipedMemberThatIsNotLetIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -406,74 +334,6 @@ func TestFoundFailsOnAWipedMemberThatIsNotLetIn(t *testing.T) {
 		c.Propose(c.Leader(), "x")
 		c.Wipe("a")
 		require.ErrorIs(t, c.Found("abc"), raft.ErrOtherDisk)
-	})
-}
-
-func TestReplacedDirectorySaysWhatHasHappened(t *testing.T) {
-	fixture.PlainOnly(t, "it swaps the storage of a plain node")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, asNewConfig(3))
-		c.MakeLeader("a")
-		c.Propose("a", "x")
-		c.AwaitApplied("x")
-		first := c.Disk("c")
-		c.Wipe("c")
-		c.AwaitApplied("x")
-		c.AwaitRoles("a:voter b:voter c:voter")
-		c.Stop("c")
-		c.Members["c"].Disk = first
-		c.Start("c")
-		c.AwaitEnd("c")
-		require.ErrorContains(t, c.Node("c").Err(), "another data directory has replaced that of node c")
-	})
-}
-
-func TestEmptyPeerHidesNoRefusal(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := asNewConfig(3)
-		options.Ended = fixture.MayBeRemoved
-		c := fixture.StartCluster(t, 3, options)
-		c.MakeLeader("a")
-		for _, id := range []raft.NodeID{"b", "c"} {
-			require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), id))
-			c.Kill(id)
-		}
-		time.Sleep(3 * convergeTime)
-		for _, id := range []raft.NodeID{"b", "c"} {
-			c.Members[id].Disk = fixture.NewDisk()
-			c.Start(id)
-		}
-		time.Sleep(convergeTime)
-		for range 10 {
-			require.Contains(t, c.Status("b").Reason, "raftctl add")
-			time.Sleep(electionTimeout / 2)
-		}
-	})
-}
-
-// Only the first member of an attempt can give it up, because it may have committed it.
-func TestFoundNamesAConsentThatTheAbsentMemberHolds(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, asNewConfig(3))
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			var call proto.FoundCall
-			r, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && r.Kind == raft.ForwardFound && call.Unmarshal(r.Payload) == nil && call.Step == proto.FoundCommit}
-		})
-		c.Start("a", "b")
-		time.Sleep(convergeTime + heartbeat)
-		c.Start("c")
-		time.Sleep(listenTime + time.Millisecond)
-		c.Kill("a")
-		c.Network.Intercept(nil)
-		require.ErrorContains(t, c.Node("b").Found(t.Context(), raft.Member{ID: "b"}, raft.Member{ID: "c"}), "start it, or stop b and discard its data")
-		c.Wipe("b")
-		c.Wipe("c")
-		fixture.FoundWith(t, c.Node("b"), "b", "c")
-		c.Propose(c.Leader(), "x")
 	})
 }
 

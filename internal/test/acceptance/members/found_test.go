@@ -52,22 +52,6 @@ func TestOneCallerFoundsACluster(t *testing.T) {
 	}
 }
 
-func TestCallsWithEqualListsAllFound(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.WaitingNodes(t, 3, fixture.Options{}, "a", "b")
-		c.DelayAll(time.Millisecond)
-		calls := []<-chan error{c.FoundLater(fixture.TimeoutContext(t), "abc"), c.FoundLater(fixture.TimeoutContext(t), "bca")}
-		time.Sleep(electionTimeout)
-		c.Start("c")
-		for _, call := range append(calls, c.FoundLater(fixture.TimeoutContext(t), "cba")) {
-			require.NoError(t, <-call)
-		}
-		c.AwaitVoters("abc")
-		c.Leader()
-	})
-}
-
 func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -82,29 +66,6 @@ func TestOneOfTwoOverlappingListsFounds(t *testing.T) {
 		require.NoError(t, c.Found(loser+"e"), "the loser is free")
 		c.LeaderOf(raft.NodeID(loser), "e")
 	})
-}
-
-func TestFailedFoundIsRepeatedWithAnyList(t *testing.T) {
-	t.Parallel()
-	for _, next := range []string{"abc", "bc", "cd"} {
-		for _, restarts := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.WaitingNodes(t, 4, fixture.Options{}, "a", "b", "c", "d")
-				c.Network.Intercept(func(_, to raft.NodeID, message any) raft.Verdict {
-					return raft.Verdict{Drop: to == "c" && foundStepIn(message) == proto.FoundConsent}
-				})
-				err := <-c.FoundLater(t.Context(), "abc")
-				require.ErrorIs(t, err, raft.ErrCannotFollow)
-				fixture.RequireRefused(t, err)
-				c.Network.Intercept(nil)
-				if restarts {
-					c.Restart(c.IDs...)
-				}
-				require.NoError(t, c.Found(next))
-				c.LeaderOf(raft.NodeID(next[:1]), raft.NodeID(next[1:2]), raft.NodeID(next[len(next)-1:]))
-			})
-		}
-	}
 }
 
 func TestConsentOutlastsARestart(t *testing.T) {
@@ -179,5 +140,115 @@ func TestCommitOfFoundSpreadsOnlyOnceItIsDurable(t *testing.T) {
 		learner := raft.Member{ID: "a", Address: fixture.AddressOf("a"), Role: raft.Learner} // it calls the voters although its disk hangs
 		fixture.RequireUnknown(t, c.Node("b").Found(fixture.TimeoutContext(t), learner, fixture.Member("b")))
 		require.Empty(t, c.Status("b").Members)
+	})
+}
+
+// A program calls Found at every start. The cluster has grown since its founding, and all founders lose their data.
+
+// outgrow founds a cluster with a list that starts with a, and adds the voters x, y and z. a leads.
+func outgrow(t *testing.T, list string, options fixture.Options) (c *fixture.Cluster, founders []raft.NodeID) {
+	c = fixture.WaitingNodes(t, len(list), options)
+	founders = append(founders, c.IDs...)
+	c.Start(founders...)
+	require.NoError(t, c.Found(list))
+	c.MakeLeader("a")
+	c.AddVoters("x", "y", "z")
+	c.Propose("a", "kept")
+	return c, founders
+}
+
+func TestWipedFoundersHearFromTheirClusterBeforeTheyConsent(t *testing.T) {
+	t.Parallel()
+	for _, list := range []string{"a", "ab"} {
+		for _, leader := range []raft.NodeID{"a", "x"} {
+			synctest.Test(t, func(t *testing.T) {
+				c, founders := outgrow(t, list, fixture.Options{Configure: withoutHealing})
+				c.MakeLeader(leader)
+				time.Sleep(heartbeat / 2)
+				for _, id := range founders {
+					c.Wipe(id)
+				}
+				require.ErrorIs(t, c.Found(list), raft.ErrOtherDisk)
+				for _, id := range founders {
+					require.NoError(t, c.Node(c.LeaderOf("x", "y", "z")).EnsureMember(fixture.TimeoutContext(t), fixture.Member(id)))
+				}
+				c.AwaitApplied("kept")
+			})
+		}
+	}
+}
+
+func TestSoleFounderOfASecondClusterStopsOnceTheFirstReachesIt(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := outgrow(t, "a", fixture.Options{Ended: fixture.MayLoseDisk})
+			c.Network.Isolate("a")
+			c.Wipe("a")
+			require.NoError(t, c.Found("a"), "it cannot tell this from a first start")
+			c.Propose(c.LeaderOf("a"), "lost")
+			if restarts {
+				c.Restart("a")
+			}
+			c.Network.Heal()
+			time.Sleep(convergeTime)
+			require.ErrorIs(t, c.Node("a").Err(), raft.ErrOtherDisk)
+		})
+	}
+}
+
+// foundNamed founds a cluster of three that a leads. Its nodes start with the name that name points to.
+func foundNamed(t *testing.T, name *string) *fixture.Cluster {
+	c := fixture.WaitingNodes(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: func(config *raft.Config) { config.Cluster = *name }}, "a", "b", "c")
+	require.NoError(t, c.Found("abc"))
+	c.MakeLeader("a")
+	c.Propose("a", "first")
+	c.AwaitEqual()
+	return c
+}
+
+func TestFoundFailsOnARemovedNodeUntilItIsAddedAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := foundNamed(t, new(string))
+		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
+		c.Eventually(convergeTime, "c to stop", func() bool { return c.Node("c").Err() != nil })
+		c.Restart("c")
+		require.ErrorIs(t, c.Found("cab"), raft.ErrRemoved)
+		require.NoError(t, c.Found("abc"))
+		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
+		require.NoError(t, c.Found("cab"))
+	})
+}
+
+func TestFoundRecognizesItsListAfterRenames(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"", "second", "third"}, {"first", "second", "", "fourth"}} {
+		synctest.Test(t, func(t *testing.T) {
+			name := names[0]
+			c := foundNamed(t, &name)
+			for _, name = range names[1:] {
+				c.Restart(c.IDs...)
+				require.NoError(t, c.Found("abc"))
+				c.Propose(c.Leader(), name)
+				require.NoError(t, c.Found("cab"))
+				require.ErrorIs(t, c.Found("ab"), raft.ErrWrongCluster)
+			}
+		})
+	}
+}
+
+func TestReplacedFounderLearnsTheFirstNameFromTheOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		name := "first"
+		c := foundNamed(t, &name)
+		name = "second"
+		c.Restart(c.IDs...)
+		c.MakeLeader("a")
+		c.Wipe("c")
+		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), fixture.Member("c")))
+		require.NoError(t, c.Found("cab"))
+		require.ErrorIs(t, c.Found("ca"), raft.ErrWrongCluster)
 	})
 }

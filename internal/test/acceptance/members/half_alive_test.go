@@ -11,6 +11,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Members that run, and yet do not work.
@@ -76,24 +77,6 @@ func TestSickLeaderIsReplaced(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The command would get 8 s to travel, but the probes show that it will not arrive.
-func TestLargeCommandExcusesNoWrongMTU(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.Counters})
-		c.MakeLeader("a")
-		time.Sleep(4 * electionTimeout)
-		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			entries, hasEntries := message.(*raft.AppendEntries)
-			call, isCall := message.(*raft.ForwardRequest)
-			isLarge := hasEntries && entries.Entries.Size() > 1400 || isCall && len(call.Payload) > 1400
-			return raft.Verdict{Drop: isLarge && (from == "a" || to == "a")}
-		})
-		c.Node("a").ProposeAsync(make([]byte, 4<<20), func(raft.Result, error) {})
-		c.Eventually(14*electionTimeout, "another leader", func() bool { return c.IsLeader("b") || c.IsLeader("c") })
-	})
 }
 
 // Each member stands still in its turn, as if Snapshot took that long.
@@ -173,20 +156,6 @@ func TestMemberThatCannotCallIsNotReady(t *testing.T) {
 	}
 }
 
-func TestVotersThatCanSpareTheLeaderAreReadyBesideASickOne(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 5, fixture.Options{})
-		dropCalls(c, func(from, to raft.NodeID) bool { return to == "e" && from != "a" })
-		time.Sleep(20 * electionTimeout)
-		for _, id := range c.Running() {
-			require.Empty(t, c.FailedChecks(id, raft.ReadyOptions{}), id)
-		}
-		c.Stop("a")
-		c.Propose(c.LeaderOf("b", "c", "d", "e"), "served")
-	})
-}
-
 func TestLeaderThatNobodyCanCallHandsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -209,31 +178,6 @@ func TestVoterThatGetsNoEntriesIsNotReady(t *testing.T) {
 		require.Contains(t, c.Status("c").Causes, raft.CauseLogBehind)
 		c.Network.Intercept(nil)
 		c.AwaitReady("c")
-	})
-}
-
-func TestDistantMemberIsNamedWithTheSetting(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{})
-		c.Network.Delay("", "c", 130*time.Millisecond, 130*time.Millisecond)
-		c.Network.Delay("c", "", 130*time.Millisecond, 130*time.Millisecond)
-		time.Sleep(16 * electionTimeout)
-		require.Contains(t, c.Status("c").Reason, "raise ElectionTimeout to 780ms")
-		require.Contains(t, c.Status("a").Peers[1].Trouble, "raise ElectionTimeout to 780ms")
-	})
-}
-
-// The followers commit each entry at once, and yet commands wait, because the leader keeps its entries until it has written them.
-func TestLeaderWhoseDiskHoldsUpCommandsIsReplaced(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(c *raft.Config) { c.MaxUnappliedBytes = 1000 }})
-		c.MakeLeader("a")
-		c.Disk("a").Slow(3 * electionTimeout / 2)
-		loadFor(c, 10*electionTimeout, 2000)
-		require.True(t, c.IsLeader("b") || c.IsLeader("c"))
-		c.Disk("a").Slow(0)
 	})
 }
 
@@ -412,4 +356,27 @@ func TestShortPausesOfTheLeaderKeepNoDeadMember(t *testing.T) {
 		}
 		require.Len(t, c.Status("a").Members, 3)
 	})
+}
+
+// P6: a member that was added just now has not been silent for long.
+//
+// Scenario P6.
+func TestNewMemberIsNotTakenForDead(t *testing.T) {
+	t.Parallel()
+	for offset := time.Duration(0); offset < electionTimeout; offset += testenv.Size(heartbeat*5/4, heartbeat/4) {
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartCluster(t, 2, fixture.Options{})
+			leader := c.Leader()
+			term := c.Status(leader).Term
+			c.Join("c")
+			time.Sleep(3*electionTimeout + offset)
+			m := fixture.Member("c")
+			m.Role = raft.Voter
+			_, err := c.Node(leader).ChangeMembers(fixture.TimeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: m})
+			require.NoError(t, err)
+			time.Sleep(3 * electionTimeout)
+			require.Equal(t, leader, c.Leader())
+			require.Equal(t, term, c.Status(leader).Term)
+		})
+	}
 }

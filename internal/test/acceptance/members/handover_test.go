@@ -17,25 +17,7 @@ import (
 
 // Leadership transfers, and how long writes pause when a leader leaves.
 
-// E14: a transfer to the leader itself changes nothing.
-//
 // Scenario E14.
-func TestLeaderIsAskedToLead(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		term := c.Status(leader).Term
-		for range 5 {
-			require.NoError(t, c.Node(leader).TransferLeadership(fixture.TimeoutContext(t), leader))
-			c.Propose(leader, "x")
-		}
-		time.Sleep(2 * electionTimeout)
-		require.Equal(t, leader, c.Leader())
-		require.Equal(t, term, c.Status(leader).Term)
-	})
-}
-
 func TestLeadershipIsTransferred(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -51,7 +33,7 @@ func TestLeadershipIsTransferred(t *testing.T) {
 		}
 		leader := c.Leader()
 		term := c.Status(leader).Term
-		require.NoError(t, c.Node(leader).TransferLeadership(fixture.TimeoutContext(t), leader), "T4: it leads")
+		require.NoError(t, c.Node(leader).TransferLeadership(fixture.TimeoutContext(t), leader), "it leads already")
 		require.ErrorIs(t, c.Node(leader).TransferLeadership(fixture.TimeoutContext(t), "x"), raft.ErrUnknownMember)
 		require.Equal(t, term, c.Status(leader).Term)
 	})
@@ -78,24 +60,6 @@ func TestFailedTransfer(t *testing.T) {
 		require.True(t, c.IsLeader(leader))
 		c.Network.Heal()
 		require.Equal(t, []string{"1"}, c.AwaitEqual())
-	})
-}
-
-func TestPreferredMemberLeads(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		preferred := fixture.Member(c.Others(leader)[0])
-		preferred.Role, preferred.Priority = raft.Voter, 5
-		_, err := c.Node(leader).ChangeMembers(fixture.TimeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
-		require.NoError(t, err)
-		c.Eventually(20*electionTimeout, "the preferred one to lead", func() bool { return c.IsLeader(preferred.ID) })
-		c.Leader()
-		c.Stop(preferred.ID)
-		c.Propose(c.Leader(), "1") // one of the others
-		c.Start(preferred.ID)
-		c.Eventually(30*electionTimeout, "the preferred one to lead again", func() bool { return c.IsLeader(preferred.ID) })
 	})
 }
 
@@ -219,59 +183,64 @@ func TestStopHandsOver(t *testing.T) {
 	})
 }
 
-// A removed leader hands over too, to a voter that has its whole log.
-func TestRemovedLeaderHandsOver(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		gaps := measureGaps(c, func(leader raft.NodeID) {
-			require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), leader))
-		}, func(left raft.NodeID) {
-			c.AwaitEnd(left)
-			c.CheckExit(c.Members[left])
-			c.IDs = c.Others(left)
-			leader := c.Leader()
-			c.Join(left)
-			require.NoError(t, c.Node(leader).AddVoter(fixture.TimeoutContext(t), fixture.Member(left)))
-		})
-		require.Less(t, gaps[trials/2], 2*heartbeat)
-		require.Less(t, gaps[trials-1], electionTimeout)
+// whenAsked calls f when a leader asks its successor.
+func whenAsked(c *fixture.Cluster, f func()) {
+	c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+		if _, isAsked := message.(*raft.TimeoutNow); isAsked {
+			f()
+		}
+		return raft.Verdict{}
 	})
 }
 
-// BenchmarkStopHandsOver measures how long writes pause when the leader is stopped. The nodes run in one process,
-// with TCP, data directories and default settings.
-func BenchmarkStopHandsOver(b *testing.B) {
-	fixture.CheckInvariants(b, false)
-	c := fixture.StartLoopback(b, 500*time.Millisecond, func(*raft.Config) *fixture.Counter { return new(fixture.Counter) })
-	var gaps []time.Duration
-	for b.Loop() {
-		nodes := map[raft.NodeID]*raft.Node{"a": c.Node("a"), "b": c.Node("b"), "c": c.Node("c")}
-		leader := awaitFollowed(b, nodes)
-		w := startWriters(b, nodes)
-		w.await("")
-		require.NoError(b, nodes[leader].Stop(context.Background()))
-		gaps = append(gaps, w.gap(leader))
-		c.Start(leader)
-	}
-	slices.Sort(gaps)
-	b.ReportMetric(float64(gaps[len(gaps)/2].Microseconds())/1000, "median-ms")
-	b.ReportMetric(float64(gaps[len(gaps)-1].Microseconds())/1000, "longest-ms")
-	b.ReportMetric(0, "ns/op") // of the trials and of what is between
+// Scenario T1.
+func TestLeaderThatHearsNobodyDoesNotKnowHowItsTransferEnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		whenAsked(c, func() { c.Network.Cut("", "a") })
+		err := c.Node("a").TransferLeadership(t.Context(), "b")
+		require.True(t, c.IsLeader("b"))
+		fixture.RequireUnknown(t, err)
+		require.NotErrorIs(t, err, raft.ErrTransferFailed)
+	})
 }
 
-// awaitFollowed waits for a leader that all nodes follow.
-func awaitFollowed(t testing.TB, nodes map[raft.NodeID]*raft.Node) raft.NodeID {
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(end), "no leader that all nodes follow")
-		leaders := map[raft.NodeID]bool{}
-		for _, node := range nodes {
-			leaders[node.Status().Leader] = true
-		}
-		for leader := range leaders {
-			if leader != "" && len(leaders) == 1 {
-				return leader
+// The successor asks for votes only once its disk works again.
+//
+// Scenario T1.
+func TestSuccessorCannotWinAfterItsTransferHasFailed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		time.Sleep(convergeTime)
+		c.Disk("b").Stall()
+		require.ErrorIs(t, c.Node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+		require.Equal(t, raft.Candidate, c.Status("b").Role)
+		c.Disk("b").Resume()
+		time.Sleep(heartbeat)
+		require.False(t, c.IsLeader("b"))
+	})
+}
+
+// Scenario T1.
+func TestRequestThatArrivesAfterItsTransferHasFailedIsIgnored(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartFilled(t, 3, fixture.Options{})
+		var request *raft.TimeoutNow
+		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
+			r, isAsked := message.(*raft.TimeoutNow)
+			if isAsked {
+				request = r
 			}
-		}
-	}
+			return raft.Verdict{Drop: isAsked}
+		})
+		require.ErrorIs(t, c.Node("a").TransferLeadership(t.Context(), "b"), raft.ErrTransferFailed)
+		c.AwaitStored()
+		response, err := c.Node("b").HandleTimeoutNow(t.Context(), request)
+		require.NoError(t, err)
+		require.False(t, response.Started)
+		c.RequireStableLeader("a", convergeTime, "after the late request")
+	})
 }

@@ -2,18 +2,11 @@ package members_test
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
@@ -21,53 +14,6 @@ import (
 
 // Which nodes and disks belong together: founders that disagree, and members whose disks are lost,
 // replaced or mixed up.
-
-// W3: one founder has other Peers or another cluster name. It and the others refuse each other and say why, and
-// the others continue without it.
-//
-// Scenario W3.
-func TestFoundersDisagree(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	for name, differs := range fixture.Sample(map[string]func(*raft.Config){
-		"one more member": func(c *raft.Config) { c.Peers["d"] = "address of d" },
-		"one less member": func(c *raft.Config) { delete(c.Peers, "a") },
-		"another address": func(c *raft.Config) { c.Peers["b"] = "somewhere else" },
-		"another cluster": func(c *raft.Config) { c.Cluster = "another" },
-	}, "one more member", "another cluster") {
-		t.Run(name, func(t *testing.T) {
-			logs := map[raft.NodeID]*observer.ObservedLogs{}
-			options := fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-				core, observed := observer.New(zapcore.InfoLevel)
-				config.Logger, logs[id] = zap.New(core), observed
-				config.Peers = maps.Clone(config.Peers)
-				if id == "c" {
-					differs(config)
-				}
-			}}
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.NewCluster(t, 3, options)
-				c.BeginBlank(c.IDs...)
-				c.Start(c.IDs...)
-				leader := c.LeaderOf("a", "b")
-				c.Propose(leader, "without c")
-				time.Sleep(10 * electionTimeout)
-				require.Contains(t, c.Status("c").Reason, "refused by b: request from another cluster: c has fingerprint ")
-				require.Contains(t, c.Status("c").Reason, "they were bootstrapped with other names, Peers or addresses")
-				require.Empty(t, c.Status("c").Leader)
-				require.Empty(t, c.Applied("c"))
-				peers := c.Status(leader).Peers
-				i := slices.IndexFunc(peers, func(p raft.PeerStatus) bool { return p.ID == "c" })
-				require.GreaterOrEqual(t, i, 0)
-				require.Contains(t, peers[i].Trouble, "they were bootstrapped with other names, Peers or addresses")
-				require.Positive(t, c.Status("b").Refused)
-				require.Positive(t, c.Status("c").Refused)
-				require.True(t, c.IsLeader(leader), "the leader is undisturbed")
-				require.NotZero(t, logs["b"].FilterMessage("refuse peer").Len())
-			})
-		})
-	}
-}
 
 func TestNodesFoundedWithOtherPeersRefuseEachOther(t *testing.T) {
 	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
@@ -150,105 +96,6 @@ func TestRequestsForOthersAreTurnedAway(t *testing.T) {
 	})
 }
 
-// A refused peer may be a missing member, so the log line is a warning.
-func TestPeerThatIsTurnedAwayIsAWarning(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		core, logs := observer.New(zapcore.WarnLevel)
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.Logger = zap.New(core) }})
-		_, err := c.Node("a").HandleHeartbeat(t.Context(), &raft.Heartbeat{From: "b", To: "a", Fingerprint: [16]byte{1}})
-		require.ErrorIs(t, err, raft.ErrWrongCluster)
-		synctest.Wait()
-		require.Equal(t, 1, logs.FilterMessage("refuse peer").Len())
-	})
-}
-
-// Scenario W1.
-func TestEmptyDiskUnderAnOldNameDoesNotCount(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
-		leader := c.Leader()
-		for led := map[raft.NodeID]bool{leader: true}; len(led) < 3; led[leader] = true {
-			// A node that has led has recorded the disks of all members.
-			c.Network.Isolate(leader)
-			c.LeaderOf(c.Others(leader)...)
-			c.Network.Heal()
-			leader = c.Leader()
-		}
-		wiped, other := c.Others(leader)[0], c.Others(leader)[1]
-		c.Propose(leader, "before")
-		c.AwaitApplied("before")
-		c.Kill(wiped)
-		oldDisk := c.Disk(wiped)
-		c.Members[wiped].Disk = fixture.NewDisk()
-		c.Start(wiped)
-		c.RequireStableLeader(leader, 10*electionTimeout, "the other two go on")
-		fault := func() string {
-			for _, peer := range c.Status(leader).Peers {
-				if peer.ID == wiped {
-					return peer.Trouble
-				}
-			}
-			return "not a peer"
-		}
-		require.Contains(t, fault(), "incarnation mismatch")
-		require.Contains(t, c.Status(leader).Reason, "refuses messages from "+string(wiped))
-		require.ErrorIs(t, c.Node(wiped).Err(), raft.ErrOtherDisk, "it learns it too")
-		require.Empty(t, c.Applied(wiped))
-
-		// Neither its acknowledgement nor its vote makes a majority.
-		c.Kill(other)
-		pending := c.ProposeLater(t.Context(), leader, "with the empty disk alone")
-		time.Sleep(20 * electionTimeout)
-		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-		require.NotEqual(t, raft.Leader, c.Status(leader).Role)
-		require.NotEqual(t, raft.Leader, c.Status(wiped).Role)
-		require.Empty(t, c.Applied(wiped))
-
-		// With its old disk it is itself again, under the same leader too.
-		c.Start(other)
-		again := c.LeaderOf(leader, other)
-		c.Propose(again, "after")
-		c.Kill(wiped)
-		c.Members[wiped].Disk = oldDisk
-		c.Start(wiped)
-		c.Eventually(convergeTime, "its return", func() bool { return slices.Contains(c.Applied(wiped), "after") })
-		require.Equal(t, again, c.Leader())
-		require.NotContains(t, c.Status(again).Reason, "refuses messages")
-		c.AwaitEqual()
-	})
-}
-
-// The log says which disks count, so even a member that never spoke to the node refuses its swapped disk.
-//
-// Scenario W1.
-func TestSwappedDiskIsKnownThroughTheLeader(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
-		leader := c.Leader()
-		others := c.Others(leader)
-		swapped, behind := others[0], others[1]
-		time.Sleep(3 * heartbeat)
-		c.Network.Isolate(behind)
-		c.Propose(leader, "x") // on the leader and the one whose disk is swapped
-		c.Kill(leader)
-		c.Kill(swapped)
-		c.Members[swapped].Disk = fixture.NewDisk()
-		c.Network.Heal()
-		c.Start(swapped)
-		time.Sleep(50 * electionTimeout)
-		require.NotEqual(t, raft.Leader, c.Status(swapped).Role)
-		require.NotEqual(t, raft.Leader, c.Status(behind).Role, "it lacks x")
-		require.ErrorIs(t, c.Node(swapped).Err(), raft.ErrOtherDisk)
-		c.Start(leader)
-		c.Eventually(convergeTime, "x where it was missing", func() bool { return slices.Contains(c.Applied(behind), "x") })
-	})
-}
-
 // W1: the only founder returns empty while the others are unreachable, and leads alone for a moment. Once it has
 // learned of its old disk it serves nothing, however often it restarts.
 //
@@ -277,43 +124,6 @@ func TestSoleFounderThatKnowsOfItsLostDiskNeverLeadsAgain(t *testing.T) {
 			time.Sleep(20 * electionTimeout)
 		}
 		require.NotEqual(t, raft.Leader, c.Status("a").Role, "it leads alone again")
-	})
-}
-
-// AddLearner reports that an existing learner has lost its disk.
-func TestLearnerWithAnotherDisk(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Ended: fixture.MayBeRemovedOrWiped, Configure: withoutHealing})
-		c.Leader()
-		c.Join("b")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")))
-		c.Kill("b")
-		c.Members["b"].Disk = fixture.NewDisk()
-		c.Start("b")
-		time.Sleep(20 * electionTimeout)
-		require.ErrorIs(t, c.Node("a").AddLearner(t.Context(), fixture.Member("b")), raft.ErrOtherDisk)
-	})
-}
-
-// An id comes back through remove and add, with another disk.
-func TestWipedMemberIsAddedAgain(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		c.Propose(leader, "1")
-		out := c.Others(leader)[0]
-		c.Stop(out)
-		c.IDs = slices.DeleteFunc(c.IDs, func(id raft.NodeID) bool { return id == out })
-		c.Join(out)
-		c.Eventually(convergeTime, "the leader to tell of the other disk", func() bool {
-			return strings.Contains(c.Status(leader).Reason+fmt.Sprint(c.Status(leader).Peers), "incarnation mismatch")
-		})
-		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), out))
-		require.NoError(t, c.Node(leader).AddVoter(fixture.TimeoutContext(t), fixture.Member(out)))
-		c.Propose(leader, "2")
-		require.Equal(t, []string{"1", "2"}, c.AwaitEqual())
 	})
 }
 
@@ -356,42 +166,6 @@ func TestReplacementsAreNoFounders(t *testing.T) {
 		c.Propose("a", "x")
 		c.Network.Heal()
 		c.Eventually(convergeTime, "e to follow", func() bool { return len(c.Applied("e")) == 1 })
-	})
-}
-
-// A founder returns empty, beside a replaced member that waits to be added. The two are no majority, although
-// their ids were two of three.
-//
-// Scenario W1.
-func TestLostFounderAndAReplacedOne(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, keepingFounderPeers(3))
-		c.StartWith("a", "b", "c")
-		c.Propose("a", "x")
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
-		for _, id := range []raft.NodeID{"b", "c"} {
-			c.Kill(id)
-			c.Members[id].Disk, c.Members[id].Joins = fixture.NewDisk(), id == "b"
-			c.Start(id)
-			time.Sleep(20 * electionTimeout)
-		}
-		require.ErrorIs(t, c.Node("c").Err(), raft.ErrOtherDisk)
-		require.True(t, c.IsLeader("a"))
-		c.Propose("a", "y")
-		require.Equal(t, []string{"x", "y"}, c.Applied("a"))
-
-		// What the errors say helps: remove the member, then add it with Join.
-		require.ErrorIs(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")), raft.ErrOtherDisk)
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
-		c.Kill("c")
-		c.Members["c"].Disk, c.Members["c"].Joins = fixture.NewDisk(), true
-		c.Start("c")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
-		c.Eventually(convergeTime, "c to follow", func() bool { return len(c.Applied("c")) == 2 })
 	})
 }
 

@@ -2,11 +2,7 @@ package members_test
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,32 +15,6 @@ import (
 )
 
 // The log records the intended role of a member, so the intent outlasts callers and leaders.
-
-func TestVotersAreAddedTogether(t *testing.T) {
-	t.Parallel()
-	for _, by := range []raft.NodeID{"a", "b"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 2, fixture.Options{Configure: fixture.ForwardingAll})
-			c.MakeLeader("a")
-			c.Network.Delay("", "", time.Millisecond, 2*time.Millisecond)
-			results := map[raft.NodeID]<-chan error{}
-			for _, id := range []raft.NodeID{"c", "d", "e", "f"} {
-				c.Join(id)
-				results[id] = c.AddLater(t.Context(), by, id)
-			}
-			want := "a:voter b:voter"
-			for _, id := range c.IDs[2:] {
-				if err := <-results[id]; err != nil {
-					require.ErrorIs(t, err, raft.ErrChangeInProgress)
-					continue
-				}
-				want += fmt.Sprintf(" %s:voter", id)
-			}
-			require.NotEqual(t, "a:voter b:voter", want, "at least one is added")
-			c.RequireStableRoles(want)
-		})
-	}
-}
 
 func TestNextLeaderEndsAnAddition(t *testing.T) {
 	t.Parallel()
@@ -123,112 +93,9 @@ func TestAddVoterDoesNotUndoAnotherCall(t *testing.T) {
 	}
 }
 
-// interruptReplacement returns a cluster in which the new disk of c gets no entries, and the caller has given up.
-func interruptReplacement(t *testing.T) *fixture.Cluster {
-	c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-	c.MakeLeader("a")
-	c.DropEntriesTo("c")
-	c.Wipe("c")
-	fixture.RequireUnknown(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), fixture.Member("c")))
-	require.Equal(t, "a:voter b:voter c:learner ", c.Roles("a"))
-	return c
-}
-
-func TestReplacementOutlastsItsCaller(t *testing.T) {
-	t.Parallel()
-	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := interruptReplacement(t)
-		succeed(c)
-		c.Network.Intercept(nil)
-		c.AwaitVoters("abc")
-	})
-}
-
-func TestRepeatedEnsureMemberWaitsForTheVote(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := interruptReplacement(t)
-		ended := c.EnsureLater(t.Context(), "b", fixture.Member("c"))
-		time.Sleep(2 * electionTimeout)
-		require.Empty(t, ended)
-		c.Network.Intercept(nil)
-		require.NoError(t, <-ended)
-		require.Equal(t, "abc", fixture.Voters(c.Status("a")))
-	})
-}
-
-func TestEnsureMemberKeepsAMemberWhoseNewDiskIsSilent(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	for _, by := range []raft.NodeID{"a", "b"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayLoseDisk})
-			c.MakeLeader("a")
-			time.Sleep(time.Second)
-			c.Kill("c")
-			c.Members["c"].Disk = fixture.NewDisk()
-			c.Start("c")
-			c.AwaitEnd("c")
-			before := c.Status("a").ConfigurationIndex
-			require.ErrorIs(t, c.Node(by).EnsureMember(t.Context(), fixture.Member("c")), raft.ErrCannotFollow)
-			require.Equal(t, before, c.Status("a").ConfigurationIndex)
-		})
-	}
-}
-
-func TestPromotionKeepsWhatTheConfigHasSet(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			switch id {
-			case "a":
-				config.Priority = 3 // so that it does not hand over to d while AddVoter is under way
-			case "d":
-				config.Priority, config.Metadata = 2, []byte("rack 7")
-			}
-		}})
-		c.MakeLeader("a")
-		time.Sleep(convergeTime) // until the log has its priority
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-		time.Sleep(convergeTime)
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-		require.Equal(t, raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Voter, Priority: 2, Metadata: []byte("rack 7")},
-			c.Status("a").Members[3])
-	})
-}
-
-// Admit agrees once. It is not asked again, although the leader that asked it is gone.
-func TestAdmissionOutlastsItsLeader(t *testing.T) {
-	t.Parallel()
-	for id, all := range fixture.Sample(map[raft.NodeID]string{"c": "abc", "d": "abcd"}, "d") {
-		fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-			var asked atomic.Int64
-			c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error {
-				if asked.Add(1) > 1 {
-					return errors.New("the inventory is closed")
-				}
-				return nil
-			})
-			c.DropEntriesTo(id)
-			if id == "c" {
-				c.Wipe(id)
-			} else {
-				c.Join(id)
-			}
-			c.Eventually(time.Minute, "a learner", func() bool { return strings.Contains(c.Roles(c.AnyLeader()), "learner") })
-			succeed(c)
-			time.Sleep(2 * convergeTime)
-			c.Network.Intercept(nil)
-			c.AwaitVoters(all)
-			require.EqualValues(t, 1, asked.Load())
-		})
-	}
-}
-
 func TestOperatorOverrulesANodeThatJoins(t *testing.T) {
 	t.Parallel()
-	for name, overrule := range fixture.Sample(fixture.Overrides, "demotion") {
+	for name, overrule := range fixture.Overrides {
 		t.Run(name, func(t *testing.T) {
 			fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
 				c := startWithSameConfig(t, 3, fixture.AdmitMembers)
@@ -315,71 +182,34 @@ func TestLearnerWithoutADiskIsNotPromoted(t *testing.T) {
 	})
 }
 
-func TestNodeOfAnotherClusterBecomesNoAwaitedLearner(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
+// a alone has the promotion of d, and d alone has the first entry of the next leader, which then fails. So a needs the
+// vote of d, the third voter needs that of a, and both are refused.
+func TestLearnerWithTheNewestLogEndsAnInterruptedPromotion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 2, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			if !config.Join {
-				config.Peers = map[raft.NodeID]string{id: fixture.AddressOf(id)}
-			}
-		}})
-		c.Start("a")
-		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("b")))
-		before := c.Status("a").ConfigurationIndex
-		c.Propose("a", "x")
-		c.Network.Isolate("b")
-		c.Start("b")
-		c.LeaderOf("b")
-		c.Network.Heal()
-		time.Sleep(convergeTime)
-		require.Equal(t, before, c.Status("a").ConfigurationIndex)
-		require.Equal(t, "b:voter ", c.Roles("b"))
-		c.Wipe("b")
-		c.AwaitApplied("x")
-	})
-}
-
-func TestOnlyAddLearnerTakesASilentNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		c.MakeLeader("a")
-		time.Sleep(time.Second)
-		a, before := c.Node("a"), c.Status("a").LastIndex
-		require.ErrorIs(t, a.AddVoter(t.Context(), fixture.Member("d")), raft.ErrCannotFollow)
-		learner := raft.Member{ID: "d", Address: fixture.AddressOf("d"), Role: raft.Learner}
-		require.ErrorIs(t, a.EnsureMember(t.Context(), learner), raft.ErrCannotFollow)
-		_, err := a.ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeAdd, Member: learner})
-		require.ErrorIs(t, err, raft.ErrCannotFollow)
-		require.Equal(t, before, c.Status("a").LastIndex)
-
+		c := fixture.StartFilled(t, 3, fixture.Options{})
 		c.Join("d")
-		require.NoError(t, a.AddLearner(t.Context(), learner))
-		time.Sleep(convergeTime)
-		require.Equal(t, before+1, c.Status("d").LastIndex, "a node that answers takes one entry")
-	})
-}
+		preferred := fixture.Member("d")
+		preferred.Priority = 9
+		require.NoError(t, c.Node("a").AddLearner(t.Context(), preferred))
+		had := c.AwaitEqual()
+		time.Sleep(electionTimeout)
 
-// A member is removed while it is down, added as a learner while still down, and starts with its disk.
-func TestAwaitedLearnerComesWithItsOldDisk(t *testing.T) {
-	t.Parallel()
-	for _, joins := range fixture.FirstOf(1, []bool{false, true}) {
-		t.Run(fmt.Sprint(joins), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartFilled(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-				c.Stop("c")
-				require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "c"))
-				require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("c")))
-				fixture.Idle(time.Minute)
-				c.Members["c"].Joins = joins
-				c.Start("c")
-				fixture.Idle(time.Minute)
-				require.NoError(t, c.Node("c").Err())
-				require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("c")))
-				c.Propose("a", "x")
-				c.AwaitEqual()
-			})
+		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
+			_, hasEntries := message.(*raft.AppendEntries)
+			return raft.Verdict{Drop: from == "a" || to == "a" || hasEntries && to != "d"}
 		})
-	}
+		last := c.Status("d").LastIndex
+		preferred.Role = raft.Voter
+		_, err := c.Node("a").ChangeMembers(t.Context(), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: preferred})
+		fixture.RequireUnknown(t, err)
+		c.Eventually(convergeTime, "an entry of the next leader", func() bool { return c.Status("d").LastIndex > last })
+		c.Kill(c.Status("d").Leader)
+		c.Network.Intercept(nil)
+
+		c.Eventually(2*convergeTime, "a voter to lead", func() bool { leader := c.AnyLeader(); return leader != "" && leader != "d" })
+		c.Propose(c.Leader(), "afterwards")
+		c.AwaitApplied(append(had, "afterwards")...)
+		require.Equal(t, "abc", fixture.Voters(c.Status("d")))
+	})
 }

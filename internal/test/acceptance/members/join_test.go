@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -78,21 +77,6 @@ func TestNodeJoinsByItself(t *testing.T) {
 		c.Start("d")
 		fixture.Idle(time.Minute)
 		require.Len(t, d.requests(), 1)
-	})
-}
-
-func TestLearnerWhosePeersAreGoneAsksItsLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(admitRecorder))
-		gone := c.Others("a")
-		for _, id := range gone {
-			require.NoError(t, c.Node("a").RemoveMember(t.Context(), id))
-		}
-		c.Network.Isolate(gone...)
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-		c.Eventually(15*electionTimeout, "d to vote", func() bool { return fixture.Voters(c.Status("d")) == "ad" })
 	})
 }
 
@@ -181,33 +165,5 @@ func TestImpostorReplacesNoMember(t *testing.T) {
 			require.Equal(t, "abc", fixture.Voters(n.Status()))
 			require.GreaterOrEqual(t, n.Status().AppliedIndex, leader.Status().AppliedIndex)
 		}
-	})
-}
-
-func TestAdmitThatOutlastsTheCallAdmits(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWithSameConfig(t, 3, func(context.Context, raft.JoinRequest) error { time.Sleep(11 * electionTimeout); return nil })
-		c.Join("d")
-		c.Eventually(3*time.Minute, "d to vote", func() bool { return fixture.Voters(c.Status("a")) == "abcd" })
-	})
-}
-
-// RemoveMember is acknowledged while a node that has joined by itself is still behind.
-func TestRemovalOfAJoinerThatIsBehindHolds(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		d := new(admitRecorder)
-		c := startWithLog(t, d)
-		c.Network.Bandwidth("a", "d", 100_000)
-		c.Options.Ended = func(t *testing.T, id raft.NodeID, err error) {
-			require.Equal(t, id == "d", errors.Is(err, raft.ErrRemoved), err)
-		}
-		c.Join("d")
-		c.Eventually(convergeTime, "d", func() bool { return strings.Contains(c.Roles("a"), "d:learner") })
-		time.Sleep(time.Second)
-		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "d"))
-		fixture.Idle(2 * time.Minute)
-		require.Equal(t, "a:voter b:voter c:voter ", c.Roles("a"), "Admit was asked %d times", len(d.requests()))
 	})
 }

@@ -85,21 +85,6 @@ func TestLateCallUndoesNoLaterOne(t *testing.T) {
 	}
 }
 
-func TestCallsOfALaggingMemberSucceed(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartForwarders(t)
-		c.DropEntriesTo("b")
-		require.NoError(t, fixture.Updating("d", raft.Learner, 1)(t.Context(), c.Node("a")))
-		require.NoError(t, addingLearner("d")(t.Context(), c.Node("a")))
-		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout) // b never applies the change
-		defer cancel()
-		require.NoError(t, c.Node("b").RemoveMember(ctx, "d"))
-		require.Len(t, c.Status("a").Members, 3)
-		require.NoError(t, c.Node("b").TransferLeadership(t.Context(), "c"))
-	})
-}
-
 func TestCallWithoutAStampIsServed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -126,23 +111,5 @@ func TestLateRequestToJoinUndoesNoRemoval(t *testing.T) {
 		asked := len(admits.requests())
 		requireNoEffect(c, request) // through a follower
 		require.Len(t, admits.requests(), asked)
-	})
-}
-
-func TestLateRequestForARepairUndoesNoPromotion(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		request := loseRequests(c, "c", raft.ForwardRepair, func() { c.Corrupt("c", fixture.LogFiles, "command 7") })
-		c.Kill("c")
-		for _, role := range []raft.MemberRole{raft.Learner, raft.Voter} {
-			require.NoError(t, fixture.Updating("c", role, 0)(t.Context(), c.Node("a")))
-		}
-		time.Sleep(convergeTime)
-		before := c.Status("a").ConfigurationIndex
-		response, err := c.Node("a").HandleForward(fixture.TimeoutContext(t), request)
-		require.NoError(t, err)
-		require.Equal(t, raft.CodeChangeInProgress, response.Code)
-		require.Equal(t, before, c.Status("a").ConfigurationIndex)
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Members are added, changed and removed.
@@ -92,22 +90,6 @@ func TestLeaderRemovesItself(t *testing.T) {
 	}
 }
 
-// A leader that becomes a learner hands over, and goes on as one.
-func TestLeaderBecomesALearner(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		m := fixture.Member(leader)
-		m.Role = raft.Learner
-		_, err := c.Node(leader).ChangeMembers(fixture.TimeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
-		require.NoError(t, err)
-		c.Eventually(2*electionTimeout, "another leader", func() bool { return !c.IsLeader(leader) && c.Status(leader).Leader != "" })
-		c.Propose(c.Leader(), "1")
-		require.Equal(t, []string{"1"}, c.AwaitEqual())
-	})
-}
-
 // M2: a member is removed while it is isolated.
 //
 // Scenario M2.
@@ -126,24 +108,6 @@ func TestRemovedMemberDeposesNoLeader(t *testing.T) {
 		require.Equal(t, term, c.Status(leader).Term)
 		require.True(t, c.IsLeader(leader))
 		c.Propose(leader, "1")
-	})
-}
-
-// A removed member learns of its removal, and Run returns ErrRemoved.
-func TestRemovedMemberStops(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		out := c.Others(leader)[0]
-		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), out))
-		c.AwaitEnd(out)
-		c.CheckExit(c.Members[out])
-		require.ErrorIs(t, c.Members[out].Err, raft.ErrRemoved)
-		require.ErrorContains(t, c.Members[out].Err, string(out))
-		c.Propose(leader, "1")
-		time.Sleep(11 * electionTimeout)
-		require.Len(t, c.Status(leader).Peers, 1)
 	})
 }
 
@@ -212,46 +176,6 @@ func TestAllAreReplacedAtOnce(t *testing.T) {
 	})
 }
 
-// M11: an unreachable new node does not become a voter, and is removed again.
-//
-// Scenario M11.
-func TestNewcomerThatCannotFollow(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		down := c.Others(leader)[0]
-		c.Stop(down)
-		err := c.Node(leader).AddVoter(context.Background(), fixture.Member("d"))
-		require.ErrorIs(t, err, raft.ErrCannotFollow)
-		require.ErrorContains(t, err, "d has not answered for")
-		require.Equal(t, "a:voter b:voter c:voter ", c.Roles(leader))
-		c.Propose(leader, "1")
-	})
-}
-
-// M11: another call removes a new node that is still catching up.
-//
-// Scenario M11.
-func TestNewcomerThatIsRemovedMeanwhile(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		leader := c.Leader()
-		c.Join("d")
-		c.DropEntriesTo("d")
-		added := make(chan error, 1)
-		go func() { added <- c.Node(leader).AddVoter(context.Background(), fixture.Member("d")) }()
-		synctest.Wait()
-		time.Sleep(electionTimeout)
-		require.Contains(t, c.Roles(leader), "d:learner")
-		require.NoError(t, c.Node(leader).RemoveMember(fixture.TimeoutContext(t), "d"))
-		err := fixture.Receive(t, added, "the end of AddVoter")
-		require.ErrorIs(t, err, raft.ErrUnknownMember)
-		require.NotContains(t, err.Error(), "still a learner")
-	})
-}
-
 // M13, M14: invalid changes are refused and block nothing.
 //
 // Scenario M13.
@@ -307,29 +231,6 @@ func TestChangesThatAreRefused(t *testing.T) {
 	})
 }
 
-// A snapshot carries the configuration.
-func TestJoinerGetsASnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.TrailingEntries = 1 }})
-		leader := c.Leader()
-		for i := range 100 {
-			c.Propose(leader, fmt.Sprint(i))
-		}
-		_, err := c.Node(leader).TakeSnapshot(fixture.TimeoutContext(t))
-		require.NoError(t, err)
-		c.Join("d")
-		require.NoError(t, c.Node(leader).AddVoter(fixture.TimeoutContext(t), fixture.Member("d")))
-		require.Len(t, c.AwaitEqual(), 100)
-		require.Positive(t, c.Status("d").SnapshotIndex)
-		_, err = c.Node("d").TakeSnapshot(fixture.TimeoutContext(t))
-		require.NoError(t, err)
-		c.Stop("d")
-		c.Start("d")
-		require.Len(t, c.AwaitEqual(), 100)
-	})
-}
-
 // M10: the removal of a dead voter is committed at once by the smaller quorum.
 //
 // Scenario M10.
@@ -350,46 +251,6 @@ func TestFewerVotersCommitAtOnce(t *testing.T) {
 	})
 }
 
-// shortContext reports cancellation after a number of calls of Err, and never closes Done.
-type shortContext struct {
-	context.Context
-	left int
-}
-
-func (c *shortContext) Err() error {
-	if c.left--; c.left < 0 {
-		return context.Canceled
-	}
-	return nil
-}
-
-// M11: AddVoter never says that nothing was accepted once its newcomer is a member.
-//
-// Scenario M11.
-func TestNewcomerThatIsNotPromoted(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		c.Join("d")
-		err := c.Node(leader).AddVoter(&shortContext{context.Background(), 1}, fixture.Member("d"))
-		require.ErrorIs(t, err, context.Canceled)
-		require.NotErrorIs(t, err, raft.ErrNotAccepted)
-		require.Equal(t, "a:voter b:voter c:voter ", c.Roles(leader), "it is removed again")
-
-		ended := make(chan error, 1)
-		c.Join("e")
-		c.DropEntriesTo("e")
-		synctest.Wait() // it runs, and answers the leader's question
-		go func() { ended <- c.Node(leader).AddVoter(context.Background(), fixture.Member("e")) }()
-		synctest.Wait()
-		require.Equal(t, "a:voter b:voter c:voter e:learner ", c.Roles(leader))
-		c.Network.Isolate(leader)
-		fixture.RequireUnknown(t, <-ended)
-		c.Network.Heal()
-	})
-}
-
 // A2: membership changes and transfers end when leadership is lost or the node stops.
 //
 // Scenario A2.
@@ -398,9 +259,8 @@ func TestWaitsForChangesEnd(t *testing.T) {
 	ends := map[string]func(*fixture.Cluster, ...raft.NodeID){
 		"quorum lost": func(*fixture.Cluster, ...raft.NodeID) {},
 		"stopped":     (*fixture.Cluster).Stop,
-		"killed":      (*fixture.Cluster).Kill,
 	}
-	for name, end := range fixture.Sample(ends, "quorum lost", "stopped") {
+	for name, end := range ends {
 		for _, call := range fixture.WaitingCalls {
 			switch call.Name {
 			case "AddVoter", "AddLearner", "RemoveMember", "ChangeMembers", "TransferLeadership", "ReadIndex":
@@ -429,80 +289,6 @@ func TestWaitsForChangesEnd(t *testing.T) {
 	}
 }
 
-// A2: every command proposed to a leader during its removal ends, with exactly one class of outcome.
-//
-// Scenario A2.
-func TestProposalsToALeaderThatIsRemoved(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		each := testenv.Size(150, 500)
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		node := c.Node(leader)
-		c.Network.Delay("", "", heartbeat/20, heartbeat/10)
-		removed := make(chan error, 1)
-		go func() { removed <- node.RemoveMember(context.Background(), leader) }()
-		outcomes := make(chan error, 2*each)
-		for range each {
-			go func() { outcomes <- fixture.Propose(context.Background(), node) }()
-			go func() { outcomes <- fixture.ProposeAsync(context.Background(), node) }()
-			time.Sleep(5 * heartbeat / time.Duration(each)) // heartbeats first show that the others have applied the log
-		}
-		require.NoError(t, fixture.Receive(t, removed, "the end of the change"))
-		c.AwaitEnd(leader)
-		time.Sleep(electionTimeout + time.Second)
-		require.Len(t, outcomes, cap(outcomes))
-		succeeded, unknown := 0, 0
-		for range cap(outcomes) {
-			switch err := <-outcomes; {
-			case err == nil:
-				succeeded++
-			case errors.Is(err, raft.ErrOutcomeUnknown):
-				fixture.RequireUnknown(t, err)
-				unknown++
-			default:
-				fixture.RequireRefused(t, err)
-			}
-		}
-		require.Positive(t, succeeded)
-		require.Less(t, succeeded+unknown, cap(outcomes))
-		c.CheckExit(c.Members[leader])
-		applied := len(c.AwaitEqual())
-		require.GreaterOrEqual(t, applied, succeeded)
-		require.LessOrEqual(t, applied, succeeded+unknown)
-	})
-}
-
-// N6: a peer that never answers holds up neither changes of the members nor a transfer.
-//
-// Scenario N6.
-func TestChangesBesideAPeerThatNeverAnswers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		leader := c.Leader()
-		mute, next := c.Others(leader)[0], c.Others(leader)[1]
-		c.Network.Drop(mute, "", 1)
-		c.RequireStableLeader(leader, 2*electionTimeout, "with a mute peer")
-		began := time.Now()
-		require.NoError(t, c.Node(leader).TransferLeadership(fixture.TimeoutContext(t), next))
-		require.NoError(t, c.Node(next).RemoveMember(fixture.TimeoutContext(t), mute))
-		c.Join("d")
-		c.Network.Drop("d", "", 1)
-		added := make(chan error, 1)
-		go func() { added <- c.Node(next).AddVoter(context.Background(), fixture.Member("d")) }()
-		synctest.Wait()
-		c.Propose(next, "beside two mute peers")
-		c.Join("e")
-		require.NoError(t, c.Node(next).AddLearner(fixture.TimeoutContext(t), fixture.Member("e")))
-		require.NoError(t, c.Node(next).RemoveMember(fixture.TimeoutContext(t), "e"))
-		require.Less(t, time.Since(began), electionTimeout)
-		time.Sleep(10 * electionTimeout)
-		require.ErrorIs(t, fixture.Receive(t, added, "the end of the wait for d"), raft.ErrCannotFollow)
-		require.True(t, c.IsLeader(next))
-	})
-}
-
 // M11: the leader dies, and its successor is asked at once to remove the only other voter that works.
 //
 // Scenario M11.
@@ -524,84 +310,4 @@ func TestRemovalRightAfterAnElection(t *testing.T) {
 		require.ErrorIs(t, err, raft.ErrInvalidChange)
 		c.LeaderOf(others...)
 	})
-}
-
-// M11: whenever a leader dies, a member with a new id is added, as an autoscaler does. The addition is refused if
-// the next failure would stop the cluster.
-//
-// Scenario M11.
-func TestThrowawayNames(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemovedOrWiped})
-		alive := []raft.NodeID{"a", "b", "c"}
-		for _, id := range []raft.NodeID{"d", "e", "f"} {
-			leader := c.LeaderOf(alive...)
-			c.Kill(leader)
-			alive = slices.DeleteFunc(alive, func(other raft.NodeID) bool { return other == leader })
-			next := c.LeaderOf(alive...)
-			c.Join(id)
-			err := c.Node(next).AddVoter(t.Context(), fixture.Member(id))
-			if errors.Is(err, raft.ErrInvalidChange) {
-				require.NoError(t, c.Node(next).RemoveMember(t.Context(), leader), "as the error says")
-				require.NoError(t, c.Node(next).AddVoter(t.Context(), fixture.Member(id)))
-			}
-			alive = append(alive, id)
-			time.Sleep(30 * electionTimeout)
-		}
-		require.Len(t, c.Status(c.LeaderOf(alive...)).Members, 3)
-	})
-}
-
-// With default settings, frequent metadata changes, additions and removals accumulate no state.
-func TestManyChangesOfMembers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, keepingFounderPeers(3))
-		leader := c.Leader()
-		members := c.Status(leader).Members
-		for i := range testenv.Size(25, 100) {
-			for j := range members {
-				members[j].Metadata = make([]byte, 4<<10)
-				members[j].Metadata[0] = byte(i)
-			}
-			_, err := c.Node(leader).ChangeMembers(t.Context(), 0,
-				raft.MemberChange{Kind: raft.ChangeUpdate, Member: members[0]}, raft.MemberChange{Kind: raft.ChangeUpdate, Member: members[1]})
-			require.NoError(t, err, "change %d", i)
-		}
-		c.Join("x")
-		for range testenv.Size(25, 100) {
-			require.NoError(t, c.Node(leader).AddLearner(t.Context(), fixture.Member("x")))
-			require.NoError(t, c.Node(leader).RemoveMember(t.Context(), "x"))
-		}
-		c.Propose(leader, "goes on")
-		c.AwaitApplied("goes on")
-	})
-}
-
-// An addition is repeated while the entry that names the disk of a late founder is not committed.
-func TestAdditionIsRepeatedWhileAFounderIsNamed(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	for role, add := range map[string]func(*raft.Node, context.Context, raft.Member) error{
-		"learner": (*raft.Node).AddLearner, "voter": (*raft.Node).AddVoter,
-	} {
-		t.Run(role, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.NewCluster(t, 3, fixture.Options{})
-				c.StartWith("a", "b")
-				c.Join("d")
-				require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-				c.Disk("a").Slow(heartbeat)
-				c.Disk("b").Slow(heartbeat)
-				c.Start("c")
-				c.Eventually(convergeTime, "c to be named", func() bool {
-					s := c.Status("a")
-					return s.ConfigurationIndex > s.CommitIndex
-				})
-				require.NoError(t, add(c.Node("a"), t.Context(), fixture.Member("d")))
-				require.Contains(t, c.Roles("a"), "d:"+role)
-			})
-		})
-	}
 }

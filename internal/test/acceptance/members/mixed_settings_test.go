@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
@@ -35,19 +34,6 @@ func TestTuneChangesWhenSnapshotsAreTaken(t *testing.T) {
 	})
 }
 
-func TestTuneTellsClosuresApart(t *testing.T) {
-	t.Parallel()
-	var admits []func(context.Context, raft.JoinRequest) error
-	for _, verdict := range []error{nil, fixture.ErrHeld} {
-		admits = append(admits, func(context.Context, raft.JoinRequest) error { return verdict })
-	}
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Configure: func(config *raft.Config) { config.Admit = admits[0] }})
-		require.NoError(t, c.Node("a").Tune(func(config *raft.Config) { config.Admit = admits[0] }))
-		require.ErrorIs(t, c.Node("a").Tune(func(config *raft.Config) { config.Admit = admits[1] }), raft.ErrConfig)
-	})
-}
-
 func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -69,30 +55,6 @@ func TestTuneRefusesOtherChangesWhole(t *testing.T) {
 		c.ProposeMany("a", 30, 5)
 		require.Zero(t, c.Status("a").SnapshotIndex)
 		require.NoError(t, c.Node("a").Tune(func(config *raft.Config) { require.Len(t, config.Peers, 1) }))
-	})
-}
-
-func TestBothEndsWarnOnceAboutTimeoutsThatDoNotFit(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		core, logs := observer.New(zap.WarnLevel)
-		c := fixture.NewCluster(t, 3, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) {
-			config.Logger = zap.New(core)
-			if id == "c" {
-				config.HeartbeatInterval, config.ElectionTimeout = 4*heartbeat, 4*electionTimeout
-			}
-		}})
-		c.StartWith("a", "b")
-		c.Start("c")
-		time.Sleep(convergeTime)
-		var pairs []string
-		for _, line := range logs.FilterMessage("timeouts do not fit").All() {
-			fields := line.ContextMap()
-			require.Contains(t, fields["because"], "HeartbeatInterval is 400ms")
-			pairs = append(pairs, fields["node"].(string)+fields["peer"].(string))
-		}
-		require.ElementsMatch(t, []string{"ac", "ca"}, pairs)
 	})
 }
 

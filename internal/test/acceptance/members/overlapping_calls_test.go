@@ -1,9 +1,6 @@
 package members_test
 
 import (
-	"context"
-	"fmt"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,18 +12,6 @@ import (
 )
 
 // A successful membership change holds, whatever an earlier call still does.
-
-func TestAddVoterOfALeaderThatWasJustDemoted(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{})
-		c.MakeLeader("a")
-		c.DelayAll(time.Millisecond)
-		require.NoError(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("a")))
-		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "a", Role: raft.Learner}))
-		require.ErrorIs(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("a")), raft.ErrChangeInProgress)
-	})
-}
 
 // a has handed over and does not know that it succeeded. The next leader demotes a member that only a still
 // reaches.
@@ -75,66 +60,6 @@ func TestDemotionOfALateFounderHolds(t *testing.T) {
 	})
 }
 
-func TestEndedAddVoterUndoesNoOtherAddition(t *testing.T) {
-	t.Parallel()
-	for name, call := range map[string]func(*raft.Node, context.Context, raft.Member) error{
-		"AddLearner": (*raft.Node).AddLearner, "EnsureMember": (*raft.Node).EnsureMember,
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{})
-				c.MakeLeader("a")
-				c.Join("d")
-				c.DropEntriesTo("d")
-				ctx, cancel := context.WithCancel(t.Context())
-				added := c.AddLater(ctx, "a", "d")
-				c.AwaitRoles(fixture.ThreeVoters + " d:learner")
-				require.NoError(t, call(c.Node("a"), fixture.TimeoutContext(t), raft.Member{ID: "d", Address: fixture.AddressOf("d"), Priority: 1}))
-				cancel()
-				require.ErrorIs(t, <-added, context.Canceled)
-				c.Network.Intercept(nil)
-				c.RequireStableRoles(fixture.ThreeVoters + " d:learner")
-			})
-		})
-	}
-}
-
-// The first attempt of an EnsureMember is late in the network. The second succeeds, and so does the opposite call.
-func TestLateAttemptUndoesNoLaterCall(t *testing.T) {
-	t.Parallel()
-	for _, v := range []struct {
-		id            raft.NodeID
-		first, second raft.MemberRole
-		roles         string
-	}{
-		{"c", raft.Learner, raft.Voter, fixture.ThreeVoters},
-		{"d", raft.Voter, raft.Learner, fixture.ThreeVoters + " d:learner"},
-	} {
-		t.Run(fmt.Sprint(v.first), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, fixture.Options{})
-				c.MakeLeader("a")
-				c.Join("d")
-				var isLate atomic.Bool
-				c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-					if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardEnsureMember && !isLate.Swap(true) {
-						return raft.Verdict{Delay: 4 * time.Second}
-					}
-					return raft.Verdict{}
-				})
-				ended := c.EnsureLater(t.Context(), "b", raft.Member{ID: v.id, Address: fixture.AddressOf(v.id), Role: v.first})
-				time.Sleep(heartbeat)
-				c.Network.Cut("a", "b")
-				time.Sleep(3 * electionTimeout)
-				c.Network.Mend("a", "b")
-				require.NoError(t, <-ended)
-				require.NoError(t, c.Node("b").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: v.id, Role: v.second}))
-				c.RequireStableRoles(v.roles)
-			})
-		})
-	}
-}
-
 // The first attempt has reached the leader in time, and still waits there for the disk of d when the second has succeeded.
 func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 	t.Parallel()
@@ -155,24 +80,6 @@ func TestEarlierAttemptUndoesNoLaterCall(t *testing.T) {
 		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "d", Role: raft.Learner}))
 		c.Network.Intercept(nil)
 		c.RequireStableRoles(fixture.ThreeVoters + " d:learner")
-	})
-}
-
-func TestEndOfAContextIsNoErrorOfAnotherCall(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
-		c.MakeLeader("a")
-		c.Join("d")
-		c.DropEntriesTo("d")
-		ctx, cancel := context.WithCancel(t.Context())
-		first := c.AddLater(ctx, "a", "d")
-		c.AwaitRoles(fixture.ThreeVoters + " d:learner")
-		second := c.AddLater(t.Context(), "a", "d")
-		time.Sleep(heartbeat)
-		cancel()
-		require.ErrorIs(t, <-first, context.Canceled)
-		require.ErrorIs(t, <-second, raft.ErrUnknownMember)
 	})
 }
 

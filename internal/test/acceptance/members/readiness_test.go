@@ -28,22 +28,6 @@ func TestRollingReplacementMayTrustReadiness(t *testing.T) {
 	})
 }
 
-func TestRepairedVoterIsReadyOnceItVotes(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		c.Stop("c")
-		c.Corrupt("c", "*.wal", "command 7")
-		c.Network.Delay("", "", 30*time.Millisecond, 30*time.Millisecond)
-		c.Start("c")
-		c.AwaitReady("c")
-		s := c.Status("c")
-		require.Equal(t, "abc", fixture.Voters(s))
-		require.GreaterOrEqual(t, s.CommitIndex, s.ConfigurationIndex)
-		require.WithinDuration(t, time.Now(), s.LastRepair, time.Minute)
-	})
-}
-
 func TestLagCountsFromTheLeadersCommitIndex(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -165,24 +149,5 @@ func TestDemotedMemberIsReadyAndUnpromotedOneIsNot(t *testing.T) {
 		c.Start("d")
 		time.Sleep(convergeTime)
 		require.Equal(t, "voter", c.FailedChecks("d", raft.ReadyOptions{}), "the demotion ended with its membership")
-	})
-}
-
-func TestHealingNodeAdvisesNoRemoval(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOpenCluster(t, new(admitRecorder))
-		events := c.Node("a").Events(t.Context())
-		c.Wipe("c")
-		time.Sleep(2 * heartbeat)
-		require.ErrorContains(t, c.Node("a").ClusterStatus(t.Context())[2].Err, "c has no data")
-		advice := c.Status("c").Reason
-		c.AwaitReady("c")
-		for len(events) > 0 {
-			advice += (<-events).Because
-		}
-		require.Contains(t, advice, "is asking to join")
-		require.NotContains(t, advice, "remove")
-		require.NotContains(t, advice, "add it again")
 	})
 }

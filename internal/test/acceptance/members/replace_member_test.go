@@ -4,7 +4,6 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -58,16 +57,6 @@ func TestReplaceMemberReplacesTheLeader(t *testing.T) {
 	}
 }
 
-func TestReplaceMemberReplacesADeadVoter(t *testing.T) {
-	t.Parallel()
-	withNewcomer(t, func(t *testing.T, c *fixture.Cluster) {
-		c.Kill("c")
-		time.Sleep(20 * electionTimeout)
-		require.NoError(t, c.Node("a").ReplaceMember(t.Context(), "c", fixture.Member("d")))
-		require.Equal(t, withoutC+" ", c.Roles("a"))
-	})
-}
-
 func TestReplaceMemberGivesTheRoleOfALearner(t *testing.T) {
 	t.Parallel()
 	withNewcomer(t, func(t *testing.T, c *fixture.Cluster) {
@@ -91,34 +80,6 @@ func TestNextLeaderCompletesAReplacementWithoutItsCaller(t *testing.T) {
 	})
 }
 
-func TestRemovalOfTheLearnerCancelsAReplacement(t *testing.T) {
-	t.Parallel()
-	withNewcomer(t, func(t *testing.T, c *fixture.Cluster) {
-		beginReplacement(t, c)
-		ended := make(chan error, 1)
-		go func() { ended <- c.Node("b").ReplaceMember(t.Context(), "c", fixture.Member("d")) }()
-		time.Sleep(electionTimeout)
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "d"))
-		require.ErrorIs(t, <-ended, raft.ErrUnknownMember)
-		c.Network.Intercept(nil)
-		time.Sleep(10 * electionTimeout)
-		require.Equal(t, fixture.ThreeVoters+" ", c.Roles("a"))
-	})
-}
-
-func TestReplacementRemovesNoMemberThatWasAddedAgain(t *testing.T) {
-	t.Parallel()
-	withNewcomer(t, func(t *testing.T, c *fixture.Cluster) {
-		beginReplacement(t, c)
-		c.Kill("c")
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
-		c.Join("c")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("c")))
-		c.Network.Intercept(nil)
-		c.AwaitRoles(fixture.ThreeVoters + " d:voter")
-	})
-}
-
 func TestOldMemberStaysIfTheNewOneCannotFollow(t *testing.T) {
 	t.Parallel()
 	withNewcomer(t, func(t *testing.T, c *fixture.Cluster) {
@@ -139,4 +100,26 @@ func TestReplaceMemberRefusesWhatIsNoReplacement(t *testing.T) {
 		require.ErrorIs(t, replace("c", raft.Member{ID: "d"}), raft.ErrInvalidChange)
 		require.Equal(t, before, c.Status("a").ConfigurationIndex)
 	})
+}
+
+func TestWitnessReplacesNoDataMember(t *testing.T) {
+	t.Parallel()
+	for _, caller := range []raft.NodeID{"a", "b"} {
+		for _, isLearner := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartFilled(t, 3, fixture.Options{
+					Each: func(id raft.NodeID, config *raft.Config) { config.Witness = id == "w" }, Ended: fixture.MayBeRemoved,
+				})
+				c.Join("w")
+				if isLearner {
+					require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("w")))
+				}
+				before := c.Roles("a")
+				err := c.Node(caller).ReplaceMember(fixture.TimeoutContext(t), "c", fixture.Member("w"))
+				require.ErrorIs(t, err, raft.ErrInvalidChange)
+				require.ErrorContains(t, err, "w is a witness")
+				require.Equal(t, before, c.Roles("a"))
+			})
+		}
+	}
 }

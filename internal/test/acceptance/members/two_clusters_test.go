@@ -19,10 +19,10 @@ import (
 func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 	fixture.PlainOnly(t, "a replica that starts with its host has no Peers, among which it could find another cluster")
 	t.Parallel()
-	for _, others := range fixture.FirstOf(1, []map[raft.NodeID][]raft.NodeID{
+	for _, others := range []map[raft.NodeID][]raft.NodeID{
 		{"a": {"b", "c"}, "b": {"a"}, "c": {"a"}},
 		{"a": {"b", "c"}, "b": {"a", "c"}, "c": {"a", "b"}},
-	}) {
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			sink, lines := observer.New(zap.WarnLevel)
 			options := fixture.Directories(t)
@@ -59,25 +59,6 @@ func TestPeersOfAnotherClusterAreNoticed(t *testing.T) {
 	}
 }
 
-func TestOtherClusterIsNoticedUnderALeaderWithoutPeers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Directories(t))
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddVoter(t.Context(), fixture.Member("d")))
-		c.MakeLeader("d")
-		c.Stop("a")
-		_, err := raft.RecoverCluster(c.OfflineDir("a"), fixture.Member("a"))
-		require.NoError(t, err)
-		c.Start("a")
-		fixture.Idle(4 * convergeTime)
-		require.True(t, c.IsLeader("d"))
-		for _, id := range c.Others("a") {
-			require.Equal(t, []raft.NodeID{"a"}, c.Status(id).OtherCluster, id)
-		}
-	})
-}
-
 func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -89,19 +70,5 @@ func TestHealthyClusterAsksNothingAboutOthers(t *testing.T) {
 			c.MakeLeader(c.IDs[i%3])
 		}
 		require.Zero(t, asked.Load())
-	})
-}
-
-func TestRemovedFounderCausesNoWarnings(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWired(t, 3, fixture.Options{})
-		leader := c.leaderExcept("")
-		c.Kill(c.lastCandidate(leader))
-		require.NoError(t, c.Node(leader).RemoveMember(t.Context(), c.lastCandidate(leader)))
-		time.Sleep(2 * convergeTime)
-		c.logs.TakeAll()
-		fixture.Idle(2 * time.Minute) // the others keep asking whether it is of another cluster
-		require.Empty(t, c.logs.FilterLevelExact(zap.WarnLevel).All())
 	})
 }

@@ -29,16 +29,6 @@ func TestLeaderFollowsTheCluster(t *testing.T) {
 	})
 }
 
-func TestLeaderOfANodeThatHasNotStarted(t *testing.T) {
-	t.Parallel()
-	config := raft.NewConfig("a", "a", map[raft.NodeID]string{"a": "a"})
-	node, err := raft.NewNode(config, new(fixture.Counter), raft.NewMemoryNetwork().Transport("a"))
-	require.NoError(t, err)
-	require.Zero(t, node.Leader())
-	require.NoError(t, node.Stop(t.Context()))
-	require.Zero(t, node.Leader())
-}
-
 // A program that retries a failed command at the leader must not be sent back to the same node.
 func TestLeaderIsAsNewAsAnError(t *testing.T) {
 	t.Parallel()
