@@ -55,7 +55,7 @@ func TestFailureOfTheStateMachineEndsBackupAndSnapshot(t *testing.T) {
 	for _, err := range []error{io.EOF, fmt.Errorf("short file: %w", io.EOF), io.ErrUnexpectedEOF, io.ErrClosedPipe, context.Canceled} {
 		faults[err.Error()] = func() error { return err }
 	}
-	for words, fail := range fixture.Sample(faults, "panicked", "ended the goroutine", "EOF") {
+	for words, fail := range faults {
 		for step, place := range map[string]func(*hookedState){
 			"capture": func(m *hookedState) { m.capture = fail },
 			"close":   func(m *hookedState) { m.close = fail },

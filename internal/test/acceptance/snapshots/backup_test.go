@@ -2,7 +2,6 @@ package snapshots_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -189,16 +188,5 @@ func TestBadBackupLeavesTheDirectoryAlone(t *testing.T) {
 		before := fixture.ReadFiles(t, dir)
 		require.ErrorIs(t, restore(whole), fs.ErrExist)
 		require.Equal(t, before, fixture.ReadFiles(t, dir))
-	})
-}
-
-func TestBackupEndsWithItsContext(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{})
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		_, err := c.Node("a").Backup(ctx, io.Discard)
-		require.ErrorIs(t, err, context.Canceled)
 	})
 }

@@ -389,22 +389,11 @@ func (c *restorable) requireAllOrNothing(stage restoreStage, o fixture.Outcome) 
 	return state
 }
 
-// atEachStage pauses a restore in three voters. The default run has one kind of state machine for each stage.
-func atEachStage(t *testing.T, options fixture.Options, f stageTest) {
-	atStages(t, restoreStages, options, f)
-}
-
-// atSomeStages is atEachStage with fewer stages in the default run.
-func atSomeStages(t *testing.T, options fixture.Options, f stageTest) {
-	atStages(t, fixture.Sample(restoreStages, "checking", "committing", "campaigning"), options, f)
-}
-
-type stageTest func(*testing.T, *restorable, restoreStage, pausedRestore)
-
-func atStages(t *testing.T, stages map[string]restoreStage, options fixture.Options, f stageTest) {
+// atEachStage pauses a restore in three voters. In the default run the kinds of state machine take turns.
+func atEachStage(t *testing.T, options fixture.Options, f func(*testing.T, *restorable, restoreStage, pausedRestore)) {
 	t.Parallel()
-	for name, stage := range stages {
-		one := machineKinds[(int(stage)+len(t.Name()))%len(machineKinds)]
+	for name, stage := range restoreStages {
+		one := machineKinds[int(stage)%len(machineKinds)]
 		t.Run(name, func(t *testing.T) {
 			forKinds(t, testenv.Size([]machineKind{one}, machineKinds), func(t *testing.T, kind machineKind) {
 				c := startRestorable(t, 3, kind, options)

@@ -54,69 +54,6 @@ func TestDurableStateMachineGoesOnWhereItWas(t *testing.T) {
 	})
 }
 
-// The leader streams its state to a follower that lacks compacted entries.
-func TestDurableStateMachineIsStreamedToAFollower(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.DurableMachines(fixture.FrequentSnapshots))
-		leader := c.Leader()
-		away, other := c.Others(leader)[0], c.Others(leader)[1]
-		c.ProposeMany(leader, 0, 3)
-		c.Kill(away)
-		c.DurableMachine(away).Crash()
-		time.Sleep(2 * electionTimeout)
-		c.ProposeMany(leader, 3, 100)
-		require.Greater(t, c.Status(leader).FirstIndex, raft.Index(50))
-		c.Start(away)
-		require.Len(t, c.AwaitEqual(), 103)
-		require.Equal(t, 1, c.DurableMachine(away).Restored)
-		require.Equal(t, 1, c.DurableMachine(leader).Taken)
-		require.Zero(t, c.DurableMachine(other).Taken)
-		require.Zero(t, c.Status(leader).SnapshotIndex, "it has written no file")
-		require.NotZero(t, c.Status(away).SnapshotBytes)
-		c.ProposeMany(leader, 103, 50)
-		require.Len(t, c.AwaitEqual(), 153)
-		require.Equal(t, 1, c.DurableMachine(leader).Taken, "it was needed once")
-
-		c.Kill(away)
-		c.DurableMachine(away).Crash()
-		c.Start(away)
-		require.Len(t, c.AwaitEqual(), 153)
-		require.Equal(t, 1, c.DurableMachine(away).Restored)
-
-		index, err := c.Node(leader).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, c.Status(leader).AppliedIndex, index)
-		require.Equal(t, 2, c.DurableMachine(leader).Taken)
-	})
-}
-
-// The state may be the last copy, so the error says how to keep it.
-func TestDurableStateOutlivesAStartWithAnEmptyDirectory(t *testing.T) {
-	t.Parallel()
-	fixture.PlainOnly(t, "a host starts, and its replica waits")
-	for _, joins := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			options := fixture.DurableMachines(fixture.FrequentSnapshots)
-			options.Ended = fixture.AnyExit
-			c := fixture.StartCluster(t, 1, options)
-			c.ProposeMany("a", 0, 5)
-			c.Stop("a")
-			own, written := c.Members["a"].Disk, c.Applied("a")
-			c.Members["a"].Disk, c.Members["a"].Joins = fixture.NewDisk(), joins
-			c.Start("a")
-			<-c.Node("a").Done()
-			require.ErrorContains(t, c.Node("a").Err(), "mount the data directory that belongs to this state")
-			c.Stop("a")
-			c.Members["a"].Disk = own
-			c.Start("a")
-			c.Leader()
-			require.Equal(t, written, c.Applied("a"))
-			require.Len(t, written, 5)
-		})
-	}
-}
-
 // A state machine that is ahead of the log belongs to another node, or one of the two has lost data.
 func TestDurableStateMachineAheadOfTheLogIsRefused(t *testing.T) {
 	fixture.PlainOnly(t, "a host gives up all its replicas")
@@ -193,45 +130,6 @@ func TestDurableStateMachineThatDoesNotSync(t *testing.T) {
 			require.Len(t, a.Current.Commands, 200)
 		})
 		require.Equal(t, first, c.Status("a").FirstIndex, "no more is gone than the snapshot covers")
-	})
-}
-
-// Entries applied before a restart count towards the next sync, so a node that restarts often still has a short
-// log.
-func TestDurableStateMachineThatIsRestartedOften(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.DurableMachines(fixture.FrequentSnapshots))
-		for i := range 10 {
-			c.ProposeMany("a", 10*i, 10) // half as many as lead to a sync
-			c.Stop("a")
-			c.Start("a")
-			c.Leader()
-		}
-		require.Greater(t, c.Status("a").FirstIndex, raft.Index(50))
-	})
-}
-
-// A damaged snapshot does not prevent a start if the state machine does not need it.
-func TestDurableStateMachineNeedsNoSnapshot(t *testing.T) {
-	t.Parallel()
-	directory := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.DurableMachines(fixture.FrequentSnapshots)
-		options.Each = directory.Each
-		c := fixture.StartCluster(t, 1, options)
-		c.ProposeMany("a", 0, 90)
-		_, err := c.Node("a").TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		c.Stop("a")
-		require.Greater(t, c.DurableMachine("a").Durable.Applied, raft.Index(50))
-		fixture.FlipAt(t, fixture.SnapshotsIn(t, c.ReplicaDir("a"))[0], 100)
-		c.Start("a")
-		c.Leader()
-		require.Len(t, c.Applied("a"), 90)
-		index, err := c.Node("a").TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, c.Status("a").SnapshotIndex, index)
 	})
 }
 

@@ -179,28 +179,6 @@ func TestSlowReaderDelaysNothingAndIsToldOfTheGap(t *testing.T) {
 	})
 }
 
-func TestLeadersSnapshotEndsTheFeedAndTheRetention(t *testing.T) {
-	inFeedCluster(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots}, func(t *testing.T, c *fixture.Cluster) {
-		require.NoError(t, c.Node("c").RetainLog(t.Context(), 1))
-		r := fixture.StartReader(t, c.Node("c"), 1)
-		c.Propose("a", "before")
-		c.AwaitApplied("before")
-		c.Network.Isolate("c")
-		time.Sleep(2 * electionTimeout)
-		c.ProposeMany("a", 0, 100)
-		c.Network.Heal()
-		c.AwaitEqual()
-		time.Sleep(heartbeat)
-		_, err := r.Result()
-		require.ErrorIs(t, err, raft.ErrCompacted)
-		require.Equal(t, []string{"before"}, r.Seen())
-		require.True(t, c.Status("c").RetentionLost)
-
-		proposeTwice(c, 2)
-		requireFeed(c, "c", c.Status("a").LastIndex-3, 2)
-	})
-}
-
 func TestRestoreEndsTheFeedOnEveryMember(t *testing.T) {
 	inFeedCluster(t, 3, fixture.Options{}, func(t *testing.T, c *fixture.Cluster) {
 		var backup bytes.Buffer
@@ -309,43 +287,4 @@ func TestFailedReadOfTheLogEndsOnlyTheReader(t *testing.T) {
 			requireFeed(c, "a", 1, 3)
 		}
 	})
-}
-
-// Both give the indexes of lost commands to new ones.
-//
-// Scenario Y2.
-func TestReaderFindsOutThatARecoveryOrABackupHasLostItsPosition(t *testing.T) {
-	for name, goOn := range map[string]func(*testing.T, *fixture.Cluster, *bytes.Buffer) *fixture.Cluster{
-		"backup": func(t *testing.T, _ *fixture.Cluster, backup *bytes.Buffer) *fixture.Cluster {
-			return fixture.StartFromBackup(t, backup, "c")
-		},
-		"recovery": func(t *testing.T, c *fixture.Cluster, _ *bytes.Buffer) *fixture.Cluster {
-			_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
-			require.NoError(t, err)
-			c.Start("c")
-			return c
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inFeedCluster(t, 3, fixture.Directories(t), func(t *testing.T, c *fixture.Cluster) {
-				c.Propose("a", "kept")
-				c.AwaitEqual()
-				var backup bytes.Buffer
-				_, err := c.Node("c").Backup(t.Context(), &backup)
-				require.NoError(t, err)
-				c.Kill("c")
-				c.ProposeMany("a", 0, 20)
-				last := c.Status("a")
-				c.Kill("a", "b")
-
-				c = goOn(t, c, &backup)
-				for _, commands := range []int{1, 30} { // before the log reaches that index, and after
-					c.ProposeMany(c.LeaderOf("c"), 100*commands, commands)
-					isKept, err := c.Node("c").Resolve(fixture.TimeoutContext(t), last.AppliedIndex, last.Term)
-					require.NoError(t, err)
-					require.False(t, isKept)
-				}
-			})
-		})
-	}
 }

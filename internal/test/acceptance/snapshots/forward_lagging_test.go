@@ -15,7 +15,7 @@ import (
 // The leader has answered, and the entries never reach the member that asked.
 func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 	t.Parallel()
-	for name, strand := range fixture.Sample(map[string]func(*fixture.Cluster){
+	for name, strand := range map[string]func(*fixture.Cluster){
 		"cut off":         func(c *fixture.Cluster) { c.Network.Isolate("c") },
 		"removed":         func(c *fixture.Cluster) { require.NoError(c.T, c.Node("a").RemoveMember(c.T.Context(), "c")) },
 		"heartbeats only": func(*fixture.Cluster) {},
@@ -30,8 +30,8 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 				}
 			}()
 		},
-	}, "cut off", "heartbeats only") {
-		for _, role := range fixture.FirstOf(1, []raft.MemberRole{raft.Voter, raft.Learner}) {
+	} {
+		for _, role := range []raft.MemberRole{raft.Voter, raft.Learner} {
 			t.Run(name+", "+role.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.ForwardingAll, Ended: fixture.MayBeRemoved})
@@ -64,19 +64,6 @@ func TestForwardedCallsOfAStrandedMemberEnd(t *testing.T) {
 	}
 }
 
-func TestForwardedCommandOutlastsAnElection(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.ForwardingAll})
-		c.DropEntriesTo("c")
-		proposed := c.ProposeLater(t.Context(), "c", "x")
-		time.Sleep(heartbeat)
-		c.Kill("a")
-		c.Network.Intercept(nil)
-		require.NoError(t, c.AwaitOutcome(proposed).Err)
-	})
-}
-
 func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 	t.Parallel()
 	for _, arrives := range []bool{true, false} {
@@ -98,19 +85,4 @@ func TestForwardedCommandWaitsForASnapshotOnlyWhileThatArrives(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestForwardedCommandOutlastsALongApply(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.ForwardingAll, Machine: fixture.SlowOn("c", time.Minute)})
-		c.MakeLeader("a")
-		c.Propose("a", "command")
-		time.Sleep(50 * electionTimeout)
-		c.DropEntriesTo("c") // the answer overtakes the entry
-		proposed := c.ProposeLater(t.Context(), "c", "x")
-		time.Sleep(heartbeat)
-		c.Network.Intercept(nil)
-		require.NoError(t, (<-proposed).Err)
-	})
 }

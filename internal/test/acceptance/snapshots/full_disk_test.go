@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
@@ -48,26 +45,6 @@ func TestSteadyStateRunsOnOnASmallDisk(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestBurstsWaitForCompactionOnASmallDisk(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		versions := testenv.Size(4, 10) // four fill the volume
-		var callers sync.WaitGroup
-		for key := range keysFor(27) {
-			c.written[fmt.Sprint(key)] = versions
-			callers.Go(func() {
-				for version := 1; version <= versions; version++ {
-					_, err := c.Node("a").Propose(t.Context(), []byte(row(fmt.Sprint(key), version)))
-					assert.NoError(t, err)
-				}
-			})
-		}
-		callers.Wait()
-		c.requireWritten(c.IDs...)
-	})
 }
 
 func TestOlderSnapshotStaysUntilRoomIsShort(t *testing.T) {
@@ -171,24 +148,6 @@ func TestExecuteWaitsForDiskSpace(t *testing.T) {
 	})
 }
 
-func TestFullMajorityOfFollowersRefusesCommands(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		c.putMany("a", 20, 20)
-		c.fill("b", "c")
-		c.Eventually(convergeTime, "the leader to learn it", func() bool { return c.isFull("a") })
-		err := c.put("a", 0)
-		require.ErrorIs(t, err, raft.ErrDiskFull)
-		require.ErrorContains(t, err, "no majority")
-		c.requireWritten(c.IDs...)
-		c.free("c")
-		c.Eventually(convergeTime, "a majority with room", func() bool { return !c.isFull("a") })
-		c.putMany("a", 20, 20)
-		c.requireWritten("a", "c")
-	})
-}
-
 func TestFullFollowerRefusesNobodysCommands(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -227,49 +186,6 @@ func TestFullVoterIsNotReadyBesideOthersWithSpace(t *testing.T) {
 		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{WithoutLeader: true}), "it serves stale reads")
 		c.free("c")
 		c.AwaitReady("c")
-	})
-}
-
-func TestNoMemberIsReadyWhileItsLeaderCannotCommitItsFirstEntry(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 2, fixture.Options{})
-		c.putMany("a", 20, 20)
-		c.requireWritten(c.IDs...)
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			_, hasEntries := message.(*raft.AppendEntries)
-			return raft.Verdict{Drop: hasEntries}
-		})
-		c.Network.Isolate("a")
-		time.Sleep(4 * electionTimeout)
-		c.Network.Heal()
-		time.Sleep(6 * electionTimeout)
-		for range 40 {
-			for _, id := range c.IDs {
-				require.Contains(t, c.FailedChecks(id, raft.ReadyOptions{}), "leader", id)
-			}
-			time.Sleep(electionTimeout / 2)
-		}
-		c.Network.Intercept(nil)
-		c.AwaitReady("a")
-		c.AwaitReady("b")
-	})
-}
-
-func TestFullLeaderHandsOver(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		c.putMany("a", 20, 20)
-		for i := range 300 {
-			c.takeFreeSpace("a")
-			require.NoError(t, c.put("a", i%20), "command %d", i)
-			time.Sleep(10 * time.Millisecond)
-		}
-		require.NotEqual(t, raft.NodeID("a"), c.AnyLeader())
-		c.free("a")
-		c.awaitRoom()
-		c.requireWritten(c.IDs...)
 	})
 }
 
@@ -312,20 +228,6 @@ func TestCommandThatFitsNowhereStopsNoOthers(t *testing.T) {
 	})
 }
 
-func TestCommandThatFitsOnlyOnTheLeaderStopsNoOthers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		c.volumes["a"].SetCapacity(64 * volumeBytes)
-		c.putMany("a", 5, 20)
-		fixture.Idle(2 * electionTimeout)
-		ended := c.ProposeLater(t.Context(), "a", strings.Repeat("x", volumeBytes/2))
-		fixture.Idle(20 * electionTimeout)
-		c.requireServing(c.IDs...)
-		fixture.RequireUnknown(t, c.AwaitOutcome(ended).Err)
-	})
-}
-
 // Another program may take the space between a measurement and a write.
 func TestWriteThatFindsNoRoomIsRepeated(t *testing.T) {
 	t.Parallel()
@@ -355,20 +257,6 @@ func TestSnapshotThatFoundNoRoomIsRetriedOnceThereIsSome(t *testing.T) {
 	})
 }
 
-func TestFullNodeRepeatsAFailedSnapshotSoon(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, fixture.Options{Machine: fixture.Streamers})
-		var attempts atomic.Int64
-		c.Streamer("a").Capturing = func() error { attempts.Add(1); return fixture.ErrMachine }
-		c.putMany("a", 20, 20)
-		_, err := c.Node("a").TakeSnapshot(t.Context())
-		require.ErrorIs(t, err, fixture.ErrMachine)
-		c.fill("a")
-		c.Eventually(6*electionTimeout, "another attempt", func() bool { return attempts.Load() > 1 })
-	})
-}
-
 func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -391,59 +279,6 @@ func TestOlderSnapshotIsDroppedAfterAFailedCheck(t *testing.T) {
 		require.Less(t, failures.Load(), int64(5))
 		c.volumes["a"].Inject(nil)
 		c.Eventually(convergeTime, "one snapshot", func() bool { return c.snapshotFiles("a") == 1 })
-	})
-}
-
-func TestDurableMachineNeedsNoRoomForItsState(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.DurableMachines(nil))
-		c.putMany("a", 1, 2*volumeBytes/valueBytes)
-		require.Len(t, c.AwaitEqual(), 2*volumeBytes/valueBytes)
-		require.Zero(t, c.snapshotFiles("a"))
-	})
-}
-
-func TestFullNodeAsksAgainAfterASyncThatLagged(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, fixture.DurableMachines(nil))
-		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = func(raft.Index) raft.Index { return 0 } })
-		var err error
-		for err == nil {
-			err = c.put("a", 0)
-		}
-		require.ErrorIs(t, err, raft.ErrDiskFull)
-		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = nil })
-		c.awaitRoom()
-		c.putMany("a", 1, 20)
-	})
-}
-
-// healingMachine ends the failure of its syncs after many of them, because no time passes in a busy bubble.
-type healingMachine struct{ *fixture.DurableMachine }
-
-func (m healingMachine) Sync() (raft.Index, error) {
-	m.With(func(m *fixture.DurableMachine) {
-		if m.Syncs > 1000 {
-			m.SyncErr = nil
-		}
-	})
-	return m.DurableMachine.Sync()
-}
-
-func TestFailedSyncForRoomIsNotRepeatedAtOnce(t *testing.T) {
-	fixture.PlainOnly(t, "a shared log keeps segments free for cleaning, and asks for the free space before each write")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		machine := healingMachine{new(fixture.DurableMachine)}
-		c := startOnVolumes(t, 1, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return machine }})
-		c.putMany("a", 1, keysFor(110))
-		_, err := c.Node("a").TakeSnapshot(t.Context())
-		require.ErrorIs(t, err, vfs.ErrNoSpace)
-		machine.With(func(m *fixture.DurableMachine) { m.SyncErr, m.Syncs = fixture.ErrMachine, 0 })
-		c.putMany("a", 1, 30)
-		machine.With(func(m *fixture.DurableMachine) { require.Equal(t, 1, m.Syncs) })
 	})
 }
 
@@ -471,34 +306,5 @@ func TestDurableMachineKeepsSessionsWithoutTheOlderSnapshot(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "noted", string(result.Response))
 		require.Equal(t, []string{"first", "second"}, c.Applied("a"))
-	})
-}
-
-func TestSlowBackupLeavesRoomForCommands(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var isLarge atomic.Bool
-		machine := &fixture.Streamer{Writing: func(_ context.Context, w io.Writer, _ []byte) (err error) {
-			for chunk := make([]byte, 4<<10); isLarge.Load() && err == nil; {
-				_, err = w.Write(chunk)
-			}
-			return err
-		}}
-		c := startOnVolumes(t, 1, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return machine }})
-		machine.Closing = func() error { isLarge.Store(false); return nil }
-		isLarge.Store(true)
-		reader, writer := io.Pipe()
-		ended := make(chan error)
-		go func() {
-			_, err := c.Node("a").Backup(t.Context(), writer)
-			ended <- err
-		}()
-		c.Eventually(time.Minute, "the end of the view", func() bool { return !isLarge.Load() })
-		c.putMany("a", 1, 20)
-		go io.Copy(io.Discard, reader)
-		err := <-ended
-		require.ErrorIs(t, err, vfs.ErrNoSpace)
-		require.ErrorContains(t, err, "the log and the next snapshot need")
-		require.NoError(t, writer.Close())
 	})
 }

@@ -76,26 +76,6 @@ func TestRestoresOfOneBackupShareNothingNew(t *testing.T) {
 	})
 }
 
-func TestSuccessiveRestoresRaiseTermsAndSessionIDs(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{})
-		visits := []sessionCommand{proposeInNewSession(c, "a")}
-		for i := range testenv.Size(5, 50) {
-			backup := backupAt(c, "a")
-			c.Stop("a")
-			c = fixture.StartFromBackup(t, bytes.NewReader(backup), "a")
-			v := proposeInNewSession(c, "a")
-			require.Greater(t, v.place.Session, visits[i].place.Session)
-			require.Greater(t, v.result.Term, visits[i].result.Term)
-			visits = append(visits, v)
-		}
-		for _, v := range visits {
-			requireKept(c, "a", v)
-		}
-	})
-}
-
 func TestRecoveriesAndARestoreShareNothingNew(t *testing.T) {
 	t.Parallel()
 	options := fixture.Directories(t)

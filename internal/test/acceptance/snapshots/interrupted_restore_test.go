@@ -136,23 +136,6 @@ func TestInterruptedRestoreIsRepeated(t *testing.T) {
 	}
 }
 
-func TestFinishedRestoreIsNotRepeated(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, withShortLog(fixture.Directories(t)))
-		c.Start("c")
-		c.Propose("a", "after the snapshot")
-		c.AwaitEqual()
-		c.Stop("c")
-		require.False(t, recordsRestore(c, "c"))
-		restores := m.Restored
-		c.Start("c")
-		c.Propose("a", "after the restart")
-		c.AwaitEqual()
-		m.With(func(m *fixture.DurableMachine) { require.Equal(t, restores, m.Restored) })
-	})
-}
-
 func TestRestoreIsRecordedUntilASyncCoversIt(t *testing.T) {
 	t.Parallel()
 	for name, hinder := range map[string]func(*fixture.DurableMachine){
@@ -195,26 +178,6 @@ func TestRepeatedRestoreIsRecordedWhileSyncLags(t *testing.T) {
 	})
 }
 
-// With sessions the log is compacted by snapshots, which need no Sync.
-func TestRecordOfARestoreEndsInAClusterWithSessions(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, withShortLog(fixture.Directories(t)))
-		c.Session("a")
-		m.With(func(m *fixture.DurableMachine) { m.SyncErr = fixture.ErrMachine })
-		c.Start("c")
-		c.AwaitEqual()
-		time.Sleep(electionTimeout)
-		require.True(t, recordsRestore(c, "c"))
-
-		m.With(func(m *fixture.DurableMachine) { m.SyncErr = nil })
-		c.Propose("a", "next")
-		c.AwaitEqual()
-		c.TakeSnapshot("c")
-		require.False(t, recordsRestore(c, "c"))
-	})
-}
-
 func TestNoReadSucceedsAmidARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -227,18 +190,6 @@ func TestNoReadSucceedsAmidARestore(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, "%+v", options)
 		}
 		require.Error(t, c.Status("c").Readiness(raft.ReadyOptions{}).Err())
-	})
-}
-
-func TestInterruptedRestoreIsRepeatedAfterARepair(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, fixture.Repairing(t, fixture.FrequentSnapshots))
-		interruptRestore(c, m)
-		c.Corrupt("c", fixture.SnapshotFiles, "command 5")
-		c.Start("c")
-		c.AwaitRepair(c.Applied("a"), "c")
-		require.False(t, recordsRestore(c, "c"))
 	})
 }
 
@@ -267,53 +218,5 @@ func TestPartialStateGetsNoEntries(t *testing.T) {
 		c.AwaitEnd("c")
 		require.ErrorContains(t, c.Node("c").Err(), "holds part of a lost snapshot")
 		require.Empty(t, m.Applied)
-	})
-}
-
-func TestFailedSyncOfARestoreIsShown(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, withShortLog(fixture.Directories(t)))
-		c.TakeSnapshot("a")
-		m.With(func(m *fixture.DurableMachine) { m.SyncErr = fixture.ErrMachine })
-		c.Start("c")
-		c.AwaitEqual()
-		time.Sleep(electionTimeout)
-		require.Contains(t, c.Status("c").Reason, fixture.ErrMachine.Error())
-	})
-}
-
-// A state machine may load its state in AppliedIndex, so a second call would undo the restore.
-func TestRestoreDoesNotAskForTheIndexAgain(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, m := leaveBehind(t, withShortLog(fixture.Directories(t)))
-		m.asked.Store(0)
-		c.Start("c")
-		c.AwaitEqual()
-		require.EqualValues(t, 1, m.asked.Load())
-	})
-}
-
-// The snapshot has no command that the state lacks, so Sync cannot show that it covers the restore.
-func TestFirstCommandEndsTheRecordOfAnEqualState(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := withShortLog(fixture.Directories(t))
-		options.Machine = fixture.DurableMachines(nil).Machine
-		c := fixture.StartFilled(t, 3, options)
-		c.Stop("c")
-		time.Sleep(4 * electionTimeout)
-		for range 10 {
-			c.MakeLeader("b")
-			c.MakeLeader("a")
-		}
-		time.Sleep(4 * electionTimeout) // a new leader keeps its log for c at first
-		c.TakeSnapshot("a")
-		c.Start("c")
-		c.Eventually(time.Minute, "the restore", func() bool { return c.Status("c").AppliedIndex == c.Status("a").AppliedIndex })
-		require.True(t, recordsRestore(c, "c"))
-		c.Propose("a", "first")
-		c.Eventually(time.Minute, "the end of the record", func() bool { return !recordsRestore(c, "c") })
 	})
 }

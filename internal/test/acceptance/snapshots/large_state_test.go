@@ -2,6 +2,7 @@ package snapshots_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -28,83 +29,15 @@ import (
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var transferMiB = flag.Int("transfer.mib", testenv.Size(1, 4), "how large the state of TestTransferOfALargeState is; half as much is written while a follower is away")
+var transferMiB = flag.Int("transfer.mib", testenv.Size(1, 4), "how large the state of TestTransferToABackup is")
 
 const transferClients = 64
 
-// TestTransferOfALargeState has a follower catch up by a snapshot while clients write. The three nodes run in this
-// process, with TCP and data directories. The full form, with a state of 1 GiB, takes some minutes and 8 GiB of
-// disk:
-//
-//	go test -run '^TestTransfer' -v ./internal/test/acceptance -transfer.mib=1024
-//
-// It reports the clients' latency before and during the transfer, and the memory of the process, which is both
-// sender and receiver. The figures need an idle machine.
-func TestTransferOfALargeState(t *testing.T) {
-	fixture.MeasureInFullRun(t, "transfer.mib")
-	fixture.CheckInvariants(t, false)
-	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
-	size := int64(*transferMiB) << 20
-	c := startTransfer(t, size)
-	few := size / (8 << 10) // commands
-	c.awaitWrites(few)
-	for _, id := range c.IDs { // from now on none is taken before the log is as large as the state
-		_, err := c.Node(id).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-	}
-	before := c.phase(func() { c.awaitWrites(few) })
-
-	leader := c.leader()
-	away, other := c.others(leader)[0], c.others(leader)[1]
-	c.stop(away)
-	behind := c.Status(away).LastIndex
-	c.commandBytes.Store(64 << 10)
-	c.awaitBytes(size / 2)
-	c.commandBytes.Store(1 << 10)
-	c.compact(leader, behind)
-	c.compact(other, behind)
-	was := c.Status(leader)
-
-	c.Start(away)
-	began := time.Now()
-	var asked, arrived, restored, back time.Duration // since then
-	transfer := c.phase(func() {
-		c.await("the snapshot to be received", func() bool {
-			s := c.Status(away)
-			if s.Receiving != nil && asked == 0 {
-				asked = time.Since(began)
-			}
-			return s.SnapshotIndex >= was.SnapshotIndex
-		})
-		arrived = time.Since(began)
-	})
-	comingBack := c.phase(func() {
-		c.await("the snapshot to be restored", func() bool { return c.Status(away).AppliedIndex >= was.SnapshotIndex })
-		restored = time.Since(began)
-		commit := c.Status(leader).CommitIndex
-		c.await("the log behind it to be applied", func() bool { return c.Status(away).AppliedIndex >= commit })
-		back = time.Since(began)
-	})
-	after := c.phase(func() { c.awaitWrites(few) })
-	changes := c.Status(leader).Term - was.Term
-	c.endClients()
-	c.requireEqual()
-
-	t.Logf("a state of %d MiB, and %d entries that were written while %s was away", *transferMiB, was.SnapshotIndex-behind, away)
-	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
-	t.Logf("since it started: %v until its leader sent a snapshot, %v until that was there, %v until it was restored, %v until the log was applied",
-		ms(asked), ms(arrived), ms(restored), ms(back))
-	t.Logf("transferred at %.1f MiB/s; snapshots received: %d; leader changes: %d", float64(*transferMiB)/(arrived-asked).Seconds(),
-		c.Member(away).Machine.state().restored-1, changes)
-	for _, p := range []struct {
-		name string
-		*phase
-	}{
-		{"before", before}, {"during the transfer", transfer}, {"from there until it was back", comingBack},
-		{"all of that", transfer.with(comingBack)}, {"after", after},
-	} {
-		t.Logf("%s: %d commands, p50 %v, p99 %v; heap at most %.1f MiB, %.1f MiB with garbage", p.name, p.total(), p.quantile(0.5),
-			p.quantile(0.99), mib(p.live.Load()), mib(p.heap.Load()))
+// measureInFullRun leaves a measurement to the full run, unless its flag is set. That run repeats it on hosts in its
+// small size.
+func measureInFullRun(t *testing.T, flag string) {
+	if !fixture.IsHosted() {
+		testenv.FullOnly(t, "measures the whole process in real time", flag)
 	}
 }
 
@@ -114,11 +47,8 @@ func mib(bytes uint64) float64 { return float64(bytes) / (1 << 20) }
 type transfer struct {
 	*fixture.Loopback[*generated]
 
-	commandBytes atomic.Int64
-	writes       atomic.Int64 // acknowledged
-	bytes        atomic.Int64 // of these
-	current      atomic.Pointer[phase]
-	endClients   func()
+	writes     atomic.Int64 // acknowledged
+	endClients func()
 }
 
 // startTransfer starts three nodes, and the clients of the one that leads.
@@ -131,7 +61,6 @@ func startTransfer(t *testing.T, size int64) *transfer {
 	for _, id := range c.IDs {
 		t.Cleanup(func() { c.stop(id) })
 	}
-	c.commandBytes.Store(1 << 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	c.endClients = func() {
@@ -143,7 +72,6 @@ func startTransfer(t *testing.T, size int64) *transfer {
 	for range transferClients {
 		running.Go(func() { c.write(ctx, first) })
 	}
-	running.Go(func() { c.watchHeap(ctx) })
 	return c
 }
 
@@ -169,12 +97,6 @@ func (c *transfer) awaitWrites(more int64) {
 	c.await("writes", func() bool { return c.writes.Load() >= want })
 }
 
-func (c *transfer) awaitBytes(more int64) {
-	c.T.Helper()
-	want := c.bytes.Load() + more
-	c.await("bytes written", func() bool { return c.bytes.Load() >= want })
-}
-
 func (c *transfer) leader() (leader raft.NodeID) {
 	c.await("a leader", func() bool {
 		for _, id := range c.IDs {
@@ -185,25 +107,6 @@ func (c *transfer) leader() (leader raft.NodeID) {
 		return leader != ""
 	})
 	return leader
-}
-
-func (c *transfer) others(ids ...raft.NodeID) (others []raft.NodeID) {
-	for _, id := range c.IDs {
-		if !slices.Contains(ids, id) {
-			others = append(others, id)
-		}
-	}
-	return others
-}
-
-// compact takes snapshots until the log of a node starts after behind. One may not suffice, because a leader
-// retains entries for a follower that was active recently.
-func (c *transfer) compact(id raft.NodeID, behind raft.Index) {
-	c.await("a short log", func() bool {
-		_, err := c.Node(id).TakeSnapshot(c.T.Context())
-		require.NoError(c.T, err)
-		return c.Status(id).FirstIndex > behind+1
-	})
 }
 
 // requireEqual waits until all nodes have applied everything, and requires that they
@@ -229,20 +132,14 @@ func (c *transfer) requireEqual() {
 
 // write is a client that proposes one command after another to the current leader.
 func (c *transfer) write(ctx context.Context, leader *raft.Node) {
-	command := make([]byte, 64<<10)
+	command := make([]byte, 1<<10)
 	for ctx.Err() == nil {
 		binary.BigEndian.PutUint64(command, rand.Uint64())
-		n := c.commandBytes.Load()
-		began := time.Now()
-		_, err := leader.Propose(ctx, command[:n])
+		_, err := leader.Propose(ctx, command)
 		var notLeader *raft.NotLeaderError
 		switch {
 		case err == nil:
 			c.writes.Add(1)
-			c.bytes.Add(n)
-			if p := c.current.Load(); p != nil {
-				p.add(time.Since(began))
-			}
 		case errors.As(err, &notLeader) && notLeader.Leader != "":
 			leader = c.Node(notLeader.Leader)
 		default:
@@ -251,73 +148,26 @@ func (c *transfer) write(ctx context.Context, leader *raft.Node) {
 	}
 }
 
-// phase records latencies and heap sizes while f runs.
-func (c *transfer) phase(f func()) *phase {
-	p := new(phase)
-	c.current.Store(p)
+// peakHeap returns the largest heap while f runs, without and with garbage.
+func peakHeap(f func()) (live, all uint64) {
+	var watcher sync.WaitGroup
+	ended := make(chan struct{})
+	defer watcher.Wait()
+	defer close(ended)
+	watcher.Go(func() {
+		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
+		for ticks := time.Tick(5 * time.Millisecond); ; {
+			metrics.Read(samples)
+			live, all = max(live, samples[0].Value.Uint64()), max(all, samples[1].Value.Uint64())
+			select {
+			case <-ended:
+				return
+			case <-ticks:
+			}
+		}
+	})
 	f()
-	c.current.Store(nil)
-	return p
-}
-
-// watchHeap notes the largest heap of each phase.
-func (c *transfer) watchHeap(ctx context.Context) {
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		metrics.Read(samples)
-		if p := c.current.Load(); p != nil {
-			p.live.Store(max(p.live.Load(), samples[0].Value.Uint64()))
-			p.heap.Store(max(p.heap.Load(), samples[1].Value.Uint64()))
-		}
-	}
-}
-
-// phase is a part of the test: how long commands took, and how large the heap was.
-type phase struct {
-	counts     [100_000]atomic.Uint32 // of commands, by how many steps they took
-	live, heap atomic.Uint64          // bytes, without and with garbage
-}
-
-const phaseStep = 50 * time.Microsecond
-
-func (p *phase) add(took time.Duration) {
-	p.counts[min(int(took/phaseStep), len(p.counts)-1)].Add(1)
-}
-
-// with returns the union of two phases.
-func (p *phase) with(q *phase) *phase {
-	both := new(phase)
-	for i := range both.counts {
-		both.counts[i].Store(p.counts[i].Load() + q.counts[i].Load())
-	}
-	both.live.Store(max(p.live.Load(), q.live.Load()))
-	both.heap.Store(max(p.heap.Load(), q.heap.Load()))
-	return both
-}
-
-func (p *phase) total() (total int) {
-	for i := range p.counts {
-		total += int(p.counts[i].Load())
-	}
-	return total
-}
-
-// quantile returns an upper bound for the q-quantile of the latencies.
-func (p *phase) quantile(q float64) time.Duration {
-	left := int(q * float64(p.total()))
-	for i := range p.counts {
-		if left -= int(p.counts[i].Load()); left < 0 {
-			return time.Duration(i+1) * phaseStep
-		}
-	}
-	return 0
+	return
 }
 
 // generated is a state machine of any size that stores no state. Its snapshot is random bytes seeded by the
@@ -429,7 +279,7 @@ func (s generatedState) generate(size int64, f func([]byte) error) error {
 // TestTransferToABackup measures a backup of a state of -transfer.mib, taken while clients write, and its
 // restore, beside a copy of the file that results.
 func TestTransferToABackup(t *testing.T) {
-	fixture.MeasureInFullRun(t, "transfer.mib")
+	measureInFullRun(t, "transfer.mib")
 	c := startTransfer(t, int64(*transferMiB)<<20)
 	c.awaitWrites(100)
 	node := c.Node(c.IDs[(slices.Index(c.IDs, c.leader())+1)%3])
@@ -491,3 +341,68 @@ func extraMiB(t *testing.T, f func(io.Writer) error) float64 {
 type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+var restoreMiB = flag.Int("restore.mib", 0, "how large the state of TestRestoreOfALargeState is; by default 2, and in the full run 1024 for one voter and 256 for three")
+
+// TestRestoreOfALargeState replaces a state by another of the same size, with TCP and data directories. The state
+// machines keep no state in memory, so the heap is what the library needs. All nodes run in this process. With 1 GiB
+// each needs up to 3 GiB of disk.
+func TestRestoreOfALargeState(t *testing.T) {
+	measureInFullRun(t, "restore.mib")
+	fixture.CheckInvariants(t, false)
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // as users have it
+	size := func(fullMiB int) int64 {
+		return int64(cmp.Or(*restoreMiB, testenv.Size(2, fullMiB))) << 20
+	}
+	t.Run("one voter", func(t *testing.T) { restoreLargeState(t, size(1024), []raft.NodeID{"a"}) })
+	t.Run("three voters", func(t *testing.T) { restoreLargeState(t, size(256), []raft.NodeID{"a", "b", "c"}) })
+}
+
+func restoreLargeState(t *testing.T, size int64, ids []raft.NodeID) {
+	c := &transfer{Loopback: &fixture.Loopback[*generated]{T: t, Dir: t.TempDir(), IDs: ids, Peers: testenv.FreeAddresses[raft.NodeID](t, ids...), Timeout: time.Second}}
+	c.Prepare = func(*raft.Config) *generated { return &generated{size: size} }
+	for _, id := range ids {
+		c.Start(id)
+		t.Cleanup(func() { c.stop(id) })
+	}
+	leader := c.leader()
+	_, err := c.Node(leader).Propose(t.Context(), []byte(ownCommand))
+	require.NoError(t, err)
+	c.requireEqual()
+
+	want := generatedState{count: 1000, sum: 77}
+	state := pipeFrom(t, func(w io.Writer) error { return generatedView{size, want}.WriteTo(t.Context(), w) })
+	backup := pipeFrom(t, func(w io.Writer) error { return raft.WriteBackup(w, raft.EntryID{Index: backupIndex, Term: 1}, state) })
+	ctx := t.Context()
+	before, began := uint64(testenv.HeapBytes()), time.Now()
+	var returned, committed time.Duration
+	live, all := peakHeap(func() {
+		index, err := c.Node(leader).Restore(ctx, backup)
+		require.NoError(t, err)
+		returned = time.Since(began)
+		require.Equal(t, want.sum, c.Member(leader).Machine.state().sum)
+		c.await("a command", func() bool {
+			result, err := c.Node(c.leader()).Propose(ctx, []byte("next"))
+			return err == nil && result.Index > index
+		})
+		committed = time.Since(began)
+		c.requireEqual()
+	})
+	require.Greater(t, c.Member("a").Machine.state().count, want.count)
+	perNode := func(peak uint64) float64 { return mib(max(peak, before)-before) / float64(len(ids)) }
+	t.Logf("%d MiB: Restore returned after %.1f s, a command after %.1f s, all had it after %.1f s; heap per node at most %.1f MiB, %.1f MiB with garbage",
+		size>>20, returned.Seconds(), committed.Seconds(), time.Since(began).Seconds(), perNode(live), perNode(all))
+	require.Less(t, perNode(all), 64.0, "MiB of memory for each node")
+}
+
+// pipeFrom returns a reader of what write writes.
+func pipeFrom(t *testing.T, write func(io.Writer) error) io.Reader {
+	r, w := io.Pipe()
+	t.Cleanup(func() { r.Close() })
+	go func() { w.CloseWithError(write(w)) }()
+	return r
+}
+
+func (g *generated) CheckBackup(ctx context.Context, r io.Reader) (raft.Index, error) {
+	return 0, (&generated{size: g.size}).RestoreFrom(ctx, r)
+}

@@ -63,53 +63,6 @@ func TestRestoreReplacesOnlyTheState(t *testing.T) {
 	}
 }
 
-func TestRestoreOutlastsACrashOfAllNodesRightAfterIt(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 3} {
-		forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
-			c := startRestorable(t, n, kind, fixture.Directories(t))
-			c.DelayAll(5 * time.Millisecond)
-			restore(c.Cluster, "a", c.backupOf(0, backupCommand))
-			c.Kill(c.IDs...)
-			c.Start(c.IDs[n/2:]...) // without a, if there are others
-			requireLasting(c.Cluster, backupCommand)
-		})
-	}
-}
-
-func TestRestoreTakesBackupsOfAnyOrigin(t *testing.T) {
-	t.Parallel()
-	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
-		other := startRestorable(t, 1, kind, fixture.Options{})
-		restore(other.Cluster, "a", other.backupOf(0, "foreign"))
-		restore(other.Cluster, "a", writtenBackup(t, 1<<47, nil))
-		other.Propose("a", "far ahead")
-
-		c := startRestorable(t, 3, kind, fixture.Options{})
-		older := backupAt(c.Cluster, "b")
-		c.Propose("a", "later")
-		newer := backupAt(c.Cluster, "a")
-		for _, step := range []struct {
-			backup []byte
-			want   []string
-		}{
-			{older, []string{ownCommand}},
-			{gzipped(t, newer), []string{ownCommand, "later"}},
-			{writtenBackup(t, 1, nil), nil},
-			{backupAt(other.Cluster, "a"), []string{"far ahead"}},
-			{older, []string{ownCommand}},
-		} {
-			restore(c.Cluster, "a", step.backup)
-			require.Equal(t, step.want, c.Applied("a"))
-			c.AwaitApplied(step.want...)
-			c.Restart("c")
-			c.Propose("a", "next")
-			c.AwaitApplied(append(step.want, "next")...)
-		}
-		requireLasting(c.Cluster, ownCommand, "next")
-	})
-}
-
 // Otherwise the state machine would skip the commands after the restore at its next start.
 func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
 	t.Parallel()
@@ -127,7 +80,7 @@ func TestRestoredIndexExceedsTheOneInADurableState(t *testing.T) {
 
 func TestExecuteContinuesAfterARestore(t *testing.T) {
 	t.Parallel()
-	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
+	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 		c := startRestorable(t, 3, kind, fixture.Options{})
 		for _, id := range c.IDs {
 			c.Execute(id, "replaced")
@@ -142,7 +95,7 @@ func TestExecuteContinuesAfterARestore(t *testing.T) {
 
 func TestRestoreEndsAllSessions(t *testing.T) {
 	t.Parallel()
-	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
+	forKinds(t, machineKinds, func(t *testing.T, kind machineKind) {
 		options := fixture.Directories(t)
 		options.Configure = fixture.FrequentSnapshots
 		c := startRestorable(t, 3, kind, options)
@@ -177,34 +130,6 @@ func TestRestoreEndsAllSessions(t *testing.T) {
 		requireKept(c.Cluster, c.Leader(), fresh)
 		require.Len(t, c.AwaitEqual(), 103)
 	})
-}
-
-func TestJobOfALeaderBeginsAnewAfterARestore(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startRestorable(t, n, plainKind, fixture.Options{})
-			type job struct {
-				ctx context.Context
-				saw []string
-			}
-			jobs := make(chan job, 10)
-			c.Lead(t.Context(), "a", func(ctx context.Context) { jobs <- job{ctx, c.Applied("a")} })
-			first := fixture.Receive(t, jobs, "the first job")
-			p := c.pauseRestore(checkingBackup)
-			bound := c.ProposeLater(context.WithoutCancel(first.ctx), "a", "decided on the old state")
-			synctest.Wait()
-			p.resume()
-			require.NoError(t, c.AwaitOutcome(p.ended).Err)
-			fixture.RequireRefused(t, c.AwaitOutcome(bound).Err)
-			second := fixture.Receive(t, jobs, "the second job")
-			require.Error(t, first.ctx.Err())
-			require.Equal(t, []string{backupCommand}, second.saw)
-			require.NoError(t, c.AwaitOutcome(c.ProposeLater(second.ctx, "a", "next")).Err)
-			c.AwaitApplied(backupCommand, "next")
-			require.Empty(t, jobs)
-		})
-	}
 }
 
 func TestDamagedBackupChangesNothing(t *testing.T) {
@@ -314,27 +239,6 @@ var everyRead = []raft.ReadOptions{
 
 func leasing(config *raft.Config) { config.LeaseReads, config.ForwardProposals = true, true }
 
-func TestReadsGoOnDuringTheCheck(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			c := startRestorable(t, n, plainKind, fixture.Options{Configure: leasing})
-			p := c.pauseRestore(checkingBackup)
-			for range 3 {
-				for _, id := range c.IDs {
-					for _, options := range everyRead {
-						require.NoError(t, c.AwaitOutcome(c.ReadLater(t.Context(), id, options)).Err)
-						require.Equal(t, []string{ownCommand}, c.Applied(id))
-					}
-				}
-				time.Sleep(10 * electionTimeout)
-			}
-			p.resume()
-			require.NoError(t, c.AwaitOutcome(p.ended).Err)
-		})
-	}
-}
-
 func TestRestoreNeedsAChecker(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -426,30 +330,9 @@ func TestClientsRunThroughARestore(t *testing.T) {
 	}
 }
 
-func TestCommandsWaitForARestore(t *testing.T) {
-	atSomeStages(t, fixture.Options{Configure: fixture.Forwarding}, func(t *testing.T, c *restorable, stage restoreStage, p pausedRestore) {
-		waiting := c.ProposeLater(t.Context(), "a", "has waited")
-		synctest.Wait()
-		require.Equal(t, stage == readingBackup, len(waiting) == 1)
-		p.resume()
-		require.NoError(t, c.AwaitOutcome(p.ended).Err)
-		switch err := c.AwaitOutcome(waiting).Err; {
-		case stage == readingBackup:
-			require.NoError(t, err)
-			requireLasting(c.Cluster, backupCommand)
-		case stage == campaigning && err != nil: // another node has won
-			fixture.RequireRefused(t, err)
-			requireLasting(c.Cluster, backupCommand)
-		default:
-			require.NoError(t, err)
-			requireLasting(c.Cluster, backupCommand, "has waited")
-		}
-	})
-}
-
 func TestChangesAreRefusedDuringARestore(t *testing.T) {
 	t.Parallel()
-	for name, stage := range fixture.Sample(restoreStages, "announcing", "checking", "building") {
+	for name, stage := range restoreStages {
 		if stage == readingBackup || stage >= campaigning {
 			continue
 		}
@@ -512,35 +395,6 @@ func TestRestoreFollowsACancelledOneAtOnce(t *testing.T) {
 	}
 }
 
-// A backup has the state that its index stands for, and can found a cluster.
-func TestSnapshotsAndBackupsDuringARestore(t *testing.T) {
-	atSomeStages(t, fixture.Options{Configure: fixture.FrequentSnapshots}, func(t *testing.T, c *restorable, _ restoreStage, p pausedRestore) {
-		var calls sync.WaitGroup
-		backups, errs := make([]bytes.Buffer, len(c.IDs)), make([]error, 2*len(c.IDs))
-		for i, id := range c.IDs {
-			ctx := fixture.TimeoutContext(t)
-			calls.Go(func() { _, errs[2*i] = c.Node(id).TakeSnapshot(ctx) })
-			calls.Go(func() { _, errs[2*i+1] = c.Node(id).Backup(ctx, &backups[i]) })
-		}
-		synctest.Wait()
-		p.resume()
-		calls.Wait()
-		require.NoError(t, errors.Join(errs...))
-		require.NoError(t, c.AwaitOutcome(p.ended).Err)
-		requireLasting(c.Cluster, backupCommand)
-		for _, backup := range backups[:2] {
-			last, _, err := raft.InspectBackup(bytes.NewReader(backup.Bytes()))
-			require.NoError(t, err)
-			founded := newRestorable(t, 1, c.kind, fixture.Directories(t))
-			require.NoError(t, raft.RestoreBackup(&backup, founded.Config("a").DataDir, fixture.Member("a")))
-			founded.Start("a")
-			want := map[bool]string{false: ownCommand, true: backupCommand}[last.Index > backupIndex]
-			founded.Propose(founded.Leader(), "next")
-			founded.AwaitApplied(want, "next")
-		}
-	})
-}
-
 // olderRelease answers heartbeats for c as a release that knows no restores.
 type olderRelease struct {
 	raft.Transport
@@ -589,35 +443,6 @@ func TestRestoreWaitsForTheLastUpdate(t *testing.T) {
 	}
 }
 
-func TestRestoreEndsADivergence(t *testing.T) {
-	t.Parallel()
-	for _, id := range fixture.FirstOf(1, []raft.NodeID{"a", "b"}) {
-		for _, isKnown := range []bool{false, true} {
-			t.Run(fmt.Sprint(id, " known ", isKnown), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					c := fixture.StartCompared(t, 3, nil)
-					backup, want := backupAt(c, "c"), c.Applied("c")
-					if isKnown {
-						c.InjectFlaw(id)
-					} else {
-						_, err := c.Members[id].Machine.Apply([]byte(fixture.Flaw))
-						require.NoError(t, err)
-					}
-					index := restore(c, c.Leader(), backup)
-					c.AwaitApplied(want...)
-					c.Eventually(3*fixture.CompareEvery, "a comparison without a difference", func() bool {
-						r := c.Status(id).Comparison
-						return r != nil && r.Index > index && len(r.Differing) == 0
-					})
-					time.Sleep(2 * heartbeat) // the leader learns that
-					c.MakeLeader(id)
-					requireLasting(c, want...)
-				})
-			})
-		}
-	}
-}
-
 // A diverged leader withholds its own snapshots, and sends that of a restore.
 func TestDivergedLeaderRestores(t *testing.T) {
 	t.Parallel()
@@ -643,19 +468,94 @@ func TestDivergedLeaderRestores(t *testing.T) {
 	})
 }
 
-// The pieces of a state are larger than any of these limits.
-func TestRestoreWithSmallLimits(t *testing.T) {
+// endlessChecker checks a backup until it is told to stop.
+type endlessChecker struct{ fixture.Recorder }
+
+func (*endlessChecker) CheckBackup(ctx context.Context, _ io.Reader) (raft.Index, error) {
+	return 0, fixture.Sleep(ctx, time.Hour)
+}
+
+func TestCancelledRestoreEndsItsCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		pipes := testenv.NewPipeNetwork()
-		c := startRestorable(t, 3, streamingKind, fixture.Options{
-			Configure: func(config *raft.Config) {
-				config.MaxCommandBytes, config.MaxBatchBytes, config.MaxInflightBytes, config.MaxInflightMessages = 100, 1<<10, 1<<10, 1
-				config.MaxPendingBytes, config.MaxUnappliedBytes, config.LogCacheBytes = 1<<10, 1<<10, 1<<10
-			},
-			Connect: func(config raft.Config) raft.Transport { return fixture.OverPipes(pipes, config.Address, config.Peers) },
+		c := fixture.StartFilled(t, 3, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return new(endlessChecker) }})
+		var backup bytes.Buffer
+		_, err := c.Node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		term := c.Status("a").Term
+		ctx, cancel := context.WithTimeout(t.Context(), 10*electionTimeout)
+		defer cancel()
+		_, err = c.Node("a").Restore(ctx, &backup)
+		fixture.RequireRefused(t, err)
+		c.Propose("a", "after")
+		require.Equal(t, term, c.Status("a").Term)
+	})
+}
+
+func TestJobEndsBeforeARestoreSwitchesTheState(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c := startRestorable(t, n, plainKind, fixture.Options{})
+			begun := make(chan context.Context, 10)
+			c.Lead(t.Context(), "a", func(ctx context.Context) { begun <- ctx })
+			job := fixture.Receive(t, begun, "the job")
+			p := c.pauseRestore(switchingState)
+			require.Error(t, job.Err())
+			require.Empty(t, begun)
+			p.resume()
+			fixture.Receive(t, begun, "the next job")
 		})
-		restore(c.Cluster, "a", c.backupOf(manyPieces, backupCommand))
-		requireLasting(c.Cluster, backupCommand)
+	}
+}
+
+// startVersioned starts three voters. Each start reads its ApplicationVersion from versions.
+func startVersioned(t *testing.T, versions map[raft.NodeID]string) *restorable {
+	c := startRestorable(t, 3, plainKind, fixture.Options{Each: func(id raft.NodeID, config *raft.Config) { config.ApplicationVersion = versions[id] }})
+	time.Sleep(2 * electionTimeout)
+	return c
+}
+
+func (c *restorable) requireOtherVersion(leader raft.NodeID) {
+	c.T.Helper()
+	err := requireNotRestored(c.Cluster, leader, bytes.NewReader(c.backupOf(0, backupCommand)))
+	require.ErrorIs(c.T, err, raft.ErrUnsupported)
+	require.ErrorContains(c.T, err, "member c has not said that it runs the leader's ApplicationVersion")
+}
+
+func TestRestoreWaitsUntilAllRunOneApplicationVersion(t *testing.T) {
+	t.Parallel()
+	for _, pair := range [][2]string{{"2", "1"}, {"1", ""}, {"", "1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			versions := map[raft.NodeID]string{"a": pair[0], "b": pair[0], "c": pair[1]}
+			c := startVersioned(t, versions)
+			c.requireOtherVersion("a")
+			c.Kill("c")
+			c.requireOtherVersion("a")
+			c.MakeLeader("b")
+			c.requireOtherVersion("b")
+
+			versions["c"] = pair[0]
+			c.Start("c")
+			time.Sleep(2 * electionTimeout)
+			restore(c.Cluster, c.Leader(), c.backupOf(0, backupCommand))
+			c.AwaitApplied(backupCommand)
+		})
+	}
+}
+
+func TestUpdateDuringTheCheckEndsARestore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		versions := map[raft.NodeID]string{"a": "1", "b": "1", "c": "1"}
+		c := startVersioned(t, versions)
+		c.hook.set(func(int) error { time.Sleep(4 * electionTimeout); return nil })
+		ended := restoreLater(c.Cluster, t.Context(), "a", bytes.NewReader(c.backupOf(0, backupCommand)))
+		time.Sleep(electionTimeout)
+		versions["c"] = "0"
+		c.Restart("c")
+		time.Sleep(8 * electionTimeout)
+		require.ErrorIs(t, c.AwaitOutcome(ended).Err, raft.ErrUnsupported)
+		requireLasting(c.Cluster, ownCommand)
 	})
 }

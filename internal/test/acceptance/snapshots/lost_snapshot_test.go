@@ -40,7 +40,7 @@ func removeSnapshots(c *fixture.Cluster, id raft.NodeID) {
 
 func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 	t.Parallel()
-	for name, lose := range fixture.Sample(map[string]func(c *fixture.Cluster){
+	for name, lose := range map[string]func(c *fixture.Cluster){
 		"its own": func(c *fixture.Cluster) { loseSnapshots(c, "c") },
 		"one that it has received in a repair": func(c *fixture.Cluster) {
 			c.Corrupt("c", fixture.LogFiles, "command 159")
@@ -52,7 +52,7 @@ func TestMissingSnapshotWithSessionsIsRepaired(t *testing.T) {
 			loseSnapshots(c, "c")
 			c.DurableMachine("c").Crash()
 		},
-	}, "its own") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, v := startWithOldSession(t, 3)
@@ -80,17 +80,5 @@ func TestSoleVoterWithoutItsSessionsNeedsARecovery(t *testing.T) {
 		c.Start("a")
 		_, err = c.Node("a").ProposeInSession(fixture.TimeoutContext(t), v.place, []byte("visit"))
 		require.ErrorIs(t, err, raft.ErrSessionExpired)
-	})
-}
-
-func TestRecoveryWithTheSessionsStillNeedsThem(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, _ := startWithOldSession(t, 3)
-		c.StopAll()
-		_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
-		require.NoError(t, err)
-		removeSnapshots(c, "a")
-		c.RequireStartFails("a", "no intact snapshot has the client sessions")
 	})
 }

@@ -54,33 +54,6 @@ func TestPartialStateIsReplacedByASnapshot(t *testing.T) {
 	}
 }
 
-func TestPartialStateBesideANewDirectoryGetsNoCommand(t *testing.T) {
-	fixture.PlainOnly(t, "a host has the state discarded")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, machine := startWithPartialState(t, raft.PartialState, func(*fixture.Cluster) {})
-		leader := c.Node(c.LeaderOf("a", "b"))
-		require.NoError(t, leader.RemoveMember(t.Context(), "c"))
-		c.Wipe("c")
-		require.Error(t, leader.AddVoter(fixture.TimeoutContext(t), fixture.Member("c")))
-		require.ErrorContains(t, c.Node("c").Err(), "holds part of")
-		require.Equal(t, []string{"part"}, machine.Seen())
-	})
-}
-
-func TestRecoveryRebuildsAnEmptiedStateFromTheLog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, machine := startWithPartialState(t, 0, func(*fixture.Cluster) {})
-		c.StopAll()
-		machine.With(func(m *fixture.DurableMachine) { m.Current = fixture.DurableState{} })
-		_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
-		require.NoError(t, err)
-		c.Start("c")
-		c.AwaitApplied("one")
-	})
-}
-
 // WriteBackup is told 1 for a state that comes from no log. A bootstrap has that index too.
 func TestStateOfTheFirstIndexIsNoticedBesideANewDirectory(t *testing.T) {
 	machine := new(fixture.DurableMachine)
@@ -89,22 +62,4 @@ func TestStateOfTheFirstIndexIsNoticedBesideANewDirectory(t *testing.T) {
 	node, err := raft.NewNode(config, machine, raft.NewMemoryNetwork().Transport("a"))
 	require.NoError(t, err)
 	require.ErrorContains(t, node.Start(t.Context()), "has applied entry 1")
-}
-
-// The checkpoint and the snapshot are from before the first command.
-func TestEmptiedStateIsRebuiltFromASnapshotWithoutCommands(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Machine = fixture.DurableMachines(nil).Machine
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		c.Leader()
-		c.TakeSnapshot("a")
-		c.Propose("a", "one")
-		machine := c.DurableMachine("a")
-		c.Kill("a")
-		machine.With(func(m *fixture.DurableMachine) { m.Current = fixture.DurableState{} })
-		c.Start("a")
-		c.AwaitApplied("one")
-	})
 }

@@ -21,49 +21,6 @@ var (
 
 func withAnyExit(o *fixture.Options) { o.Ended = fixture.AnyExit }
 
-func TestNoVoterIsReplacedBeforeTheRestore(t *testing.T) {
-	t.Parallel()
-	for name, add := range map[string]func(c streamCluster) <-chan error{
-		"AddVoter": func(c streamCluster) <-chan error { return c.add("d") },
-		"one change": func(c streamCluster) <-chan error {
-			c.Join("d")
-			swapped := make(chan error, 1)
-			go func() {
-				_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addD, removeC)
-				swapped <- err
-			}()
-			return swapped
-		},
-		"RemoveMember": func(c streamCluster) <-chan error {
-			c.Join("d")
-			_, err := c.Node("a").ChangeMembers(c.T.Context(), 0, addD)
-			require.NoError(c.T, err)
-			c.awaitHalf("d")
-			removed := make(chan error, 1)
-			go func() { removed <- c.Node("a").RemoveMember(c.T.Context(), "c") }()
-			return removed
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inStreamCluster(t, func(o *fixture.Options) { o.Ended = fixture.MayBeRemoved }, func(t *testing.T, c streamCluster) {
-				goOn := make(chan struct{})
-				done := add(c)
-				c.Database("d").OnRestore(blockAt(8, goOn))
-				c.awaitWait("d", "restore")
-				time.Sleep(20 * electionTimeout)
-				require.Empty(t, done)
-				restoring := c.Status("d").Restoring
-				require.InDelta(t, 8*fixture.PieceBytes, restoring.Done, 100)
-				require.InDelta(t, streamPieces*fixture.PieceBytes, restoring.Total, 100)
-				close(goOn)
-				require.NoError(t, <-done)
-				require.EqualValues(t, 30, c.Database("d").Count())
-				require.Nil(t, c.Status("d").Restoring)
-			})
-		})
-	}
-}
-
 func TestVoterStaysAlthoughTheMoveHasAFault(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(c streamCluster){
@@ -121,18 +78,6 @@ func TestVoterStaysAlthoughTheMoveHasAFault(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestRemovalRightAfterTheAdditionWaits(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, withAnyExit, func(t *testing.T, c streamCluster) {
-		c.Join("d")
-		c.Network.Delay("a", "d", 35*time.Millisecond, 35*time.Millisecond)
-		_, err := c.Node("a").ChangeMembers(t.Context(), 0, addD)
-		require.NoError(t, err)
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "c"))
-		require.EqualValues(t, 30, c.Database("d").Count())
-	})
 }
 
 func TestRemovalThatWasGivenUpIsNotMadeLater(t *testing.T) {

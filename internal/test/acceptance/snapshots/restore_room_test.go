@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/test/fixture"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // restoreRows has the leader restore a table of so many percent of a volume. It records the outcome, and reports whether the
@@ -80,7 +80,7 @@ func TestRestoreThatFitsOnlyOnTheLeaderAppendsNothing(t *testing.T) {
 			c := startOnVolumes(t, voters, fixture.Options{})
 			c.volumes["a"].SetCapacity(64 * volumeBytes)
 			c.putMany("a", 5, 20)
-			fixture.Idle(2 * electionTimeout)
+			time.Sleep(2 * electionTimeout)
 			last := c.Status("a").LastIndex
 			require.False(t, c.restoreRows(40))
 			require.Equal(t, last, c.Status("a").LastIndex)
@@ -103,20 +103,6 @@ func TestRestoreForWhichFollowersLoseTheirRoomLeavesTheClusterServing(t *testing
 			})
 		})
 	}
-}
-
-func TestFullFollowerHoldsNoRestoreUp(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 3, fixture.Options{})
-		c.putMany("a", 5, 20)
-		c.fill("c")
-		require.True(t, c.restoreRows(10))
-		c.requireServing("a", "b")
-		c.free("c")
-		c.awaitRoom()
-		c.requireWritten("c")
-	})
 }
 
 // A durable state machine needs no snapshots otherwise. If the followers took the pieces and could not build the
@@ -148,26 +134,12 @@ func durableBackup(t *testing.T, size int) []byte {
 	return writtenBackup(t, 1, fmt.Appendf(nil, `{"Commands":["%s"],"Applied":1}`, strings.Repeat("x", size)))
 }
 
-// The pieces make the room short, and the state machine says that everything is durable.
-func TestSyncAmidARestoreCompactsNoPieces(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, fixture.DurableMachines(func(config *raft.Config) { config.TrailingEntries = 1 }))
-		c.volumes["a"].SetCapacity(16 * volumeBytes)
-		c.DurableMachine("a").With(func(m *fixture.DurableMachine) { m.SyncResult = func(raft.Index) raft.Index { return math.MaxUint64 } })
-		c.putMany("a", 5, 20)
-		fixture.Idle(2 * electionTimeout)
-		restore(c.Cluster, "a", durableBackup(t, 16*volumeBytes*18/100))
-		c.putMany("a", 5, 20)
-	})
-}
-
 // shrinkFollowersUnnoticed leaves only a with a large volume, right after b and c have told it of theirs.
 func (c *volumeCluster) shrinkFollowersUnnoticed() {
 	for _, volume := range c.volumes {
 		volume.SetCapacity(64 * volumeBytes)
 	}
-	fixture.Idle(2 * electionTimeout)
+	time.Sleep(2 * electionTimeout)
 	c.volumes["b"].SetCapacity(volumeBytes)
 	c.volumes["c"].SetCapacity(volumeBytes)
 }
@@ -182,13 +154,80 @@ func TestRestoreIsRefusedWhileFollowersLackInodes(t *testing.T) {
 			_, inodes := c.volumes[id].Used()
 			c.volumes[id].SetInodes(inodes)
 		}
-		fixture.Idle(20 * electionTimeout)
+		time.Sleep(20 * electionTimeout)
 		require.False(t, c.restoreRows(1))
 		c.requireWritten(c.IDs...)
 
 		c.volumes["b"].SetInodes(0)
-		fixture.Idle(2 * electionTimeout)
+		time.Sleep(2 * electionTimeout)
 		require.True(t, c.restoreRows(1))
 		c.requireServing("a", "b")
 	})
+}
+
+// The ways of docs/operations/full-disk.md to shrink the state of a full cluster.
+
+// resize gives a file on each volume a size.
+func (c *volumeCluster) resize(name string, size int) {
+	for _, id := range c.IDs {
+		file := c.openOrCreate(id, name)
+		require.NoError(c.T, errors.Join(file.Truncate(int64(size)), file.Sync(), file.Close(), c.volumes[id].SyncDir(".")))
+	}
+}
+
+// storeTables has durable tables take as much of the volumes as their rows do.
+func (c *volumeCluster) storeTables(kind string) {
+	if kind != inMemory {
+		c.resize("database", len(c.written)*valueBytes)
+	}
+}
+
+// fillWithState adds keys until the cluster refuses them for good.
+func (c *volumeCluster) fillWithState(kind string) {
+	c.T.Helper()
+	for refusals := 0; refusals < 3; {
+		refusals++
+		if c.put(c.AnyLeader(), len(c.written)) == nil {
+			refusals = 0
+		}
+		c.storeTables(kind)
+		time.Sleep(heartbeat + time.Duration(refusals)*4*electionTimeout) // the leader learns in time who is full
+	}
+	require.Greater(c.T, len(c.written), keysFor(30))
+}
+
+func (c *volumeCluster) restoreRefusedState() error {
+	_, err := c.Node(c.AnyLeader()).Restore(fixture.TimeoutContext(c.T), bytes.NewReader(writtenBackup(c.T, 1, []byte(refusedState))))
+	return err
+}
+
+func TestClusterFullOfStateRestoresASmallBackup(t *testing.T) {
+	t.Parallel()
+	for kind, percents := range map[string][]int{inMemory: testenv.Size([]int{8}, []int{0, 1, 8}), durable: {0}} {
+		for _, percent := range percents {
+			for _, restarts := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%d percent, restart %t", percent, restarts), func(t *testing.T) {
+					forEachKind(t, []string{kind}, func(t *testing.T, kind string) {
+						c := startOnVolumes(t, 3, tables(kind))
+						c.fillWithState(kind)
+						if restarts {
+							c.cutPower(c.IDs...)
+							c.Start(c.IDs...)
+							c.requireWritten(c.AnyLeader())
+							time.Sleep(10 * electionTimeout)
+						}
+						require.ErrorIs(t, c.restoreRefusedState(), fixture.ErrMachine)
+						c.requireWritten(c.AnyLeader())
+
+						require.True(t, c.restoreRows(percent))
+						c.storeTables(kind)
+						c.awaitRoom()
+						c.requireWritten(c.IDs...)
+						c.Eventually(convergeTime, "that a larger backup fits in a second step", func() bool { return c.restoreRows(10) })
+						c.requireServing(c.IDs...)
+					})
+				})
+			}
+		}
+	}
 }

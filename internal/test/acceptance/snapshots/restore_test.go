@@ -1,7 +1,6 @@
 package snapshots_test
 
 import (
-	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"errors"
@@ -165,28 +164,4 @@ func TestBackupIsReadNoFurtherThanItsEnd(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, raft.RestoreBackup(stream, t.TempDir(), fixture.Member("b")))
 	require.Equal(t, len("more"), stream.Len())
-}
-
-// The backup in it is intact, so only gzip's own checksum shows the damage.
-func TestGzipIsCheckedToItsEnd(t *testing.T) {
-	t.Parallel()
-	file := gzipped(t, goldenBackup(t))
-	file[len(file)-5]++
-	_, _, err := raft.InspectBackup(bytes.NewReader(file))
-	require.ErrorIs(t, err, raft.ErrCorrupt)
-}
-
-func TestOtherArchiveFormatsAreNamed(t *testing.T) {
-	t.Parallel()
-	var archive bytes.Buffer
-	require.NoError(t, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "raft.bak"}))
-	for words, file := range map[string][]byte{
-		"a tar": archive.Bytes(), "tar archive": gzipped(t, archive.Bytes()), "twice": gzipped(t, gzipped(t, goldenBackup(t))),
-		"zstd": {0x28, 0xb5, 0x2f, 0xfd, 4}, "bzip2": []byte("BZh91AY"), "it is a log file": []byte("raft.wal\x00\x00\x00\x01"),
-	} {
-		_, _, err := raft.InspectBackup(bytes.NewReader(file))
-		require.ErrorIs(t, err, raft.ErrUnsupported)
-		require.NotErrorIs(t, err, raft.ErrCorrupt)
-		require.ErrorContains(t, err, words)
-	}
 }

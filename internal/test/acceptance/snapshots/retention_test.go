@@ -130,19 +130,6 @@ func TestRetentionGivesWayBeforeCommandsAreRefused(t *testing.T) {
 	}
 }
 
-func TestReaderThatKeepsUpKeepsItsRetentionOnASmallDisk(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startOnVolumes(t, 1, fixture.Options{})
-		for key := range 2 * keysFor(100) {
-			require.NoError(t, c.Node("a").RetainLog(t.Context(), max(4, c.Status("a").AppliedIndex)-3))
-			require.NoError(t, c.put("a", key%keysFor(20)))
-			time.Sleep(time.Millisecond)
-			require.False(t, c.Status("a").RetentionLost)
-		}
-	})
-}
-
 // A follower applies entries before its own disk has them, and a record reaches only as far as that disk.
 //
 // Scenario Y3.

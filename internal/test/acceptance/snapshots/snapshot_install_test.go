@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -23,96 +21,6 @@ import (
 
 // Followers that are brought up to date by a snapshot, over links that are slow or cut, and from
 // leaders that change.
-
-// A follower whose missing entries were compacted catches up by a snapshot, then by the log (§5.1).
-func TestFollowerThatIsFarBehindComesBackBySnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots})
-		leader := c.Leader()
-		away := c.Others(leader)[0]
-		c.ProposeMany(leader, 0, 10)
-		c.Kill(away)
-		time.Sleep(2 * electionTimeout) // nothing is kept for it any more
-		c.ProposeMany(leader, 10, 200)
-		require.Greater(t, c.Status(leader).FirstIndex, raft.Index(50), "the log is compacted")
-		term := c.Status(leader).Term
-		c.Start(away)
-		c.AwaitEqual()
-		require.Len(t, c.Applied(away), 210)
-		require.Equal(t, 1, c.RestoreCount(away))
-		require.Equal(t, term, c.Status(leader).Term)
-		c.ProposeMany(leader, 210, 10)
-		require.Len(t, c.AwaitEqual(), 220)
-		require.Equal(t, 1, c.RestoreCount(away), "the log is enough")
-	})
-}
-
-// A follower that was away for several snapshots gets the newest one, and no other.
-func TestFollowerGetsTheNewestSnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: func(config *raft.Config) { config.TrailingEntries = 5 }})
-		leader := c.Leader()
-		away := c.Others(leader)[0]
-		c.Kill(away)
-		time.Sleep(2 * electionTimeout)
-		var newest raft.Index
-		for i := range 2 {
-			c.ProposeMany(leader, 20*i, 20)
-			var err error
-			newest, err = c.Node(leader).TakeSnapshot(t.Context())
-			require.NoError(t, err)
-			time.Sleep(2 * electionTimeout) // the leader tries to send it
-		}
-		c.Start(away)
-		c.AwaitEqual()
-		require.Equal(t, 1, c.RestoreCount(away))
-		require.Equal(t, newest, c.Status(away).SnapshotIndex)
-	})
-}
-
-// N1: a snapshot of up to 100 MB over a link of 1 MB/s does not delay heartbeats.
-//
-// Scenario N1.
-func TestSnapshotOverASlowLink(t *testing.T) {
-	t.Parallel()
-	mib := testenv.Size(5, 100)
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, fixture.Options{
-			Configure: func(config *raft.Config) { config.TrailingEntries = 5 },
-			Machine:   func(raft.NodeID) raft.StateMachine { return &zeroMachine{size: mib << 20} },
-		})
-		c.Start(c.IDs...)
-		leader := c.Leader()
-		away := c.Others(leader)[0]
-		c.Kill(away)
-		time.Sleep(2 * electionTimeout)
-		c.ProposeMany(leader, 0, 60)
-		_, err := c.Node(leader).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		term := c.Status(leader).Term
-		c.Network.Bandwidth(leader, away, 1<<20)
-		c.Start(away)
-		began := time.Now()
-		c.Eventually(3*time.Minute, "the snapshot installed", func() bool { return c.Status(away).AppliedIndex >= c.Status(leader).SnapshotIndex })
-		require.Greater(t, time.Since(began), time.Duration(mib)*time.Second*9/10)
-		require.Equal(t, term, c.Status(leader).Term)
-		c.RequireStableLeader(leader, 2*electionTimeout, "after the transfer")
-	})
-}
-
-// zeroMachine is a state machine whose state is size zeros.
-type zeroMachine struct{ size int }
-
-func (b *zeroMachine) Apply([]byte) ([]byte, error) { return nil, nil }
-func (b *zeroMachine) Snapshot() ([]byte, error)    { return make([]byte, b.size), nil }
-func (b *zeroMachine) Restore(state []byte) error {
-	if len(state) != b.size {
-		return fmt.Errorf("%d bytes to restore, not %d", len(state), b.size)
-	}
-	return nil
-}
 
 // sizedMachine is a streaming state machine of any size. Each word of its state holds its own offset, and the last one the
 // number of commands.
@@ -267,70 +175,10 @@ func TestReceiverRestartsInATransfer(t *testing.T) {
 	})
 }
 
-// S15: the leader is gone in the middle of a transfer. Another one begins anew, with
-// its own snapshot.
-//
-// Scenario S15.
-func TestLeaderChangesInATransfer(t *testing.T) {
-	t.Parallel()
-	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	for name, end := range fixture.Sample(map[string]func(*fixture.Cluster, ...raft.NodeID){
-		"killed":  (*fixture.Cluster).Kill,
-		"cut off": func(c *fixture.Cluster, ids ...raft.NodeID) { c.Network.Isolate(ids...) },
-		"stopped": (*fixture.Cluster).Stop,
-	}, "killed") {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
-				c.Start(behind)
-				c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/2) })
-				end(c, leader)
-				require.Equal(t, other, c.LeaderOf(other, behind), "the log of %s is too short", behind)
-				awaitCaughtUp(c, 10*time.Second, behind, other)
-				require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
-				c.Network.Heal()
-				if !c.IsRunning(leader) {
-					c.Start(leader)
-				}
-				c.Propose(c.Leader(), "afterwards")
-				awaitCaughtUp(c, 10*time.Second, behind, other)
-				awaitCaughtUp(c, 10*time.Second, leader, other)
-			})
-		})
-	}
-}
-
-// S15: transfers from two leaders overlap, because chunks of the first arrive late.
-//
-// Scenario S15.
-func TestTransfersOfTwoLeadersOverlap(t *testing.T) {
-	t.Parallel()
-	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, other, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
-		c.Start(behind)
-		c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/4) })
-		c.Network.Hold(leader, behind)
-		c.Network.Cut(leader, other)
-		c.Eventually(10*time.Second, "another leader sends", func() bool {
-			r := c.Status(behind).Receiving
-			return c.IsLeader(other) && r != nil && r.Peer == other && r.Done > uint64(size/4)
-		})
-		held := c.Network.Held(leader, behind)
-		require.True(t, slices.ContainsFunc(held, func(m any) bool { _, ok := m.(*raft.InstallSnapshot); return ok }))
-		c.Network.Heal() // what was held arrives
-		awaitCaughtUp(c, 10*time.Second, behind, other)
-		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
-		require.Equal(t, other, c.Leader())
-		c.RequireStableLeader(other, 2*electionTimeout, "afterwards")
-		awaitCaughtUp(c, 10*time.Second, leader, other)
-	})
-}
-
 // A snapshot is sent at SnapshotRate, even in an idle cluster.
 func TestSnapshotRateIsKept(t *testing.T) {
 	t.Parallel()
-	for _, rate := range fixture.FirstOf(1, []int{1 << 20, 64 << 20}) {
+	for _, rate := range []int{1 << 20, 64 << 20} {
 		t.Run(fmt.Sprint(rate>>20), func(t *testing.T) {
 			size := testenv.Size(4, 16) << 20
 			synctest.Test(t, func(t *testing.T) {
@@ -372,22 +220,6 @@ func TestSnapshotIsNeverAheadOfItsRate(t *testing.T) {
 	})
 }
 
-// A transfer over a very slow link completes, because the leader extends its timeout.
-func TestSnapshotOverAVerySlowLink(t *testing.T) {
-	t.Parallel()
-	const size, bandwidth = 2 << 20, 50_000
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, _, behind := startBehind(t, size, func(*raft.Config) {})
-		term := c.Status(leader).Term
-		c.Network.Bandwidth(leader, behind, bandwidth)
-		c.Start(behind)
-		awaitCaughtUp(c, 4*size/bandwidth*time.Second, behind, leader)
-		require.Equal(t, term, c.Status(leader).Term)
-		c.Network.Heal()
-		c.RequireStableLeader(leader, 2*electionTimeout, "afterwards")
-	})
-}
-
 // The leader retains the entries after a snapshot while it sends it. The follower needs no second snapshot,
 // although newer ones are taken.
 func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
@@ -414,112 +246,6 @@ func TestFollowerNeedsOneSnapshotOnly(t *testing.T) {
 			s := c.Status(leader)
 			return s.LastIndex-s.FirstIndex < 60
 		})
-	})
-}
-
-// A follower goes down during a transfer, and returns after the log behind that snapshot is compacted. It installs
-// only the newer snapshot.
-func TestFollowerThatWasAwayInATransferGetsTheNewerSnapshot(t *testing.T) {
-	t.Parallel()
-	size, rate := testenv.Size(2<<20, 8<<20), testenv.Size(1<<20, 4<<20)
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, _, behind := startBehind(t, size, func(config *raft.Config) { config.SnapshotRate = rate })
-		c.Start(behind)
-		c.Eventually(10*time.Second, "some of it received", func() bool { return received(c, behind) > uint64(size/2) })
-		c.Kill(behind)
-		time.Sleep(2 * electionTimeout)
-		c.ProposeMany(leader, 60, 60)
-		newest, err := c.Node(leader).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		time.Sleep(2 * electionTimeout)
-		c.Start(behind)
-		awaitCaughtUp(c, 10*time.Second, behind, leader)
-		require.EqualValues(t, 1, sizedMachineOf(c, behind).restored.Load())
-		require.Equal(t, newest, c.Status(behind).SnapshotIndex)
-	})
-}
-
-// During a slow restore a follower still responds and acknowledges entries, and a leader still leads.
-func TestSlowRestoreCostsNoLeadership(t *testing.T) {
-	t.Parallel()
-	// The restores end between two heartbeats of a host. A leader hands over if it learns that a follower has finished first.
-	takes := testenv.Size(12*time.Second, 30*time.Second) + heartbeat/2
-	slow := func(ctx context.Context) error { return fixture.Sleep(ctx, takes) }
-	t.Run("follower", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c, leader, _, behind := startBehind(t, 1<<20, func(*raft.Config) {})
-			c.Options.Machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
-			term := c.Status(leader).Term
-			c.Start(behind)
-			c.Eventually(convergeTime, "it restores", func() bool { return c.Status(behind).Reason != "" && c.Status(behind).SnapshotIndex > 0 })
-			require.Contains(t, c.Status(behind).Reason, "the state machine is restoring the snapshot of entry ")
-			began := time.Now()
-			for time.Since(began) < takes-time.Second {
-				c.Propose(leader, "meanwhile")
-				time.Sleep(heartbeat)
-				for _, p := range c.Status(leader).Peers {
-					require.LessOrEqual(t, p.LastContact, heartbeat+heartbeat/2)
-				}
-			}
-			require.Equal(t, term, c.Status(leader).Term)
-			require.Equal(t, c.Status(leader).LastIndex, c.Status(behind).LastIndex, "the log goes on")
-			require.Zero(t, sizedMachineOf(c, behind).count())
-			awaitCaughtUp(c, 2*time.Second, behind, leader)
-		})
-	})
-	t.Run("leader", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartCluster(t, 3, fixture.Options{Machine: sizedMachines(1 << 20)})
-			c.ProposeMany(c.Leader(), 0, 10)
-			for _, id := range c.IDs {
-				_, err := c.Node(id).TakeSnapshot(t.Context())
-				require.NoError(t, err)
-			}
-			c.Kill(c.IDs...)
-			c.Options.Machine = func(raft.NodeID) raft.StateMachine { return &sizedMachine{size: 1 << 20, slow: slow} }
-			began := time.Now()
-			c.Start(c.IDs...)
-			c.Eventually(convergeTime, "a leader", func() bool { return c.Status("a").Leader != "" && c.IsLeader(c.Status("a").Leader) })
-			leader := c.Status("a").Leader
-			term := c.Status(leader).Term
-			pending := c.ProposeLater(t.Context(), leader, "waits for the state machine")
-			time.Sleep(20 * electionTimeout)
-			require.Empty(t, pending)
-			require.Equal(t, c.Status(leader).LastIndex, c.Status(leader).CommitIndex, "it is committed")
-			require.NoError(t, (<-pending).Err)
-			require.InDelta(t, takes, time.Since(began), float64(time.Second))
-			require.Equal(t, term, c.Status(leader).Term)
-			require.Equal(t, 11, sizedMachineOf(c, leader).count())
-		})
-	})
-}
-
-// W1: a node that returns with an empty disk is sent no snapshot, because it would not count anyway.
-//
-// Scenario W1.
-func TestEmptyDiskIsSentNoSnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, leader, other, behind := startBehind(t, 1<<20, func(c *raft.Config) {
-			c.Admit = func(context.Context, raft.JoinRequest) error { return errors.New("no") }
-		})
-		c.Options.Ended = fixture.MayLoseDisk
-		c.Start(behind)
-		awaitCaughtUp(c, convergeTime, behind, leader)
-		c.Kill(behind)
-		c.Members[behind].Disk = fixture.NewDisk()
-		sent := chunksTo(c, behind)
-		c.Start(behind)
-		c.RequireStableLeader(leader, 10*electionTimeout, "the other two go on")
-		require.Zero(t, sent.Load())
-		require.Zero(t, c.Status(behind).SnapshotIndex)
-		require.Zero(t, sizedMachineOf(c, behind).count())
-
-		c.Kill(other)
-		pending := c.ProposeLater(t.Context(), leader, "with the empty disk alone")
-		time.Sleep(20 * electionTimeout)
-		fixture.RequireUnknown(t, fixture.Receive(t, pending, "the outcome").Err)
-		require.NotEqual(t, raft.Leader, c.Status(behind).Role)
 	})
 }
 

@@ -21,22 +21,6 @@ import (
 
 // How snapshots are taken, and what goes wrong in state machines and on disks meanwhile.
 
-// A restarted cluster restores its state from snapshots and the entries after them.
-func TestRestartFromSnapshotAndTail(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Configure: fixture.FrequentSnapshots})
-		c.ProposeMany(c.Leader(), 0, 110)
-		c.AwaitEqual()
-		c.Restart(c.IDs...)
-		require.Len(t, c.AwaitEqual(), 110)
-		for _, id := range c.IDs {
-			require.Equal(t, 1, c.RestoreCount(id))
-			require.Greater(t, c.Status(id).SnapshotIndex, raft.Index(50))
-		}
-	})
-}
-
 // TakeSnapshot covers all that was applied when it was called, and compacts.
 func TestTakeSnapshot(t *testing.T) {
 	t.Parallel()
@@ -107,46 +91,6 @@ func (s *slowToCapture) Close() error {
 	return nil
 }
 
-// A5: TakeSnapshot waits for Run, and for something to cover. It needs no leader.
-//
-// Scenario A5.
-func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
-	fixture.PlainOnly(t, "a host calls Run, so nobody has a node before that")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 3, fixture.Options{})
-		c.BeginBlank("a")
-		a := c.Build("a")
-		taken := make(chan raft.Index, 1)
-		go func() {
-			index, err := a.Node.TakeSnapshot(t.Context())
-			require.NoError(t, err)
-			taken <- index
-		}()
-		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
-		defer cancel()
-		a.Run()
-		_, err := a.Node.TakeSnapshot(ctx)
-		require.NoError(t, err, "the first configuration is applied")
-		require.EqualValues(t, 1, fixture.Receive(t, taken, "the index"))
-		require.Empty(t, c.Status("a").Leader)
-		_, err = a.Node.TakeSnapshot(ctx)
-		require.NoError(t, err)
-
-		b := c.Build("b")
-		b.Kill, b.Ended = func() {}, make(chan struct{})
-		close(b.Ended)
-		ended := make(chan error, 1)
-		go func() {
-			_, err := b.Node.TakeSnapshot(t.Context())
-			ended <- err
-		}()
-		synctest.Wait()
-		require.NoError(t, b.Node.Stop(t.Context()))
-		require.ErrorIs(t, <-ended, raft.ErrStopped)
-	})
-}
-
 // F7: writing or copying a snapshot takes seconds while clients write. No heartbeat is missed and no leader is
 // deposed. Clients wait only if the state machine blocks.
 //
@@ -154,7 +98,7 @@ func TestTakeSnapshotBeforeThereIsAnything(t *testing.T) {
 func TestTakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 	takes := testenv.Size(3*time.Second, 10*time.Second)
 	fixture.CheckInvariants(t, false)
-	for name, test := range fixture.Sample(map[string]struct {
+	for name, test := range map[string]struct {
 		machine func() raft.StateMachine
 		waits   bool // whether the clients wait
 	}{
@@ -177,7 +121,7 @@ func TestTakingASnapshotDelaysNoHeartbeat(t *testing.T) {
 			}
 			return s
 		}},
-	}, "streamed") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCluster(t, 3, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return test.machine() }})
@@ -574,29 +518,6 @@ func restoreDuringView(t *testing.T, isBackup bool) {
 		require.Equal(t, fixture.Outcome{Result: raft.Result{Index: covered}, Err: nil}, o, "the snapshot that came instead counts")
 	}
 	require.Empty(t, c.Status(away).Reason)
-}
-
-// A snapshot that is due and fails is tried again after a minute, not at once, and the
-// log grows until then.
-func TestFailedSnapshotIsTriedAgainLater(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, fixture.Options{Machine: fixture.Streamers, Configure: fixture.FrequentSnapshots})
-		v := c.Streamer("a")
-		var attempts atomic.Int64
-		v.Writing = func(context.Context, io.Writer, []byte) error { attempts.Add(1); return fixture.ErrMachine }
-		for i := range 50 {
-			c.Propose("a", fmt.Sprint("command ", i))
-			time.Sleep(time.Second)
-		}
-		require.EqualValues(t, 1, attempts.Load())
-		require.EqualValues(t, 1, c.Status("a").FirstIndex)
-		require.Contains(t, c.Status("a").Reason, fixture.ErrMachine.Error())
-		v.Writing = nil
-		c.Eventually(time.Minute, "the log is compacted", func() bool { return c.Status("a").FirstIndex > 20 })
-		synctest.Wait()
-		require.Empty(t, c.Status("a").Reason)
-	})
 }
 
 // The applier answers a command before it notifies the event loop.

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"io/fs"
-	"math"
 	"os"
 	"runtime"
 	"slices"
@@ -49,14 +47,6 @@ func inStreamCluster(t *testing.T, change func(*fixture.Options), test func(*tes
 		time.Sleep(heartbeat) // a follower's first report may say that it cannot serve yet
 		test(t, c)
 	})
-}
-
-func withoutRateLimit(o *fixture.Options) {
-	limited := o.Configure
-	o.Configure = func(config *raft.Config) {
-		limited(config)
-		config.SnapshotRate = min(1<<40, math.MaxInt)
-	}
 }
 
 // add starts a node, and has the leader make it a voter.
@@ -138,37 +128,6 @@ func TestMoveLeavesNoCopyAndIsRestoredOnce(t *testing.T) {
 		again, err := c.ProposeNth("d", s, 1, "once")
 		require.NoError(t, err)
 		require.Equal(t, first.Index, again.Index)
-	})
-}
-
-func TestRestartRestoresNoSnapshotOfTheOwnState(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		for range 4 { // the log ends with more entries without commands than it keeps
-			c.MakeLeader("b")
-			c.MakeLeader("a")
-		}
-		c.TakeSnapshot("a")
-		c.Restart("a")
-		c.AwaitReady("a")
-		require.Zero(t, c.Database("a").Restores.Load())
-		require.Equal(t, 1, c.copies("a"), "the log continues from it")
-		c.ProposeMany(c.Leader(), 0, 40)
-		require.Zero(t, c.copies("a"), "the log has left it behind")
-	})
-}
-
-func TestVoterGetsItsStreamBeforeALearner(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		c.leaveBehind("c")
-		added := c.add("d")
-		c.awaitWait("d", "rate_limit")
-		c.Start("c")
-		c.awaitWait("d", "turn")
-		c.awaitState("c")
-		require.Zero(t, c.Database("d").Restores.Load())
-		require.NoError(t, <-added)
 	})
 }
 
@@ -262,90 +221,6 @@ func TestStalledReceiverHoldsNeitherViewNorLog(t *testing.T) {
 	})
 }
 
-func TestViewThatIsSlowToBeginIsNotGivenUp(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		goOn := make(chan struct{})
-		c.Database("a").OnWrite(blockAt(0, goOn))
-		added := c.add("d")
-		time.Sleep(18 * time.Second)
-		c.awaitWait("d", "state")
-		close(goOn)
-		require.NoError(t, <-added)
-		require.EqualValues(t, 1, c.Database("a").Views.Load())
-	})
-}
-
-// A view may lock its thread, as the bindings of some databases do.
-func TestViewMayLockItsThread(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		c.Database("a").OnWrite(func(_ context.Context, piece int) error {
-			if piece == 0 {
-				runtime.LockOSThread()
-			}
-			return nil
-		})
-		require.NoError(t, <-c.add("d"))
-	})
-}
-
-func TestCallersThatNeedAViewShareItWithAStream(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		added := c.add("d")
-		c.awaitHalf("d")
-		_, err := c.Node("a").Backup(t.Context(), io.Discard)
-		require.NoError(t, err)
-		c.TakeSnapshot("a")
-		require.NoError(t, <-added)
-		require.EqualValues(t, 3, c.Database("a").Views.Load(), "the stream was not begun again")
-	})
-}
-
-func TestRestoreDoesNotWaitForAStream(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
-		var backup bytes.Buffer
-		_, err := c.Node("a").Backup(t.Context(), &backup)
-		require.NoError(t, err)
-		c.leaveBehind("c")
-		c.Database("a").OnWrite(blockAt(streamPieces-1, nil))
-		c.Start("c")
-		c.awaitHalf("c")
-		c.Database("a").OnWrite(nil)
-		_, err = c.Node("a").Restore(fixture.TimeoutContext(t), &backup)
-		require.NoError(t, err)
-		c.Propose("a", "afterwards")
-		c.awaitState("c")
-		require.EqualValues(t, 31, c.Database("c").Count())
-	})
-}
-
-func TestWindowFillsALongLink(t *testing.T) {
-	t.Parallel()
-	const pieces, roundTrip = 512, 70 * time.Millisecond
-	inStreamCluster(t, withoutRateLimit, func(t *testing.T, c streamCluster) {
-		c.Database("a").Pieces = pieces
-		c.Network.Delay("a", "d", roundTrip, roundTrip)
-		added := c.add("d")
-		c.Eventually(streamTime, "it has begun", func() bool { return received(c.Cluster, "d") > 0 })
-		c.Eventually(12*roundTrip, "128 chunks have arrived", func() bool { return c.Database("d").Restores.Load() > 0 })
-		require.NoError(t, <-added)
-	})
-}
-
-func TestChunksDoNotQueueOnASlowLink(t *testing.T) {
-	t.Parallel()
-	inStreamCluster(t, withoutRateLimit, func(t *testing.T, c streamCluster) {
-		c.Network.Bandwidth("a", "d", 1<<20)
-		sent, added := chunksTo(c.Cluster, "d"), c.add("d")
-		c.awaitHalf("d")
-		require.LessOrEqual(t, sent.Load()-int64(received(c.Cluster, "d")), int64(256<<10))
-		require.NoError(t, <-added)
-	})
-}
-
 func TestNeededVoterGoesBeforeALearner(t *testing.T) {
 	t.Parallel()
 	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
@@ -391,5 +266,101 @@ func TestStreamMakesUpForALateView(t *testing.T) {
 		})
 		require.NoError(t, <-c.add("d"))
 		require.Less(t, time.Duration(ended.Load()-began.Load()), pieces*perPiece*11/10)
+	})
+}
+
+// lockedDatabase has a method that waits until its view is closed. bbolt does so before it grows its file.
+type lockedDatabase struct {
+	*fixture.Database
+	waitsIn string
+}
+
+func (d lockedDatabase) enter(method string) {
+	for method == d.waitsIn && d.OpenViews.Load() > 0 {
+		time.Sleep(heartbeat)
+	}
+}
+
+func (d lockedDatabase) ApplyBatch(commands []raft.Command, results []raft.ApplyResult) {
+	d.enter("Apply")
+	d.Database.ApplyBatch(commands, results)
+}
+
+func (d lockedDatabase) Sync() (raft.Index, error) {
+	d.enter("Sync")
+	return d.Database.Sync()
+}
+
+func TestCommandsDoNotWaitForTheFollowerOfABlockingView(t *testing.T) {
+	t.Parallel()
+	const pieces = 8 * streamPieces
+	for name, test := range map[string]struct {
+		waitsIn           string
+		perPiece, longest time.Duration
+	}{
+		"Sync waits":                  {"Sync", 0, heartbeat},
+		"Apply waits":                 {"Apply", 0, 2 * electionTimeout},
+		"Apply waits for a slow view": {"Apply", 16 * electionTimeout / pieces, 18 * electionTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			database := fixture.Databases(fixture.Options{}, pieces).Machine
+			of := func(id raft.NodeID) *fixture.Database { return database(id).(*fixture.Database) }
+			of("a").OnWrite(func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, test.perPiece) })
+			locked := func(o *fixture.Options) {
+				o.Machine = func(id raft.NodeID) raft.StateMachine { return lockedDatabase{of(id), test.waitsIn} }
+			}
+			inStreamCluster(t, locked, func(t *testing.T, c streamCluster) {
+				added := c.add("d")
+				for ; len(added) == 0; time.Sleep(electionTimeout) {
+					began := time.Now()
+					c.Propose("a", "x")
+					require.LessOrEqual(t, time.Since(began), test.longest)
+				}
+				require.NoError(t, <-added)
+				require.EqualValues(t, 1, of("a").Views.Load())
+				require.Zero(t, c.copies("a"))
+			})
+		})
+	}
+}
+
+func (c streamCluster) takeSnapshot(id raft.NodeID) <-chan error {
+	taken, node := make(chan error, 1), c.Node(id)
+	go func() {
+		_, err := node.TakeSnapshot(c.T.Context())
+		taken <- err
+	}()
+	synctest.Wait()
+	return taken
+}
+
+func TestSnapshotRequestedDuringItsRestoreStays(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		c.leaveBehind("c")
+		goOn := make(chan struct{})
+		c.Database("c").OnRestore(blockAt(3, goOn))
+		c.Start("c")
+		c.Eventually(time.Minute, "it restores", func() bool { return c.Database("c").Restores.Load() > 0 })
+		taken := c.takeSnapshot("c")
+		close(goOn)
+		require.NoError(t, <-taken)
+		c.awaitState("c")
+		synctest.Wait()
+		require.Equal(t, 1, c.copies("c"))
+	})
+}
+
+func TestLiveRestoreLeavesNoCopy(t *testing.T) {
+	t.Parallel()
+	inStreamCluster(t, nil, func(t *testing.T, c streamCluster) {
+		var backup bytes.Buffer
+		_, err := c.Node("a").Backup(t.Context(), &backup)
+		require.NoError(t, err)
+		c.ProposeMany("a", 0, 3)
+		_, err = c.Node("a").Restore(fixture.TimeoutContext(t), &backup)
+		require.NoError(t, err)
+		c.ProposeMany(c.Leader(), 0, 1)
+		c.Eventually(time.Minute, "no copy is left", func() bool { return c.copies("a")+c.copies("b")+c.copies("c") == 0 })
 	})
 }

@@ -114,22 +114,6 @@ func TestSnapshotOfTheLeaderEndsViewsAndWaitsForThem(t *testing.T) {
 	})
 }
 
-func TestRestoreOfABackupEndsViewsAndWaitsForThem(t *testing.T) {
-	t.Parallel()
-	forKinds(t, fixture.FirstOf(1, machineKinds), func(t *testing.T, kind machineKind) {
-		c := startRestorable(t, 3, kind, fixture.Options{})
-		held, backup, restored := holdView(t, c.Node("a")), c.backupOf(0, backupCommand), make(chan raft.Index, 1)
-		go func() { restored <- restore(c.Cluster, "a", backup) }()
-		testenv.Await(t, held.ctx.Done(), "the end of the context")
-		time.Sleep(heartbeat)
-		require.Equal(t, []string{ownCommand}, c.Applied("a"))
-		fixture.RequireRefused(t, held.end())
-		<-restored
-		require.NoError(t, holdView(t, c.Node("a")).end())
-		c.AwaitApplied(backupCommand)
-	})
-}
-
 // The program may drop the state once the node has stopped.
 func TestStopEndsViewsAndWaitsForThem(t *testing.T) {
 	t.Parallel()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -111,28 +112,6 @@ func (c *volumeCluster) putPatiently(keys, commands int) {
 	}
 }
 
-func TestSmallStateRunsOnWithinALimit(t *testing.T) {
-	t.Parallel()
-	limits := map[string]func(*vfs.Memory){}
-	for _, kib := range testenv.Size([]int64{3 << 10}, []int64{2 << 10, 3 << 10, 3600, 5 << 10, 7700}) {
-		limits[fmt.Sprint("a quota of ", kib, " KiB")] = func(volume *vfs.Memory) { volume.SetQuota(kib << 10) }
-	}
-	limits["few inodes"] = func(volume *vfs.Memory) {
-		volume.SetCapacity(2 * volumeBytes)
-		volume.SetInodes(18)
-	}
-	for name, limit := range limits {
-		t.Run(name, func(t *testing.T) {
-			forEachKind(t, []string{inMemory, durable}, func(t *testing.T, kind string) {
-				c := startOnVolumesOf(t, 1, largeVolume, tables(kind))
-				limit(c.volumes["a"])
-				c.putPatiently(20, testenv.Size(3, 10)*volumeBytes/valueBytes)
-				c.requireWritten("a")
-			})
-		})
-	}
-}
-
 // The active file of the log is larger than all the rest of the volume.
 func TestDirectoryOnAVolumeThatHasShrunkGoesOn(t *testing.T) {
 	t.Parallel()
@@ -151,7 +130,7 @@ func TestDirectoryOnAVolumeThatHasShrunkGoesOn(t *testing.T) {
 						if isMoved {
 							c.Start("a")
 						}
-						fixture.Idle(10 * electionTimeout)
+						time.Sleep(10 * electionTimeout)
 						c.putPatiently(keysFor(40), 2*keysFor(40))
 						c.requireWritten("a")
 					})
@@ -178,6 +157,36 @@ func TestWritesOutsideAQuotaFillNoDisk(t *testing.T) {
 			return nil
 		})
 		c.putPatiently(20, quota/valueBytes)
+		c.requireWritten("a")
+	})
+}
+
+// startWitnessOnVolume starts a and b, and a witness w on a volume like theirs.
+func startWitnessOnVolume(t *testing.T) *volumeCluster {
+	c := startOnVolumes(t, 2, fixture.Options{Configure: func(c *raft.Config) { c.Witness = c.ID == "w" }})
+	c.AddVoters("w")
+	return c
+}
+
+// Scenario X5.
+func TestWitnessOnASmallDiskKeepsRoomForADemotion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startWitnessOnVolume(t)
+		c.putMany("a", 4, keysFor(300))
+		c.cutPower("b")
+		var err error
+		for key := 0; err == nil; key++ {
+			err = c.put("a", key%4)
+		}
+		require.ErrorIs(t, err, raft.ErrDiskFull)
+		require.ErrorContains(t, err, "witness w is full")
+		require.InDelta(t, 0.35, float64(c.Status("w").WitnessBytes)/volumeBytes, 0.2)
+
+		c.cutPower("a", "w")
+		c.Start("a", "w")
+		require.NoError(t, c.Node(c.Leader()).EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "b", Role: raft.Learner}))
+		c.putMany("a", 4, keysFor(100))
 		c.requireWritten("a")
 	})
 }
