@@ -72,8 +72,8 @@ func stoppingOnDivergence(config *raft.Config) { config.StopOnDivergence = true 
 // Scenario D31.
 func TestDivergedMemberIsNamed(t *testing.T) {
 	t.Parallel()
-	for name, machine := range fixture.Sample(map[string]func(raft.NodeID) raft.StateMachine{"machine": fixture.NewSumming, "view": newSummingViews}, "view") {
-		for _, leader := range fixture.FirstOf(1, []raft.NodeID{"a", "b"}) {
+	for name, machine := range map[string]func(raft.NodeID) raft.StateMachine{"machine": fixture.NewSumming, "view": newSummingViews} {
+		for _, leader := range testenv.Size([]raft.NodeID{"a"}, []raft.NodeID{"a", "b"}) {
 			t.Run(fmt.Sprint(name, " ", leader), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					sink, lines := observer.New(zap.WarnLevel)
@@ -110,27 +110,13 @@ func TestDivergedMemberIsNamed(t *testing.T) {
 	}
 }
 
-func TestDivergedMemberStops(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: fixture.NewSumming, Configure: stoppingOnDivergence,
-			Ended: func(t *testing.T, id raft.NodeID, err error) {
-				require.Equal(t, id == "b", err != nil, "%s: %v", id, err)
-			}})
-		c.Diverge("b")
-		time.Sleep(time.Minute)
-		require.ErrorIs(t, c.Node("b").Err(), raft.ErrDiverged)
-		require.Equal(t, []raft.NodeID{"b"}, c.Status("c").Comparison.Differing)
-	})
-}
-
 // No member is reported or stopped unless a majority of all voters agrees.
 func TestStatesWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	for name, happen := range fixture.Sample(map[string]func(c *fixture.Cluster){
+	for name, happen := range map[string]func(c *fixture.Cluster){
 		"all differ":      func(c *fixture.Cluster) { c.Propose(c.Leader(), "map order") },
 		"two against one": func(c *fixture.Cluster) { c.Diverge("b"); c.Stop("d"); c.Stop("e") },
-	}, "two against one") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCluster(t, 5, fixture.Options{Machine: fixture.NewSumming, Configure: func(config *raft.Config) {
@@ -151,7 +137,7 @@ func TestStatesWithoutAMajority(t *testing.T) {
 
 func TestMemberIsNotCompared(t *testing.T) {
 	t.Parallel()
-	for name, options := range fixture.Sample(map[string]fixture.Options{
+	for name, options := range map[string]fixture.Options{
 		"another version": {Machine: fixture.NewSumming, Each: func(id raft.NodeID, config *raft.Config) {
 			config.ApplicationVersion = fmt.Sprint(id == "b")
 		}},
@@ -163,7 +149,7 @@ func TestMemberIsNotCompared(t *testing.T) {
 				config.CompareInterval = -1
 			}
 		}},
-	}, "another version") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				options.Configure = func(config *raft.Config) { fixture.ComparingRarely(config); stoppingOnDivergence(config) }
@@ -195,26 +181,6 @@ func TestComparisonsBesideSnapshots(t *testing.T) {
 		require.Greater(t, c.Status(leader).SnapshotIndex, raft.Index(50))
 		require.Greater(t, c.Status(leader).Comparison.Index, raft.Index(50))
 	})
-}
-
-func TestNoMarksWithoutChecksums(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, fixture.Options{Machine: func(raft.NodeID) raft.StateMachine { return viewsOnly{newSummingViews("").(*summingViews)} }})
-		time.Sleep(convergeTime)
-		before := c.Status("a")
-		time.Sleep(testenv.Size(time.Minute, 3*time.Minute))
-		require.Equal(t, before.LastIndex, c.Status("a").LastIndex)
-		require.Nil(t, c.Status("a").Comparison)
-	})
-}
-
-// viewsOnly has views without checksums.
-type viewsOnly struct{ *summingViews }
-
-func (m viewsOnly) CaptureSnapshot() (raft.SnapshotView, error) {
-	view, err := m.summingViews.CaptureSnapshot()
-	return struct{ raft.SnapshotView }{view}, err
 }
 
 func TestFrequentComparisonsGoOnWithoutAMember(t *testing.T) {

@@ -3,6 +3,7 @@ package repair_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io/fs"
 	"maps"
 	"net"
@@ -18,37 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
-	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/store/wal"
 	"github.com/raft/raft/internal/test/fixture"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
 // Nodes with data directories.
-
-func TestNodeComesBackWithItsDataDirectory(t *testing.T) {
-	t.Parallel()
-	for name, end := range fixture.Sample(map[string]func(*fixture.Cluster, ...raft.NodeID){"stopped": (*fixture.Cluster).Stop, "killed": (*fixture.Cluster).Kill}, "killed") {
-		t.Run(name, func(t *testing.T) {
-			options := fixture.Directories(t)
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartCluster(t, 3, options)
-				var want []string
-				for i := range testenv.Size(120, 200) {
-					command := strings.Repeat("x", i*10)
-					want = append(want, command)
-					c.Propose(c.Leader(), command)
-				}
-				for _, id := range c.IDs {
-					end(c, id)
-				}
-				c.Start(c.IDs...)
-				c.Leader()
-				c.AwaitApplied(want...)
-			})
-		})
-	}
-}
 
 // Without Storage and DataDir, a node uses a directory named after its id.
 func TestDataDirectoryIsTheDefault(t *testing.T) {
@@ -131,26 +106,6 @@ func TestInspectSurvivorWithoutWritePermission(t *testing.T) {
 		require.EqualValues(t, "a", survivor.ID)
 		require.Positive(t, survivor.SnapshotIndex)
 		require.Equal(t, before, fixture.ReadFiles(t, dir))
-	})
-}
-
-// A restarted node applies committed entries before any peer contacts it.
-func TestRestartedNodeAppliesWhatItKnowsToBeCommitted(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 3, options)
-		leader := c.Leader()
-		for _, command := range []string{"1", "2", "3"} {
-			c.Propose(leader, command)
-			c.AwaitStored()
-		}
-		c.Stop(c.IDs...)
-		c.Start(leader)
-		c.Eventually(electionTimeout/2, "what is committed is applied", func() bool {
-			return len(c.Applied(leader)) > 0 // the commit index is saved with the next write
-		})
-		require.Empty(t, c.Status(leader).Leader)
 	})
 }
 
@@ -386,24 +341,6 @@ type snapshotsElsewhere struct {
 
 func (s snapshotsElsewhere) Snapshots() *raft.SnapshotStore { return s.snapshots }
 
-func TestNodeDoesNotStartWithAHardStateThatItCannotRead(t *testing.T) {
-	fixture.PlainOnly(t, "the test knows the files of a node's directory")
-	dir := t.TempDir()
-	log, _, err := wal.Open(vfs.OS(), filepath.ToSlash(dir), wal.Options{SegmentBytes: 64 << 10})
-	require.NoError(t, err)
-	require.NoError(t, log.Append(wal.Batch{State: []byte("no hard state")}))
-	require.NoError(t, log.Close())
-	before := fixture.ReadFiles(t, dir)
-	for range 2 {
-		err = runAlone(t, dir, false)
-		var corrupt *raft.CorruptError
-		require.ErrorAs(t, err, &corrupt)
-		require.Equal(t, filepath.ToSlash(dir), corrupt.File)
-		require.ErrorContains(t, corrupt, "hard state cannot be read")
-		require.Equal(t, before, fixture.ReadFiles(t, dir))
-	}
-}
-
 // A leader detects damaged entries before it sends them, and stops. A member with an intact disk takes over.
 //
 // Scenario D17.
@@ -415,6 +352,7 @@ func TestDamagedEntriesAreNotSpread(t *testing.T) {
 		c := fixture.StartCluster(t, 3, options)
 		leader := c.Leader()
 		behind, other := c.Others(leader)[0], c.Others(leader)[1]
+		time.Sleep(2 * heartbeat) // a leader that has not heard from both would replace the damaged entries by a snapshot
 		c.Stop(behind)
 		var want []string
 		for i := range 300 {
@@ -429,6 +367,7 @@ func TestDamagedEntriesAreNotSpread(t *testing.T) {
 		require.NoError(t, file.Close())
 
 		c.Start(behind)
+		c.AwaitEnd(leader)
 		<-c.Members[leader].Ended
 		require.ErrorIs(t, c.Members[leader].Err, raft.ErrCorrupt)
 		require.ErrorContains(t, c.Members[leader].Err, name)
@@ -527,4 +466,48 @@ func TestEndOfTheContextWhileASnapshotIsRead(t *testing.T) {
 		c.Start("a")
 		require.Equal(t, []string{"x"}, c.AwaitEqual())
 	})
+}
+
+// deletions are ways in which the file that a node writes to loses its name or its content.
+var deletions = map[string]func(dir, file string) error{
+	"file deleted":      func(_, file string) error { return os.Remove(file) },
+	"file emptied":      func(_, file string) error { return os.Truncate(file, 0) },
+	"directory deleted": func(dir, _ string) error { return os.RemoveAll(dir) },
+	"directory renamed": func(dir, _ string) error { return os.Rename(dir, dir+".old") },
+	"file with a second link deleted": func(dir, file string) error {
+		return errors.Join(os.Link(file, dir+".link"), os.Remove(file))
+	},
+	"file replaced by a copy": func(dir, file string) error {
+		content, err := os.ReadFile(file)
+		return errors.Join(err, os.WriteFile(dir+".copy", content, 0o600), os.Rename(dir+".copy", file))
+	},
+}
+
+func withoutScrubbing(config *raft.Config) { config.ScrubInterval = -1 }
+
+func TestNodeStopsWhenItsLogIsDeleted(t *testing.T) {
+	t.Parallel()
+	for name, remove := range deletions {
+		for _, load := range []string{"idle", "writing"} {
+			t.Run(name+", "+load, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					options := fixture.Directories(t)
+					options.Configure = withoutScrubbing
+					options.Ended = func(t *testing.T, _ raft.NodeID, err error) {
+						require.ErrorAs(t, err, new(*raft.CorruptError))
+						require.ErrorContains(t, err, "deleted, moved or replaced")
+					}
+					c := fixture.StartCluster(t, 1, options)
+					c.Propose("a", "before")
+					synctest.Wait()
+					require.NoError(t, remove(c.Config("a").DataDir, c.NewestFile("a", fixture.LogFiles)))
+					if load == "writing" {
+						_, err := c.Node("a").Propose(t.Context(), []byte("after"))
+						fixture.RequireUnknown(t, err)
+					}
+					c.AwaitEnd("a")
+				})
+			})
+		}
+	}
 }

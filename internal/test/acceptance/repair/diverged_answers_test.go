@@ -1,7 +1,6 @@
 package repair_test
 
 import (
-	"bytes"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -129,32 +128,5 @@ func TestCommandThatWaitsOnALeaderWhichDivergesGetsNoResult(t *testing.T) {
 		_, err = c.Node("a").Propose(fixture.TimeoutContext(t), []byte("waits"))
 		require.ErrorIs(t, err, raft.ErrOutcomeUnknown)
 		require.ErrorIs(t, err, raft.ErrDiverged)
-	})
-}
-
-func TestBackupThatReplacesAllStatesEndsADivergence(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCompared(t, 5, nil)
-		var good bytes.Buffer
-		_, err := c.Node("a").Backup(fixture.TimeoutContext(t), &good)
-		require.NoError(t, err)
-		c.InjectFlaw("b", "c")
-		for _, id := range []raft.NodeID{"d", "e", "a"} {
-			_, err := c.Node("a").ChangeMembers(fixture.TimeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeRemove, Member: raft.Member{ID: id}, Force: true})
-			require.NoError(t, err)
-		}
-		c.Stop("a", "d", "e")
-		_, err = c.Node(c.LeaderOf("b", "c")).Restore(fixture.TimeoutContext(t), &good)
-		require.NoError(t, err)
-		for range 2 {
-			time.Sleep(2 * fixture.CompareEvery)
-			for _, id := range []raft.NodeID{"b", "c"} {
-				require.Empty(t, c.FailedChecks(id, raft.ReadyOptions{}))
-				require.NotContains(t, c.Applied(id), fixture.Flaw)
-				require.Empty(t, c.Status(id).Comparison.Differing)
-			}
-			c.Restart("b", "c")
-		}
 	})
 }

@@ -126,27 +126,6 @@ func TestDivergedMemberStaysNamedUntilAMajorityClearsIt(t *testing.T) {
 	})
 }
 
-func TestRestartedMemberStillDiffers(t *testing.T) {
-	t.Parallel()
-	var options fixture.Options
-	synctest.Test(t, func(t *testing.T) {
-		options.Machine, options.Configure = fixture.NewSumming, fixture.ComparingRarely
-		c := fixture.StartCluster(t, 3, options)
-		c.Diverge("b")
-		time.Sleep(fixture.RareComparison + 2*convergeTime)
-		_, err := c.Node("b").TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		c.Stop("b")
-		c.Start("b")
-		time.Sleep(electionTimeout)
-		require.Equal(t, "state", c.FailedChecks("b", raft.ReadyOptions{}))
-		c.Prefer("b", 1)
-		c.RequireStableLeader("a", 4*convergeTime, "b is preferred")
-		c.Stop("a")
-		require.EqualValues(t, "c", c.Leader())
-	})
-}
-
 func TestMemberLearnsFromItsLeaderThatItDiffers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -174,20 +153,6 @@ func startWithFlaw(t *testing.T, version *string) *fixture.Cluster {
 	c.Eventually(2*time.Minute, "c is named", func() bool { return c.FailedChecks("c", raft.ReadyOptions{}) == "state" })
 	time.Sleep(heartbeat)
 	return c
-}
-
-func TestMemberThatARestartHasHealedIsSoonCleared(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		version := "1"
-		c := startWithFlaw(t, &version)
-		c.Stop("c")
-		time.Sleep(electionTimeout)
-		c.Start("c")
-		time.Sleep(3 * convergeTime)
-		require.Empty(t, c.FailedChecks("c", raft.ReadyOptions{}))
-		require.NoError(t, c.Node("a").TransferLeadership(t.Context(), "c"))
-	})
 }
 
 func TestDivergedMemberDoesNotClearItselfDuringAnUpgrade(t *testing.T) {

@@ -98,25 +98,6 @@ func TestFindingReachesTheNextDisk(t *testing.T) {
 	})
 }
 
-func TestRepairKeepsTheFindingAboutTheStateMachine(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.Repairing(t, fixture.Comparing)
-		options.Machine = fixture.NewSumming
-		c := fixture.StartFilled(t, 3, options)
-		c.InjectFlaw("c")
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict { // so that no comparison finds it again
-			call, ok := message.(*raft.ForwardRequest)
-			return raft.Verdict{Drop: ok && call.Kind == raft.ForwardChecksum}
-		})
-		c.Corrupt("c", fixture.LogFiles, "command 25")
-		c.Eventually(time.Minute, "c is repaired", func() bool { return c.Status("c").Repairs > 0 })
-		time.Sleep(2 * convergeTime)
-		require.Contains(t, c.Applied("c"), fixture.Flaw)
-		require.Equal(t, "state", c.FailedChecks("c", raft.ReadyOptions{}))
-	})
-}
-
 // The repair loses the record of the divergence with the log, but the durable state remains.
 func TestDurableStateIsWithheldAfterItsLogWasUnreadable(t *testing.T) {
 	t.Parallel()

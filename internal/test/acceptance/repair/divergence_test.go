@@ -127,9 +127,9 @@ func TestOnlyElectableMemberDiffers(t *testing.T) {
 			require.Equal(t, append(want, "afterwards"), c.Applied("b"))
 		})
 	})
-	for name, restarts := range fixture.Sample(map[string]bool{
+	for name, restarts := range map[string]bool{
 		"a snapshot is needed": false, "a snapshot is needed after a restart": true,
-	}, "a snapshot is needed") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := strand(t, nil)
@@ -176,11 +176,11 @@ func TestSnapshotTransferEndsWhenItsSenderIsFoundToDiffer(t *testing.T) {
 
 func TestMemberThatStoppedOverDivergenceServesNothing(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range fixture.Sample(map[string]func(*fixture.Cluster){
+	for name, prepare := range map[string]func(*fixture.Cluster){
 		"a follower":          func(c *fixture.Cluster) { c.MakeLeader("b") },
 		"the leader":          func(*fixture.Cluster) {},
 		"told by a heartbeat": func(c *fixture.Cluster) { c.MakeLeader("b"); c.Network.Cut("a", "c"); c.Network.Cut("c", "a") },
-	}, "the leader") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCompared(t, 3, stoppingOnDivergence)
@@ -217,11 +217,11 @@ func TestDivergenceIsOnDiskBeforeTheStop(t *testing.T) {
 
 func TestWaysOutOfAStopOverDivergence(t *testing.T) {
 	t.Parallel()
-	for name, change := range fixture.Sample(map[string]func(*raft.Config){
+	for name, change := range map[string]func(*raft.Config){
 		"without StopOnDivergence": func(config *raft.Config) { config.StopOnDivergence = false },
 		"another version":          func(config *raft.Config) { config.ApplicationVersion = "2" },
 		"an empty disk":            nil,
-	}, "another version", "an empty disk") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCompared(t, 3, stoppingOnDivergence)
@@ -284,7 +284,7 @@ func (m failingSnapshots) Snapshot() ([]byte, error) {
 // The member agrees again, and cannot replace the snapshot that has the flaw.
 func TestSnapshotFromTheTimeOfDivergenceIsNotSent(t *testing.T) {
 	t.Parallel()
-	for _, restarts := range fixture.FirstOf(1, []bool{false, true}) {
+	for _, restarts := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			var refuses atomic.Bool
 			c := fixture.StartFilled(t, 3, fixture.Options{Configure: fixture.Comparing, Machine: func(raft.NodeID) raft.StateMachine {

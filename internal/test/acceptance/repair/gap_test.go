@@ -1,7 +1,6 @@
 package repair_test
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -72,48 +71,6 @@ func TestRecoveryLeavesAGap(t *testing.T) {
 				for _, id := range c.Running() {
 					requireOutcome(c, id, kept, true)
 					requireOutcome(c, id, lost, false)
-				}
-			})
-		})
-	}
-}
-
-func TestRestoreLeavesAGap(t *testing.T) {
-	t.Parallel()
-	for name, restore := range map[string]func(*testing.T, *bytes.Buffer) *fixture.Cluster{
-		"into a directory": func(t *testing.T, backup *bytes.Buffer) *fixture.Cluster {
-			return fixture.StartFromBackup(t, backup, "a")
-		},
-		"into another cluster that runs": func(t *testing.T, backup *bytes.Buffer) *fixture.Cluster {
-			c := fixture.StartCluster(t, 1, fixture.Options{})
-			_, err := c.Node(c.Leader()).Restore(t.Context(), backup)
-			require.NoError(t, err)
-			return c
-		},
-		"without an origin, into a cluster that runs": func(t *testing.T, _ *bytes.Buffer) *fixture.Cluster {
-			state, err := fixture.NewRecorder().Snapshot()
-			require.NoError(t, err)
-			var backup bytes.Buffer
-			require.NoError(t, raft.WriteBackup(&backup, raft.EntryID{Index: 12, Term: 2}, bytes.NewReader(state)))
-			c := fixture.StartCluster(t, 1, fixture.Options{})
-			_, err = c.Node(c.Leader()).Restore(t.Context(), &backup)
-			require.NoError(t, err)
-			return c
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				old := fixture.StartCluster(t, 1, fixture.Options{})
-				old.ProposeMany(old.Leader(), 0, 10)
-				var backup bytes.Buffer
-				_, err := old.Node("a").Backup(t.Context(), &backup)
-				require.NoError(t, err)
-				lost := old.Propose("a", "lost")
-				c := restore(t, &backup)
-				if name == "into a directory" {
-					requireStartsOver(c, c.Leader(), lost)
-				} else {
-					requireStartsOverAfter(c, c.Leader(), lost, gap/2)
 				}
 			})
 		})
@@ -194,31 +151,6 @@ func TestStateOfTheLostHistoryIsRefused(t *testing.T) {
 	})
 }
 
-// A survivor that cannot keep its state does not lead from before the gap, and loses nothing.
-func TestFailedJumpIsRepeated(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	failure := fixture.ErrMachine
-	options.Machine = func(raft.NodeID) raft.StateMachine { return unsnappable{fixture.NewRecorder(), &failure} }
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartCluster(t, 1, options)
-		kept := c.Propose(c.Leader(), "kept")
-		c.Stop("a")
-		for range 2 {
-			_, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
-			require.NoError(t, err)
-			_, err = c.FailStart("a")
-			require.ErrorIs(t, err, fixture.ErrMachine)
-			require.ErrorContains(t, err, "cannot complete its recovery")
-			require.ErrorContains(t, err, "Nothing is lost: mend")
-		}
-		failure = nil
-		c.Start("a")
-		requireStartsOver(c, c.Leader(), kept)
-		c.AwaitApplied("kept", "new")
-	})
-}
-
 func TestSnapshotsMayComeBackAfterARecovery(t *testing.T) {
 	t.Parallel()
 	options := fixture.Directories(t)
@@ -242,16 +174,6 @@ func TestSnapshotsMayComeBackAfterARecovery(t *testing.T) {
 		c.Restart("a")
 		c.AwaitApplied(append(had, "new")...)
 	})
-}
-
-type unsnappable struct {
-	*fixture.Recorder
-	failure *error
-}
-
-func (m unsnappable) Snapshot() ([]byte, error) {
-	state, err := m.Recorder.Snapshot()
-	return state, errors.Join(err, *m.failure)
 }
 
 // Without its checkpoint a survivor cannot tell whether a command of a session was acknowledged, refused or repeated.

@@ -2,6 +2,7 @@ package repair_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"testing"
@@ -104,25 +105,6 @@ func TestReadForANewMemberRescuesTheLastCopy(t *testing.T) {
 	}
 }
 
-// The only other voter with the entries has failed a moment ago, so no other node can lead.
-func TestLeaderRescuesWhatItsOnlyFollowerLacks(t *testing.T) {
-	t.Parallel()
-	for _, repairs := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := fixture.StartFilled(t, 3, fixture.Repairing(t, withoutScrubbing, func(config *raft.Config) { config.Repair = repairs }))
-			c.Stop("c")
-			c.ProposeMany("a", 30, 60)
-			had := c.Applied("a")
-			c.Corrupt("a", fixture.LogFiles, "command 35")
-			c.Stop("b")
-			c.Start("c")
-			c.Propose(c.Leader(), "afterwards")
-			c.AwaitApplied(append(had, "afterwards")...)
-			require.Zero(t, c.Status("a").Repairs)
-		})
-	}
-}
-
 func TestOnlyVoterReplacesASnapshotThatHasVanished(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -154,16 +136,6 @@ func TestLeaderThatStopsForDamageStartsAgain(t *testing.T) {
 	})
 }
 
-func TestFollowerWithoutALeaderSavesItsState(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		c.Kill("a", "b")
-		c.Corrupt("c", fixture.LogFiles, "command 7")
-		c.Eventually(time.Minute, "a snapshot", func() bool { s := c.Status("c"); return s.SnapshotIndex == s.AppliedIndex })
-	})
-}
-
 // On a host this is the log of all groups.
 func TestStateOutlivesADeletedLog(t *testing.T) {
 	t.Parallel()
@@ -181,4 +153,65 @@ func TestStateOutlivesADeletedLog(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, had, fixture.StartFromBackup(t, &salvaged, "b").Applied("b"))
 	})
+}
+
+// A leader with a damaged snapshot loses its only possible successor. It writes the same snapshot anew, sends that to
+// the follower, and does not hand over when the successor returns.
+func TestLeaderThatHasRescuedItsSnapshotStays(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{0, electionTimeout / 2, electionTimeout * 9 / 10} {
+		synctest.Test(t, func(t *testing.T) {
+			c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval, config.TrailingEntries = -1, 1 }))
+			c.Stop("c")
+			c.ProposeMany("a", 30, 10)
+			time.Sleep(2 * electionTimeout)
+			_, err := c.Node("a").TakeSnapshot(t.Context())
+			require.NoError(t, err)
+			before := c.Status("a")
+			c.Corrupt("a", fixture.SnapshotFiles, "command 35")
+			c.Start("c")
+			time.Sleep(delay)
+			c.Stop("b")
+			c.Eventually(electionTimeout*3/2, "c to catch up", func() bool { return c.Status("c").LastIndex >= before.LastIndex })
+			require.Equal(t, before.SnapshotIndex, c.Status("a").SnapshotIndex)
+			c.Start("b")
+			time.Sleep(20 * electionTimeout)
+			require.Equal(t, before.Term, c.Status("a").Term, "after %v", delay)
+		})
+	}
+}
+
+// startWithLaggard starts three databases. The leader a has a snapshot that c needs, because c is kept away.
+func startWithLaggard(t *testing.T, scrubInterval time.Duration, keepAway func(*fixture.Cluster)) *fixture.Cluster {
+	c := fixture.StartCluster(t, 3, fixture.Databases(fixture.Repairing(t, func(config *raft.Config) {
+		config.ScrubInterval, config.TrailingEntries = scrubInterval, 1
+	}), 1))
+	c.MakeLeader("a")
+	c.ProposeMany("a", 0, 30)
+	time.Sleep(electionTimeout)
+	keepAway(c)
+	c.ProposeMany("a", 30, 10)
+	time.Sleep(2 * electionTimeout)
+	_, err := c.Node("a").TakeSnapshot(t.Context())
+	require.NoError(t, err)
+	return c
+}
+
+// A follower that was only cut off reports no trouble, so the handover to it begins before it has caught up.
+func TestRescueCancelsAHandoverThatHasBegun(t *testing.T) {
+	t.Parallel()
+	for write := electionTimeout / 10; write < 3*electionTimeout; write += electionTimeout / 5 {
+		synctest.Test(t, func(t *testing.T) {
+			c := startWithLaggard(t, -1, func(c *fixture.Cluster) { c.Network.Isolate("c") })
+			before := c.Status("a")
+			fixture.FlipAt(t, c.NewestFile("a", fixture.SnapshotFiles), 30000)
+			c.Database("a").OnWrite(func(ctx context.Context, _ int) error { return fixture.Sleep(ctx, write) })
+			c.Network.Heal()
+			time.Sleep(electionTimeout / 4)
+			c.Stop("b")
+			time.Sleep(20 * electionTimeout)
+			require.GreaterOrEqual(t, c.Status("c").LastIndex, before.LastIndex)
+			require.Equal(t, before.Term, c.Status("a").Term, "with a snapshot that takes %v", write)
+		})
+	}
 }

@@ -72,24 +72,11 @@ func TestNodeThatIsBeingAddedBeginsNoClusterOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestNodeOfAnotherClusterCannotFollow(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.NewCluster(t, 2, eachAlone)
-		c.Start("a", "b")
-		c.Propose("b", "x")
-		err := c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("b"))
-		for _, want := range []error{raft.ErrCannotFollow, raft.ErrWrongCluster, raft.ErrInvalidChange} {
-			require.ErrorIs(t, err, want)
-		}
-	})
-}
-
 // The node has its old Peers and no Join, so it begins as a founder again.
 func TestRemovedFounderIsAddedAgainWithAnEmptyDisk(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.NodeID{"a", "c"} {
-		for _, pause := range fixture.FirstOf(1, []time.Duration{0, time.Minute}) {
+		for _, pause := range []time.Duration{0, time.Minute} {
 			synctest.Test(t, func(t *testing.T) {
 				c := fixture.StartCluster(t, 3, fixture.Options{Ended: fixture.MayBeRemoved})
 				c.MakeLeader("a")

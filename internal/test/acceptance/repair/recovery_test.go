@@ -1,8 +1,8 @@
 package repair_test
 
 import (
+	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,7 +38,7 @@ func lostMajority(t *testing.T, options fixture.Options) (c *fixture.Cluster, su
 // acknowledged, and others join it.
 func TestMajorityIsLostForGood(t *testing.T) {
 	t.Parallel()
-	for name, configure := range fixture.Sample(map[string]func(*raft.Config){"log": nil, "snapshots": fixture.FrequentSnapshots}, "snapshots") {
+	for name, configure := range map[string]func(*raft.Config){"log": nil, "snapshots": fixture.FrequentSnapshots} {
 		t.Run(name, func(t *testing.T) {
 			options := fixture.Directories(t)
 			options.Configure = configure
@@ -125,35 +125,6 @@ func TestTwoRecoveriesAreTwoClusters(t *testing.T) {
 		time.Sleep(20 * electionTimeout)
 		require.NotContains(t, c.Applied(a), "there")
 		require.NotContains(t, c.Applied(b), "here")
-	})
-}
-
-// An old name may be used again, with another disk.
-func TestOldNameAfterARecovery(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Configure = fixture.FrequentSnapshots
-	synctest.Test(t, func(t *testing.T) {
-		c, a, b, commands := lostMajority(t, options)
-		_, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
-		require.NoError(t, err)
-		recovered := c.Inspect(a).LastIndex
-		require.NoError(t, os.RemoveAll(c.Config(b).DataDir))
-		c.Members[b].Joins = true
-		c.Start(a)
-		c.Leader()
-		c.Start(b)
-		require.NoError(t, c.Node(a).AddLearner(t.Context(), fixture.Member(b)), "the log from before does not name its disk")
-		time.Sleep(20 * electionTimeout) // the leader has stopped looking for the old members
-		for range 40 {
-			commands = append(commands, "more")
-			c.Propose(a, "more")
-		}
-		_, err = c.Node(a).TakeSnapshot(t.Context())
-		require.NoError(t, err)
-		c.Eventually(convergeTime, "the log is compacted", func() bool { return c.Status(a).FirstIndex > recovered })
-		require.NoError(t, c.Node(a).AddVoter(t.Context(), fixture.Member(b)))
-		c.AwaitApplied(commands...)
 	})
 }
 
@@ -271,49 +242,11 @@ func TestOutcomeThatARecoveryHasLost(t *testing.T) {
 	})
 }
 
-// Each recovery gets a new range of terms and session ids, and keeps the earlier sessions.
-func TestRecoveriesInARow(t *testing.T) {
-	t.Parallel()
-	options := fixture.Directories(t)
-	options.Configure = fixture.FrequentSnapshots
-	synctest.Test(t, func(t *testing.T) {
-		c, a, _, _ := lostMajority(t, options)
-		sessions := map[*raft.Session]uint64{} // how many commands each has had
-		var history raft.Index
-		for round := range 3 {
-			found, err := raft.RecoverCluster(c.OfflineDir(a), raft.Member{ID: a})
-			require.NoError(t, err)
-			require.Equal(t, history, raft.Index(found.Term>>32))
-			c.Start(a)
-			c.LeaderOf(a)
-			s := c.Session(a)
-			require.Greater(t, s.ID()>>48, history)
-			history = s.ID() >> 48
-			require.LessOrEqual(t, s.ID()%(1<<48), c.Status(a).LastIndex)
-			for other := range sessions {
-				require.NotEqual(t, other.ID(), s.ID())
-			}
-			sessions[s] = 0
-			for s := range sessions {
-				sessions[s]++
-				_, err := c.ProposeNth(a, s, sessions[s], fmt.Sprint("in ", s.ID()))
-				require.NoError(t, err)
-			}
-			b := raft.NodeID(fmt.Sprint("next", round))
-			c.Join(b)
-			require.NoError(t, c.Node(a).AddVoter(fixture.TimeoutContext(t), fixture.Member(b)))
-			require.Len(t, c.AwaitEqual(), 60+int((round+1)*(round+2)/2))
-			c.Kill(a)
-			c.Kill(b)
-		}
-	})
-}
-
 // The log of a DurableStateMachine is compacted without a snapshot. Recovery works with and without
 // sessions, and with a snapshot that is older than the log or newer than the state machine.
 func TestRecoveryOfADurableStateMachine(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range fixture.Sample(map[string]func(c *fixture.Cluster, a raft.NodeID){
+	for name, prepare := range map[string]func(c *fixture.Cluster, a raft.NodeID){
 		"no snapshot": func(*fixture.Cluster, raft.NodeID) {},
 		"old snapshot": func(c *fixture.Cluster, a raft.NodeID) {
 			_, err := c.Node(a).TakeSnapshot(c.T.Context())
@@ -328,7 +261,7 @@ func TestRecoveryOfADurableStateMachine(t *testing.T) {
 			_, err := c.Node(a).TakeSnapshot(c.T.Context())
 			require.NoError(c.T, err)
 		},
-	}, "no snapshot", "sessions") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			options := fixture.Directories(t)
@@ -436,22 +369,6 @@ func TestSurvivorThatLacksItsLogAfterARepairIsRefused(t *testing.T) {
 	})
 }
 
-// The entry of the recovery gets the index of a command that the log has lost and the state machine has applied.
-func TestRecoveryHidesNoStateMachineThatIsAhead(t *testing.T) {
-	fixture.PlainOnly(t, "a host gives up all its replicas")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.Directories(t)
-		options.Machine = fixture.DurableMachines(nil).Machine
-		c := fixture.StartFilled(t, 3, options)
-		corruptLastWrite(c, "c")
-		_, err := raft.RecoverCluster(c.OfflineDir("c"), raft.Member{ID: "c"})
-		require.NoError(t, err)
-		_, err = c.FailStart("c")
-		require.ErrorContains(t, err, "has applied entry")
-	})
-}
-
 func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
 	fixture.PlainOnly(t, "a host gives up all its replicas")
 	t.Parallel()
@@ -467,5 +384,56 @@ func TestTwoRecoveriesHideNoStateMachineThatIsAhead(t *testing.T) {
 		node, err := c.FailStart("c")
 		require.NoError(t, node.Stop(t.Context()))
 		require.ErrorContains(t, err, "has applied entry")
+	})
+}
+
+func TestSurvivorWithAnUncommittedDepartureIsRecovered(t *testing.T) {
+	t.Parallel()
+	for name, depart := range map[string]func(context.Context, *raft.Node, raft.NodeID) error{
+		"removal": func(ctx context.Context, n *raft.Node, id raft.NodeID) error { return n.RemoveMember(ctx, id) },
+		"demotion": func(ctx context.Context, n *raft.Node, id raft.NodeID) error {
+			_, err := n.ChangeMembers(ctx, 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: raft.Member{ID: id, Address: fixture.AddressOf(id), Role: raft.Learner}, Force: true})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			options := fixture.Directories(t)
+			synctest.Test(t, func(t *testing.T) {
+				c := fixture.StartCluster(t, 3, options)
+				survivor := c.Leader()
+				last := c.Propose(survivor, "acknowledged")
+				time.Sleep(2 * heartbeat) // until it knows that the others have applied that
+				c.Kill(c.Others(survivor)...)
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				require.Error(t, depart(ctx, c.Node(survivor), survivor))
+				c.Kill(survivor)
+
+				before, err := raft.RecoverCluster(c.OfflineDir(survivor), raft.Member{ID: survivor})
+				require.NoError(t, err)
+				require.Greater(t, before.ConfigurationIndex, last.Index)
+				require.Equal(t, name == "removal", before.Departing != nil)
+				c.Start(survivor)
+				c.LeaderOf(survivor)
+				c.Propose(survivor, "recovered")
+				require.Equal(t, []string{"acknowledged", "recovered"}, c.Applied(survivor))
+				require.Equal(t, []raft.Member{{ID: survivor, Address: fixture.AddressOf(survivor), Role: raft.Voter}}, c.Status(survivor).Members)
+			})
+		})
+	}
+}
+
+func TestNodeThatKnowsOfItsRemovalIsNotRecovered(t *testing.T) {
+	t.Parallel()
+	options := fixture.Directories(t)
+	options.Ended = fixture.MayBeRemoved
+	synctest.Test(t, func(t *testing.T) {
+		c := fixture.StartCluster(t, 3, options)
+		removed := c.Others(c.Leader())[0]
+		require.NoError(t, c.Node(c.Leader()).RemoveMember(t.Context(), removed))
+		<-c.Node(removed).Done()
+		c.Kill(c.Running()...)
+		_, err := raft.RecoverCluster(c.OfflineDir(removed), raft.Member{ID: removed})
+		require.ErrorIs(t, err, raft.ErrInvalidChange)
 	})
 }

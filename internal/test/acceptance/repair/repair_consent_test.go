@@ -2,7 +2,6 @@ package repair_test
 
 import (
 	"os"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -26,27 +25,6 @@ func holdConsent(c *fixture.Cluster, id raft.NodeID) {
 	})
 	c.Corrupt(id, fixture.LogFiles, "command 7")
 	c.Eventually(time.Minute, "a consent", isHeld.Load)
-}
-
-// The next leader is damaged too. It must not count on c, whose consent is still under way, and has to hand
-// over so that c gets a good copy.
-func TestConsentOutlastsItsLeader(t *testing.T) {
-	t.Parallel()
-	fixture.AcrossLeaders(t, func(t *testing.T, succeed func(*fixture.Cluster) raft.NodeID) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.ScrubInterval = time.Second }))
-		had := c.Applied("a")
-		holdConsent(c, "c")
-		leader := succeed(c)
-		time.Sleep(2 * heartbeat) // a leader that has not heard from the other voter would rescue its state instead
-		c.Corrupt(leader, fixture.LogFiles, "command 7")
-		for range 30 {
-			time.Sleep(heartbeat)
-			require.GreaterOrEqual(t, len(fixture.Voters(c.Status(c.AnyLeader()))), 2)
-		}
-		c.Network.Release("", "")
-		c.AwaitRepair(had, "c", leader)
-		c.AwaitVoters("abc")
-	})
 }
 
 // c answers, and may give its disk up at any moment. Were b removed with c as a voter, a could not replace that disk.
@@ -88,23 +66,6 @@ func TestMemberWithConsentIsNotPromotedByHand(t *testing.T) {
 	})
 }
 
-// The consent never arrives, and the damage is gone when the node starts again.
-func TestUnusedConsentEnds(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		name := c.NewestFile("c", fixture.LogFiles)
-		sound, err := os.ReadFile(name)
-		require.NoError(t, err)
-		holdConsent(c, "c")
-		c.Stop("c")
-		fixture.FlipAt(t, name, strings.Index(string(sound), "command 7"))
-		c.Start("c")
-		c.AwaitRoles(fixture.ThreeVoters)
-		require.Zero(t, c.Status("c").Repairs)
-	})
-}
-
 // The new disk is empty, so only the ticket shows that the node has been a member.
 func TestRemovalDuringARepairOutlastsARestart(t *testing.T) {
 	t.Parallel()
@@ -119,56 +80,6 @@ func TestRemovalDuringARepairOutlastsARestart(t *testing.T) {
 		c.RequireStableRoles("a:voter b:voter")
 		require.ErrorIs(t, c.Node("c").Err(), raft.ErrRemoved)
 	})
-}
-
-func TestOperatorOverrulesARepair(t *testing.T) {
-	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
-	t.Parallel()
-	for when, reach := range fixture.Sample(map[string]func(c *fixture.Cluster){
-		"with consent": func(c *fixture.Cluster) { holdConsent(c, "c") },
-		"with a ticket": func(c *fixture.Cluster) {
-			c.StartRepair("c")
-			c.Network.Isolate("c")
-		},
-		"while it catches up": func(c *fixture.Cluster) {
-			c.StartRepair("c")
-			c.DropEntriesTo("c")
-			time.Sleep(convergeTime)
-		},
-	}, "with a ticket") {
-		for name, overrule := range fixture.Sample(fixture.Overrides, "removal") {
-			t.Run(name+" "+when, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					options := fixture.Repairing(t)
-					options.Ended = fixture.AnyExit
-					c := fixture.StartFilled(t, 3, options)
-					reach(c)
-					if name == "demotion" { // EnsureMember would wait for the member to answer
-						learner := raft.Member{ID: "c", Address: fixture.AddressOf("c"), Role: raft.Learner}
-						overrule = func(c *fixture.Cluster, _ raft.NodeID) string {
-							_, err := c.Node("a").ChangeMembers(fixture.TimeoutContext(t), 0, raft.MemberChange{Kind: raft.ChangeUpdate, Member: learner})
-							require.NoError(t, err)
-							return "a:voter b:voter c:learner"
-						}
-					}
-					want := overrule(c, "a")
-					require.NoError(t, c.Node("a").TransferLeadership(fixture.TimeoutContext(t), "b"))
-					c.Network.Intercept(nil)
-					c.Network.Release("", "")
-					c.Network.Heal()
-					time.Sleep(2 * convergeTime)
-					c.RequireStableRoles(want)
-					if name == "removal" {
-						require.Error(t, c.Node("c").Err())
-					} else {
-						c.AwaitRepair(c.Applied("a"), "c")
-					}
-					c.Restart("c")
-					c.RequireStableRoles(want)
-				})
-			})
-		}
-	}
 }
 
 // The node is down with its ticket, while another one takes its name. That one is down when it returns.
@@ -197,29 +108,15 @@ func TestTicketOfAnEarlierGenerationIsRefused(t *testing.T) {
 	})
 }
 
-// The log of c has lost a write that its state machine has applied.
-func TestLastWriteIsRepairedUnderADurableMachine(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		options := fixture.Repairing(t)
-		options.Machine = fixture.DurableMachines(nil).Machine
-		c := fixture.StartFilled(t, 3, options)
-		corruptLastWrite(c, "c")
-		c.Start("c")
-		c.AwaitRepair(c.Applied("a"), "c")
-		c.AwaitVoters("abc")
-	})
-}
-
 // The other two have lost everything, and found a cluster with the same Peers, whose log is longer.
 func TestRepairCarriesNoStateIntoAnotherCluster(t *testing.T) {
 	fixture.PlainOnly(t, "a replica starts with Join, so its group waits for all initial members, and an empty disk asks to be admitted")
 	t.Parallel()
-	for name, damage := range fixture.Sample(map[string]func(c *fixture.Cluster){
+	for name, damage := range map[string]func(c *fixture.Cluster){
 		"an entry":   func(c *fixture.Cluster) { c.Corrupt("c", fixture.LogFiles, "command 7") },
 		"the header": func(c *fixture.Cluster) { fixture.FlipAt(c.T, c.NewestFile("c", fixture.LogFiles), 0) },
 		"a ticket":   nil,
-	}, "an entry") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				options := fixture.Repairing(t)

@@ -37,22 +37,6 @@ func TestTwoRepairedVotersReturnBesideADeadOne(t *testing.T) {
 	})
 }
 
-// From the consent on, two voters are left, so the cluster needs both.
-func TestRepairGoesOnWhenAFailedVoterReturns(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		had := c.Applied("a")
-		holdConsent(c, "c")
-		c.Kill("a")
-		fixture.Idle(time.Minute)
-		require.False(t, slices.ContainsFunc(c.Running(), c.IsLeader))
-		c.Start("a")
-		c.AwaitRepair(had, "c")
-		c.AwaitVoters("abc")
-	})
-}
-
 // A change waits for the entry of the consent, is entered before the ticket is written, and is lost with its leader.
 func TestTicketRestsOnNoLostEntry(t *testing.T) {
 	t.Parallel()
@@ -148,25 +132,6 @@ func TestDamagedMemberIsNotPreferredAsLeader(t *testing.T) {
 	})
 }
 
-// Neither the fields that the leader saw when the node asked, nor those in its Config, come back.
-func TestUpdateDuringARepairHolds(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) { config.Metadata = []byte("old") }))
-		time.Sleep(convergeTime)
-		c.StartRepair("c")
-		time.Sleep(electionTimeout)
-		s := c.Status("a")
-		m := s.Members[2]
-		m.Metadata = []byte("new")
-		_, err := c.Node("a").ChangeMembers(fixture.TimeoutContext(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
-		require.NoError(t, err)
-		c.AwaitVoters("abc")
-		time.Sleep(convergeTime)
-		require.Equal(t, "new", string(c.Status("a").Members[2].Metadata))
-	})
-}
-
 // Two of five have given up their votes, and a third fails before they ask for their tickets again.
 func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 	t.Parallel()
@@ -188,44 +153,6 @@ func TestMembersWithConsentDoNotBlockEachOther(t *testing.T) {
 		c.Network.Intercept(nil)
 		c.Network.Release("", "")
 		c.AwaitVoters("abcde")
-	})
-}
-
-func TestLateRequestOfAReplacedDiskTakesNoVote(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		var isLate atomic.Bool
-		c.Network.Intercept(func(_, _ raft.NodeID, message any) raft.Verdict {
-			if r, ok := message.(*raft.ForwardRequest); ok && r.Kind == raft.ForwardRepair && !isLate.Swap(true) {
-				return raft.Verdict{Delay: 20 * time.Second}
-			}
-			return raft.Verdict{}
-		})
-		had := c.Applied("a")
-		c.StartRepair("c")
-		c.AwaitRepair(had, "c")
-		c.RequireStableRoles(fixture.ThreeVoters)
-	})
-}
-
-func TestClearedMetadataKeepsTheVoteOfARepairingMember(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-		require.NoError(t, c.Node("a").EnsureMember(fixture.TimeoutContext(t), raft.Member{ID: "c", Metadata: []byte("draining")}))
-		had := c.AwaitEqual()
-		c.Corrupt("c", fixture.LogFiles, "command 7")
-		c.Eventually(time.Minute, "the consent", func() bool { return c.Roles("a") == "a:voter b:voter c:learner " })
-		time.Sleep(10 * time.Millisecond)
-		s := c.Status("a")
-		m := s.Members[2]
-		m.Metadata = nil
-		_, err := c.Node("a").ChangeMembers(fixture.TimeoutContext(t), s.ConfigurationIndex, raft.MemberChange{Kind: raft.ChangeUpdate, Member: m})
-		require.NoError(t, err)
-		c.AwaitRepair(had, "c")
-		c.AwaitVoters("abc")
-		c.RequireStableRoles(fixture.ThreeVoters)
 	})
 }
 

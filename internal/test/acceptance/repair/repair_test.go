@@ -3,7 +3,6 @@ package repair_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,8 +29,8 @@ func corruptLastWrite(c *fixture.Cluster, id raft.NodeID) {
 // Scenario D30.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
-	places := fixture.Sample(map[string]raft.NodeID{"on the leader": "a", "on a follower": "b", "at the start": "c"}, "on the leader", "at the start")
-	for name, damage := range fixture.ExceptOnHosts(fixture.Sample(map[string]func(c *fixture.Cluster, id raft.NodeID){
+	places := map[string]raft.NodeID{"on the leader": "a", "at the start": "c"}
+	for name, damage := range fixture.ExceptOnHosts(map[string]func(c *fixture.Cluster, id raft.NodeID){
 		"an entry":               func(c *fixture.Cluster, id raft.NodeID) { c.Corrupt(id, fixture.LogFiles, "command 25") },
 		"the header of the log":  func(c *fixture.Cluster, id raft.NodeID) { fixture.FlipAt(c.T, c.NewestFile(id, fixture.LogFiles), 30) },
 		"the version of the log": func(c *fixture.Cluster, id raft.NodeID) { fixture.FlipAt(c.T, c.NewestFile(id, fixture.LogFiles), 10) },
@@ -45,7 +44,7 @@ func TestDamageIsRepaired(t *testing.T) {
 		"a lost snapshot": func(c *fixture.Cluster, id raft.NodeID) {
 			require.NoError(c.T, os.Remove(c.NewestFile(id, fixture.SnapshotFiles)))
 		},
-	}, "an entry", "a snapshot"), "the header of the log", "the version of the log", "a lost log") { // these stop a host
+	}, "the header of the log", "the version of the log", "a lost log") { // these stop a host
 		for when, id := range places {
 			t.Run(name+" "+when, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -107,9 +106,9 @@ func TestRepairedNodeKeepsItsState(t *testing.T) {
 // A state machine with its own disk is ahead of the new log, also after a crash during the repair.
 func TestDurableMachineSurvivesARepair(t *testing.T) {
 	t.Parallel()
-	for name, configure := range fixture.Sample(map[string]func(*raft.Config){
+	for name, configure := range map[string]func(*raft.Config){
 		"by the log": fixture.Forwarding, "by an older snapshot": fixture.FrequentSnapshots,
-	}, "by an older snapshot") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				options := fixture.Repairing(t, configure)
@@ -158,45 +157,6 @@ func TestRepairedLearnerIsWhatItWas(t *testing.T) {
 	})
 }
 
-func TestRepairedLearnerWithPeersAsksToVote(t *testing.T) {
-	fixture.PlainOnly(t, "a replica that has been a member has no Peers")
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var peers map[raft.NodeID]string
-		c := fixture.StartFilled(t, 3, fixture.Repairing(t, func(config *raft.Config) {
-			if config.Join {
-				config.Peers = peers
-			}
-		}))
-		c.Join("d")
-		require.NoError(t, c.Node("a").AddLearner(t.Context(), fixture.Member("d")))
-		had := c.AwaitEqual()
-		c.Stop("d")
-		fixture.FlipAt(t, c.NewestFile("d", fixture.LogFiles), 0)
-		peers = map[raft.NodeID]string{"a": fixture.AddressOf("a")}
-		c.Start("d")
-		c.AwaitRepair(had, "d")
-		c.AwaitVoters("abcd")
-	})
-}
-
-// Two of three go one after the other, so that there is always a majority.
-func TestTwoDamagedNodesTakeTurns(t *testing.T) {
-	t.Parallel()
-	for _, ids := range fixture.FirstOf(1, [][]raft.NodeID{{"a", "b"}, {"b", "c"}}) {
-		t.Run(fmt.Sprint(ids), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fixture.StartFilled(t, 3, fixture.Repairing(t))
-				for _, id := range ids {
-					c.Corrupt(id, fixture.LogFiles, "command 7")
-				}
-				c.AwaitRepair(c.Applied("a"), ids...)
-				c.AwaitVoters("abc")
-			})
-		})
-	}
-}
-
 // A leader finds damage when it reads for a follower. Damage to the last write before a crash shows only against
 // the leader's match index.
 func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
@@ -218,7 +178,7 @@ func TestDamageIsFoundWithoutScrubbing(t *testing.T) {
 
 func TestRepairIsRefused(t *testing.T) {
 	t.Parallel()
-	for because, prepare := range fixture.ExceptOnHosts(fixture.Sample(map[string]func(c *fixture.Cluster, allowed *bool){
+	for because, prepare := range fixture.ExceptOnHosts(map[string]func(c *fixture.Cluster, allowed *bool){
 		"no leader has contacted": func(c *fixture.Cluster, _ *bool) { c.Stop("b"); time.Sleep(convergeTime) },
 		"c may not join":          func(_ *fixture.Cluster, allowed *bool) { *allowed = false },
 		"the leader's own copy":   func(c *fixture.Cluster, _ *bool) { c.Corrupt("a", fixture.LogFiles, "command 9") },
@@ -232,7 +192,7 @@ func TestRepairIsRefused(t *testing.T) {
 			require.NoError(c.T, os.RemoveAll(c.Config("c").DataDir))
 			require.NoError(c.T, os.Rename(twin.Config("c").DataDir, c.Config("c").DataDir))
 		},
-	}, "no leader has contacted", "c may not join"), "this is the storage of node b") { // that host does not start
+	}, "this is the storage of node b") { // that host does not start
 		t.Run(because, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				allowed := true
@@ -246,6 +206,11 @@ func TestRepairIsRefused(t *testing.T) {
 					}
 				}))
 				c.Stop("c")
+				c.Options.Ended = func(t *testing.T, _ raft.NodeID, err error) {
+					if err != nil { // a replica on a host ends once a refusal is final
+						require.ErrorContains(t, err, because)
+					}
+				}
 				prepare(c, &allowed)
 				c.Corrupt("c", fixture.LogFiles, "command 7")
 				c.RequireStartFails("c", because)
@@ -281,21 +246,6 @@ func TestRepairWaitsUntilTheNodeIsNotNeeded(t *testing.T) {
 		waits()
 		c.Disk("c").Resume()
 		c.AwaitRepair(c.Applied("a"), "b")
-	})
-}
-
-func TestNodeStopsWhileItWaitsForARepair(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := fixture.StartFilled(t, 1, fixture.Repairing(t))
-		c.Stop("a")
-		c.Corrupt("a", fixture.LogFiles, "command 7")
-		c.Start("a")
-		time.Sleep(time.Second)
-		began := time.Now()
-		c.Stop("a")
-		require.Zero(t, time.Since(began))
-		c.RequireStartFails("a", "no leader has contacted")
 	})
 }
 

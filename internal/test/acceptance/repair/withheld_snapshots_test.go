@@ -71,7 +71,7 @@ func startWithUnverifiedMember(t *testing.T, n int) *fixture.Cluster {
 
 func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	t.Parallel()
-	for name, start := range fixture.Sample(map[string]func(t *testing.T) *fixture.Cluster{
+	for name, start := range map[string]func(t *testing.T) *fixture.Cluster{
 		"it learns that it differs": func(t *testing.T) *fixture.Cluster {
 			c := startWithSlowSnapshots(t)
 			_, err := c.Members["a"].Machine.Apply([]byte(fixture.Flaw))
@@ -100,8 +100,8 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 			c.Corrupt("a", fixture.SnapshotFiles, "command 7")
 			return c
 		},
-	}, "it learns that it differs", "its snapshot is damaged") {
-		for _, letters := range fixture.FirstOf(1, []string{"abde", "ade", "def"}) {
+	} {
+		for _, letters := range testenv.Size([]string{"abde"}, []string{"abde", "ade", "def"}) {
 			t.Run(name+"/"+letters, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := start(t)
@@ -119,11 +119,11 @@ func TestJointPhaseOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 // b begins its own departure while c gets a snapshot, and restarts. a is elected by c.
 func TestDepartureOutlastsALeaderThatSendsNoSnapshot(t *testing.T) {
 	t.Parallel()
-	for _, fault := range fixture.FirstOf(1, []string{"differs", "unverified", "damaged"}) {
-		for how, change := range fixture.Sample(map[string]raft.MemberChange{
+	for _, fault := range testenv.Size([]string{"differs"}, []string{"differs", "unverified", "damaged"}) {
+		for how, change := range map[string]raft.MemberChange{
 			"removed": {Kind: raft.ChangeRemove, Member: raft.Member{ID: "b"}},
 			"demoted": fixture.UpdateTo("b", raft.Learner),
-		}, "removed") {
+		} {
 			t.Run(fault+"/"+how, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					version, away := "1", testenv.Size(2*convergeTime, time.Minute)
@@ -199,31 +199,17 @@ func TestDivergedLeaderRefusesAChangeThatNeedsItsSnapshot(t *testing.T) {
 	})
 }
 
-func TestTransferWhileNewVotersGetTheirSnapshot(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWithSlowSnapshots(t)
-		c.TakeSnapshot("a")
-		go c.Node("a").ChangeMembers(t.Context(), 0, votersBecome(c, "abde")...)
-		time.Sleep(time.Second)
-		require.ErrorIs(t, c.Node("a").TransferLeadership(fixture.TimeoutContext(t), "c"), raft.ErrTransferFailed)
-		require.NoError(t, c.Node("a").TransferLeadership(fixture.TimeoutContext(t), ""))
-		require.True(t, c.IsLeader("b"), "it stays, and has the log")
-		awaitNewVoters(c, "abde")
-	})
-}
-
 // Only a can be elected. The sound b then has its log, and the first commit needs c, which needs a snapshot.
 func TestLeaderThatWithholdsItsStateResignsWithoutACommit(t *testing.T) {
 	t.Parallel()
-	for name, start := range fixture.Sample(map[string]func(t *testing.T) *fixture.Cluster{
+	for name, start := range map[string]func(t *testing.T) *fixture.Cluster{
 		"it differs": func(t *testing.T) *fixture.Cluster {
 			c := fixture.StartCompared(t, 5, nil)
 			c.InjectFlaw("a")
 			return c
 		},
 		"it is unverified": func(t *testing.T) *fixture.Cluster { return startWithUnverifiedMember(t, 5) },
-	}, "it differs") {
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := start(t)

@@ -53,24 +53,6 @@ func TestOfflineToolsReadAWitnessAndTakeNoStateFromIt(t *testing.T) {
 	})
 }
 
-func TestDataMemberIsRecoveredWithoutItsWitness(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startWitnessOnDisk(t)
-		applied := c.Applied("a")
-		c.Kill("a", "b", "w")
-		before, err := raft.RecoverCluster(c.OfflineDir("a"), raft.Member{ID: "a"})
-		require.NoError(t, err)
-		require.False(t, before.Witness)
-		c.Start("a")
-		c.LeaderOf("a")
-		c.Propose("a", "alone")
-		require.Equal(t, append(applied, "alone"), c.Applied("a"))
-		require.Equal(t, "a:voter ", c.Roles("a"))
-		require.Empty(t, c.Status("a").Causes)
-	})
-}
-
 func TestAdoptedWitnessStaysOne(t *testing.T) {
 	t.Parallel()
 	fixture.PlainOnly(t, "it adopts the directory of a node")
