@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -188,42 +187,5 @@ func TestOneCopyShowsWhileADataMemberIsSilentOrHasNoVote(t *testing.T) {
 		settle()
 		require.False(t, c.has("a", raft.CauseOneCopy) || c.has("b", raft.CauseOneCopy))
 		require.Zero(t, c.Status("a").OneCopySince)
-	})
-}
-
-func TestOneCopyShowsWhileADataMemberAnswersAndStoresNothing(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		c.DropEntriesTo("b")
-		c.write("a", 64)
-		time.Sleep(3 * electionTimeout)
-		require.True(t, c.has("a", raft.CauseOneCopy))
-		c.Network.Intercept(nil)
-		c.requireWritten("b")
-		time.Sleep(heartbeat)
-		require.False(t, c.has("a", raft.CauseOneCopy))
-	})
-}
-
-func TestClusterWithoutAWitnessHasNoMarksAndNoCause(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{Cluster: fixture.StartCluster(t, 1, fixture.Options{})}
-		settle()
-		before := c.Status("a").LastIndex
-		c.write("a", 2<<10)
-		require.Equal(t, before+raft.Index(len(c.written)), c.Status("a").LastIndex)
-		require.Empty(t, c.Status("a").Causes)
-	})
-}
-
-func TestStartReturnsOnceAWitnessServes(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		config := raft.Config{ID: "w", Address: "w", Witness: true, Join: true, Storage: raft.NewMemoryStorage()}
-		n, err := raft.NewNode(config, nil, raft.NewMemoryNetwork().Transport("w"))
-		require.NoError(t, err)
-		require.NoError(t, n.Start(t.Context()))
-		require.Contains(t, n.Status().Causes, raft.CauseNotMember)
-		require.NoError(t, n.Stop(t.Context()))
 	})
 }

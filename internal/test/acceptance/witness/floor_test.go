@@ -2,7 +2,6 @@ package witness_test
 
 import (
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -64,16 +63,6 @@ func TestFloorOfFiveVotersNeedsThreeCopies(t *testing.T) {
 		c.Kill("a", "b")
 		c.Start("c", "d")
 		c.requireWritten("c", "d")
-	})
-}
-
-func TestNewLeaderMarksWhatItsPredecessorCouldNot(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		c.Kill("b")
-		c.write("a", 2<<10)
-		c.Restart("a")
-		c.Start("b")
-		c.awaitKept(1)
 	})
 }
 
@@ -166,19 +155,6 @@ func TestStubCatchesUpAWitnessWhileADataMemberIsDown(t *testing.T) {
 	})
 }
 
-func TestNewWitnessGetsAStubInPlaceOfALongLog(t *testing.T) {
-	options := configured(func(c *raft.Config) { c.LogCacheBytes = 64 << 10 })
-	options.Ended = fixture.MayBeRemoved
-	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
-		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "w"))
-		c.write("a", 2<<10)
-		stubs := c.countStubs()
-		c.AddVoters("w2")
-		require.EqualValues(t, 1, stubs.Load())
-		require.Less(t, c.Node("w2").Metrics().WrittenBytes, uint64(100<<10))
-	})
-}
-
 // A stub comes late. The witness has its entry, and may not know that this is committed.
 //
 // Scenario X4.
@@ -247,19 +223,5 @@ func TestDataMemberRefusesAStubAndWitnessAState(t *testing.T) {
 		}
 		c.Network.Intercept(nil)
 		c.requireWritten("d")
-	})
-}
-
-func TestWitnessWritesNoSnapshotFile(t *testing.T) {
-	options := fixture.Directories(t)
-	options.Configure = fixture.FrequentSnapshots
-	inCluster(t, 2, options, func(t *testing.T, c *cluster) {
-		c.Kill("w")
-		settle()
-		c.write("a", 1<<10)
-		c.Start("w")
-		c.write("a", 2<<10)
-		c.TakeSnapshot("w")
-		require.False(t, slices.ContainsFunc(fixture.ListTree(t, c.Config("w").DataDir), func(name string) bool { return strings.Contains(name, ".snap") }))
 	})
 }

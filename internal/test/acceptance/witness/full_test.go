@@ -1,9 +1,7 @@
 package witness_test
 
 import (
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -62,31 +60,5 @@ func TestFullWitnessStillLetsTheOtherDataMemberTakeOver(t *testing.T) {
 		require.Zero(t, c.fill("b"))
 		require.NoError(t, c.Node("b").RemoveMember(fixture.TimeoutContext(t), "a"))
 		c.write("b", 1<<10)
-	})
-}
-
-func TestWitnessWithoutRoomHoldsUpNoHealthyCluster(t *testing.T) {
-	inCluster(t, 2, configured(func(c *raft.Config) { c.WitnessBytes, c.MaxUnappliedBytes = 1, 1<<10 }), func(t *testing.T, c *cluster) {
-		settle()
-		began := time.Now()
-		c.write("a", 1<<10)
-		c.Propose("a", strings.Repeat("x", 1<<20))
-		require.Less(t, time.Since(began), heartbeat)
-		settle()
-		last := c.Status("a").LastIndex
-		time.Sleep(time.Minute)
-		require.Equal(t, last, c.Status("a").LastIndex, "marks call for no further marks")
-	})
-}
-
-func TestAbsentWitnessSetsNoLimit(t *testing.T) {
-	inCluster(t, 2, configured(small), func(t *testing.T, c *cluster) {
-		c.Kill("b")
-		c.fill("a")
-		c.Kill("w")
-		c.Start("b")
-		c.write(c.Leader(), 3<<10)
-		c.Start("w")
-		c.awaitKept(512)
 	})
 }

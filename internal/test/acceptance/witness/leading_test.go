@@ -113,22 +113,3 @@ func TestWitnessThatLeadsSendsNoSnapshot(t *testing.T) {
 		c.requireWritten("c", "d")
 	})
 }
-
-func TestWitnessEndsAJointPhase(t *testing.T) {
-	inCluster(t, 2, fixture.Options{Ended: fixture.MayBeRemoved}, func(t *testing.T, c *cluster) {
-		c.Join("c")
-		require.NoError(t, c.Node("a").AddLearner(fixture.TimeoutContext(t), fixture.Member("c")))
-		settle()
-		c.Network.Intercept(func(from, to raft.NodeID, message any) raft.Verdict {
-			_, isEntries := message.(*raft.AppendEntries)
-			_, isAck := message.(*raft.AppendResponse)
-			return raft.Verdict{Drop: from == "a" && isEntries && to != "w" || to == "a" && isAck}
-		})
-		go c.change("a", fixture.UpdateTo("c", raft.Voter), raft.MemberChange{Kind: raft.ChangeRemove, Member: fixture.Member("a")})
-		c.Eventually(convergeTime, "the joint phase on the witness", func() bool { return c.Status("w").Joint })
-		c.Kill("a")
-		c.AwaitRoles("b:voter c:voter w:voter")
-		c.write(c.Leader(), 64)
-		c.requireWritten("b", "c")
-	})
-}

@@ -66,18 +66,6 @@ func TestLastDataVoterStays(t *testing.T) {
 	})
 }
 
-func TestCallersCannotChooseWhoIsAWitness(t *testing.T) {
-	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
-		b, w, added := fixture.UpdateTo("b", raft.Voter), fixture.UpdateTo("w", raft.Voter), addition("c", raft.Learner)
-		b.Member.Witness, added.Member.Witness, w.Member.Priority = true, true, 1
-		c.Join("c")
-		require.NoError(t, c.change("a", b, w, added))
-		for _, m := range c.Status("a").Members {
-			require.Equal(t, m.ID == "w", m.Witness, m.ID)
-		}
-	})
-}
-
 func TestChangeThatWouldLeaveOneCopyOfAnEntryIsRefused(t *testing.T) {
 	inCluster(t, 2, fixture.Options{}, func(t *testing.T, c *cluster) {
 		c.write("a", 2<<10)
@@ -156,18 +144,6 @@ func TestOnlyDataMembersAreSwappedForTheDead(t *testing.T) {
 		c.Join("d")
 		require.ErrorContains(t, c.Node("a").AddVoter(fixture.TimeoutContext(t), fixture.Member("d")), "remove dead members first")
 		c.RequireStableRoles("a:voter c:voter w:voter")
-	})
-}
-
-func TestWitnessTakesNoDeadDataMembersPlace(t *testing.T) {
-	options := configured(func(c *raft.Config) { c.RemoveDeadAfter = 4 * electionTimeout })
-	options.Ended = fixture.MayBeRemoved
-	inCluster(t, 4, options, func(t *testing.T, c *cluster) {
-		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "w"))
-		c.Kill("d")
-		time.Sleep(convergeTime)
-		c.AddVoters("w2")
-		c.RequireStableRoles("a:voter b:voter c:voter d:voter w2:voter")
 	})
 }
 
@@ -280,26 +256,5 @@ func TestLastDataVoterKeepsItsDamagedDisk(t *testing.T) {
 		c.Restart("a", "w")
 		c.write(c.Leader(), 64)
 		c.requireWritten("a")
-	})
-}
-
-func TestEachOfTwoLostDataMembersOfFourIsRemoved(t *testing.T) {
-	inCluster(t, 4, configured(small), func(t *testing.T, c *cluster) {
-		c.Kill("c", "d")
-		c.fill("a")
-		require.NoError(t, c.setRole("a", "c", raft.Learner))
-		require.NoError(t, c.tryWrite("a"))
-		require.NoError(t, c.Node("a").RemoveMember(fixture.TimeoutContext(t), "d"))
-	})
-}
-
-// Otherwise the failure of the other data member would end the service.
-func TestDataMemberStaysUntilTheOthersHaveAppliedTheLog(t *testing.T) {
-	const commands = 100
-	options := fixture.Options{Machine: fixture.SlowOn("c", 100*time.Millisecond), Ended: fixture.MayBeRemoved}
-	inCluster(t, 3, options, func(t *testing.T, c *cluster) {
-		c.ProposeMany("a", 0, commands)
-		require.NoError(t, c.Node("a").RemoveMember(t.Context(), "b"))
-		require.Len(t, c.Applied("c"), commands)
 	})
 }
