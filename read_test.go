@@ -89,46 +89,6 @@ func waitingReads(n *Node) int {
 	return refused - 1 // there is no room for the last one in any case
 }
 
-// R7: a node forgets readers that share a round once all of them have left.
-//
-// Scenario R7.
-func TestCancelledReadsAreForgotten(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := startReaders(t, func(*Config) {})
-		leader, followers := c.leader()
-		for _, n := range []*Node{leader, followers[0]} {
-			c.network.Intercept(func(_, _ NodeID, message any) Verdict {
-				switch message.(type) {
-				case *Heartbeat, *ForwardRequest:
-					return Verdict{Drop: true}
-				default:
-					return Verdict{}
-				}
-			})
-			ctx, cancel := context.WithCancel(t.Context())
-			ends := make(chan error, 5)
-			for range cap(ends) {
-				go func() {
-					_, err := n.ReadIndex(ctx)
-					ends <- err
-				}()
-				synctest.Wait()
-			}
-			require.Equal(t, 1, waitingReads(n), "the first one: the others gather")
-			time.Sleep(5 * time.Millisecond) // after which the waiting readers are notified
-			cancel()
-			synctest.Wait()
-			require.Len(t, ends, cap(ends))
-			for range cap(ends) {
-				require.ErrorIs(t, <-ends, context.Canceled)
-			}
-			require.Zero(t, waitingReads(n))
-			c.network.Intercept(nil)
-		}
-	})
-}
-
 // R7: reads leave nothing behind, whether they were answered, cancelled or refused.
 //
 // Scenario R7.
