@@ -21,9 +21,7 @@ RUNS         ?= 3000
 HOST_RUNS    ?= $(RUNS)
 FIRST_SEED   ?= 1
 STATES       ?= 1000000
-KILLROUNDS   ?= 10
-KILLMINUTES  ?= 10
-REPLACEMENTS ?= 5
+KILLMINUTES  ?= 1
 ROUNDS       ?= 7
 ROWS         ?= ^Propose/size=128B/callers=(1|256)/
 MUTANTS      ?= .
@@ -43,6 +41,7 @@ unexport RAFT_TEST_FULL
 
 ACCEPTANCE = ./internal/test/acceptance/...
 HOSTS      = ./internal/test/hosts
+KVSTORE    = ./internal/test/kvstore
 SIMULATION = ./internal/test/simulation
 
 # The packages that decide. The simulation must execute most of each of their files.
@@ -53,7 +52,7 @@ SEQUENTIAL = $(SIMULATION) $(addprefix ./internal/,core core/raftlog driver/... 
 	store/quarantine wire/crc32c test/conventions test/manual test/mutants test/simcover)
 
 # Other parts of long run these tests in larger sizes.
-LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|ProcessesHealUnderLoad|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
+LARGER_ELSEWHERE = ^Test(Simulation|HostSimulation|Exploration|KilledProcessesLoseNothing|TwoAndAWitnessLoseNothing|.*Are(Replaced|Upgraded)UnderLoad)$$
 
 # The modules below the main one, each a directory with a go.mod.
 NESTED = $(patsubst ./%/go.mod,%,$(sort $(shell find . -mindepth 2 -name go.mod ! -path './bin/*' ! -path './.*')))
@@ -76,7 +75,7 @@ verify:
 	@bash .ci/steps $(QUICK)
 
 long:
-	@SETTINGS='$(FIRST_SEED) $(STATES) $(FUZZTIME) $(KILLROUNDS) $(KILLMINUTES) $(REPLACEMENTS) $(MAKEOVERRIDES)' bash .ci/steps -resume bin/long $(LONG)
+	@SETTINGS='$(FIRST_SEED) $(STATES) $(FUZZTIME) $(KILLMINUTES) $(MAKEOVERRIDES)' bash .ci/steps -resume bin/long $(LONG)
 
 need-cc:
 	@bash .ci/need "$$($(GO) env CC)" gcc libc6-dev
@@ -135,7 +134,7 @@ lincheck:
 	$(LINCHECK) -html "$(CURDIR)/bin/histories" "$(CURDIR)/bin/histories"
 
 kill:
-	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds 1
+	$(ONE_TEST) TestKilledProcessesLoseNothing $(KVSTORE)
 	$(MAKE) witness-kills KILLMINUTES=0
 
 manual:
@@ -211,11 +210,10 @@ fuzz:
 	[ $$count -gt 0 ] || { echo "there is no fuzz target"; exit 1; }
 
 processes:
-	mkdir -p bin
-	$(ONE_TEST) TestKilledProcessesLoseNothing ./examples/kv_store -rounds $(KILLROUNDS)
-	$(ONE_TEST) TestProcessesAreReplacedUnderLoad ./examples/kv_store -replacements $(REPLACEMENTS)
-	$(ONE_TEST) TestProcessesHealUnderLoad ./examples/kv_store -healing 10s -history "$(CURDIR)/bin/processes.jsonl"
-	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/processes.jsonl"
+	rm -rf bin/processes
+	$(ONE_TEST) TestKilledProcessesLoseNothing $(KVSTORE) -kill-for $(KILLMINUTES)m -histories "$(CURDIR)/bin/processes" -timeout $$((2 * $(KILLMINUTES) + 10))m
+	$(ONE_TEST) TestProcessesAreReplacedUnderLoad $(KVSTORE) -kill-for 15s
+	$(LINCHECK) -html "$(CURDIR)/bin/processes" "$(CURDIR)/bin/processes"
 
 # The jobs of an operator on hosts. full-rest runs them with 64 groups.
 host-jobs:
@@ -226,9 +224,8 @@ pebble-kills:
 
 # The test has each of its faults once, however short the time.
 witness-kills:
-	mkdir -p bin
-	$(ONE_TEST) TestTwoAndAWitnessLoseNothing ./examples/kv_store -witness-kills $(KILLMINUTES)m -history "$(CURDIR)/bin/witness.jsonl" -timeout $$(($(KILLMINUTES) + 10))m
-	$(LINCHECK) -html "$(CURDIR)/bin" "$(CURDIR)/bin/witness.jsonl"
+	$(ONE_TEST) TestTwoAndAWitnessLoseNothing $(KVSTORE) -kill-for $(KILLMINUTES)m -histories "$(CURDIR)/bin/witness" -timeout $$(($(KILLMINUTES) + 10))m
+	$(LINCHECK) -html "$(CURDIR)/bin/witness" "$(CURDIR)/bin/witness"
 
 releases:
 	for release in $(RELEASES); do bash .ci/release $$release || exit; done

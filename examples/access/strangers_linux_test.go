@@ -22,15 +22,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/process"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-const (
-	// programsVariable names the directory of the built examples, in the process that has the namespaces.
-	programsVariable = "RAFT_TEST_EXAMPLES"
-
-	examplesIP = "192.0.2.1"
-)
+const examplesIP = "192.0.2.1"
 
 // examples are those that keep ports open, with how many, and with the id of one of their members.
 var examples = []struct {
@@ -42,7 +38,7 @@ var examples = []struct {
 // The examples and this test share a network namespace, and the stranger has another.
 func TestExamplesRefuseStrangers(t *testing.T) {
 	testenv.FullOnly(t, "it builds the examples, and runs them in namespaces")
-	if os.Getenv(programsVariable) == "" {
+	if process.Task() == "" {
 		rerunInNamespaces(t)
 		return
 	}
@@ -98,50 +94,30 @@ func TestExamplesRefuseStrangers(t *testing.T) {
 
 var backupPaths = map[string]string{"kv_store": "/raft/backup", "sharded_kv": "/raft/groups/1/backup"}
 
-// rerunInNamespaces builds the examples, and runs the test as root of a network namespace.
+// rerunInNamespaces runs the test as root of a network namespace. Its task is the directory of the built examples.
 func rerunInNamespaces(t *testing.T) {
-	inNamespaces := func(name string, args ...string) *exec.Cmd {
-		command := exec.Command(name, args...)
-		command.SysProcAttr = &syscall.SysProcAttr{
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		}
-		return command
-	}
-	if output, err := inNamespaces("ip", "link", "add", "type", "veth").CombinedOutput(); err != nil {
+	if output, err := process.Isolate(exec.Command("ip", "link", "add", "type", "veth"), syscall.CLONE_NEWNET).CombinedOutput(); err != nil {
 		t.Skipf("it needs user namespaces, veth and the command ip: %v: %s", err, output)
 	}
 	programs := t.TempDir()
 	for _, e := range examples {
-		run(t, exec.Command("go", "build", "-C", "../"+e.name, "-o", programs, "."))
+		require.NoError(t, os.Rename(process.Build(t, "../"+e.name), filepath.Join(programs, e.name)))
 	}
-	test := inNamespaces(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m")
-	test.Env = append(os.Environ(), programsVariable+"="+programs)
-	output := run(t, test)
-	t.Log(output)
-	require.Contains(t, output, "--- PASS: "+t.Name())
-}
-
-func run(t *testing.T, command *exec.Cmd) string {
-	output, err := command.CombinedOutput()
-	assert.NoError(t, err, "%s: %s", command, output)
-	return string(output)
+	process.Rerun(t, syscall.CLONE_NEWNET, programs)
 }
 
 var listeningSocket = regexp.MustCompile(`(?m)^ *\d+: \w+:(\w+) \w+:\w+ 0A `)
 
 // start runs an example until the test ends. It returns all ports of the namespace, once there are enough.
 func start(t *testing.T, count int, name string, args ...string) (ports []string) {
-	example := exec.Command(filepath.Join(os.Getenv(programsVariable), name), args...)
+	example := exec.Command(filepath.Join(process.Task(), name), args...)
 	example.Dir = t.TempDir()
 	example.Env = append(os.Environ(), "TMPDIR="+example.Dir)
-	require.NoError(t, example.Start())
-	t.Cleanup(func() { _, _ = example.Process.Kill(), example.Wait() })
+	id := process.Launch(t, example).ID() // some demonstrations end by themselves
 	testenv.Eventually(t, func() bool {
 		ports = nil
 		for _, table := range []string{"tcp", "tcp6"} {
-			sockets, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", example.Process.Pid, table)) // IPv6 may be off
+			sockets, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", id, table)) // IPv6 may be off
 			for _, match := range listeningSocket.FindAllSubmatch(sockets, -1) {
 				port, _ := strconv.ParseUint(string(match[1]), 16, 16)
 				ports = append(ports, fmt.Sprint(port))
@@ -179,14 +155,13 @@ func newStranger(t *testing.T) stranger {
 		jobs <- func() { job(); close(done) }
 		<-done
 	}
-	shell := func(format string, args ...any) { run(t, exec.Command("sh", "-ec", fmt.Sprintf(format, args...))) }
 	var thread int
 	outside(func() {
 		assert.NoError(t, syscall.Unshare(syscall.CLONE_NEWNET))
 		thread = syscall.Gettid()
 	})
-	shell("ip link set lo up; ip link add near type veth peer name far netns %d; ip address add %s/24 dev near; ip link set near up", thread, examplesIP)
-	outside(func() { shell("ip address add 192.0.2.2/24 dev far; ip link set far up") })
+	process.Shell(t, fmt.Sprintf("ip link set lo up; ip link add near type veth peer name far netns %d; ip address add %s/24 dev near; ip link set near up", thread, examplesIP))
+	outside(func() { process.Shell(t, "ip address add 192.0.2.2/24 dev far; ip link set far up") })
 	return func(ctx context.Context, address string) (conn net.Conn, err error) {
 		outside(func() { conn, err = new(net.Dialer).DialContext(ctx, "tcp", address) })
 		return conn, err

@@ -3,14 +3,12 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -110,14 +108,7 @@ func serveInBackground(t *testing.T, o options) (out *safeBuffer, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	out = new(safeBuffer)
 	ended := make(chan error, 1)
-	go func() {
-		err := serve(ctx, o, zap.NewNop(), out)
-		for end := time.Now().Add(waitTimeout); errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil && time.Now().Before(end); {
-			time.Sleep(10 * time.Millisecond) // a starting child process briefly holds copies of closed sockets
-			err = serve(ctx, o, zap.NewNop(), out)
-		}
-		ended <- err
-	}()
+	go func() { ended <- serve(ctx, o, zap.NewNop(), out) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
 		require.NoError(t, <-ended)
@@ -163,16 +154,14 @@ var lastPort atomic.Int64
 func init() { lastPort.Store(rand.Int64N(5000)) }
 
 // freeAddresses returns addresses with unused ports, which no other test of this process gets. The ports lie
-// below the ephemeral range. It probes them by dialing and not by listening, because a starting child
-// process briefly holds a copy of a closed socket.
+// below the ephemeral range.
 func freeAddresses(t *testing.T, n int) (addresses []string) {
 	for len(addresses) < n {
 		address := fmt.Sprintf("127.0.0.1:%d", 10000+lastPort.Add(1)%5000)
-		if c, err := net.Dial("tcp", address); err == nil {
-			require.NoError(t, c.Close())
-			continue
+		if probe, err := net.Listen("tcp", address); err == nil {
+			require.NoError(t, probe.Close())
+			addresses = append(addresses, address)
 		}
-		addresses = append(addresses, address)
 	}
 	return addresses
 }

@@ -233,13 +233,9 @@ func size(small, full int) int {
 }
 
 func TestMain(m *testing.M) {
-	if os.Getenv(isProcess) != "" {
-		runIfFeedProcess()
-		main()
-	}
 	flag.Parse()
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		flag.Set("test.parallel", fmt.Sprint(size(12, 6))) // the tests wait most of their time, except those under load
+		flag.Set("test.parallel", "12") // the tests wait most of their time
 	}
 	os.Exit(m.Run())
 }

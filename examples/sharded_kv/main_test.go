@@ -1,37 +1,24 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/process"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// programVariable makes the test binary run the program.
-const programVariable = "RAFT_TEST_SHARDED_KV"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(programVariable) != "" {
-		go func() {
-			_, _ = io.Copy(io.Discard, os.Stdin) // until the test has ended
-			os.Exit(1)
-		}()
+	if process.Task() != "" {
 		main()
 		return
 	}
@@ -92,42 +79,32 @@ func TestSnapshotReplacesAShard(t *testing.T) {
 
 func TestProcessesGrowAndOutliveAKillAndAWipe(t *testing.T) {
 	testenv.FullOnly(t, "kills real processes")
-	ids := []raft.NodeID{"a", "b", "c", "d", "e"}
-	dir, at := t.TempDir(), testenv.FreeAddresses(t, append(ids, "a-http", "b-http", "c-http", "d-http", "e-http")...)
-	web := []string{at["a-http"], at["b-http"], at["c-http"], at["d-http"]}
-	start := func(id raft.NodeID) (kill func()) {
-		end := startProcess(t, "", "-id", string(id), "-dir", filepath.Join(dir, string(id)), "-raft", at[id], "-http", at[id+"-http"],
-			"-founders", fmt.Sprintf("a=%s, b=%s, c=%s", at["a"], at["b"], at["c"]))
-		return func() { _ = end(os.Kill) }
-	}
-	killA, killB, killC := start("a"), start("b"), start("c")
-	awaitSettled(t, web[:3])
-	writers := startLoad(t.Context(), plain, web)
-	defer writers.stop()
-	start("d")
-	require.Eventually(t, func() bool { return len(overviewAt(web[3]).Groups) > 5 }, settleTimeout, 5*time.Millisecond)
-	killB() // amid the moves
-	start("b")
-	awaitSettled(t, web)
-	killA()
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, "a")))
-	start("a")
-	awaitSettled(t, web)
-	keys := writers.stop()
-	require.NotEmpty(t, keys)
-	require.NoError(t, verify(t.Context(), plain, web[0], keys))
-	checkKeys(t, web)
+	s := newSite(t)
+	s.start("abc")
+	s.awaitSettled("abc")
+	s.underLoad("abcd", func() {
+		s.start("d")
+		require.Eventually(t, func() bool { return len(overviewAt(s.web("d")).Groups) > 5 }, settleTimeout, 5*time.Millisecond)
+		s.kill("b") // amid the moves
+		s.start("b")
+		s.awaitSettled("abcd")
+		s.kill("a")
+		s.wipe("a")
+		s.start("a")
+		s.awaitSettled("abcd")
+	})
+	s.verify("a")
+	checkKeys(t, s.webs("abcd"))
 
-	killC() // for good, and e takes its place
-	web[2] = at["e-http"]
+	s.kill("c") // for good, and e takes its place
 	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(web, func(address string) bool {
+		return slices.ContainsFunc(s.webs("abd"), func(address string) bool {
 			return send(t.Context(), address, request{method: "DELETE", path: "/raft/groups/1/members/c"}).status/100 == 2
 		})
 	}, settleTimeout, 100*time.Millisecond)
-	start("e")
-	awaitSettled(t, web)
-	require.NoError(t, verify(t.Context(), plain, web[2], keys))
+	s.start("e")
+	s.awaitSettled("abde")
+	s.verify("e")
 }
 
 func checkKeys(t *testing.T, web []string) {
@@ -151,54 +128,3 @@ func checkKeys(t *testing.T, web []string) {
 	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "", "").status)
 	require.Equal(t, http.StatusBadRequest, call(0, "PUT", "k", strings.Repeat("x", maxValueBytes+1)).status)
 }
-
-// startProcess runs a program, by default this one. end sends it a signal, and waits for its exit.
-func startProcess(t *testing.T, program string, args ...string) (end func(os.Signal) error) {
-	self, err := os.Executable()
-	require.NoError(t, err)
-	var log strings.Builder
-	process := exec.Command(cmp.Or(program, self), args...)
-	process.Env, process.Stderr = append(os.Environ(), programVariable+"=1"), &log
-	_, err = process.StdinPipe()
-	require.NoError(t, err)
-	require.NoError(t, process.Start())
-	end = func(signal os.Signal) error {
-		_ = process.Process.Signal(signal) // it may have ended
-		return process.Wait()
-	}
-	t.Cleanup(func() {
-		_ = end(os.Kill)
-		if t.Failed() || strings.Contains(log.String(), "DATA RACE") {
-			t.Error(args, log.String())
-		}
-	})
-	return end
-}
-
-const settleTimeout = 2 * time.Minute
-
-// overviewAt returns the zero value while a host does not answer.
-func overviewAt(address string) (o raft.HostOverview) {
-	_ = json.Unmarshal(send(context.Background(), address, request{method: "GET", path: "/raft/groups"}).body, &o)
-	return o
-}
-
-func awaitSettled(t *testing.T, web []string) {
-	t.Helper()
-	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		all := 0
-		for _, address := range web {
-			o := overviewAt(address)
-			require.Greater(t, len(o.Groups), defaultGroups/2)
-			require.Equal(t, raft.GroupHealthy, o.Groups[0].State, "%s: %+v", o.Status.ID, o.Groups[0])
-			require.NoError(t, o.Readiness.Err())
-			all += len(o.Groups)
-		}
-		require.Equal(t, (defaultGroups-1)*replicas+len(web), all)
-	}, settleTimeout, 100*time.Millisecond)
-}
-
-// plain is for hosts without TLS and without a token.
-var plain = newClient(nil, "")
-
-var send = plain.send

@@ -1,5 +1,3 @@
-//go:build unix
-
 package main
 
 import (
@@ -8,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -36,26 +33,15 @@ func TestHostsAreUpgradedUnderLoad(t *testing.T) {
 // replica of each release. At the end each host must have every acknowledged write.
 func changeProgram(t *testing.T, from, to string) {
 	t.Parallel()
-	ids := []string{"a", "b", "c"}
-	dir, at := t.TempDir(), testenv.FreeAddresses(t, "a", "b", "c", "a-http", "b-http", "c-http")
-	web := []string{at["a-http"], at["b-http"], at["c-http"]}
-	var end [replicas]func(os.Signal) error
-	start := func(host int, program string) {
-		end[host] = startProcess(t, program, "-id", ids[host], "-dir", filepath.Join(dir, ids[host]), "-http", web[host],
-			"-founders", fmt.Sprintf("a=%s,b=%s,c=%s", at["a"], at["b"], at["c"]))
-	}
-	for host := range ids {
-		start(host, from)
-	}
-	awaitSettled(t, web)
-	keys := writeToEachGroup(t, web[0], "first")
-	awaitMetadata(t, web[0])
+	s := newSite(t)
+	s.program = from
+	s.start("abc")
+	s.awaitSettled("abc")
+	s.keys = writeToEachGroup(t, s.web("a"), "first")
+	awaitMetadata(t, s.web("a"))
 	incarnations := map[string]uint64{}
-	stop := func(host int, signal os.Signal) {
-		if err := end[host](signal); signal != os.Kill {
-			require.NoError(t, err)
-		}
-		stopped, err := raft.InspectHost(t.Context(), filepath.Join(dir, ids[host]))
+	inspect := func(id string) {
+		stopped, err := raft.InspectHost(t.Context(), filepath.Join(s.dir, id))
 		require.NoError(t, err)
 		require.Len(t, stopped.Replicas, defaultGroups)
 		for _, r := range stopped.Replicas {
@@ -64,33 +50,32 @@ func changeProgram(t *testing.T, from, to string) {
 			require.Equal(t, incarnations[name], r.Incarnation, "%s has not found its data, and was added again", name)
 		}
 	}
-	writers := startLoad(t.Context(), plain, web)
-	defer writers.stop()
-	for i, step := range []struct {
-		host    int
-		signal  os.Signal
-		program string
-	}{
-		{0, os.Interrupt, to}, {0, os.Interrupt, from}, {0, os.Interrupt, to}, {1, os.Kill, to}, {2, os.Interrupt, to},
-	} {
-		for group := 1; group <= defaultGroups; group += 8 { // the others start from their logs
-			a := send(t.Context(), web[step.host], request{method: http.MethodPost, path: fmt.Sprintf("/raft/groups/%d/snapshot", group)})
-			require.Equal(t, http.StatusOK, a.status, "%s", a.body)
+	s.underLoad("abc", func() {
+		for i, step := range []struct {
+			id, other string
+			end       func(ids string)
+			program   string
+		}{
+			{"a", "b", s.stop, to}, {"a", "b", s.stop, from}, {"a", "b", s.stop, to}, {"b", "c", s.kill, to}, {"c", "a", s.stop, to},
+		} {
+			for group := 1; group <= defaultGroups; group += 8 { // the others start from their logs
+				a := send(t.Context(), s.web(step.id), request{method: http.MethodPost, path: fmt.Sprintf("/raft/groups/%d/snapshot", group)})
+				require.Equal(t, http.StatusOK, a.status, "%s", a.body)
+			}
+			step.end(step.id)
+			inspect(step.id)
+			s.keys = append(s.keys, writeToEachGroup(t, s.web(step.other), fmt.Sprint("step", i))...)
+			s.program = step.program
+			s.start(step.id)
+			s.awaitSettled("abc")
 		}
-		stop(step.host, step.signal)
-		keys = append(keys, writeToEachGroup(t, web[(step.host+1)%replicas], fmt.Sprint("step", i))...)
-		start(step.host, step.program)
-		awaitSettled(t, web)
+	})
+	s.verify("abc")
+	s.kill("abc")
+	for _, id := range []string{"a", "b", "c"} {
+		inspect(id)
 	}
-	written := writers.stop()
-	require.NotEmpty(t, written)
-	for _, address := range web {
-		require.NoError(t, verify(t.Context(), plain, address, append(written, keys...)))
-	}
-	for host := range ids {
-		stop(host, os.Kill)
-	}
-	t.Logf("each host has all %d acknowledged writes", len(written)+len(keys))
+	t.Logf("each host has all %d acknowledged writes", len(s.keys))
 }
 
 // writeToEachGroup returns the keys that it has written. Each is its own value.

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,43 +15,34 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
+	"github.com/raft/raft/internal/test/process"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
-// isProcess is the environment variable that makes the test binary run main.
-const isProcess = "THREE_NODE_CLUSTER_IS_A_PROCESS"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(isProcess) != "" {
+	if process.Task() != "" {
 		main()
 		return
 	}
 	flag.Parse()
-	if parallel := flag.Lookup("test.parallel"); !isFullRun() && parallel.Value.String() == parallel.DefValue {
+	if parallel := flag.Lookup("test.parallel"); !testenv.Full() && parallel.Value.String() == parallel.DefValue {
 		flag.Set("test.parallel", "8") // the tests wait most of their time
 	}
 	m.Run()
 }
 
-func isFullRun() bool { return os.Getenv("RAFT_TEST_FULL") == "1" }
-
 // TestTour runs the program with -once. The program starts before the test turns parallel, because a
 // starting process briefly holds the sockets that other tests have closed.
 func TestTour(t *testing.T) {
-	self, err := os.Executable()
-	require.NoError(t, err)
 	_, port, err := net.SplitHostPort(freeAddresses(t)["node1"])
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	program := exec.CommandContext(ctx, self, "-once", "-base-port", port)
+	program := process.Self(t, "run main", "-once", "-base-port", port)
 	dir := t.TempDir() // a killed program leaves its data behind
-	program.Env = append(os.Environ(), isProcess+"=1", "TMPDIR="+dir, "TMP="+dir)
-	var output bytes.Buffer
-	program.Stdout, program.Stderr = &output, &output
-	require.NoError(t, program.Start())
+	program.Env = append(program.Env, "TMPDIR="+dir, "TMP="+dir)
+	p := process.Launch(t, program)
 	t.Parallel()
-	err = program.Wait()
-	out := output.String()
+	err = p.Wait()
+	out := p.Output()
 	require.NoError(t, err, out)
 	for _, line := range []string{
 		"ask for pre-votes", "grant vote", "become leader", `node[123] leads\.`, `committed .*"index"`,
@@ -77,7 +67,7 @@ func TestRunsUntilItIsStopped(t *testing.T) {
 	defer cancel()
 	out := &watchedBuffer{want: []byte("deposit 70 coins"), found: cancel}
 	time.AfterFunc(20*time.Second, cancel)
-	p := plan{noTour: !isFullRun(), pause: 10 * time.Millisecond}
+	p := plan{noTour: !testenv.Full(), pause: 10 * time.Millisecond}
 	require.NoError(t, run(ctx, freeAddresses(t), p, out), "%s", &out.Buffer)
 	require.Contains(t, out.String(), "deposit 70 coins")
 	require.Contains(t, out.String(), "All nodes have stopped")

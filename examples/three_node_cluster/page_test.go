@@ -16,6 +16,7 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/admin"
+	"github.com/raft/raft/internal/test/testenv"
 )
 
 // visitor uses the page of a running cluster.
@@ -73,7 +74,7 @@ func TestClusterHealsAfterEachButton(t *testing.T) {
 	faults := []string{"stop", "freeze", "cut off", "wipe"}
 	remedies := map[string]string{"stop": "start", "freeze": "thaw", "cut off": "reconnect"}
 	perCluster := 1
-	if isFullRun() {
+	if testenv.Full() {
 		perCluster = len(faults)
 	}
 	for sequence := range slices.Chunk(faults, perCluster) {

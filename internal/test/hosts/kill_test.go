@@ -1,7 +1,6 @@
 package hosts_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -16,20 +15,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/test/process"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-var (
-	killing   = flag.Duration("killing", 0, "how long TestKilledHostsLoseNothing kills; 15s in the full run")
-	histories = flag.String("histories", "", "write what its clients saw of each group to this `directory`, for internal/test/lincheck")
-)
+var histories = flag.String("histories", "", "write what the clients of killed hosts saw of each group to this `directory`, for internal/test/lincheck")
 
-// killedGroups is smaller under the race detector, where a run with 256 takes minutes.
-var killedGroups = map[bool]int{false: 256, true: 16}[testenv.Race]
+// These are smaller under the race detector, where a run with 256 groups takes minutes.
+var (
+	killedGroups = map[bool]int{false: 256, true: 16}[testenv.Race]
+	healedGroups = map[bool]int{false: 1000, true: 48}[testenv.Race]
+)
 
 const (
 	busyGroups  = 8 // get half of the calls, so that these overlap
@@ -43,35 +44,52 @@ const (
 // The moments of the kills are random, and the verdict does not depend on them. The run consists of laps, in each
 // of which every host must take snapshots and clean its log.
 func TestKilledHostsLoseNothing(t *testing.T) {
-	testenv.FullOnly(t, "kills real processes", "killing")
+	testenv.FullOnly(t, "kills real processes", process.DurationFlag)
 	k := newKillRun(t, killedGroups)
 	k.start(0, 1, 2)
 	stopLoad := k.startLoad(func(int) (host, group int) {
 		return rand.IntN(3), rand.IntN([]int{busyGroups, killedGroups}[rand.IntN(2)])
 	})
-	laps, rounds := 0, map[int]int{} // by the number of victims
-	before, lapBegan := k.progress(), time.Now()
-	for end := time.Now().Add(cmp.Or(*killing, 15*time.Second)); time.Now().Before(end) || laps == 0 || len(rounds) < 3; {
-		victims := 1 + len(rounds)
-		if victims > 3 {
-			victims = []int{1, 1, 1, 2, 2, 3}[rand.IntN(6)]
-		}
-		k.round(rand.Perm(3)[:victims])
-		rounds[victims]++
+	laps, before, lapBegan := 0, k.progress(), time.Now()
+	process.Inflict(t, []process.Fault{
+		{Name: "kill one", Weight: 3, Do: func() { k.crash(1) }},
+		{Name: "kill two", Weight: 2, Do: func() { k.crash(2) }},
+		{Name: "kill all", Weight: 1, Do: func() { k.crash(3) }},
+	}, func() bool {
 		if now := k.progress(); now.follows(before) {
 			laps, before, lapBegan = laps+1, now, time.Now()
 		}
 		require.Less(t, time.Since(lapBegan), killTimeout, "a host takes no snapshots, or does not clean its log: %v", before)
-	}
+		return laps == 0
+	})
 	stopLoad()
-
 	k.kill(0, 1, 2)
 	k.start(0, 1, 2)
-	k.useAllReplicas()
-	k.kill(0, 1, 2)
-	k.check()
-	t.Logf("%d, %d and %d kills of one, two and three hosts; %d laps of snapshots and cleaning: %+v; %d writes and %d reads are done",
-		rounds[1], rounds[2], rounds[3], laps, k.progress(), k.writes.Load(), k.reads.Load())
+	k.finish()
+	t.Logf("%d laps of snapshots and cleaning: %+v", laps, k.progress())
+}
+
+// TestKilledFrozenAndWipedHostsHeal has most groups asleep, and clients that move on to others. Nothing helps the hosts
+// after the founding. One is wiped as soon as all say that they are ready, so a wrong answer costs a group its majority.
+func TestKilledFrozenAndWipedHostsHeal(t *testing.T) {
+	testenv.FullOnly(t, "kills real processes", process.DurationFlag)
+	k := newKillRun(t, healedGroups)
+	k.start(0, 1, 2)
+	k.awaitHealth()
+	k.isUnaided = true
+	began := time.Now()
+	stopLoad := k.startLoad(func(client int) (host, group int) {
+		first := busyGroups * int(time.Since(began)/(2*heartbeat))
+		return client % 3, (first + rand.IntN(busyGroups)) % healedGroups // a frozen host holds up only its own clients
+	})
+	process.Inflict(t, []process.Fault{
+		{Name: "restart", Weight: 1, Do: k.restart},
+		{Name: "freeze", Weight: 1, Do: k.freeze},
+		{Name: "wipe", Weight: 1, Do: k.wipe},
+	}, func() bool { return false }) // the next fault may come before the hosts have healed
+	stopLoad()
+	k.awaitHealth()
+	k.finish()
 }
 
 // killRun is three hosts in processes, and the histories of their groups.
@@ -79,7 +97,7 @@ type killRun struct {
 	t         *testing.T
 	dir       string
 	peers     map[raft.NodeID]string
-	processes [3]atomic.Pointer[process] // nil while the host is down
+	processes [3]atomic.Pointer[hostProcess] // nil while the host is down
 	traces    []string
 	histories []*history // by group
 	isUnaided bool       // see processSettings
@@ -88,11 +106,13 @@ type killRun struct {
 }
 
 func newKillRun(t *testing.T, groups int) *killRun {
-	k := &killRun{t: t, dir: t.TempDir(), peers: testenv.FreeAddresses(t, abc...)}
+	k := &killRun{t: t, dir: t.TempDir(), peers: map[raft.NodeID]string{}}
+	for _, id := range abc {
+		k.peers[id] = process.Address(t)
+	}
 	for range groups {
 		k.histories = append(k.histories, newHistory())
 	}
-	t.Cleanup(func() { k.kill(0, 1, 2) })
 	return k
 }
 
@@ -107,28 +127,63 @@ func (k *killRun) start(hosts ...int) {
 }
 
 func (k *killRun) kill(hosts ...int) {
-	var victims []*process
+	var victims []*process.Process
 	for _, host := range hosts {
 		if p := k.processes[host].Swap(nil); p != nil {
-			victims = append(victims, p)
+			victims = append(victims, p.Process)
 		}
 	}
-	kill(victims...)
+	process.Kill(victims...)
+	for _, p := range victims {
+		assert.Empty(k.t, p.Output())
+	}
 }
 
-// round kills hosts under load, and starts them again.
-func (k *killRun) round(victims []int) {
+// crash kills a number of hosts under load, and starts them again.
+func (k *killRun) crash(count int) {
+	victims := rand.Perm(3)[:count]
 	k.awaitWrites(300 + rand.IntN(1500))
-	<-time.After(rand.N(20 * time.Millisecond)) // so that the moment is unrelated to an acknowledgement
+	time.Sleep(rand.N(20 * time.Millisecond)) // so that the moment is unrelated to an acknowledgement
 	k.kill(victims...)
-	if len(victims) == 1 {
+	if count == 1 {
 		k.awaitWrites(rand.IntN(1000)) // the victim falls behind
 	}
 	if rand.IntN(3) == 0 {
 		k.start(victims...)
-		<-time.After(rand.N(500 * time.Millisecond))
+		time.Sleep(rand.N(500 * time.Millisecond))
 		k.kill(victims...)
 	}
+	k.start(victims...)
+}
+
+func someHosts() []int { return rand.Perm(3)[:[]int{1, 1, 1, 1, 2, 3}[rand.IntN(6)]] }
+
+// restart kills processes for up to four of their election timeouts. It awaits no writes meanwhile, because another may be empty.
+func (k *killRun) restart() {
+	victims := someHosts()
+	k.awaitWrites(300 + rand.IntN(1500))
+	k.kill(victims...)
+	time.Sleep(rand.N(8 * electionTimeout))
+	k.start(victims...)
+}
+
+// freeze stops processes for as long.
+func (k *killRun) freeze() {
+	k.awaitWrites(300 + rand.IntN(1500))
+	for _, host := range someHosts() {
+		p := k.processes[host].Load()
+		p.Freeze()
+		defer p.Thaw()
+	}
+	time.Sleep(rand.N(8 * electionTimeout))
+}
+
+// wipe kills hosts, and starts the first without its directory.
+func (k *killRun) wipe() {
+	victims := someHosts()
+	k.await("is ready", func(h Health) bool { return h.Unready == "" })
+	k.kill(victims...)
+	require.NoError(k.t, os.RemoveAll(k.dirOf(victims[0])))
 	k.start(victims...)
 }
 
@@ -138,6 +193,27 @@ func (k *killRun) awaitWrites(more int) {
 		require.False(k.t, k.t.Failed())
 		require.True(k.t, time.Now().Before(end), "too few writes are acknowledged")
 	}
+}
+
+func (k *killRun) awaitHealth() {
+	k.await("is ready, votes in all groups, and sleeps", func(h Health) bool {
+		return h.Unready == "" && h.Voting == healedGroups && h.Asleep == healedGroups
+	})
+}
+
+func (k *killRun) await(what string, holds func(Health) bool) {
+	end := time.Now().Add(killTimeout)
+	for host := range abc {
+		for h := k.health(host); !holds(h); h = k.health(host) {
+			require.True(k.t, time.Now().Before(end), "timed out waiting until %s %s: %+v", abc[host], what, h)
+			time.Sleep(2 * heartbeat)
+		}
+	}
+}
+
+func (k *killRun) health(host int) (h Health) {
+	require.NoError(k.t, k.processes[host].Load().Call("Service.Health", 0, &h))
+	return h
 }
 
 // startLoad starts the clients. Each makes one call at a time.
@@ -197,8 +273,11 @@ func (k *killRun) useAllReplicas() {
 	clients.Wait()
 }
 
-// check checks the histories, once all processes have ended.
-func (k *killRun) check() {
+// finish ends the processes, and checks the histories.
+func (k *killRun) finish() {
+	k.useAllReplicas()
+	k.kill(0, 1, 2)
+	k.t.Logf("%d writes and %d reads are done", k.writes.Load(), k.reads.Load())
 	for group, h := range k.histories {
 		if *histories != "" {
 			require.NoError(k.t, os.MkdirAll(*histories, 0o755))

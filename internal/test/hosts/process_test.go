@@ -9,11 +9,9 @@ import (
 	"io"
 	"net/rpc"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,13 +20,12 @@ import (
 
 	"github.com/raft/raft"
 	"github.com/raft/raft/internal/sim"
+	"github.com/raft/raft/internal/test/process"
 )
 
 // A host in a real process. The test binary runs it, and the test calls it through its standard input and output.
 
-// processVariable holds the processSettings of a test binary that is to be a host.
-const processVariable = "RAFT_TEST_HOST_PROCESS"
-
+// processSettings is the task of a test binary that is to be a host.
 type processSettings struct {
 	ID     raft.NodeID
 	Peers  map[raft.NodeID]string
@@ -39,13 +36,10 @@ type processSettings struct {
 	IsUnaided bool // it creates no groups
 }
 
-// process is one run of a host.
-type process struct {
+// hostProcess is one run of a host.
+type hostProcess struct {
+	*process.Process
 	*rpc.Client
-	command  *exec.Cmd
-	stderr   bytes.Buffer
-	isKilled atomic.Bool
-	ended    chan struct{}
 }
 
 type pipes struct {
@@ -53,45 +47,18 @@ type pipes struct {
 	io.WriteCloser
 }
 
-// startProcess fails the test if the process ends before it is killed.
-func startProcess(t *testing.T, settings processSettings) *process {
-	self, err := os.Executable()
-	require.NoError(t, err)
+func startProcess(t *testing.T, settings processSettings) *hostProcess {
 	encoded, err := json.Marshal(settings)
 	require.NoError(t, err)
-	p := &process{command: exec.Command(self, "-test.run=^TestHostProcess$"), ended: make(chan struct{})}
-	replies, stdout := io.Pipe()
-	p.command.Env, p.command.Stdout, p.command.Stderr = append(os.Environ(), processVariable+"="+string(encoded)), stdout, &p.stderr
-	requests, err := p.command.StdinPipe()
-	require.NoError(t, err)
-	require.NoError(t, p.command.Start())
-	p.Client = rpc.NewClient(pipes{replies, requests})
-	go func() {
-		defer close(p.ended)
-		err := p.command.Wait()
-		stdout.Close()
-		if !p.isKilled.Load() || p.stderr.Len() > 0 {
-			t.Errorf("the process of host %s has failed: %v\n%s", settings.ID, err, &p.stderr)
-		}
-	}()
-	return p
-}
-
-// kill sends SIGKILL to all the processes, and then waits for them.
-func kill(processes ...*process) {
-	for _, p := range processes {
-		p.isKilled.Store(true)
-		_ = p.command.Process.Kill() // it may have ended
-	}
-	for _, p := range processes {
-		<-p.ended
-	}
+	command := process.Self(t, string(encoded), "-test.run=^TestHostProcess$")
+	requests, replies := process.Pipes(t, command)
+	return &hostProcess{process.Start(t, command), rpc.NewClient(pipes{replies, requests})}
 }
 
 // TestHostProcess is the program of such a process. It ends with its input, or once the host or a replica fails.
 func TestHostProcess(t *testing.T) {
 	var settings processSettings
-	if json.Unmarshal([]byte(os.Getenv(processVariable)), &settings) != nil {
+	if json.Unmarshal([]byte(process.Task()), &settings) != nil {
 		t.Skip("other tests run it as a process")
 	}
 	check := func(err error) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/test/process"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -32,7 +33,7 @@ var loopbackAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 func TestCommandsOfTheManual(t *testing.T) {
 	testenv.FullOnly(t, "it needs bash and curl, and runs real processes")
 	pages := pagesWithCommands(t)
-	ports, programs := freePorts(t, pages), t.TempDir()
+	programs := t.TempDir()
 	for _, page := range pages {
 		t.Run(page, func(t *testing.T) {
 			steps := stepsOf(t, practicePage)
@@ -40,14 +41,14 @@ func TestCommandsOfTheManual(t *testing.T) {
 				t.Parallel()
 				steps = append(steps, stepsOf(t, page)...)
 			}
-			dir := t.TempDir()
+			dir, ports := t.TempDir(), freePorts(t)
 			local := filepath.Join(dir, "practice.sh")
-			text := strings.ReplaceAll(ports[page].Replace(read(t, filepath.Join(root, script))), "$practice/bin", programs)
+			text := strings.ReplaceAll(ports.Replace(read(t, filepath.Join(root, script))), "$practice/bin", programs)
 			require.NoError(t, os.WriteFile(local, []byte(text), 0o600))
 			sh := startShell(t, dir)
 			for _, s := range steps {
-				s.command = strings.ReplaceAll(ports[page].Replace(s.command), script, local)
-				s.output = ports[page].Replace(s.output)
+				s.command = strings.ReplaceAll(ports.Replace(s.command), script, local)
+				s.output = ports.Replace(s.output)
 				sh.follow(t, s)
 			}
 		})
@@ -118,24 +119,13 @@ func pagesWithCommands(t *testing.T) []string {
 	return pages
 }
 
-// freePorts returns, for each page, what replaces the addresses of the script by free ones.
-func freePorts(t *testing.T, pages []string) map[string]*strings.Replacer {
-	shown := slices.Compact(slices.Sorted(slices.Values(loopbackAddress.FindAllString(read(t, filepath.Join(root, script)), -1))))
-	var ids []string
-	for _, page := range pages {
-		for _, address := range shown {
-			ids = append(ids, page+address)
-		}
+// freePorts returns what replaces the addresses of the script by free ones.
+func freePorts(t *testing.T) *strings.Replacer {
+	var pairs []string
+	for _, shown := range slices.Compact(slices.Sorted(slices.Values(loopbackAddress.FindAllString(read(t, filepath.Join(root, script)), -1)))) {
+		pairs = append(pairs, shown, process.Address(t))
 	}
-	free, replacers := testenv.FreeAddresses(t, ids...), map[string]*strings.Replacer{}
-	for _, page := range pages {
-		var pairs []string
-		for _, address := range shown {
-			pairs = append(pairs, address, free[page+address])
-		}
-		replacers[page] = strings.NewReplacer(pairs...)
-	}
-	return replacers
+	return strings.NewReplacer(pairs...)
 }
 
 // shell is a bash that reads commands as from a terminal.
@@ -148,20 +138,15 @@ type shell struct {
 func startShell(t *testing.T, tempDir string) *shell {
 	bash := exec.Command("bash")
 	bash.Dir, bash.Env = root, append(os.Environ(), "TMPDIR="+tempDir, "no_proxy=127.0.0.1")
-	input, err := bash.StdinPipe()
-	require.NoError(t, err)
-	output, err := bash.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, bash.Start())
+	input, output := process.Pipes(t, bash)
+	process.Start(t, bash)
 	sh := &shell{input, bufio.NewReader(output)}
 	t.Cleanup(func() {
 		if t.Failed() {
 			logs, _ := sh.run(t, `tail -n 30 "$practice"/*.log`)
 			t.Log(logs)
 		}
-		sh.run(t, "kill -9 $(jobs -p); wait")
-		require.NoError(t, input.Close())
-		require.NoError(t, bash.Wait())
+		sh.run(t, "kill -9 $(jobs -p); wait") // so that none writes while its directory is removed
 	})
 	return sh
 }

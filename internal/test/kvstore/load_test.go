@@ -1,4 +1,4 @@
-package main
+package kvstore_test
 
 import (
 	"encoding/json"
@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	killClients = 8
-	killChains  = killClients / 2 // two clients write to each
+	loadClients = 8
+	loadChains  = loadClients / 2 // two clients write to each
 
 	// chainLinks is how many values a key of a chain holds.
 	chainLinks = 50
@@ -31,14 +31,12 @@ const (
 
 // load is a set of clients that write unique values, and record the outcome of each write.
 type load struct {
+	*workers
 	loadOptions
 	clients []*loadClient
-	members atomic.Pointer[[]member] // the targets of requests
-	clock   atomic.Int64             // a logical clock that orders the starts and ends of requests
+	targets atomic.Pointer[[]*member]
+	clock   atomic.Int64 // a logical clock that orders the starts and ends of requests
 	acked   atomic.Int64
-	stop    chan struct{}
-	running sync.WaitGroup
-	failed  chan error // violations that clients have found
 
 	mu      sync.Mutex // guards what follows
 	lastAck time.Time
@@ -77,7 +75,7 @@ const (
 type loadClient struct {
 	load  *load
 	id    int
-	http  *http.Client
+	curl  *client
 	count int // of values
 
 	session  string // empty until a write needs it
@@ -94,67 +92,24 @@ type loadClient struct {
 	outage  time.Duration // the longest such time
 }
 
-func startLoad(t *testing.T, members []member) *load {
-	return startLoadWith(t, members, loadOptions{})
-}
-
-func startLoadWith(t *testing.T, members []member, options loadOptions) *load {
-	l := &load{loadOptions: options, stop: make(chan struct{}), failed: make(chan error, killClients), lastAck: time.Now()}
-	l.setTargets(members)
-	for i := range killClients {
-		c := &loadClient{load: l, id: i}
-		c.http = client(t, func(c *http.Client) { c.Timeout = 2 * time.Second })
-		l.clients = append(l.clients, c)
+func (c *cluster) startLoad(options loadOptions) {
+	l := &load{workers: newWorkers(c.t), loadOptions: options, lastAck: time.Now()}
+	l.setTargets(c.members)
+	for i := range loadClients {
+		l.clients = append(l.clients, &loadClient{load: l, id: i, curl: newClient(c.t, 2*time.Second, c.token)})
+		l.start(fmt.Sprint("writer ", i), l.clients[i].run)
 	}
-	for _, c := range l.clients {
-		l.running.Go(func() {
-			if err := c.run(); err != nil {
-				l.failed <- fmt.Errorf("client %d: %w", c.id, err)
-			}
-		})
-	}
-	t.Cleanup(sync.OnceFunc(l.halt))
-	return l
+	c.load = l
 }
 
 // setTargets directs further requests to these members.
-func (l *load) setTargets(members []member) {
-	members = slices.Clone(members)
-	l.members.Store(&members)
-}
-
-// halt ends the clients.
-func (l *load) halt() {
-	select {
-	case <-l.stop:
-	default:
-		close(l.stop)
-	}
-	l.running.Wait()
-}
-
-// end ends the clients and reports what they found.
-func (l *load) end(t *testing.T) {
-	l.halt()
-	select {
-	case err := <-l.failed:
-		t.Fatal(err)
-	default:
-	}
-}
+func (l *load) setTargets(members []*member) { l.targets.Store(&members) }
 
 // awaitWrites waits until the given number of further writes is acknowledged.
-func (l *load) awaitWrites(t *testing.T, c *processes, more int, running ...member) {
-	t.Helper()
-	want := l.acked.Load() + int64(more)
-	c.await(t, "writes", func() bool {
-		select {
-		case err := <-l.failed:
-			t.Fatal(err)
-		default:
-		}
-		return l.acked.Load() >= want
-	}, running...)
+func (c *cluster) awaitWrites(more int) {
+	c.t.Helper()
+	want := c.load.acked.Load() + int64(more)
+	c.await("writes", func() bool { return c.load.acked.Load() >= want })
 }
 
 // run writes and reads until the load ends.
@@ -179,10 +134,8 @@ func (c *loadClient) run() error {
 		if f == unknown || f == refused {
 			pause = 5 * time.Millisecond // shorter than Retry-After asks
 		}
-		select {
-		case <-c.load.stop:
+		if !sleep(c.load.active, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }
@@ -238,9 +191,9 @@ func (c *loadClient) append() (writeOutcome, error) {
 		c.part = ""
 	}
 	w := c.begin()
-	path := chainKey(c.id%killChains, c.full) + "?if-absent"
+	path := chainKey(c.id%loadChains, c.full) + "?if-absent"
 	if c.part != "" {
-		path = chainKey(c.id%killChains, c.full) + "?if=" + url.QueryEscape(c.part)
+		path = chainKey(c.id%loadChains, c.full) + "?if=" + url.QueryEscape(c.part)
 	}
 	longer := c.part + " " + w.value
 	present, err := c.send(&w, "POST", path, longer)
@@ -310,14 +263,14 @@ func (c *loadClient) send(w *write, method, path, content string) (present strin
 	if c.load.inSessions && method != "GET" {
 		return c.sendInSession(w, method, path, content)
 	}
-	return c.sendOnce(w, method, path, content)
+	return c.sendOnce(w, method, path, content, nil)
 }
 
 // sendInSession repeats a write until its outcome is known. It also repeats some that were answered, as if the
 // response had been lost, and then the next one must be the same.
 func (c *loadClient) sendInSession(w *write, method, path, content string) (present string, err error) {
 	if c.session == "" {
-		r, err := try(c.http, c.load.anyAddress(), "POST", "/sessions", "")
+		r, err := c.curl.send(c.load.anyAddress(), "POST", "/sessions", "", nil)
 		if err != nil || r.code != http.StatusOK {
 			w.outcome, w.end = refused, c.load.clock.Add(1)
 			return "", nil
@@ -326,9 +279,9 @@ func (c *loadClient) sendInSession(w *write, method, path, content string) (pres
 	}
 	number := fmt.Sprint(c.count)
 	// Package http resends a request whose key has the canonical spelling, and reports only the last attempt.
-	place := http.Header{strings.ToLower(keyHeader): {c.session + "-" + number}, awaitedHeader: {number}}
+	place := http.Header{"idempotency-key": {c.session + "-" + number}, "Idempotency-First-Awaited": {number}}
 	var first *write
-	for end, isFirst := time.Now().Add(waitTimeout), true; time.Now().Before(end); isFirst = false {
+	for isFirst := true; c.load.patience.Err() == nil; isFirst = false {
 		present, err = c.sendOnce(w, method, path, content, place)
 		switch {
 		case err != nil, isFirst && w.outcome == refused:
@@ -345,17 +298,14 @@ func (c *loadClient) sendInSession(w *write, method, path, content string) (pres
 		}
 		c.repeated++
 	}
-	return "", fmt.Errorf("%s %s has no known outcome after %v", method, path, waitTimeout)
+	return "", fmt.Errorf("%s %s is left without a known outcome", method, path)
 }
 
-func (l *load) anyAddress() string {
-	members := *l.members.Load()
-	return members[rand.IntN(len(members))].http
-}
+func (l *load) anyAddress() string { return anyOf(*l.targets.Load()).http }
 
 // sendOnce is send with one request to a random node.
-func (c *loadClient) sendOnce(w *write, method, path, content string, headers ...http.Header) (present string, err error) {
-	r, err := try(c.http, c.load.anyAddress(), method, path, content, headers...)
+func (c *loadClient) sendOnce(w *write, method, path, content string, header http.Header) (present string, err error) {
+	r, err := c.curl.send(c.load.anyAddress(), method, path, content, header)
 	w.end = c.load.clock.Add(1)
 	var network *net.OpError
 	switch {
@@ -366,7 +316,7 @@ func (c *loadClient) sendOnce(w *write, method, path, content string, headers ..
 	case r.code == http.StatusOK && method == "GET":
 		w.outcome, present = applied, r.body
 	case r.code == http.StatusOK:
-		var b body
+		var b struct{ Index raft.Index }
 		if err := json.Unmarshal([]byte(r.body), &b); err != nil {
 			return "", err
 		}
@@ -387,20 +337,19 @@ func (c *loadClient) sendOnce(w *write, method, path, content string, headers ..
 }
 
 // check reads everything from a node and compares it with what the clients know.
-func (l *load) check(t *testing.T, address string) {
-	t.Helper()
-	curl := client(t)
+func (l *load) check(get func(path string) response) {
+	t := l.t
 	for _, c := range l.clients {
-		r := do(t, curl, address, "GET", registerKey(c.id), "")
+		r := get(registerKey(c.id))
 		if r.code == http.StatusNotFound {
 			r.body = ""
 		}
 		require.NoError(t, c.checkRegister(r.body))
 	}
-	for chain := range killChains {
+	for chain := range loadChains {
 		var values []string
 		for part := 0; ; part++ {
-			r := do(t, curl, address, "GET", chainKey(chain, part), "")
+			r := get(chainKey(chain, part))
 			if r.code == http.StatusNotFound {
 				break
 			}
@@ -423,7 +372,7 @@ func (l *load) checkChain(chain int, values []string) error {
 	}
 	chained := make([]write, len(values))
 	for _, c := range l.clients {
-		if c.id%killChains != chain {
+		if c.id%loadChains != chain {
 			continue
 		}
 		for _, w := range c.appends {
@@ -490,17 +439,17 @@ func checkOrder(writes []write) error {
 // summary counts what became of the requests.
 func (l *load) summary() string {
 	fates := map[writeOutcome]int{}
-	gets := 0
+	gets, repeated := 0, 0
 	last := raft.Index(0)
 	for _, c := range l.clients {
-		gets += c.gets
+		gets, repeated = gets+c.gets, repeated+c.repeated
 		for _, w := range slices.Concat(c.appends, c.sets) {
 			fates[w.outcome]++
 			last = max(last, w.index)
 		}
 	}
-	return fmt.Sprintf("%d writes acknowledged, up to index %d, none lost and none twice; %d unknown, %d refused, %d failed comparisons, %d reads",
-		fates[applied], last, fates[unknown], fates[refused], fates[missed], gets)
+	return fmt.Sprintf("%d writes acknowledged, up to index %d; %d unknown, %d refused, %d failed comparisons, %d sent again, %d reads",
+		fates[applied], last, fates[unknown], fates[refused], fates[missed], repeated, gets)
 }
 
 // A process dies with a write, and the next one refuses everything. That refusal says nothing about the write.
@@ -521,8 +470,8 @@ func TestLoadDoesNotTakeALostResponseForARefusal(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	c := &loadClient{load: &load{inSessions: true}, http: client(t)}
-	c.load.setTargets([]member{{http: server.Listener.Addr().String()}})
+	c := &loadClient{load: &load{workers: newWorkers(t), inSessions: true}, curl: newClient(t, waitTimeout, "")}
+	c.load.setTargets([]*member{{http: server.Listener.Addr().String()}})
 	outcome, err := c.set()
 	require.NoError(t, err)
 	require.Equal(t, applied, outcome)
@@ -531,13 +480,13 @@ func TestLoadDoesNotTakeALostResponseForARefusal(t *testing.T) {
 func TestLoadChecksDetectViolations(t *testing.T) {
 	sample := func() *load {
 		l := &load{}
-		for i := range killClients {
+		for i := range loadClients {
 			l.clients = append(l.clients, &loadClient{load: l, id: i})
 		}
 		l.clients[0].appends = []write{
 			{"0.1", 1, 2, applied, 5}, {"0.2", 3, 6, unknown, 0}, {"0.3", 7, 8, refused, 0}, {"0.4", 9, 10, applied, 8},
 		}
-		l.clients[killChains].appends = []write{{"4.1", 4, 5, applied, 6}, {"4.2", 6, 11, missed, 0}}
+		l.clients[loadChains].appends = []write{{"4.1", 4, 5, applied, 6}, {"4.2", 6, 11, missed, 0}}
 		return l
 	}
 	for name, test := range map[string]struct {

@@ -1,4 +1,4 @@
-package main
+package kvstore_test
 
 import (
 	"bufio"
@@ -6,13 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
-	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-var history = flag.String("history", "", "write what the clients of TestProcessesHealUnderLoad or TestTwoAndAWitnessLoseNothing saw to this `file`, for internal/test/lincheck")
+var histories = flag.String("histories", "", "write what the clients of each test saw into this `directory`, for internal/test/lincheck")
 
 // operation is a line of a history. internal/test/lincheck says what the fields mean.
 type operation struct {
@@ -27,7 +27,7 @@ type operation struct {
 // record adds a request to the history. old is what a compare-and-set expects. present is the value in the
 // response to a read, or to a failed compare-and-set.
 func (c *loadClient) record(w write, verb, path, old, value, present string) {
-	if *history == "" {
+	if *histories == "" {
 		return
 	}
 	key, _, _ := strings.Cut(path, "?")
@@ -64,11 +64,13 @@ func asToken(value string) string {
 }
 
 // writeHistory writes what the clients of an ended load saw.
-func (l *load) writeHistory(t *testing.T) {
-	if *history == "" {
+func (l *load) writeHistory() {
+	if *histories == "" {
 		return
 	}
-	file, err := os.Create(*history)
+	t := l.t
+	require.NoError(t, os.MkdirAll(*histories, 0o755))
+	file, err := os.Create(filepath.Join(*histories, strings.ReplaceAll(t.Name(), "/", "-")+".jsonl"))
 	require.NoError(t, err)
 	lines := bufio.NewWriter(file)
 	for _, c := range l.clients {

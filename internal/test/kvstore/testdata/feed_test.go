@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -16,24 +16,10 @@ import (
 	"github.com/raft/raft"
 )
 
-// feedFlag makes the test binary run a kv_store that also serves its feed. Its limits are so small that a witness is
-// full within a second.
-const feedFlag = "-with-feed"
-
-// feedLine is a line in the response to GET /feed. The last one has an error.
-type feedLine struct {
-	raft.Command
-	Error       string
-	IsCompacted bool
-}
-
-// runIfFeedProcess does not return if the command line has feedFlag.
-func runIfFeedProcess() {
-	i := slices.Index(os.Args, feedFlag)
-	if i < 0 {
-		return
-	}
-	if err := serveWithFeed(slices.Concat(os.Args[1:i], os.Args[i+1:])); err != nil {
+// init takes the place of main when this file is built with kv_store. That program also serves its feed,
+// and has limits so small that a witness is full within a second.
+func init() {
+	if err := serveWithFeed(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -82,25 +68,50 @@ func mountFeed(serving context.Context, server *http.Server, node *raft.Node) {
 				refuse(w, http.StatusConflict, err)
 			}
 		case "/backup":
-			if _, err := node.Backup(r.Context(), w); err != nil {
-				panic(http.ErrAbortHandler) // the status may have been sent
-			}
+			serveBackup(r.Context(), w, node)
 		default:
 			others.ServeHTTP(w, r)
 		}
 	})
 }
 
+var verbs = map[op]string{opSet: "set", opDelete: "delete", opSwap: "swap", opCreate: "create", opAdd: "add"}
+
+// serveFeed writes a line of JSON for each command, and one for the error at the end.
 func serveFeed(ctx context.Context, w http.ResponseWriter, node *raft.Node, from raft.Index) {
 	clearDeadlines(w)
 	lines := json.NewEncoder(w)
-	for command, err := range node.Commands(ctx, from) {
-		line := feedLine{Command: command}
+	for next, err := range node.Commands(ctx, from) {
+		var c command
+		if err == nil {
+			c, err = decodeCommand(next.Data)
+		}
+		line := map[string]any{"Index": next.Index, "Verb": verbs[c.op], "Key": c.key, "Value": string(c.value), "Old": string(c.old)}
 		if err != nil {
-			line.Error, line.IsCompacted = err.Error(), errors.Is(err, raft.ErrCompacted)
+			line["Error"], line["IsCompacted"] = err.Error(), errors.Is(err, raft.ErrCompacted)
 		}
 		if lines.Encode(line) != nil || http.NewResponseController(w).Flush() != nil {
 			return
 		}
 	}
+}
+
+// serveBackup takes a backup, and writes its content as JSON.
+func serveBackup(ctx context.Context, w http.ResponseWriter, node *raft.Node) {
+	var backup, snapshot bytes.Buffer
+	if _, err := node.Backup(ctx, &backup); err != nil {
+		retryLater(w, err)
+		return
+	}
+	s := newStore()
+	info, err := raft.ReadBackup(&backup, &snapshot)
+	if err := errors.Join(err, s.Restore(snapshot.Bytes())); err != nil {
+		refuse(w, http.StatusInternalServerError, err)
+		return
+	}
+	values := map[string]string{}
+	for key, value := range s.values {
+		values[key] = string(value)
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"Covered": info.Index, "LastCommand": s.index, "Values": values}) // the client may be gone
 }
