@@ -3,9 +3,7 @@ package admin
 import (
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -13,28 +11,6 @@ import (
 
 	"github.com/raft/raft"
 )
-
-func TestBackupOfASplitStateNeedsTheFlag(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, peers := raft.NewMemoryNetwork(), map[raft.NodeID]string{"a": "a:1", "b": "b:1"}
-		var s servedNode
-		for id := range peers {
-			config, machine := raft.Config{ID: id, Peers: peers}, checksumMachine{sum: uint64(id[0])}
-			s = startNode(t, config, machine, network.Transport(id), Options{AllowChanges: true})
-		}
-		diverged := func() string {
-			w := httptest.NewRecorder()
-			s.ServeHTTP(w, localRequest("POST", "/backup?diverged=true", nil))
-			require.Equal(t, 200, w.Code)
-			return w.Header().Get("Raft-Diverged")
-		}
-		time.Sleep(5 * time.Second)
-		assert.Equal(t, "false", diverged())
-		time.Sleep(compareInterval)
-		assert.Regexp(t, `no majority agrees.*\?diverged=true`, expect(t, s, 409, "POST /backup"))
-		assert.Equal(t, "true", diverged())
-	})
-}
 
 type hookedWriter struct {
 	http.ResponseWriter

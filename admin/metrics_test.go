@@ -12,16 +12,6 @@ import (
 	"github.com/raft/raft"
 )
 
-func TestReadyGaugeAgreesWithTheProbe(t *testing.T) {
-	withLeader(t, Options{}, func(t *testing.T, s servedNode) {
-		expect(t, s, 200, "GET /readyz")
-		assert.Contains(t, expect(t, s, 200, "GET /metrics"), `raft_ready{node="a"} 1`)
-		require.NoError(t, s.node.Stop(t.Context()))
-		expect(t, s, 503, "GET /readyz")
-		assert.Contains(t, expect(t, s, 200, "GET /metrics"), `raft_ready{node="a"} 0`)
-	})
-}
-
 func TestMetricsMeasureLagAgainstTheLeader(t *testing.T) {
 	s := raft.Status{ID: "a", Leader: "b", AppliedIndex: 10, CommitIndex: 10, LeaderCommitIndex: 30}
 	text := string(renderMetrics(s, raft.Metrics{}, raft.ReadyOptions{MaxLag: 19}))

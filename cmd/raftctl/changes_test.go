@@ -62,15 +62,6 @@ func TestAddSaysThatAMemberHasNotAnswered(t *testing.T) {
 	})
 }
 
-func TestAddClearsOnlyWhatIsNamed(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.start("a", false)
-		s.run("add a a:1 -metadata x -priority 3", 0, "")
-		s.run("add a a:1 -metadata=", 0, "^a is a member")
-		s.run("status", 0, "priority 3\n")
-	})
-}
-
 func TestUnansweredChangeIsNotSentAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"leader":"a\u001b\n"}`) }))

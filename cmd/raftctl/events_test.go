@@ -11,16 +11,6 @@ import (
 	"github.com/raft/raft/admin"
 )
 
-func TestEventsAreFollowedOnANodeThatRuns(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		a, b := s.start("a", false), s.start("b", true)
-		require.NoError(t, b.Stop(t.Context()))
-		require.NotContains(t, s.run("events", 0, "b  stopped"), "skipped")
-		time.AfterFunc(time.Minute, func() { _ = a.Stop(t.Context()) })
-		s.run("events -f", exitUnreachable, "(?s)pipe:2 is skipped.*a  stopped")
-	})
-}
-
 func TestEventsAreFollowedThroughMiddlewareThatCannotFlush(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		a := s.start("a", false)

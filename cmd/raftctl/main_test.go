@@ -51,6 +51,7 @@ func TestWrongUsage(t *testing.T) {
 		"status -addr a:1 -addr b:1": "another value", "status -group 1 -group all": "another value", "status -json -o table": "another value",
 		"recover a b -yes=false -y": "another value", "add a b -metadata -learner": "value is missing", "status -addr --timeout=1": "value is missing",
 		"backup f -version": "no flag -version", "restore f d a:1 a": "want the ID first",
+		"restore f": "want raftctl", "restore f d a a:1 -addr pipe:1": "has no flag", "replace-state f d a a:1": "want raftctl",
 	} {
 		s.run(line, exitUsage, want)
 	}

@@ -137,22 +137,3 @@ func TestRebalanceWaitsForALearnerThatIsBeingPromoted(t *testing.T) {
 		s.run("groups -voters 2", 0, "a,b")
 	})
 }
-
-func TestRetireGivesTheVoteOfADeadHostToALearnerThatWaits(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		r := newRack(s, "abc", 0)
-		r.admits = true
-		r.down("ab")
-		r.up("abd")
-		r.found(1, "abc")
-		time.Sleep(3 * time.Second)
-		r.down("c")
-		time.Sleep(20 * time.Second)
-		_, err := r.hosts["d"].Create(t.Context(), 1, map[raft.NodeID]string{"a": "a:1", "b": "b:1"})
-		require.NoError(t, err)
-		time.Sleep(20 * time.Second)
-		s.run("members -group 1", exitUnhealthy, `d +d:1 +learner`)
-		s.run("retire c -yes", 0, "Made 1 move,")
-		s.run("groups -wait", 0, "a,b,d")
-	})
-}

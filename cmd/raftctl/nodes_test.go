@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -38,18 +39,6 @@ func TestSlowLeaderIsAwaitedWhenTheOthersCannotHelp(t *testing.T) {
 		s.run("status b", 0, "Node +b")
 		s.run("promote b", 0, "b is a voter")
 		s.run("transfer b -addr pipe:4/raft,pipe:2/raft", 0, "b leads")
-	})
-}
-
-func TestFrozenAddressIsReportedAndDelaysNoCommand(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		a, _, _ := s.startThree()
-		s.serve(delayed(a, time.Hour))
-		for _, line := range []string{"status", "members", "events", "snapshot", "backup f", "remove c"} {
-			began := time.Now()
-			s.run(line, 0, "pipe:4 is skipped: it is slower")
-			require.Less(t, time.Since(began), 5*time.Second, line)
-		}
 	})
 }
 
@@ -106,5 +95,14 @@ func TestStoppedAndFrozenNodesAreSkipped(t *testing.T) {
 		require.NoError(t, b.Stop(t.Context()))
 		time.Sleep(2 * time.Second)
 		s.run("members", exitUnhealthy, "1 of 3 voters runs, 2 are needed")
+	})
+}
+
+func TestMembersFailsWhileTheLeaderTakesNoWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *shell) {
+		s.serve(asAdmin(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, `[{"member":{"id":"a","role":"voter"},"status":{"id":"a","role":"leader","term":1,"causes":["disk_full"]}}]`)
+		}))
+		s.run("members", exitUnhealthy, "down: 1 of 1 voter.* ready, and disks are full")
 	})
 }

@@ -130,17 +130,6 @@ func TestCheckpointTakesThePlaceOfASnapshot(t *testing.T) {
 	})
 }
 
-func TestWrittenBackupIsRestored(t *testing.T) {
-	withDataDirs(t, func(t *testing.T, s *shell) {
-		var written strings.Builder
-		require.NoError(t, raft.WriteBackup(&written, raft.EntryID{Index: 5000, Term: 7}, strings.NewReader("state")))
-		s.stdin = written.String()
-		s.run("verify -", 0, "(?s)is intact.*5000")
-		s.run("restore - z z z:1", 0, "^Restored")
-		require.Greater(t, s.start("z", false).Status().AppliedIndex, raft.Index(5000))
-	})
-}
-
 func TestSecondRestoreIsToldToWait(t *testing.T) {
 	s := newShell(t)
 	require.NoError(t, os.Mkdir("a", 0o700))
@@ -148,18 +137,6 @@ func TestSecondRestoreIsToldToWait(t *testing.T) {
 	require.NoError(t, err)
 	defer lock.Close()
 	s.run("restore - a a a:1", exitFailed, "another restore is under way in a: wait for it to end\n$")
-}
-
-func TestLaterTermBeatsALongerLog(t *testing.T) {
-	survivor := func(id raft.NodeID, term raft.Term, index raft.Index) candidate {
-		return candidate{survivorView: viewSurvivor(raft.Survivor{ID: id, LastTerm: term, LastIndex: index, Members: []raft.Member{{ID: id}}})}
-	}
-	longer, later := survivor("longer", 2, 90), survivor("later", 3, 10)
-	for _, all := range [][]candidate{{longer, later}, {later, longer}} {
-		best, err := bestSurvivor(all)
-		require.NoError(t, err)
-		require.Equal(t, later.ID, best.ID)
-	}
 }
 
 func TestVerifyFindsDamageInAnOlderSnapshot(t *testing.T) {

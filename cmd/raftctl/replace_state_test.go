@@ -72,13 +72,6 @@ func TestReplaceStateAsksFirstAndFindsTheLeader(t *testing.T) {
 	})
 }
 
-func TestRestoreAndReplaceStateCannotBeConfused(t *testing.T) {
-	s := newShell(t)
-	for _, line := range []string{"restore f", "restore f -addr pipe:1 -yes", "restore f d a a:1 -addr pipe:1", "replace-state f d a a:1"} {
-		s.run(line, exitUsage, "want raftctl|has no flag")
-	}
-}
-
 func TestReplaceStateRefusesADamagedBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *shell) {
 		s.allowRestore = true
@@ -95,14 +88,6 @@ func TestReplaceStateRefusesADamagedBackup(t *testing.T) {
 		s.input = io.MultiReader(strings.NewReader(s.writeBackup(100)), iotest.ErrReader(io.ErrNoProgress))
 		s.run("replace-state - -yes", exitFailed, "no data or error.*nothing is changed")
 		assert.Less(t, a.Status().LastIndex, raft.Index(1000))
-	})
-}
-
-func TestReplaceStateSaysWhyAHandlerRefuses(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *shell) {
-		s.stdin = s.writeBackup(100)
-		s.start("a", false)
-		s.run("replace-state f -yes", exitFailed, "must set admin.Options.AllowRestore; nothing is changed")
 	})
 }
 

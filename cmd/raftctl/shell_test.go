@@ -33,6 +33,8 @@ func (constantMachine) Snapshot() ([]byte, error) { return make([]byte, 1000), n
 
 func (constantMachine) Restore([]byte) error { return nil }
 
+func (constantMachine) CheckBackup(context.Context, io.Reader) (raft.Index, error) { return 0, nil }
+
 type checksumMachine struct {
 	constantMachine
 	sum uint64

@@ -19,3 +19,15 @@ func TestInspectNeverAdvisesADivergedSurvivor(t *testing.T) {
 	_, err = bestSurvivor([]candidate{survivor("a", 20, true)})
 	require.ErrorContains(t, err, "no sound state is left")
 }
+
+func TestLaterTermBeatsALongerLog(t *testing.T) {
+	survivor := func(id raft.NodeID, term raft.Term, index raft.Index) candidate {
+		return candidate{survivorView: viewSurvivor(raft.Survivor{ID: id, LastTerm: term, LastIndex: index, Members: []raft.Member{{ID: id}}})}
+	}
+	longer, later := survivor("longer", 2, 90), survivor("later", 3, 10)
+	for _, all := range [][]candidate{{longer, later}, {later, longer}} {
+		best, err := bestSurvivor(all)
+		require.NoError(t, err)
+		require.Equal(t, later.ID, best.ID)
+	}
+}

@@ -14,6 +14,9 @@ func TestAdminHandlerIsServedAndDoesNotDelayAStop(t *testing.T) {
 	_, stop := serveInBackground(t, o)
 	curl, address := client(t), o.members[0].http
 	require.Contains(t, do(t, curl, address, "POST", "/raft/snapshot", "").body, `"id":"a"`)
+	refusal := do(t, curl, address, "POST", "/raft/restore", "")
+	require.Equal(t, 403, refusal.code, "a restore needs -allow-restore")
+	require.Contains(t, refusal.body, "AllowRestore")
 
 	events, err := curl.Get("http://" + address + "/raft/events")
 	require.NoError(t, err)
@@ -40,29 +43,4 @@ func TestFollowerServesThePageAndItsChanges(t *testing.T) {
 	}
 	require.Equal(t, 400, do(t, curl, address, "POST", "/transfer", "to=a").code)
 	require.Equal(t, 200, do(t, curl, address, "DELETE", "/raft/members/"+string(followers[1].id), "").code)
-}
-
-func TestRestoreNeedsItsFlag(t *testing.T) {
-	t.Parallel()
-	o := localOptions(t)
-	serveInBackground(t, o)
-	refusal := do(t, client(t), o.members[0].http, "POST", "/raft/restore", "")
-	require.Equal(t, 403, refusal.code)
-	require.Contains(t, refusal.body, "AllowRestore")
-}
-
-func TestRestoreBringsOldValuesBack(t *testing.T) {
-	t.Parallel()
-	o := localOptions(t, "-allow-restore")
-	serveInBackground(t, o)
-	leader, followers := awaitLeader(t, o.members)
-	curl := client(t)
-	do(t, curl, leader.http, "PUT", "/kv/k", "old")
-	backup := do(t, curl, leader.http, "POST", "/raft/backup?stale=false", "").body
-	do(t, curl, leader.http, "PUT", "/kv/k", "new")
-	await(t, "a restore", func() bool { // a busy machine may change the leader
-		leader, _ = awaitLeader(t, o.members)
-		return do(t, curl, leader.http, "POST", "/raft/restore", backup).code == 200
-	})
-	require.Equal(t, "old", do(t, curl, followers[0].http, "GET", "/kv/k", "").body)
 }

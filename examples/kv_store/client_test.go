@@ -94,15 +94,10 @@ type nodeStatus struct {
 	ID       raft.NodeID            `json:"id"`
 	Role     string                 `json:"role"`
 	Leader   raft.NodeID            `json:"leader"`
-	Term     raft.Term              `json:"term"`
 	Applied  raft.Index             `json:"applied_index"`
-	First    raft.Index             `json:"first_index"`
 	Last     raft.Index             `json:"last_index"`
 	Snapshot raft.Index             `json:"snapshot_index"`
 	HTTP     map[raft.NodeID]string `json:"http"`
-	Reason   string                 `json:"reason"`
-	Causes   []raft.Cause           `json:"causes"`
-	Retained raft.Index             `json:"retained_from"`
 }
 
 func status(address string) (s nodeStatus, err error) {

@@ -20,12 +20,8 @@ import (
 	"github.com/raft/raft"
 )
 
-// testCluster is three replicas with HTTP on loopback, whose nodes talk over a
-// network that can be broken.
-type testCluster struct {
-	members []member
-	network *raft.MemoryNetwork
-}
+// testCluster is three replicas with HTTP on loopback, whose nodes talk in memory.
+type testCluster struct{ members []member }
 
 // awaitLeader waits until one of the members leads and the others follow it.
 func awaitLeader(t *testing.T, members []member) (leader member, followers []member) {
@@ -48,10 +44,10 @@ func awaitLeader(t *testing.T, members []member) (leader member, followers []mem
 	return leader, followers
 }
 
-// startCluster starts a, b and c. Node a has the default election timeout, and the others have the given one.
-func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
+// startCluster starts a, b and c. Node a has the default election timeout, and the others have a long one.
+func startCluster(t *testing.T) *testCluster {
 	t.Helper()
-	c := &testCluster{network: raft.NewMemoryNetwork()}
+	c, network := new(testCluster), raft.NewMemoryNetwork()
 	listeners := map[raft.NodeID]net.Listener{}
 	for _, id := range []raft.NodeID{"a", "b", "c"} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -69,13 +65,13 @@ func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
 		config := o.config(id)
 		config.DiskStallLimit = time.Minute // a busy disk must not change the leader
 		if id != "a" {
-			config.ElectionTimeout = electionTimeout
+			config.ElectionTimeout = 2 * time.Second
 		}
 		if !isFullRun() {
 			config.DataDir, config.SegmentBytes, config.Storage = "", 0, raft.NewMemoryStorage()
 		}
 		config.Logger = logger
-		r, err := newReplica(config, o.members, c.network.Transport(id))
+		r, err := newReplica(config, o.members, network.Transport(id))
 		require.NoError(t, err)
 		nodes = append(nodes, r.node)
 		running.Go(func() { assert.NoError(t, r.run(ctx, l)) })
@@ -93,9 +89,9 @@ func startCluster(t *testing.T, electionTimeout time.Duration) *testCluster {
 }
 
 // localOptions returns the options of three nodes in this process, with free ports and a new directory.
-func localOptions(t *testing.T, more ...string) options {
+func localOptions(t *testing.T) options {
 	t.Helper()
-	o, err := parseFlags(append([]string{"-peers", freePeers(t), "-data", t.TempDir()}, more...), io.Discard)
+	o, err := parseFlags([]string{"-peers", freePeers(t), "-data", t.TempDir()}, io.Discard)
 	require.NoError(t, err)
 	return o
 }

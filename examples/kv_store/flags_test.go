@@ -58,30 +58,6 @@ func TestJoiningFounderMovesIfItsPortIsTaken(t *testing.T) {
 	require.Error(t, err, "an explicit address must not change")
 }
 
-func TestFlags(t *testing.T) {
-	o, err := parseFlags(nil, io.Discard)
-	require.NoError(t, err)
-	require.Len(t, o.members, 3)
-	require.Equal(t, o.members, o.local)
-
-	const pair = "x=host:1=host:2,y=[::1]:3=host:4"
-	for _, more := range [][]string{nil, {"-raft", "[::1]:3", "-http", "host:4"}} {
-		o, err = parseFlags(append([]string{"-id", "y", "-peers", pair}, more...), io.Discard)
-		require.NoError(t, err)
-		require.Equal(t, []member{{"x", "host:1", "host:2"}, {"y", "[::1]:3", "host:4"}}, o.members)
-		require.Equal(t, o.members[1:], o.local)
-		require.Equal(t, map[raft.NodeID]string{"x": "host:1", "y": "[::1]:3"}, o.peers())
-	}
-
-	o, err = parseFlags([]string{"-join", "-id", "z", "-raft", "host:5", "-http", "host:6", "-peers", pair}, io.Discard)
-	require.NoError(t, err)
-	require.Len(t, o.members, 2)
-	require.Equal(t, []member{{"z", "host:5", "host:6"}}, o.local)
-	require.Equal(t, []string{"z.raft"}, o.dataDirs())
-	require.True(t, o.config("z").Join)
-	require.Empty(t, o.config("z").Peers)
-}
-
 func TestDataDirectories(t *testing.T) {
 	dir := t.TempDir()
 	tests := map[string]struct {

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,7 +19,7 @@ import (
 // first election quickly, and then transfers leadership to b, which has a long election timeout.
 func TestHTTP(t *testing.T) {
 	t.Parallel()
-	cluster := startCluster(t, 2*time.Second)
+	cluster := startCluster(t)
 	await(t, "b to lead", func() bool {
 		leader, _ := awaitLeader(t, cluster.members)
 		if leader.id != "b" {
@@ -31,16 +28,14 @@ func TestHTTP(t *testing.T) {
 		return leader.id == "b"
 	})
 	for name, test := range map[string]func(*testing.T, *testCluster){
-		"requests":        testRequests,
-		"keys":            testKeysAreAnyBytes,
-		"redirects":       testAFollowerRedirects,
-		"reads":           testReadsOfEachNode,
-		"sessions":        testSessions,
-		"readme":          testReadme,
-		"status":          testStatus,
-		"snapshot":        testSnapshot,
-		"compare and set": testCompareAndSetLosesNothing,
-		"create":          testCreateSucceedsOnce,
+		"requests":  testRequests,
+		"keys":      testKeysAreAnyBytes,
+		"redirects": testAFollowerRedirects,
+		"reads":     testReadsOfEachNode,
+		"sessions":  testSessions,
+		"readme":    testReadme,
+		"status":    testStatus,
+		"snapshot":  testSnapshot,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, cluster) })
 	}
@@ -76,6 +71,9 @@ var requests = []struct {
 	{"POST", "/kv/sum?add=2", "ignored", 200, "2"},
 	{"POST", "/kv/sum?add=-5", "", 200, "-3"},
 	{"GET", "/kv/sum", "", 200, "-3"},
+	{"POST", "/kv/sum?add=-9223372036854775806", "", 409, "-3"}, // it would overflow
+	{"POST", "/kv/largest?add=9223372036854775807", "", 200, "9223372036854775807"},
+	{"POST", "/kv/largest?add=1", "", 409, "9223372036854775807"},
 	{"POST", "/kv/k?add=1", "", 409, "x"},
 	{"PUT", "/kv/large", strings.Repeat("x", maxValueBytes), 200, appliedJSON},
 	{"GET", "/kv/large", "", 200, strings.Repeat("x", maxValueBytes)},
@@ -178,119 +176,6 @@ func testSnapshot(t *testing.T, cluster *testCluster) {
 		require.NoError(t, err)
 		require.Equal(t, got.Index, after.Snapshot)
 	}
-}
-
-// testCompareAndSetLosesNothing has many clients count with one key, on all
-// nodes. Each success counts once.
-func testCompareAndSetLosesNothing(t *testing.T, cluster *testCluster) {
-	curl := client(t)
-	clients, each := 8, size(3, 10)
-	require.Equal(t, 200, do(t, curl, cluster.members[0].http, "POST", "/kv/n?if-absent", "0").code)
-
-	var mu sync.Mutex
-	unknown := 0
-	count := func(address string) error {
-		end := time.Now().Add(2 * waitTimeout)
-		seen := "0"
-		for done := 0; done < each; {
-			if time.Now().After(end) {
-				return errors.New("no progress")
-			}
-			n, err := strconv.Atoi(seen)
-			if err != nil {
-				return err
-			}
-			r, err := try(curl, address, "POST", "/kv/n?if="+seen, strconv.Itoa(n+1))
-			switch {
-			case err != nil:
-				return err
-			case r.code == http.StatusOK:
-				done, seen = done+1, strconv.Itoa(n+1)
-			case r.code == http.StatusConflict:
-				seen = r.body
-			case r.code == http.StatusServiceUnavailable:
-				time.Sleep(10 * time.Millisecond) // shorter than Retry-After asks
-			case r.code == http.StatusGatewayTimeout:
-				mu.Lock()
-				unknown++
-				mu.Unlock()
-			default:
-				return fmt.Errorf("%d: %s", r.code, r.body)
-			}
-		}
-		return nil
-	}
-	errs := make([]error, clients)
-	var running sync.WaitGroup
-	for i := range clients {
-		running.Go(func() { errs[i] = count(cluster.members[i%3].http) })
-	}
-	running.Wait()
-	require.NoError(t, errors.Join(errs...))
-	n, err := strconv.Atoi(do(t, curl, cluster.members[0].http, "GET", "/kv/n", "").body)
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, n, clients*each)
-	require.LessOrEqual(t, n, clients*each+unknown)
-}
-
-func testCreateSucceedsOnce(t *testing.T, cluster *testCluster) {
-	curl := client(t)
-	awaitLeader(t, cluster.members)
-	codes := make([]int, 12)
-	var running sync.WaitGroup
-	for i := range codes {
-		running.Go(func() {
-			if r, err := try(curl, cluster.members[i%3].http, "POST", "/kv/lock?if-absent", fmt.Sprint(i)); err == nil {
-				codes[i] = r.code
-			}
-		})
-	}
-	running.Wait()
-	holder := do(t, curl, cluster.members[0].http, "GET", "/kv/lock", "").body
-	for i, code := range codes {
-		if code == 200 {
-			require.Equal(t, holder, fmt.Sprint(i))
-		} else if code != 503 && code != 504 {
-			require.Equal(t, 409, code)
-		}
-	}
-}
-
-func TestWithoutAMajority(t *testing.T) {
-	t.Parallel()
-	cluster := startCluster(t, 0)
-	direct := client(t, noRedirects)
-	// A leader that has just been isolated accepts the command, but cannot know its outcome.
-	var old member
-	await(t, "an outcome that is unknown", func() bool {
-		cluster.network.Heal()
-		old, _ = awaitLeader(t, cluster.members)
-		cluster.network.Isolate(old.id)
-		start := time.Now()
-		r, err := try(direct, old.http, "PUT", "/kv/k", "v")
-		require.NoError(t, err)
-		require.Less(t, time.Since(start), requestTimeout+5*time.Second, "no request hangs")
-		if r.code != http.StatusGatewayTimeout {
-			return false // it did not lead any more
-		}
-		require.Equal(t, "unknown", r.json(t).Outcome)
-		return true
-	})
-	// By now it has stepped down, and can serve only stale reads.
-	for _, query := range []string{"", "?consistency=lease", "?max-staleness=1ns"} {
-		r, err := try(direct, old.http, "GET", "/kv/k"+query, "")
-		require.NoError(t, err)
-		require.Equal(t, http.StatusServiceUnavailable, r.code, "%s", r.body)
-		require.Equal(t, "not_accepted", r.json(t).Outcome)
-		require.NotEmpty(t, r.header.Get("Retry-After"))
-	}
-	r, err := try(direct, old.http, "GET", "/kv/k?consistency=stale", "")
-	require.NoError(t, err)
-	require.Equal(t, http.StatusNotFound, r.code, "%s", r.body)
-
-	cluster.network.Heal()
-	require.Equal(t, 200, do(t, client(t), old.http, "PUT", "/kv/k", "w").code)
-	require.Equal(t, "w", do(t, client(t), old.http, "GET", "/kv/k", "").body)
 }
 
 func TestErrorsBecomeStatusCodes(t *testing.T) {

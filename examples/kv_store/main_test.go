@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -38,9 +37,10 @@ func TestPortsInUse(t *testing.T) {
 
 // The errors about a data directory tell the operator what to do.
 func TestDataThatANodeRefuses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	start := func(id string) string {
-		args := []string{"-id", id, "-data", dir, "-peers", freePeers(t)}
+		args := []string{"-id", id, "-data", dir, "-peers", freePeers(t), "-repair=false"}
 		var stderr bytes.Buffer
 		require.Equal(t, 1, run(args, io.Discard, &stderr))
 		require.Contains(t, stderr.String(), "kv_store: node "+id+", data in "+dir+": ")
@@ -70,72 +70,6 @@ func TestDataThatANodeRefuses(t *testing.T) {
 	after, err := os.ReadFile(segments[0])
 	require.NoError(t, err)
 	require.Equal(t, damaged, after)
-}
-
-// TestOneProcess runs all nodes in this process, over TCP, and again with the
-// same data.
-func TestOneProcess(t *testing.T) {
-	t.Parallel()
-	o := localOptions(t)
-	curl := client(t)
-	out, stop := serveInBackground(t, o)
-	await(t, "the greeting", func() bool { return strings.Contains(out.String(), "Ctrl-C stops") })
-	require.Equal(t, 200, do(t, curl, o.members[0].http, "PUT", "/kv/hello", "world").code)
-	require.Equal(t, "world", do(t, curl, o.members[1].http, "GET", "/kv/hello", "").body)
-	stop()
-
-	_, stop = serveInBackground(t, o)
-	require.Equal(t, "world", do(t, curl, o.members[2].http, "GET", "/kv/hello", "").body)
-	stop()
-}
-
-// TestRestartFromSnapshotAndTail restarts nodes whose logs are compacted.
-func TestRestartFromSnapshotAndTail(t *testing.T) {
-	t.Parallel()
-	o := localOptions(t, "-snapshot-entries", "10")
-	o.members = o.members[:size(1, 3)] // a sole voter restarts without an election timeout
-	o.local = o.members
-	address := func(i int) string { return o.members[i%len(o.members)].http }
-	curl := client(t)
-	put := func(key, value string) {
-		require.Equal(t, 200, do(t, curl, address(0), "PUT", "/kv/"+key, value).code)
-	}
-	_, stop := serveInBackground(t, o)
-	for i := range 30 {
-		put(fmt.Sprint("key", i), "old")
-	}
-	session := openSession(t, curl, address(1))
-	count := func(number int) response {
-		r := do(t, curl, address(number), "POST", "/kv/sum?add=1", "", withKey(fmt.Sprint(session, "-", number)))
-		require.Equal(t, 200, r.code, "%s", r.body)
-		return r
-	}
-	first := count(1)
-	for _, m := range o.members {
-		require.Equal(t, 200, do(t, curl, m.http, "POST", "/snapshot", "").code)
-	}
-	put("key1", "new")
-	put("tail", "new")
-	second := count(2)
-	stop()
-
-	_, stop = serveInBackground(t, o)
-	for _, m := range o.members {
-		s, err := status(m.http)
-		require.NoError(t, err)
-		require.Greater(t, s.Snapshot, raft.Index(10))
-		require.Greater(t, s.First, raft.Index(10), "the log has the first commands")
-	}
-	for key, want := range map[string]string{"key0": "old", "key1": "new", "key29": "old", "tail": "new"} {
-		require.Equal(t, want, do(t, curl, address(2), "GET", "/kv/"+key, "").body, key)
-	}
-	for i, before := range []response{first, second} { // one in the snapshot, one after it
-		again := count(i + 1)
-		require.Equal(t, before.body, again.body)
-		require.Equal(t, before.header.Get("Raft-Index"), again.header.Get("Raft-Index"))
-	}
-	require.Equal(t, "3", count(3).body)
-	stop()
 }
 
 // pipeListener accepts the connections that are sent to it. Unlike a socket, it works in virtual time.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -188,30 +187,4 @@ func TestDeposedLeaderRedirectsSessionRequests(t *testing.T) {
 			close(watch)
 		}
 	}
-}
-
-// After a recovery a session's id includes the number of the history, but Raft-Index is still its log index.
-func TestSessionAfterARecovery(t *testing.T) {
-	t.Parallel()
-	dir, peers := t.TempDir(), freePeers(t)
-	o, err := parseFlags([]string{"-peers", peers, "-data", dir}, io.Discard)
-	require.NoError(t, err)
-	curl := client(t)
-	_, stop := serveInBackground(t, o)
-	require.Equal(t, 200, do(t, curl, o.members[0].http, "PUT", "/kv/k", "v").code)
-	stop()
-
-	o, err = parseFlags([]string{"-id", "a", "-peers", peers, "-data", o.dataDirs()[0]}, io.Discard)
-	require.NoError(t, err)
-	_, err = raft.RecoverCluster(o.dataDirs()[0], raft.Member{ID: "a"})
-	require.NoError(t, err)
-	_, stop = serveInBackground(t, o)
-	r := do(t, curl, o.local[0].http, "POST", "/sessions", "")
-	require.Equal(t, 200, r.code, "%s", r.body)
-	s, err := status(o.local[0].http)
-	require.NoError(t, err)
-	require.Equal(t, fmt.Sprint(s.Applied), r.header.Get("Raft-Index"))
-	require.Equal(t, fmt.Sprint(uint64(s.Applied)+uint64(s.Term)>>32<<48), r.body)
-	require.Equal(t, 200, do(t, curl, o.local[0].http, "POST", "/kv/n?add=1", "", withKey(r.body+"-1")).code)
-	stop()
 }

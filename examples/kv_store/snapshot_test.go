@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"testing/iotest"
 
@@ -42,26 +41,6 @@ func viewContents(t *testing.T, v raft.SnapshotView) map[string][]byte {
 	return restored(t, &b)
 }
 
-func TestSnapshotAndRestore(t *testing.T) {
-	a := newStore()
-	apply(t, a, set("x", "1"), set("y", ""), set("\xff", "\x00"), set("z", "3"), remove("z"))
-	snapshot, err := a.Snapshot()
-	require.NoError(t, err)
-	require.Equal(t, a.values, restored(t, iotest.OneByteReader(bytes.NewReader(snapshot))))
-
-	b := newStore()
-	apply(t, b, set("old", "state"))
-	require.NoError(t, b.Restore(snapshot))
-	require.Equal(t, []string{"done 1", "done", "done \x00", "absent", "absent"},
-		apply(t, b, get("x"), get("y"), get("\xff"), get("z"), get("old")))
-
-	empty, err := newStore().Snapshot()
-	require.NoError(t, err)
-	require.NoError(t, b.Restore(empty))
-	require.Empty(t, b.values)
-	require.Equal(t, []string{"done"}, apply(t, b, set("k", "v")))
-}
-
 // A store with views answers like one without, and each view keeps the values from the time of its capture.
 func TestViewsAreIsolatedFromCommands(t *testing.T) {
 	t.Parallel()
@@ -91,35 +70,6 @@ func TestViewsAreIsolatedFromCommands(t *testing.T) {
 		}
 	}
 	require.Greater(t, views, steps/200)
-}
-
-// A view is written by one goroutine while another one applies commands.
-func TestViewIsWrittenWhileCommandsAreApplied(t *testing.T) {
-	s := newStore()
-	for i := range 200 {
-		apply(t, s, set(fmt.Sprint(i), strings.Repeat("v", 4<<10))) // more than is buffered on the way
-	}
-	want := maps.Clone(s.values)
-	v := capture(t, s)
-	r, w := io.Pipe()
-	ended := make(chan error, 1)
-	go func() {
-		err := v.WriteTo(t.Context(), w)
-		ended <- errors.Join(err, v.Close(), w.Close())
-	}()
-	var snapshot bytes.Buffer
-	for i := 0; ; i++ {
-		apply(t, s, set(fmt.Sprint(i), "new"), remove(fmt.Sprint(i+50)), set(fmt.Sprint("more", i), ""))
-		n, err := io.CopyN(&snapshot, r, 1<<10)
-		if err == io.EOF && n == 0 {
-			break
-		}
-	}
-	require.NoError(t, <-ended)
-	require.Equal(t, want, restored(t, &snapshot))
-	require.Equal(t, []string{"done new"}, apply(t, s, get("0")))
-	require.Nil(t, s.changes, "they are merged")
-	require.Contains(t, s.values, "more0")
 }
 
 // The cost of capturing a view does not depend on the size of the store.

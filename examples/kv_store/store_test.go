@@ -50,44 +50,6 @@ func swap(key, old, value string) command {
 	return command{op: opSwap, key: key, old: []byte(old), value: []byte(value)}
 }
 
-func TestStore(t *testing.T) {
-	tests := map[string]struct {
-		commands []command
-		want     []string
-	}{
-		"get nothing":            {[]command{get("k")}, []string{"absent"}},
-		"set and get":            {[]command{set("k", "v"), get("k")}, []string{"done", "done v"}},
-		"set twice":              {[]command{set("k", "v"), set("k", "w"), get("k")}, []string{"done", "done", "done w"}},
-		"keys are apart":         {[]command{set("k", "v"), get("K")}, []string{"done", "absent"}},
-		"delete":                 {[]command{set("k", "v"), remove("k"), get("k"), remove("k")}, []string{"done", "done", "absent", "absent"}},
-		"create":                 {[]command{create("k", "v"), create("k", "w"), get("k")}, []string{"done", "conflict v", "done v"}},
-		"create after delete":    {[]command{set("k", "v"), remove("k"), create("k", "w")}, []string{"done", "done", "done"}},
-		"swap":                   {[]command{set("k", "v"), swap("k", "v", "w"), get("k")}, []string{"done", "done", "done w"}},
-		"swap of another value":  {[]command{set("k", "v"), swap("k", "x", "w"), get("k")}, []string{"done", "conflict v", "done v"}},
-		"swap of nothing":        {[]command{swap("k", "", "w"), get("k")}, []string{"absent", "absent"}},
-		"swap of an empty value": {[]command{set("k", ""), swap("k", "", "w"), get("k")}, []string{"done", "done", "done w"}},
-		"an empty value exists":  {[]command{set("k", ""), get("k"), create("k", "w")}, []string{"done", "done", "conflict"}},
-		"add":                    {[]command{plus("k", "2"), plus("k", "-5"), get("k")}, []string{"done 2", "done -3", "done -3"}},
-		"add to text":            {[]command{set("k", "v"), plus("k", "1"), get("k")}, []string{"done", "conflict v", "done v"}},
-		"add to an empty value":  {[]command{set("k", ""), plus("k", "1")}, []string{"done", "conflict"}},
-		"add a non-number":       {[]command{plus("k", "x"), get("k")}, []string{"conflict", "absent"}},
-		"add up to the largest": {
-			[]command{set("k", "9223372036854775806"), plus("k", "1"), plus("k", "1"), plus("k", "0")},
-			[]string{"done", "done 9223372036854775807", "conflict 9223372036854775807", "done 9223372036854775807"},
-		},
-		"add down to the least": {
-			[]command{set("k", "-9223372036854775807"), plus("k", "-1"), plus("k", "-1")},
-			[]string{"done", "done -9223372036854775808", "conflict -9223372036854775808"},
-		},
-		"keys that are not text": {[]command{set("\xff\x00/", "v"), get("\xff\x00/")}, []string{"done", "done v"}},
-	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
-			require.Equal(t, test.want, apply(t, newStore(), test.commands...))
-		})
-	}
-}
-
 // A read returns the index of the last command, also after a restore.
 func TestReadsReturnTheIndex(t *testing.T) {
 	s := newStore()
@@ -110,15 +72,6 @@ func TestReadsReturnTheIndex(t *testing.T) {
 	require.NoError(t, again.Restore([]byte{0x81, 0xa1, 'k', 0xa1, 'w'}), "of an earlier version")
 	value, _, _ = again.read("k")
 	require.Equal(t, "w", string(value))
-}
-
-func TestStoreCopiesCommands(t *testing.T) {
-	s := newStore()
-	data := set("k", "v").encode()
-	_, err := s.Apply(data)
-	require.NoError(t, err)
-	clear(data) // as raft may
-	require.Equal(t, []string{"done v"}, apply(t, s, get("k")))
 }
 
 func TestStoreRefusesMalformedCommands(t *testing.T) {

@@ -108,21 +108,10 @@ func TestLeavesNothingBehind(t *testing.T) {
 	taken, err := net.Listen("tcp", peers["node2"])
 	require.NoError(t, err)
 	defer taken.Close()
-	require.Error(t, run(t.Context(), peers, plan{once: true}, new(bytes.Buffer)))
+	require.Regexp(t, "(?s)node2.*-base-port", run(t.Context(), peers, plan{once: true}, new(bytes.Buffer)))
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left)
-}
-
-func TestPortInUse(t *testing.T) {
-	t.Parallel()
-	peers := freeAddresses(t)
-	taken, err := net.Listen("tcp", peers["node2"])
-	require.NoError(t, err)
-	defer taken.Close()
-	err = run(t.Context(), peers, plan{once: true}, new(bytes.Buffer))
-	require.ErrorContains(t, err, "node2")
-	require.ErrorContains(t, err, "-base-port")
 }
 
 // Parallel tests get different ports, also while a node is stopped.

@@ -3,6 +3,7 @@ package testhosts
 
 import (
 	"context"
+	"io"
 	"slices"
 	"testing"
 
@@ -77,3 +78,5 @@ type stateless struct{}
 func (stateless) Apply([]byte) ([]byte, error) { return nil, nil }
 func (stateless) Snapshot() ([]byte, error)    { return nil, nil }
 func (stateless) Restore([]byte) error         { return nil }
+
+func (stateless) CheckBackup(context.Context, io.Reader) (raft.Index, error) { return 0, nil }
