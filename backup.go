@@ -26,7 +26,7 @@ import (
 // the error matches [ErrStopped]. Backup also fails if the node restores a leader's snapshot meanwhile: call it
 // again. After any error, what w has received is not a valid backup, and RestoreBackup refuses it.
 func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
-	return n.engine.Backup(ctx, w)
+	return n.replica.Backup(ctx, w)
 }
 
 // Restore replaces the state of the running cluster with that of a backup. Call it on the leader. It returns the
@@ -54,7 +54,9 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (Index, error) {
 // Restore does not interrupt a call of backup.Read. If ctx belongs to a job of [Node.WhileLeading] on this node,
 // the end of that job does not cancel the call.
 func (n *Node) Restore(ctx context.Context, backup io.Reader) (Index, error) {
-	return n.engine.Restore(ctx, backup)
+	ctx, release := n.engine.OutlastJobs(ctx)
+	defer release()
+	return n.replica.Restore(ctx, backup, recovery.StageBackup)
 }
 
 func init() {

@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,11 +50,7 @@ func (h *Host) Backup(ctx context.Context, dir string) ([]GroupBackup, error) {
 		if !ok {
 			return fmt.Errorf("%w: its replica could not be opened", ErrStopped)
 		}
-		if err := n.awaitCurrent(ctx); err != nil {
-			return err
-		}
-		_, err := n.Backup(ctx, file)
-		return cmp.Or(err, n.checkSound()) // a comparison may have ended meanwhile
+		return n.replica.BackupCurrent(ctx, file)
 	}
 	backups, _, err := w.Write(ctx, dir)
 	if errors.As(err, new(recovery.RefusedError)) {
@@ -77,32 +72,6 @@ func (h *Host) groupsToBackUp(ctx context.Context) (groups []GroupID, isLeftOut 
 		o = h.engine.Overview(proto.ReadyOptions{})
 	}
 	return o.GroupsToBackUp(h.config.ID, h.engine.Shared())
-}
-
-// awaitCurrent returns once this node has all acknowledged writes, or an error if its state may be wrong.
-func (n *Node) awaitCurrent(ctx context.Context) error {
-	for {
-		_, err := n.Read(ctx, ReadOptions{Level: ReadConfirmed})
-		if unsound := n.checkSound(); unsound != nil || err == nil || ctx.Err() != nil || errors.Is(err, ErrWitness) {
-			return cmp.Or(unsound, err)
-		}
-		select {
-		case <-time.After(n.config.HeartbeatInterval):
-		case <-ctx.Done():
-		}
-	}
-}
-
-// checkSound returns an error if a finding bars this node's state from backups.
-func (n *Node) checkSound() error {
-	switch found := n.engine.Status().Findings(proto.ReadyOptions{}); {
-	case !found.Bars(finding.Backups):
-		return nil
-	case found.Has(finding.Stopped):
-		return proto.StoppedError(n.config.ID, n.Err())
-	default:
-		return fmt.Errorf("%w: node %s: %w", ErrDiverged, n.config.ID, found.Check(finding.Backups))
-	}
 }
 
 // ReadBackupSet lists the backups of the set in dir, sorted by group. It reads only the manifest. If dir has none, it lists the

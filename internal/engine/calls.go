@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"time"
 
 	proto "github.com/raft/raft/internal/proto"
@@ -30,6 +31,9 @@ func (*loop) Wait(limit time.Duration, a, b, c <-chan struct{}) <-chan struct{} 
 		return nil
 	}
 }
+
+func (*loop) AfterFunc(ctx context.Context, f func()) func() bool { return context.AfterFunc(ctx, f) }
+func (*loop) Date() time.Time                                     { return time.Now() }
 
 // Status is raft.Node.Status.
 func (n *Node) Status() proto.Status {

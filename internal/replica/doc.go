@@ -6,8 +6,8 @@
 // implement it with a seeded scheduler. So a replica starts no goroutine and reads no clock.
 //
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
-//   - calls.go, read_calls.go, propose_calls.go, session_calls.go, execute.go, forwarded_calls.go, leadership.go: the calls
-//     that block, which a Node and the simulations both run.
+//   - calls.go, read_calls.go, propose_calls.go, session_calls.go, execute.go, forwarded_calls.go, leadership.go, and
+//     parts of feed.go, backup.go and restore.go: the calls that block, which a Node and the simulations both run.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
 //     gate.go: how readers of the state are kept apart from its replacement.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.

@@ -77,6 +77,10 @@ type CallerEnv interface {
 	// Wait receives from one of the channels, which may be nil, and returns that one. It returns nil once limit has
 	// passed, unless that is NoAlarm.
 	Wait(limit time.Duration, a, b, c <-chan struct{}) <-chan struct{}
+	// AfterFunc is [context.AfterFunc].
+	AfterFunc(ctx context.Context, f func()) (stop func() bool)
+	// Date returns the time of day, which decides nothing.
+	Date() time.Time
 }
 
 // RepairEnv is the part of an [Env] that a repair needs. Its methods may block, so only jobs call them.

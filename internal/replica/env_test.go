@@ -19,6 +19,7 @@ import (
 // manualEnv is an [Env] that keeps the work until a test does it.
 type manualEnv struct {
 	RepairEnv // nil: no test runs the jobs of a repair
+	CallerEnv // nil: none takes a backup
 
 	clock time.Duration
 	woken atomic.Bool

@@ -36,14 +36,6 @@ func (r *Replica) ReadAlone(options proto.ReadOptions, done driver.Done) (cancel
 	return func() { r.Inbox.leaveRead(wait) }
 }
 
-// request posts an event, or returns why the replica has stopped.
-func (r *Replica) request(event core.Event) error {
-	if r.Inbox.post(event) {
-		return nil
-	}
-	return r.Inbox.ClosedBecause()
-}
-
 // Tune changes settings from the next turn on, also for the disks that follow a repair.
 func (r *Replica) Tune(t Tuning) {
 	r.tuning.Store(&t)

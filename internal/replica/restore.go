@@ -14,10 +14,32 @@ import (
 
 // The requests and the jobs of a restore into the running cluster. Package core decides their order.
 
-// CheckRestore returns an error unless a restore could begin now. It blocks, and any goroutine may call it.
-func (r *Replica) CheckRestore(ctx context.Context) error {
-	if r.lacksChecker {
-		return proto.NotRestoredError(fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker))
+// Unpacker reads and checks a whole backup, and has stage keep its state. Package recovery has one.
+type Unpacker func(backup io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.BackupMetadata, error)
+
+// Restore replaces the state of the cluster by a backup. It blocks, and any goroutine may call it.
+func (r *Replica) Restore(ctx context.Context, backup io.Reader, unpack Unpacker) (proto.Index, error) {
+	if err := r.checkRestore(ctx); err != nil { // first, so that backup stays unread for another node
+		return 0, proto.NotRestoredError(err)
+	}
+	state, m, err := r.stage(ctx, backup, unpack)
+	if err != nil {
+		return 0, proto.NotRestoredError(err)
+	}
+	defer state.Close() // the next start removes what remains
+	last := m.Index
+	if own := r.backupOrigin(); m.Origin.Fingerprint != own.Fingerprint || m.Origin.Founding != own.Founding {
+		// It may be of another cluster that has gone on, and this log does not show how far. The recovery of a member that has
+		// missed this restore must jump further.
+		last += proto.GapIndexes / 2
+	}
+	return r.restoreStaged(ctx, state, last)
+}
+
+// checkRestore returns an error unless a restore could begin now.
+func (r *Replica) checkRestore(ctx context.Context) error {
+	if r.lacksChecker && ctx.Err() == nil {
+		return fmt.Errorf("%w: %s", proto.ErrUnsupported, NoChecker)
 	}
 	_, err := r.ask(ctx, func(done driver.Done) func() {
 		call := &driver.RestoreCall{Done: done}
@@ -26,16 +48,13 @@ func (r *Replica) CheckRestore(ctx context.Context) error {
 	return err
 }
 
-// BeginStaging keeps a leader from handing over for a mere preference, while a caller reads a backup.
-func (r *Replica) BeginStaging() (end func()) {
+// stage copies the state of a backup beside the snapshots. Meanwhile a leader does not hand over for a mere preference.
+func (r *Replica) stage(ctx context.Context, backup io.Reader, unpack Unpacker) (*store.StagedState, proto.BackupMetadata, error) {
 	r.Post(driver.StagingChanged{By: 1})
-	return func() { r.Post(driver.StagingChanged{By: -1}) }
-}
-
-// Stage copies the state of a backup beside the snapshots. It blocks, and any goroutine may call it once
-// CheckRestore has succeeded.
-func (r *Replica) Stage(ctx context.Context, state io.Reader) (*store.StagedState, error) {
-	return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
+	defer r.Post(driver.StagingChanged{By: -1})
+	return unpack(backup, func(state io.Reader) (*store.StagedState, error) {
+		return r.stagingArea.Load().Stage(stagedReader{&r.Inbox, contextReader{ctx, state}})
+	})
 }
 
 // contextReader fails once its context has ended.
@@ -64,8 +83,8 @@ func (r stagedReader) Read(p []byte) (int, error) {
 	return r.state.Read(p)
 }
 
-// Restore replaces the state of the cluster by that of a backup up to last. Any goroutine may call it.
-func (r *Replica) Restore(ctx context.Context, state *store.StagedState, last proto.Index) (proto.Index, error) {
+// restoreStaged replaces the state of the cluster by that of a backup up to last.
+func (r *Replica) restoreStaged(ctx context.Context, state *store.StagedState, last proto.Index) (proto.Index, error) {
 	wanted, end := context.WithCancel(context.Background())
 	o := newOutcome[proto.Index]()
 	call := &driver.RestoreCall{Source: wantedState{state, wanted}, Last: last, Size: state.Size, Done: func(index proto.Index, err error) {

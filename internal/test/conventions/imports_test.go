@@ -13,7 +13,7 @@ import (
 // docs/internals/design.md has the picture. Tests may import anything.
 var mayImport = map[string]string{
 	"raft":      "host replica procedure recovery store proto stepped faultnet guard logging meter rpc session vfs wal transport memnet engine overview hooks finding",
-	"engine":    "logging workpool guard host overview procedure proto recovery replica store backup scrub vfs wal transport rpc",
+	"engine":    "logging workpool guard host overview procedure proto recovery replica store scrub vfs wal transport rpc",
 	"transport": "guard proto rpc sockets wire",
 	"memnet":    "proto transport faultnet",
 	"overview":  "host proto reach replica store scrub finding",

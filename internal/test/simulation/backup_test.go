@@ -16,19 +16,17 @@ import (
 	"github.com/raft/raft/internal/store/backup"
 )
 
-// Backup does what raft.Node.Backup does, and checks the result.
+// Backup takes a backup, and checks the result.
 func (m injector) Backup(i int) {
 	n := m.node(i)
 	if n.driver == nil {
 		return
 	}
 	n.checkCopy()
-	r, applied, restores, isWitness := n.replica, n.driver.Applied(), n.restores, n.isWitness
-	job := replica.NewBackupJob(nil)
-	check := func() {
-		defer job.Close()
+	applied, restores, isWitness := n.driver.Applied(), n.restores, n.isWitness
+	n.call(0, func(ctx context.Context, r *replica.Replica) {
 		stream := &backupStream{replica: r}
-		switch _, err := r.CopyBackup(context.Background(), stream, job, n.origin(r)); {
+		switch _, err := r.Backup(ctx, stream); {
 		case isWitness && (err == nil || errors.Is(err, proto.ErrWitness)):
 			n.checkServed(isWitness, "a backup", err)
 			return
@@ -46,16 +44,15 @@ func (m injector) Backup(i int) {
 		if stream.shown == nil || stream.shown.Index < applied || stream.progress() != nil {
 			n.judge.Failf("status shows a backup while it is written", "%s showed %+v, and then %+v", n.id, stream.shown, stream.progress())
 		}
-		n.checkCancelledBackup(r, stream.Bytes())
 		n.world.Count("backups checked")
 		m.planRestores(stream.Bytes())
 		if n.host == nil {
 			n.shelve(stream.Bytes())
 		}
-	}
-	if err := r.BeginBackup(checkedBackup{job, check}); err != nil {
-		n.judge.Failf("backups are consistent", "%s runs, and refuses one: %v", n.id, err)
-	}
+		if n.random.IntN(4) == 0 {
+			n.checkCancelledBackup(r)
+		}
+	})
 }
 
 // backupStream receives a backup, and records the last progress that the status has shown meanwhile.
@@ -63,9 +60,13 @@ type backupStream struct {
 	bytes.Buffer
 	replica *replica.Replica
 	shown   *proto.SnapshotTransfer
+	cancel  func() // if set, it is called at each write
 }
 
 func (s *backupStream) Write(data []byte) (int, error) {
+	if s.cancel != nil {
+		s.cancel()
+	}
 	s.shown = cmp.Or(s.progress(), s.shown)
 	return s.Buffer.Write(data)
 }
@@ -76,38 +77,23 @@ func (s *backupStream) progress() *proto.SnapshotTransfer {
 	return status.Backup
 }
 
-// checkCancelledBackup cancels a backup that has received some state. Its error must have the cause of the
-// cancellation, unless that is the outcome of a command, and what it has written must be no backup.
-func (n *node) checkCancelledBackup(r *replica.Replica, state []byte) {
-	cause := []error{errMachine, proto.ErrOutcomeUnknown}[len(state)%2]
+// checkCancelledBackup cancels a backup once it writes. Its error must have the cause of the cancellation, unless
+// that is the outcome of a command, and what it has written must be no backup.
+func (n *node) checkCancelledBackup(r *replica.Replica) {
+	cause := pick(n.random, errMachine, proto.ErrOutcomeUnknown)
 	ctx, cancel := context.WithCancelCause(context.Background())
-	cancel(cause)
-	job := replica.NewBackupJob(nil)
-	defer job.Close()
-	job.Begin(proto.SnapshotMetadata{})
-	_, _ = job.Write(state) // it fits into memory
-	job.Abort(replica.ContextError(ctx))
-	var stream bytes.Buffer
-	_, err := r.CopyBackup(ctx, &stream, job, noOrigin)
-	if !errors.Is(err, context.Canceled) || errors.Is(err, cause) != (cause == errMachine) {
+	defer cancel(nil)
+	stream := &backupStream{replica: r, cancel: func() { cancel(cause) }}
+	_, err := r.Backup(ctx, stream)
+	isInterrupted := stream.Len() == 0 || r.HasStopped()
+	if !isInterrupted && (!errors.Is(err, context.Canceled) || errors.Is(err, cause) != (cause == errMachine)) {
 		n.judge.Failf("a cancelled backup fails", "that of %s was cancelled by %q, and returns %v", n.id, cause, err)
 	}
-	if written, err := backup.NewReader(&stream); err == nil {
+	if written, err := backup.NewReader(stream); err == nil {
 		if _, err := io.ReadAll(written); err == nil {
 			n.judge.Failf("a cancelled backup fails", "that of %s can be read", n.id)
 		}
 	}
-}
-
-// checkedBackup calls read once the whole backup is written.
-type checkedBackup struct {
-	*replica.BackupJob
-	read func()
-}
-
-func (b checkedBackup) End(index proto.Index, err error) {
-	b.BackupJob.End(index, err)
-	b.read()
 }
 
 // checkBackup requires that a backup has the state and the sessions of exactly its index.
@@ -133,5 +119,3 @@ func (n *node) checkBackup(stream io.Reader, atLeast proto.Index) error {
 		n.oracle.Sessions(n.number, uint64(m.Index), m.Sessions),
 	)
 }
-
-func noOrigin() (none proto.BackupOrigin) { return none }

@@ -15,13 +15,6 @@ import (
 
 // Calls of clients that change nothing, and their checks.
 
-// endedContext is the context of a caller that has timed out.
-var endedContext = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
-
 // hasCallers reports whether the node holds anything for a read or for a command that is in its queue or forwarded.
 func (n *node) hasCallers() bool {
 	if n.driver == nil {

@@ -192,6 +192,23 @@ func (e env) Wait(limit time.Duration, a, b, c <-chan struct{}) <-chan struct{} 
 	return w.ready
 }
 
+func (e env) AfterFunc(ctx context.Context, f func()) (stop func() bool) {
+	isPending := true
+	e.n.world.Poll(func() bool {
+		if isPending && ctx.Err() != nil {
+			isPending = false
+			f()
+		}
+		return !isPending
+	})
+	return func() (wasPending bool) {
+		wasPending, isPending = isPending, false
+		return wasPending
+	}
+}
+
+func (e env) Date() time.Time { return time.Unix(1, 0).Add(e.n.world.Now()) }
+
 // endCallers ends the goroutines that are left when a run is over, which would keep all its memory.
 func endCallers(clusters ...*simulation) {
 	for _, s := range clusters {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -8,13 +9,12 @@ import (
 	"github.com/raft/raft/internal/host"
 	"github.com/raft/raft/internal/host/overview"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/finding"
 	"github.com/raft/raft/internal/recovery"
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/store/scrub"
 )
 
-// This file is what raft.Host.Backup adds to the shipped choice of groups, and to the shipped writer of sets.
+// A host backs up all its groups. The writer of the set cannot wait here, so it runs once all backups are taken.
 
 // overview has the shipped code judge the host. view returns a replica that runs.
 func (m *hostMachine) overview(view func(*node) *overview.Replica) overview.Overview {
@@ -62,7 +62,7 @@ func (m *hostMachine) backUp(done func()) {
 		return len(kept) > 0, err
 	}
 	for _, group := range groups {
-		m.replicaOf(group).takeCurrentBackup(3, func(backup []byte) {
+		m.replicaOf(group).takeCurrentBackup(func(backup []byte) {
 			if taken[group] = backup; len(taken) == len(groups) {
 				m.later(0, func() { m.shelf.write(m.groups, write) })
 			}
@@ -70,24 +70,22 @@ func (m *hostMachine) backUp(done func()) {
 	}
 }
 
-// takeCurrentBackup calls done with a backup that has all acknowledged writes, if one of some attempts gets it.
-func (n *node) takeCurrentBackup(attempts int, done func([]byte)) {
-	isSound := func() bool {
-		return n.driver != nil && !n.replica.Status(n.clock.Now()).Findings(proto.ReadyOptions{}).Bars(finding.Backups)
-	}
-	if attempts == 0 || !isSound() {
+// takeCurrentBackup calls done with a backup that must have all acknowledged writes, if it gets one in time.
+func (n *node) takeCurrentBackup(done func([]byte)) {
+	if n.driver == nil {
 		return
 	}
-	n.call(electionTimeout, func(ctx context.Context, r *replica.Replica) {
-		if _, err := r.Read(ctx, proto.ReadOptions{Level: proto.ReadConfirmed}); err != nil {
-			n.host.later(heartbeatInterval, func() { n.takeCurrentBackup(attempts-1, done) })
+	committed := n.committed()
+	n.call(3*electionTimeout, func(ctx context.Context, r *replica.Replica) {
+		var backup bytes.Buffer
+		if r.BackupCurrent(ctx, &backup) != nil {
 			return
 		}
-		n.host.later(0, func() {
-			if n.replica == r && isSound() {
-				n.takeBackup(done)
-			}
-		})
+		if missing, misses := n.oracle.Misses(n.commandsInSnapshot(backup.Bytes()), uint64(committed)); misses {
+			n.judge.Failf("a set has all acknowledged writes", "the backup of %s lacks %v", n.id, missing)
+		}
+		n.shelf.register(n, backup.Bytes())
+		done(backup.Bytes())
 	})
 }
 

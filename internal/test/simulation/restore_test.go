@@ -16,6 +16,7 @@ import (
 	"github.com/raft/raft/internal/replica"
 	"github.com/raft/raft/internal/sim"
 	"github.com/raft/raft/internal/store"
+	"github.com/raft/raft/internal/store/backup"
 	"github.com/raft/raft/internal/wire"
 )
 
@@ -30,7 +31,7 @@ type foreignState struct {
 
 var errRefusedState = errors.New("the state is of no use")
 
-// restore does what raft.Node.Restore does, mostly on the leader.
+// restore calls Restore, mostly on the leader.
 func (o operator) restore() *sim.Operation {
 	n := o.leader
 	if other := o.nodes[o.random.IntN(len(o.nodes))]; other.driver != nil && o.random.IntN(10) == 0 {
@@ -42,57 +43,64 @@ func (o operator) restore() *sim.Operation {
 	last := proto.EntryID{Index: 1 + proto.Index(o.random.Uint64N(4<<o.random.IntN(30))), Term: 1}
 	state, _ := json.Marshal(machineSnapshot{Index: last.Index, Foreign: foreign})
 	o.members.largest = max(o.members.largest, wire.EntrySize(min(len(state), o.settings.chunkBytes))) // a piece travels whole too
-	var backup bytes.Buffer
-	if err := recovery.WriteBackup(&backup, last, bytes.NewReader(state)); err != nil {
-		panic(err)
+	m := proto.BackupMetadata{EntryID: last}
+	if o.random.IntN(2) == 0 { // it claims to be of this cluster
+		s := n.replica.Status(n.clock.Now())
+		m.Origin = proto.BackupOrigin{Fingerprint: s.Fingerprint, Founding: s.Founding, Time: env{n}.Date()}
+	} else {
+		last.Index += proto.GapIndexes / 2
 	}
+	file := packBackup(m, state)
 	timeout := 20 * electionTimeout
 	if o.random.IntN(5) == 0 {
 		timeout = time.Duration(o.random.Int64N(int64(3 * heartbeatInterval)))
 	}
 	o.disturbRestore(n)
 	atLeast := max(last.Index, n.driver.Last())
-	ended := func(index proto.Index, err error) { n.recordRestore(op, foreign, atLeast, index, err) }
-	c, cancelledIn := n.newCaller(timeout), -1
-	c.watch = func(seesContext bool) {
-		if !seesContext && cancelledIn < 0 {
-			cancelledIn = n.turns
+	c, cancelledIn, lastWait := n.newCaller(timeout), 0, (*wait)(nil)
+	c.watch = func(bool) { // each of its waits ends with the next turn
+		switch {
+		case c.ctx.Err() == nil:
+		case lastWait != c.wait:
+			lastWait, cancelledIn = c.wait, n.turns
 			n.world.Count("restores given up")
-		} else if !seesContext && n.turns > cancelledIn {
+		case n.turns > cancelledIn:
 			n.judge.Failf("every call ends", "a restore on %s goes on after it was cancelled", n.id)
 		}
 	}
-	c.run(func(ctx context.Context, r *replica.Replica) {
-		if err := r.CheckRestore(ctx); err != nil || n.driver == nil {
-			ended(0, proto.NotRestoredError(errors.Join(err, proto.ErrNotAccepted)))
-			return
-		}
-		isStopped := !o.faultsOver && n.host == nil && !n.frozen && !n.hung && o.random.IntN(20) == 0
-		if isStopped { // the caller's goroutine goes on
-			n.stop()
+	unpack := func(backup io.Reader, stage func(io.Reader) (*store.StagedState, error)) (*store.StagedState, proto.BackupMetadata, error) {
+		atLeast = max(last.Index, n.committed())
+		isStopped := !o.faultsOver && n.driver != nil && n.host == nil && !n.frozen && !n.hung && o.random.IntN(20) == 0
+		if isStopped {
+			n.stop() // the caller's goroutine goes on
 			o.world.After(heartbeatInterval, n.start)
 			o.world.Count("nodes stopped before a backup was staged")
+		} else if o.random.IntN(20) == 0 {
+			c.ctx.end()
 		}
-		staged, _, err := recovery.StageBackup(&backup, func(state io.Reader) (*store.StagedState, error) {
-			if o.random.IntN(20) == 0 {
-				return r.Stage(endedContext, state)
-			}
-			defer r.BeginStaging()()
-			return r.Stage(context.Background(), state)
-		})
-		if err != nil {
-			ended(0, proto.NotRestoredError(err))
-			return
-		}
-		if isStopped {
+		staged, m, err := recovery.StageBackup(backup, stage)
+		if isStopped && err == nil {
 			n.judge.Failf("every call ends", "%s stages a backup after it has stopped", n.id)
-			return
 		}
-		atLeast = max(last.Index, n.committed())
-		defer staged.Close()
-		ended(r.Restore(ctx, staged, last.Index))
+		return staged, m, err
+	}
+	c.run(func(ctx context.Context, r *replica.Replica) {
+		index, err := r.Restore(ctx, file, unpack)
+		n.recordRestore(op, foreign, atLeast, index, err)
 	})
 	return op
+}
+
+func packBackup(m proto.BackupMetadata, state []byte) io.Reader {
+	var file bytes.Buffer
+	w, err := backup.NewWriter(&file, m.Marshal())
+	if err == nil {
+		_, err = w.Write(state)
+	}
+	if err != nil || w.Close() != nil {
+		panic("a buffer takes no backup")
+	}
+	return &file
 }
 
 // awaitRestores requires, in some runs, that a restore succeeds once the faults are over, and that all members get its state.

@@ -84,17 +84,6 @@ func (f *shelf) write(groups []*simulation, tool func(insists bool) (hasKept boo
 	audit("a new backup")
 }
 
-// origin returns what a Node states in its backups.
-func (n *node) origin(r *replica.Replica) func() proto.BackupOrigin {
-	return func() proto.BackupOrigin {
-		s := r.Status(n.clock.Now())
-		return proto.BackupOrigin{
-			Cluster: n.settings.cluster, Fingerprint: s.Fingerprint, Founding: s.Founding,
-			IsHosted: n.host != nil, Group: n.group, Time: time.Unix(1, 0).Add(n.world.Now()),
-		}
-	}
-}
-
 // shelve writes a backup of a plain node over the last one, and has another taken later.
 func (n *node) shelve(backup []byte) {
 	f := n.shelf
@@ -167,15 +156,13 @@ func takeFrom(taken map[proto.GroupID][]byte) func(context.Context, proto.GroupI
 	}
 }
 
-// takeBackup does what raft.Node.Backup does, and calls done if that succeeds.
+// takeBackup calls done with a backup, if it gets one.
 func (n *node) takeBackup(done func([]byte)) {
-	r, job := n.replica, replica.NewBackupJob(nil)
-	_ = r.BeginBackup(checkedBackup{job, func() { // a replica that has stopped gives none
-		defer job.Close()
+	n.call(0, func(ctx context.Context, r *replica.Replica) {
 		var backup bytes.Buffer
-		if _, err := r.CopyBackup(context.Background(), &backup, job, n.origin(r)); err == nil {
+		if _, err := r.Backup(ctx, &backup); err == nil {
 			n.shelf.register(n, backup.Bytes())
 			done(backup.Bytes())
 		}
-	}})
+	})
 }
