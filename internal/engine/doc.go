@@ -1,5 +1,5 @@
-// Package engine has the goroutines and timers of nodes and hosts. It turns replicas and carries out their work, and
-// decides nothing. Package raft wraps its [Node] and its [Host], and documents their methods.
+// Package engine has the goroutines and timers of nodes and hosts. It turns replicas, carries out their work and lets
+// their callers wait, and decides nothing. Package raft wraps its [Node] and its [Host], and documents their methods.
 //
 //   - A node: node.go, run.go, start.go. What it runs on: home.go, home_own.go, home_hosted.go.
 //   - Its event loop: loop.go, runner.go, sender.go, scrub.go.

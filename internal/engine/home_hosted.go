@@ -50,7 +50,7 @@ func (h *hostedHome) run() {
 			h.refuse(err)
 		}
 	}()
-	n, failure := h.open()
+	n, failure := h.host.open(h.tenant, h.tenant.Peers(), h.askInitialMembers, h.newNode)
 	if err = failure; err != nil {
 		h.logRefusal(err)
 		return
@@ -76,14 +76,6 @@ func (h *hostedHome) refuse(err error) {
 	delete(h.host.starts, h.tenant)
 	h.host.mu.Unlock()
 	close(h.made)
-}
-
-// open has the application open the replica, and returns its node.
-func (h *hostedHome) open() (*Node, error) {
-	if err := h.tenant.CheckActive(); err != nil {
-		return nil, err
-	}
-	return h.host.open(h.tenant, h.tenant.Peers(), h.askInitialMembers, h.newNode)
 }
 
 func (h *hostedHome) newNode(parts Parts, t *transport.Transport) *Node {

@@ -40,16 +40,11 @@ func (h *ownHome) checkTransport(ctx context.Context, members []proto.Member) er
 }
 
 func (h *ownHome) openStorage() (_ store.Storage, returning *proto.Ticket, err error) {
-	c, d := &h.node.settings, h.directory()
+	c := &h.node.settings
 	if c.Storage != nil {
 		return store.Guarded(c.Storage), nil, nil
 	}
-	if returning, err = replica.ResumeRepair(d, c.ID); err != nil {
-		return nil, nil, err
-	}
-	options := c.Log
-	options.MustExist = options.MustExist && returning == nil
-	if h.dataDir, err = store.OpenDiskStorage(d.FS, d.Path, options); err != nil {
+	if h.dataDir, returning, err = h.directory().Open(c.ID, c.Log); err != nil {
 		return nil, nil, err
 	}
 	return h.dataDir, returning, nil

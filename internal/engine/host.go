@@ -160,16 +160,12 @@ func (h *Host) listen() error {
 
 // stopReplicas hands over all leadership, stops all nodes, and waits for them.
 func (h *Host) stopReplicas() {
-	h.shared.RefuseNew(proto.StoppedError(h.settings.ID, hostFailureIn(h.ctx)))
-	h.mu.Lock()
-	h.stopping = true
-	h.mu.Unlock()
-	h.handOverAll()
-	h.endPulses()
-	for _, home := range h.sortedHomes() {
-		home.node.beginStop(h.pulseContext) // which has ended, so it does not hand over again
-	}
-	h.shared.Log().CancelWaits()
+	h.shared.Stop(hostFailureIn(h.ctx), h.handOverAll, func() {
+		h.endPulses()
+		for _, home := range h.sortedHomes() {
+			home.node.beginStop(h.pulseContext) // which has ended, so it does not hand over again
+		}
+	})
 	h.active.Wait()
 }
 

@@ -57,7 +57,9 @@ func (h *Host) leaders() (leaders []*hostedHome) {
 
 // handOverAll is the drain of a host that stops. Any successor will do, and each group gets one attempt.
 func (h *Host) handOverAll() {
-	h.shared.AnnounceStop()
+	h.mu.Lock()
+	h.stopping = true
+	h.mu.Unlock()
 	places := make(chan struct{}, replica.MaxElections)
 	var handovers sync.WaitGroup
 	for _, home := range h.leaders() {

@@ -43,9 +43,8 @@ func (e hostEnv) SendPulse(request *proto.ForwardRequest, timeout time.Duration,
 	})
 }
 
-// endPulses ends the links, and waits for the calls under way.
+// endPulses ends the calls of the pulser, and waits for them.
 func (h *Host) endPulses() {
-	h.shared.EndPulses()
 	h.mu.Lock()
 	h.cancelPulses()
 	h.mu.Unlock()

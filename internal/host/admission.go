@@ -37,6 +37,9 @@ const (
 // OpenMachine has the application open the state machine, and returns what the replica is to start with. It may block,
 // and may call open twice. Or the replica makes the second call later.
 func (t *Tenant) OpenMachine(open OpenFunc, ask AskFunc) (replica.MachineFuncs, error) {
+	if err := t.CheckActive(); err != nil {
+		return replica.MachineFuncs{}, err
+	}
 	if err := t.checkNotEnded(ask); err != nil {
 		return replica.MachineFuncs{}, err
 	}

@@ -265,11 +265,19 @@ func (h *Host) Groups() int {
 // Log returns the shared log, for what any goroutine may do with it.
 func (h *Host) Log() *wal.Shared { return h.log }
 
-// RefuseNew makes the host begin and delete no further replica, for a reason that matches ErrStopped.
-func (h *Host) RefuseNew(reason error) {
+// Stop takes the steps of a host that stops, in their order. cause is its failure, or nil. handOver waits while the
+// replicas give up their leadership, and stopReplicas tells each to stop. Close follows once all have ended.
+func (h *Host) Stop(cause error, handOver, stopReplicas func()) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.closed = reason
+	h.closed = proto.StoppedError(h.settings.ID, cause)
+	h.mu.Unlock()
+	h.withLinks(func(p *pulses, _ time.Duration) { p.isStopping = true }) // so the peers hand no leadership to this host
+	handOver()
+	h.pulses.mu.Lock()
+	h.pulses.isEnded = true // so the leaders of its replicas sleep on, and do not each send heartbeats in vain
+	h.pulses.mu.Unlock()
+	stopReplicas()
+	h.log.CancelWaits()
 }
 
 // Close marks the log as complete and releases the directory. All tenants must have ended.

@@ -68,7 +68,7 @@ func (h *Host) stall() time.Duration {
 	return 0
 }
 
-// withLinks changes the links, and carries out the effects. It does nothing after [Host.EndPulses].
+// withLinks changes the links, and carries out the effects. It does nothing once [Host.Stop] has ended the links.
 func (h *Host) withLinks(change func(p *pulses, now time.Duration)) {
 	p := &h.pulses
 	p.mu.Lock()
@@ -208,19 +208,6 @@ func (h *Host) sendNotices(notices []proto.RoutedNotice) {
 	woken := p.exchange.TakeEffects().Woken
 	p.mu.Unlock()
 	h.wake(woken)
-}
-
-// AnnounceStop tells the peers to hand no leadership to this host.
-func (h *Host) AnnounceStop() {
-	h.withLinks(func(p *pulses, _ time.Duration) { p.isStopping = true })
-}
-
-// EndPulses ends all links, before the replicas stop. Their leaders then sleep on, and do not each send heartbeats in vain.
-func (h *Host) EndPulses() {
-	p := &h.pulses
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.isEnded = true
 }
 
 // Links returns the links on which this host sends pulses, in the order of their peers. The slice must not be changed.

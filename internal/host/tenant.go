@@ -17,9 +17,8 @@ import (
 
 // Tenant is one run of a group's replica on a host. Its env calls these methods, in this order:
 //
-//	CheckActive   first, and nothing but End after an error
 //	Peers         for its settings
-//	OpenMachine   to have the application open it
+//	OpenMachine   to have the application open it; nothing but End follows an error
 //	Configure     to make the replica
 //	OpenStorage   for each of its disks
 //	Listen        once the replica takes requests

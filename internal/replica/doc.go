@@ -6,15 +6,15 @@
 // implement it with a seeded scheduler. So a replica starts no goroutine and reads no clock.
 //
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
-//   - calls.go, read_calls.go, propose_calls.go, session_calls.go, execute.go, forwarded_calls.go, leadership.go, and
-//     parts of feed.go, backup.go and restore.go: the calls that block, which a Node and the simulations both run.
+//   - calls.go: how a call blocks. read_calls.go, propose_calls.go, session_calls.go, execute.go, forwarded_calls.go: the
+//     calls, which a Node and the simulation both run. leadership.go: the leader that they know, and its jobs.
 //   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
 //     gate.go: how readers of the state are kept apart from its replacement.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
 //   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.
 //   - context_errors.go, retry.go: the errors of calls that are cancelled or retried.
 //   - state_machine.go, applier.go, sessions.go, values.go: the calls of the state machine, and the answers to proposers.
-//   - snapshots.go, backup.go: the jobs that write, send and receive the state. snapshot_restore.go: how the applier restores it.
+//   - snapshots.go, backup.go: the jobs that write, send and receive the state, and Backup. snapshot_restore.go: how the applier restores it.
 //     checkpoint.go: how it makes a durable state suffice for a start.
 //   - restore.go, backup_check.go: a backup replaces the state of the running cluster. old_trial.go: what version 0.4.0 has left of that.
 //   - feed.go: the requests and the jobs of readers of the log.

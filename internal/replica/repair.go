@@ -227,6 +227,15 @@ func ResumeRepair(d Directory, id proto.NodeID) (t *proto.Ticket, err error) {
 	return t, store.DiskError(err)
 }
 
+// Open opens the data directory of a node without a host. It also returns what [ResumeRepair] does.
+func (d Directory) Open(id proto.NodeID, options wal.Options) (storage *store.DiskStorage, returning *proto.Ticket, err error) {
+	if returning, err = ResumeRepair(d, id); err == nil {
+		options.MustExist = options.MustExist && returning == nil
+		storage, err = store.OpenDiskStorage(d.FS, d.Path, options)
+	}
+	return storage, returning, err
+}
+
 // HasTicket reports whether a repair has begun to move files, and has not ended. It leaves errors to [ResumeRepair].
 func (d Directory) HasTicket() bool {
 	ticket, isMoving, _ := quarantine.Ticket(d.FS, d.Path)

@@ -23,6 +23,20 @@ func (n *node) hasCallers() bool {
 	return n.driver.HasReads() || n.replica.Inbox.Queued() > 0 || n.replica.Probe().PendingBytes() != 0 || n.replica.Probe().HasFlights()
 }
 
+// awaitState waits as a caller of Start or Create does, who must then find all that the disk has as committed.
+func (n *node) awaitState() {
+	driver, commit, awaitsState := n.driver, n.driver.Commit(), n.replica.AwaitsState()
+	n.call(clientTimeout, func(ctx context.Context, r *replica.Replica) {
+		switch err := r.AwaitState(ctx); {
+		case errors.Is(err, errTimeout), errors.Is(err, proto.ErrStopped):
+		case err != nil:
+			n.judge.Failf("documented errors", "the start of %s ends with %v", n.id, err)
+		case n.driver == driver && !awaitsState && !n.isWitness && !driver.WithholdsState() && driver.Applied() < commit:
+			n.judge.Failf("a start waits for the state", "%s has applied entry %d of %d", n.id, driver.Applied(), commit)
+		}
+	})
+}
+
 // newReader returns a caller that reads.
 func (n *node) newReader(timeout time.Duration) *caller {
 	c, asleep := n.newCaller(timeout), groupWait{}

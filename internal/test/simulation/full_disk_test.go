@@ -99,9 +99,9 @@ func (n *node) freeDisk() {
 }
 
 // prepareVolume frees a disk that is to get a new log, which needs room. Any other may be full at a start.
-func (n *node) prepareVolume(returning *proto.Ticket) {
+func (n *node) prepareVolume(isReturning bool) {
 	switch space := n.disk.Space("data"); {
-	case returning != nil || !space.IsKnown():
+	case isReturning || !space.IsKnown():
 		n.freeDisk()
 	case space.Free == 0 || space.NewFiles() == 0:
 		n.world.Count("starts on a full disk")

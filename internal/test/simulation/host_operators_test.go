@@ -93,7 +93,7 @@ func (n *node) startHosted() {
 	}
 }
 
-// create does what raft.Host.Create does.
+// create calls Create, and checks its result.
 func (n *node) create(peers map[proto.NodeID]string) {
 	m, before := n.host, n.tenant
 	if !m.isUsable() || m.olderCopy != nil {
@@ -145,7 +145,7 @@ func (n *node) giveUp() {
 	}
 }
 
-// delete does what raft.Host.Delete does for a replica that has stopped. The machine may crash meanwhile.
+// delete deletes a replica that has stopped. The machine may crash meanwhile.
 func (n *node) delete() {
 	m := n.host
 	if !m.isUsable() || m.shared.Tenant(n.group) == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// This file is what a raft.Host adds to package host. It starts and ends a process, and runs its writer.
+// The process of a simulated host: its start, its end, and when its writer runs.
 
 const hostDir, firstSegment = "host", "0000000000000001.wal"
 
@@ -201,21 +201,21 @@ func (m *hostMachine) endProcess(mode vfs.CrashMode, seed uint64) {
 func (m *hostMachine) stop(cause error) {
 	m.note("hosts that stopped", fmt.Sprint(cause))
 	stopped := proto.StoppedError(m.id, cause)
-	m.shared.RefuseNew(stopped)
-	m.shared.AnnounceStop()
-	m.shared.EndPulses()
-	for _, n := range m.replicas {
-		if n.replica != nil {
-			n.reportGone("leaders that were seen to end")
-			n.replica.Stop(cause)
-			n.exit()
-		} else if n.tenant != nil {
-			n.refuseTenant(stopped)
+	isStopped := func(err error) bool { return errors.Is(err, proto.ErrStopped) && err.Error() == stopped.Error() }
+	m.shared.Stop(cause, func() {}, func() { // as if no handover had succeeded
+		for _, n := range m.replicas {
+			if n.replica != nil {
+				n.reportGone("leaders that were seen to end")
+				n.replica.Stop(cause)
+				n.exit()
+			} else if n.tenant != nil {
+				n.refuseTenant(stopped)
+			}
+			if _, err := m.shared.Create(n.group, nil); !isStopped(err) || !isStopped(m.shared.Delete(n.group)) {
+				m.judge.Failf("documented errors", "%s is stopping, and creates or deletes group %d: %v", m.id, n.group, err)
+			}
 		}
-		if _, err := m.shared.Create(n.group, nil); err != stopped || m.shared.Delete(n.group) != stopped {
-			m.judge.Failf("documented errors", "%s is stopping, and creates or deletes group %d: %v", m.id, n.group, err)
-		}
-	}
+	})
 	m.checkReturned()
 	if names, _ := m.disk.List(hostDir); len(names) > 0 && !slices.Contains(names, firstSegment) {
 		m.world.Count("logs that were cleaned")

@@ -14,7 +14,7 @@ import (
 	"github.com/raft/raft/internal/store"
 )
 
-// This file is what a hosted Node adds to its replica, with the judge's bookkeeping.
+// The run of a replica on a simulated host, with the judge's bookkeeping.
 
 // tenancy is the place of a node on a host. It is zero for a plain node.
 type tenancy struct {
@@ -83,9 +83,6 @@ func (n *node) openTenant(t *host.Tenant, answers []error, isLate bool) {
 // runTenant opens the state machine, and runs the replica.
 func (n *node) runTenant(answers []error) {
 	t := n.tenant
-	if err := t.CheckActive(); err != nil {
-		n.judge.Failf("an adoption can be repeated", "%v", err)
-	}
 	n.process++
 	machine, err := t.OpenMachine(n.openMachine, func() []error { return answers })
 	missesSurvivor := errors.Is(err, proto.ErrOtherDisk) && n.hasTombstone && len(n.members.recovered) > 0 // in its Peers

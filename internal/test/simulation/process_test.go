@@ -17,8 +17,7 @@ import (
 	"github.com/raft/raft/internal/store/wal"
 )
 
-// This file is what a Node adds to its replica, with the judge's bookkeeping. It starts and ends a process, and
-// opens and closes its disks.
+// The process of a simulated node, with the judge's bookkeeping: its start, its end, and its disks.
 
 // start starts a process on the disk.
 func (n *node) start() {
@@ -45,6 +44,7 @@ func (n *node) run(r *replica.Replica, e replica.Env) {
 	err := e.OpenDisk(context.Background())
 	if err == nil {
 		r.Serve()
+		n.awaitState()
 		return
 	}
 	r.Fail(err)
@@ -106,12 +106,8 @@ func (e env) OpenDisk(ctx context.Context) error {
 	n, r := e.n, e.n.replica
 	n.epoch++
 	n.since, n.otherDiskTerm = n.clock.Now(), 0
-	returning, err := replica.ResumeRepair(e.DataDir(), n.id)
-	if err != nil {
-		return err
-	}
-	n.prepareVolume(returning)
-	storage, err := store.OpenDiskStorage(n.disk, "data", wal.Options{
+	n.prepareVolume(e.DataDir().HasTicket())
+	storage, returning, err := e.DataDir().Open(n.id, wal.Options{
 		SegmentBytes: n.settings.segmentBytes, Inline: true, Random: n.salts.Uint64, KeepsReserve: true,
 	})
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/raft/raft/internal/sim"
 )
 
-// What callers of raft.Node.RetainLog were promised, and why a member may break that.
+// What callers of RetainLog were promised, and why a member may break that.
 
 // retentionState is what a simulation knows about the entries that a machine keeps for readers.
 type retentionState struct {
