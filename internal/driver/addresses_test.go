@@ -8,7 +8,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // A node may know itself by an address that is of no use to others. The one with which it was
@@ -24,23 +23,30 @@ func TestNewcomerThatListensEverywhere(t *testing.T) {
 	require.Equal(t, "d.example:1", m.Address, "all other nodes would dial themselves")
 }
 
+// listensAt returns settings under which one node states another address than the log has.
+func listensAt(id proto.NodeID, address string) func(*core.Settings) {
+	return func(s *core.Settings) {
+		if s.ID == id {
+			s.Address = address
+		}
+	}
+}
+
 // A leader's heartbeats arrive wherever it listens, and it leaves its address in the log to the next
 // leader. So a follower tests that address itself, before a forwarded call needs it.
 func TestFollowerFindsALeaderThatMoved(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	inside.Set(r.core("a"), "settings.Address", "moved:1")
+	r := newTunedCluster(t, "a b c", listensAt("a", "moved:1"))
+	r.timeOut("a")
+	r.drainUntil(func() bool { return r.core("a").Role() == proto.Leader })
 	r.hold("b", "a")
 	r.pass(heartbeatInterval)
-	book := &r.node("b").driver.addresses
-	require.Equal(t, "a.example:1", book.Current("a"), "the address in the log is tried first")
-
-	pings := r.remove(func(p *packet) bool { _, isPing := p.request.(*proto.VoteRequest); return isPing })
+	require.Equal(t, "a.example:1", r.node("b").addresses["a"], "the address in the log is tried first")
+	pings := r.remove(func(p *packet) bool { _, isPing := p.request.(*proto.VoteRequest); return isPing && p.isFrom("b") })
 	require.Len(t, pings, 1)
 	r.lose(pings[0])
 	r.heal()
 	r.pass(heartbeatInterval)
-	require.Equal(t, "moved:1", book.Current("a"))
+	require.Equal(t, "moved:1", r.node("b").addresses["a"])
 }
 
 // A member has moved, and was away so long that it does not know the leader. A voter's refusal gives it the
@@ -57,15 +63,15 @@ func TestMovedMemberAsksTheLeader(t *testing.T) {
 	require.Len(t, questions, 1)
 	require.True(t, questions[0].PreVote)
 	require.Equal(t, "c.example:1", questions[0].Address)
-	require.Equal(t, "g.example:1", r.node("c").driver.addresses.Current("g"))
+	require.Equal(t, "g.example:1", r.node("c").addresses["g"])
 
 	r = withJoiners(t, "a b c", "g")
 	r.change("a", 0, r.addsLearner("g"))
 	r.pass(heartbeatInterval)
-	delete(*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"), "g")
 	r.hold("a", "g")
+	r.hold("g", "a")
 	r.pass(2 * electionTimeout)
-	require.Equal(t, "g.example:1", (*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"))["g"])
+	require.Equal(t, "g.example:1", takeSent[*proto.VoteRequest](r, "g", "a")[0].Address)
 }
 
 // The address of an unknown leader is dropped once the log names that leader, because it may be removed and return
@@ -75,7 +81,7 @@ func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	r.node("c").driver.addresses.RecordNewLeader("g", "before:1")
 	r.change("a", 0, r.addsLearner("g"))
 	r.pass(2 * heartbeatInterval)
-	require.Equal(t, "g.example:1", r.node("c").driver.addresses.Current("g"))
+	require.Equal(t, "g.example:1", r.node("c").addresses["g"])
 	require.Zero(t, r.node("c").driver.addresses.NewLeader())
 }
 
@@ -88,21 +94,25 @@ func TestAddressOfAReplacedDisk(t *testing.T) {
 	r.pass(heartbeatInterval)
 	r.node("c").incarnation = 0xcc
 	r.ask("c", "a", &proto.VoteRequest{Disk: 0xa0, Term: 3, PreVote: true, Address: "elsewhere:1"})
-	require.Equal(t, "c.example:1", (*inside.Field[map[proto.NodeID]string](&r.node("a").driver.addresses, "lastAdvertised"))["c"])
+	r.crash("c")
+	for range 10 { // the leader tries all addresses that it knows
+		r.pass(heartbeatInterval)
+		require.Equal(t, "c.example:1", r.node("a").addresses["c"])
+	}
 }
 
 func TestLeaderWritesDownWhereMembersWereFound(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.pass(2 * heartbeatInterval)
-	book := &r.node("a").driver.addresses
-	inside.Set(r.core("c"), "settings.Address", "0.0.0.0:1")
+	r.tune = listensAt("c", "0.0.0.0:1")
+	r.restart("c")
 	r.pass(2 * heartbeatInterval)
-	inside.Set(r.core("b"), "settings.Address", "moved:1")
-	book.RecordResult("b", proto.ErrUnreachable, 1)
-	book.RecordAdvertised("b", "moved:1")
+	r.crash("b")
 	r.pass(heartbeatInterval)
-	require.Equal(t, "moved:1", book.Current("b"))
+	r.tune = listensAt("b", "moved:1")
+	r.restart("b")
+	r.timeOut("b") // its request states the address
 	r.pass(electionTimeout)
 	for id, address := range map[proto.NodeID]string{"b": "moved:1", "c": "c.example:1"} {
 		m, _ := r.core("c").Configuration().Member(id)
@@ -117,5 +127,5 @@ func TestLeaderWritesDownWhereMembersWereFound(t *testing.T) {
 	require.True(t, o.ended && o.err == nil)
 	m, _ := r.core("c").Configuration().Member("b")
 	require.Equal(t, "soon:1", m.Address)
-	require.Equal(t, "soon:1", book.Current("b"))
+	require.Equal(t, "soon:1", r.node("a").addresses["b"])
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // It skips its checks between two heartbeats, and calls about members may send those before they are due.
@@ -124,7 +123,7 @@ func TestOneOfManyFullLeadersHandsOverOnlyToLastingRoom(t *testing.T) {
 			r.measure(512<<10, "c", "c") // the first may not show its snapshot
 			require.False(t, r.driver("c").space.IsFull())
 			r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 20, Lacking: c.lacking})
-			inside.Set(&r.driver("a").space, "lacked", c.lacked)
+			r.driver("a").space.SnapshotEnded(c.lacked)
 			r.measure(0, "a")
 			r.pass((shortageTimeouts - 1) * electionTimeout)
 			require.Equal(t, c.stays, r.core("a").Role() == proto.Leader)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // The defects of the program that this library descends from. Each comment describes the defect.
@@ -153,9 +152,7 @@ func TestSeedDefect10TwoCandidatesAnswerEachOther(t *testing.T) {
 	for seed := range uint64(20) {
 		r := newRig(t, "a b c")
 		r.seed = seed
-		for _, id := range r.ids {
-			r.start(id)
-		}
+		r.startAll()
 		r.timeOut("a")
 		r.timeOut("b")
 		r.passUntil(10*electionTimeout, "one of them leads", func() bool { return r.leader() != "" })
@@ -178,7 +175,7 @@ func TestSeedDefect11UnknownPeersAreHarmless(t *testing.T) {
 		require.Equal(t, role, r.core("b").Role())
 		require.Equal(t, term, r.core("b").Term())
 		require.NotContains(t, r.core("b").Configuration().Origins, proto.NodeID("x"))
-		require.NotContains(t, (*inside.Field[map[proto.NodeID]string](&r.node("b").driver.addresses, "lastAdvertised")), proto.NodeID("x"))
+		require.NotContains(t, r.node("b").addresses, proto.NodeID("x"))
 		answer := r.ask("x", "b", &proto.VoteRequest{Term: 1})
 		require.Equal(t, proto.RefusalStaleTerm, answerOf[*proto.VoteResponse](r, answer).Refusal)
 	}

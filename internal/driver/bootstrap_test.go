@@ -192,9 +192,7 @@ func TestSoleFounderComesBackEmpty(t *testing.T) {
 	r := newRig(t, "a")
 	r.founding = true
 	r.addJoiners("b c")
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.pass(heartbeatInterval)
 	for _, id := range []proto.NodeID{"b", "c"} {
 		o := r.change("a", 0, r.adds(id))
@@ -357,7 +355,7 @@ func TestManyFoundersAreNamedInTurns(t *testing.T) {
 	r.pass(2 * electionTimeout)
 	require.True(t, o.ended && o.err == nil, "%v", o.err)
 	most := 0
-	r.watch = func(n *rigNode, _ step, w Work) {
+	r.watch = func(n *rigNode, _ []core.Event, w Work) {
 		if w.Save != nil && w.Save.HardState != nil {
 			size := 0
 			for _, one := range w.Save.HardState.Configurations {

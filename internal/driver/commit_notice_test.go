@@ -11,8 +11,10 @@ import (
 )
 
 // busyCluster returns a cluster whose leader a has just committed a command that closely followed another.
-func busyCluster(t *testing.T) *rig {
-	r := newCluster(t, "a b c")
+func busyCluster(t *testing.T) *rig { return busyClusterWith(t, nil) }
+
+func busyClusterWith(t *testing.T, tune func(*core.Settings)) *rig {
+	r := newTunedCluster(t, "a b c", tune)
 	r.elect("a")
 	r.commitAfter(0)
 	r.commitAfter(noticeDelay / 10)
@@ -32,7 +34,7 @@ func (r *rig) unannounced() int { return int(r.core("a").Commit() - r.core("b").
 
 func TestCommitIndexRidesOnTheNextCommand(t *testing.T) {
 	r, messages := busyCluster(t), 0
-	r.watch = func(_ *rigNode, _ step, w Work) { messages += len(w.Requests) }
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { messages += len(w.Requests) }
 	for range 10 {
 		r.commitAfter(noticeDelay - 1)
 		require.Equal(t, 1, r.unannounced())

@@ -2,17 +2,18 @@ package driver
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // writingLeader returns a busy cluster whose leader has sent a command, and is still writing it.
-func writingLeader(t *testing.T) (*rig, *Driver) {
-	r := busyCluster(t)
+func writingLeader(t *testing.T) (*rig, *Driver) { return writingLeaderWith(t, nil) }
+
+func writingLeaderWith(t *testing.T, tune func(*core.Settings)) (*rig, *Driver) {
+	r := busyClusterWith(t, tune)
 	r.now += noticeDelay / 10
 	r.propose("a", "x")
 	r.now++
@@ -24,19 +25,18 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.Log().Last()) },
 		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
 		"the hard state changed":  func(_ *rig, d *Driver) { d.core.NoteChange() },
-		"a durable machine needs it": func(r *rig, d *Driver) {
-			inside.Set(d.core, "settings.DurableMachine", true)
-			r.acknowledge("a", "b", d.core.Log().Last())
-			r.acknowledge("a", "c", d.core.Log().Last())
-		},
-		"commands wait for room": func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
-		"no command may follow":  func(r *rig, d *Driver) { d.expectWaiters(r.now, "b") },
+		"commands wait for room":  func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
+		"no command may follow":   func(r *rig, d *Driver) { d.expectWaiters(r.now, "b") },
 	} {
 		r, d := writingLeader(t)
 		require.True(t, d.Deferrable().Saved, name)
 		change(r, d)
 		require.False(t, d.Deferrable().Saved, name)
 	}
+	r, d := writingLeaderWith(t, func(s *core.Settings) { s.DurableMachine = true })
+	r.acknowledge("a", "b", d.core.Log().Last())
+	r.acknowledge("a", "c", d.core.Log().Last())
+	require.False(t, d.Deferrable().Saved, "a durable machine needs it")
 }
 
 func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
@@ -56,7 +56,7 @@ func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
 	} {
 		require.False(t, waits(&other), name)
 	}
-	*inside.Field[proto.Index](c.Peer("c"), "next")--
+	r.do("a", core.AppendUnsent{To: "c", Term: c.Term(), Prev: c.Log().Last() - 1})
 	require.False(t, waits(&ack), "it may make room for entries")
 }
 
@@ -71,10 +71,9 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.Commit()}})
 		},
 		"a snapshot waits":            func(r *rig, _ *Driver) { r.do("a", SnapshotRequested{}) },
+		"a checksum waits":            func(r *rig, _ *Driver) { r.do("a", core.MarkProposed{}) },
 		"a backup waits":              func(r *rig, _ *Driver) { r.do("a", BackupRequested{}) },
 		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.isAwaited = true },
-		"a checksum waits":            func(_ *rig, d *Driver) { *inside.Field[proto.Index](d.core, "marked") = d.handedOut },
-		"there are leases":            func(_ *rig, d *Driver) { *inside.Field[time.Duration](d.core, "settings.Lease") = electionTimeout / 2 },
 	} {
 		r, d := writingLeader(t)
 		r.finishWrite("a")
@@ -84,6 +83,10 @@ func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		change(r, d)
 		require.False(t, d.Deferrable().Applied, name)
 	}
+	r, d := writingLeaderWith(t, withLease)
+	r.finishWrite("a")
+	r.acknowledge("a", "b", d.core.Log().Last())
+	require.False(t, d.Deferrable().Applied, "there are leases")
 }
 
 func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {

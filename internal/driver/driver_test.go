@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +11,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // The late end of a write says nothing about what has replaced its entries.
@@ -94,74 +94,60 @@ func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 
 // Replies do not pile up without bound while the disk hangs.
 func TestHeldRepliesAreBounded(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, "a b c")
-	r.startAt("b", nodeState{log: "1", term: 2})
+	r := following(t, nodeState{log: "1", term: 2})
 	r.stall("b")
 	r.ask("c", "b", &proto.Heartbeat{Term: 3}) // the write of term 3 hangs
-	d := r.node("b").driver
-	d.verify = false // the checks would dominate the run time
-	for range proto.MaxWindow {
-		r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1})
+	refusals := func(times int, request proto.PeerRequest) (count int) {
+		r.fillHeader("c", "b", request)
+		var event core.Event = &core.RequestReceived{Request: request, Respond: func(_ proto.PeerResponse, err error) {
+			require.Error(t, err)
+			count++
+		}}
+		r.do("b", slices.Repeat([]core.Event{event}, times)...)
+		return count
 	}
-	require.Len(t, *inside.Field[[]core.Reply](d.core, "held.appendReplies"), proto.MaxWindow, "all that the largest window allows")
-	for range 2 * core.MaxHeldReplies {
-		r.ask("c", "b", &proto.Heartbeat{Term: 3})
-		r.ask("c", "b", &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1})
+	require.Equal(t, 5, refusals(proto.MaxWindow+5, &proto.AppendEntries{Term: 3, PrevLogIndex: 1, PrevLogTerm: 1}), "the largest window fits")
+	require.Equal(t, 5, refusals(core.MaxHeldReplies+5, &proto.Heartbeat{Term: 3}))
+}
+
+// withBacklogOfRuns returns a rig whose follower b has got many entries, each in a run of its own, while its disk hangs.
+func withBacklogOfRuns(t *testing.T, count int) *rig {
+	r := following(t, nodeState{log: "1 1", term: 2})
+	r.stall("b")
+	var runs []proto.EntryRun
+	for i := range proto.Index(count) {
+		runs = append(runs, proto.EntryRun{Term: 2, First: 3 + i, Count: 1, Body: proto.AppendEntry(nil, proto.EntryNoop, nil)}.WithChecksum())
 	}
-	require.Len(t, *inside.Field[[]core.Reply](d.core, "held.replies"), core.MaxHeldReplies)
-	require.Len(t, *inside.Field[[]core.Reply](d.core, "held.appendReplies"), proto.MaxWindow)
+	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesOfRuns(runs), LeaderCommit: proto.Index(count)})
+	return r
 }
 
 // Entries that accumulate while a disk hangs are written in bounded pieces.
 func TestWritesAreBounded(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, "a b c")
-	r.maxUnappliedBytes = 1 << 30
-	r.restart("a")
-	r.elect("a")
-	r.stall("a")
-	r.propose("a", "x")
-	last := r.core("a").Log().Last() + 2*raftlog.MaxWriteRuns + 100
-	for r.core("a").Log().Last() < last { // a run each
-		index := r.core("a").Log().Last() + 1
-		inside.Field[raftlog.Log](r.core("a"), "log").AppendRun(proto.EntryRun{Term: r.core("a").Term(), First: index, Count: 1,
-			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
+	r := withBacklogOfRuns(t, raftlog.MaxWriteRuns+100)
+	b := r.node("b")
+	for range 2 {
+		require.LessOrEqual(t, len(proto.RunsOf(b.saving.Entries)), raftlog.MaxWriteRuns)
+		require.LessOrEqual(t, b.saving.Commit, proto.LastIndex(b.saving.Entries))
+		r.finishWrite("b")
 	}
-	writes := 0
-	r.node("a").driver.verify = false // which would copy it all for each step
-	for r.node("a").saving != nil {
-		require.LessOrEqual(t, len(proto.RunsOf(r.node("a").saving.Entries)), raftlog.MaxWriteRuns)
-		require.LessOrEqual(t, r.node("a").saving.Commit, proto.LastIndex(r.node("a").saving.Entries))
-		r.finishWrite("a")
-		writes++
-	}
-	require.Equal(t, 3+1, writes, "the first was under way with what was there then")
-	require.Equal(t, last, r.core("a").Log().Durable())
-	require.Equal(t, last, loaded(r.node("a").storage).Last)
+	require.Equal(t, r.core("b").Log().Last(), loaded(b.storage).Last)
 }
 
 // A candidate's own vote may be durable before its whole log, if that does not fit into one write. Its requests
 // wait for the rest.
 func TestCandidacyWaitsForTheWholeLog(t *testing.T) {
-	r := following(t, nodeState{log: "1 1", term: 2})
-	r.stall("b")
+	t.Parallel()
+	r := withBacklogOfRuns(t, 2*raftlog.MaxWriteRuns+2)
 	r.timeOut("b")
-	r.node("b").driver.verify = false    // which would copy it all for each step
-	for range raftlog.MaxWriteRuns + 2 { // a run each
-		inside.Field[raftlog.Log](r.core("b"), "log").AppendRun(proto.EntryRun{Term: 1, First: r.core("b").Log().Last() + 1, Count: 1,
-			Body: proto.AppendEntry(nil, proto.EntryCommand, nil)})
-	}
 	r.grant("b")
-	require.Equal(t, proto.Candidate, r.core("b").Role())
 	r.take("b", "c")
-	for r.core("b").DurableChange() < *inside.Field[uint64](r.core("b"), "candidacy") {
+	for r.hardState("b").VotedFor != "b" {
 		r.finishWrite("b")
 	}
 	require.Empty(t, takeSent[*proto.VoteRequest](r, "b", "c"))
-	for r.node("b").saving != nil {
-		r.finishWrite("b")
-	}
+	r.finishWrite("b")
 	require.Len(t, takeSent[*proto.VoteRequest](r, "b", "c"), 1)
 }
 

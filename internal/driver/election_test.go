@@ -2,13 +2,11 @@ package driver
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // A node that waits to be added votes too, because the members that added it may need its vote to elect a leader.
@@ -55,7 +53,7 @@ func TestRestartedNodeStaysQuiet(t *testing.T) {
 		require.Equal(t, proto.Term(2), r.core("b").Term())
 		r.now++
 		require.True(t, r.askVote("a", "b", request).VoteGranted)
-		require.GreaterOrEqual(t, *inside.Field[time.Duration](r.core("b"), "timer.deadline"), electionTimeout, "nor does it campaign before")
+		require.GreaterOrEqual(t, r.core("b").ElectionDeadline(), electionTimeout, "nor does it campaign before")
 	}
 }
 
@@ -67,10 +65,10 @@ func TestVoterWithPenaltyCampaignsLast(t *testing.T) {
 	shortest := b.LeaderHeardAt() + electionTimeout
 	longestOfOthers := b.LeaderHeardAt() + b.HeartbeatInterval() + 2*electionTimeout
 	b.SetConditions(core.Conditions{Reluctance: 1})
-	inside.Set(b, "timer.deadline", shortest)
+	endWait(b, shortest)
 	b.Step(shortest, core.Tick{})
 	require.Equal(t, proto.Follower, b.Role())
-	require.GreaterOrEqual(t, *inside.Field[time.Duration](b, "timer.deadline"), longestOfOthers)
+	require.GreaterOrEqual(t, b.ElectionDeadline(), longestOfOthers)
 }
 
 // A pre-vote for an earlier term may have come from a voter whose log has grown
@@ -116,16 +114,17 @@ func TestVoterWithPenaltyLetsARefusedCandidateAskAgain(t *testing.T) {
 			r.elect("a")
 			b := r.core("b")
 			shortest := b.LeaderHeardAt() + electionTimeout
-			*inside.Field[time.Duration](b, "timer.deadline"), r.now = shortest, shortest-1
+			deadline := b.ElectionDeadline()
+			r.now = shortest - 1
 			request := proto.VoteRequest{Term: b.Term() + 1, LastLogIndex: b.Log().Last() - test.lacks, LastLogTerm: b.Log().LastTerm(), PreVote: true}
 			require.Equal(t, proto.RefusalHasLeader, r.askVote(test.from, "b", request).Refusal)
-			require.Equal(t, shortest, *inside.Field[time.Duration](b, "timer.deadline"), "a fit voter keeps its deadline")
+			require.Equal(t, deadline, b.ElectionDeadline(), "a fit voter keeps its deadline")
 
 			b.SetConditions(core.Conditions{Reluctance: 1})
-			inside.Set(b, "timer.deadline", shortest)
+			endWait(b, shortest)
 			b.Step(shortest, core.Tick{})
 			require.Equal(t, proto.Follower, b.Role())
-			require.Equal(t, test.waits, *inside.Field[time.Duration](b, "timer.deadline") > r.now+2*electionTimeout, "the end of the candidate's longest wait")
+			require.Equal(t, test.waits, b.ElectionDeadline() > r.now+2*electionTimeout, "the end of the candidate's longest wait")
 		})
 	}
 }

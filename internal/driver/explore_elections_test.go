@@ -98,11 +98,10 @@ func (e *electionTrials) copyOf(m *exploredNode) *exploredNode {
 	if isKnown {
 		return rested
 	}
-	p := &process{driver: clone(m.driver), storage: m.storage, saving: m.saving, removed: m.removed, applied: m.driver.applied}
+	p := m.resume()
 	for ; !p.removed; e.x.advance(p, []core.Event{core.SaveDone{}}, nil) {
 		if c := p.driver.core; c.Role() == proto.Leader {
-			p.driver.step(stepTime, core.ResignationRequested{})
-			e.x.advance(p, nil, nil)
+			e.x.advance(p, []core.Event{core.ResignationRequested{}}, nil)
 		}
 		if p.saving == nil {
 			break

@@ -2,15 +2,17 @@ package driver
 
 import (
 	"hash/fnv"
+	"reflect"
+	"slices"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
-// The hashes of the exploration. They omit what cannot affect later steps: times and the random source, which the
-// explorer overrides, the numbers of changes and rounds, waiting callers, and texts for operators. For a change of
-// the hard state they only record whether it is durable, part of the write under way, or later.
+// The hashes of the exploration. That of a node has three parts: what it shows, the flags and indexes that its core holds,
+// and what it writes and sends if its disk goes on. The last stands for all that waits for a write. The hashes omit what
+// cannot affect later steps: times, which all but stand still, counters of changes and rounds, waiting callers, and texts for
+// operators. TestExploredNodesOfEqualHashActAlike checks that.
 //
 // The algorithm treats all names alike, so a world is also hashed as it would be
 // with its nodes renamed, in each of the six ways, and the least of these hashes
@@ -149,59 +151,82 @@ func (x *explorer) sumsOf(m *exploredNode) sums {
 	self := numberWord(m.self())
 	s.add(append([]uint64{self, 1}, m.processWords()...)...)
 	s.add(append([]uint64{self, 2}, m.diskWords()...)...)
-	c := m.core()
-	for id, b := range inside.Elements(c, "ballots") {
-		if *inside.Field[bool](b, "granted") { // refusals only matter for the status
-			s.add(self, 3, nameWord(id.(proto.NodeID)), diskWord(*inside.Field[uint64](b, "incarnation")))
-		}
+	facts{sums: &s, self: self}.addAll(reflect.ValueOf(m.core()).Elem(), 3)
+	for _, p := range m.core().Peers() {
+		s.add(self, 4, nameWord(p.ID()), diskWord(p.Incarnation()))
+		facts{sums: &s, self: self, peer: nameWord(p.ID()), hasRounds: true}.addAll(reflect.ValueOf(p).Elem(), 5)
 	}
-	for _, p := range c.Peers() {
-		s.add(append([]uint64{self, 4, nameWord(p.ID())}, progressWords(p)...)...)
-	}
-	for _, r := range *inside.Field[[]core.Request](m.driver.core, "held.requests") {
-		l := x.internMessage(envelope{from: m.self(), to: numberOf(r.To), request: r.Message})
-		s.addAround(l.sums, self, 5, m.whenDurable(*inside.Field[uint64](&r, "promise.change")), uint64(*inside.Field[proto.Index](&r, "promise.index")), uint64(*inside.Field[proto.Role](&r, "role")), uint64(r.Term))
-	}
-	for _, r := range *inside.Field[[]core.Reply](m.driver.core, "held.replies") {
-		x.addReply(&s, m, r, 6, 0)
-	}
-	for i, r := range *inside.Field[[]core.Reply](m.driver.core, "held.appendReplies") { // these leave in their order
-		x.addReply(&s, m, r, 7, i)
+	if m.saving != nil && !m.removed {
+		x.addWrites(&s, m)
 	}
 	return s
 }
 
-func (x *explorer) addReply(s *sums, m *exploredNode, r core.Reply, kind, place int) {
-	if l := x.replied(r); l != nil {
-		s.addAround(l.sums, numberWord(m.self()), uint64(kind), uint64(place), m.whenDurable(*inside.Field[uint64](&r, "promise.change")), uint64(*inside.Field[proto.Index](&r, "promise.index")), uint64(*inside.Field[proto.Term](&r, "term")))
+// addWrites adds what a node does as its writes end, one after the other.
+func (x *explorer) addWrites(s *sums, m *exploredNode) {
+	p, self := m.resume(), numberWord(m.self())
+	for n := uint64(0); p.saving != nil; n++ {
+		s.add(append([]uint64{self, 6, n}, batchWords(p.saving)...)...)
+		p.save()
+		p.sent = nil
+		x.advance(p, []core.Event{core.SaveDone{}}, nil)
+		s.add(self, 7, n, uint64(p.driver.core.Role()), uint64(p.applied), proto.BoolToUint(p.removed))
+		for _, l := range p.sent {
+			s.addAround(l.sums, self, 8, n)
+		}
 	}
 }
 
-// whenDurable says of a change of the hard state when it is durable: now, with
-// the write under way, or later.
-func (m *exploredNode) whenDurable(change uint64) uint64 {
-	return proto.BoolToUint(change > m.core().DurableChange()) + proto.BoolToUint(change > *inside.Field[uint64](m.core(), "writingChange"))
+// facts adds what a value holds to the hashes of a node. It goes by types, so a new field needs no change here.
+type facts struct {
+	*sums
+	self, peer uint64 // whose they are, and whom they are about, if anyone
+	hasRounds  bool   // it matters whether a number is set, such as the round that tells a member of its removal
+}
+
+// addAll adds each flag that is set and each index above 0. place stands for the way to the value.
+func (f facts) addAll(v reflect.Value, place uint64) {
+	within := func(step int) uint64 { return mix(place+uint64(step)) &^ nameBit }
+	switch t := v.Type(); {
+	case isOfProto(t), slices.Contains(hashedOtherwise, t), v.IsZero():
+	case t.Kind() == reflect.Bool, t == reflect.TypeFor[uint64]() && f.hasRounds:
+		f.add(f.self, f.peer, place)
+	case t == reflect.TypeFor[proto.Index]():
+		f.add(f.self, f.peer, place, v.Uint())
+	case t.Kind() == reflect.Pointer:
+		f.add(f.self, f.peer, place)
+		f.addAll(v.Elem(), within(0))
+	case t.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			f.addAll(v.Field(i), within(i))
+		}
+	case t.Kind() == reflect.Slice:
+		for i := range v.Len() {
+			f.addAll(v.Index(i), within(i))
+		}
+	case t.Kind() == reflect.Map && t.Key() == reflect.TypeFor[proto.NodeID]():
+		for id, value := range v.Seq2() {
+			f.peer = nameWord(proto.NodeID(id.String()))
+			f.addAll(value, within(0))
+		}
+	}
+}
+
+// hashedOtherwise are the types that [facts] leaves out. Messages show once they leave, and the driver renews its
+// preferences before each step.
+var hashedOtherwise = []reflect.Type{
+	reflect.TypeFor[*core.Progress](), reflect.TypeFor[core.Request](), reflect.TypeFor[core.Reply](),
+	reflect.TypeFor[core.Conditions](), reflect.TypeFor[core.Limit](),
 }
 
 func (m *exploredNode) processWords() []uint64 {
 	c := m.core()
 	words := []uint64{
-		diskWord(m.storage.hardState.Incarnation), m.whenDurable(*inside.Field[uint64](c, "bootstrapped")),
-		uint64(c.Term()), nameWord(c.VotedFor()), uint64(c.Role()), nameWord(c.Leader()), uint64(c.Commit()),
-		m.whenDurable(c.LastChange()), uint64(m.driver.applied),
-		uint64(c.Log().Last()), uint64(c.Log().Durable()), uint64(c.Log().Submitted()),
-		proto.BoolToUint(m.removed), proto.BoolToUint(c.HasBelonged()), proto.BoolToUint(*inside.Field[bool](c, "joined")), proto.BoolToUint(c.IsRemoved()),
-		proto.BoolToUint(c.Ending() != nil), m.whenDurable(*inside.Field[uint64](c, "endingAfter")), proto.BoolToUint(c.Departure() > 0), proto.BoolToUint(*inside.Field[bool](c, "isUndecided")),
-		uint64(len(m.driver.attempts)),
+		diskWord(m.storage.hardState.Incarnation), uint64(c.Term()), nameWord(c.VotedFor()), uint64(c.Role()), nameWord(c.Leader()),
+		uint64(m.applied), proto.BoolToUint(m.removed), proto.BoolToUint(c.Departure() > 0), digest([]byte(c.HandoverEnd().Reason)),
 	}
-	if c.VotedFor() != "" && c.VotedFor() != c.ID() {
-		words = append(words, proto.BoolToUint(isSecond(*inside.Field[uint64](c, "votedIncarnation"))))
-	}
-	if c.Role() == proto.Candidate {
-		words = append(words, m.whenDurable(*inside.Field[uint64](c, "candidacy")))
-	}
-	if c.IsWriting() {
-		words = append(words, uint64(c.Log().Writing()))
+	if h := c.Handover(); h != nil {
+		words = append(words, nameWord(h.To()))
 	}
 	for _, start := range c.Log().Terms() {
 		words = append(words, uint64(start.First), uint64(start.Term))
@@ -211,26 +236,14 @@ func (m *exploredNode) processWords() []uint64 {
 
 func (m *exploredNode) diskWords() []uint64 {
 	s := m.storage
-	words := []uint64{uint64(s.hardState.Term), nameWord(s.hardState.VotedFor), proto.BoolToUint(s.hardState.Joined),
-		proto.BoolToUint(s.hardState.Removed), proto.BoolToUint(isSecond(s.hardState.VotedDisk)), uint64(s.commit)}
-	words = append(words, entryWords(s.runs)...)
-	if b := m.saving; b != nil {
-		words = append(words, uint64(b.Commit))
-		words = append(words, entryWords(proto.RunsOf(b.Entries))...)
-		if b.HardState != nil {
-			words = append(words, uint64(b.HardState.Term), nameWord(b.HardState.VotedFor), proto.BoolToUint(b.HardState.Joined),
-				proto.BoolToUint(b.HardState.Removed), proto.BoolToUint(isSecond(b.HardState.VotedDisk)))
-		}
-	}
-	return words
+	return batchWords(&proto.SaveBatch{HardState: &s.hardState, Entries: proto.EntriesOfRuns(s.runs), Commit: s.commit})
 }
 
-func progressWords(p *core.Progress) []uint64 {
-	words := []uint64{uint64(p.Match()), uint64(p.Next()), uint64(*inside.Field[proto.Index](p, "sentCommit")), proto.BoolToUint(p.IsProbing()), proto.BoolToUint(p.HasOtherIncarnation()),
-		proto.BoolToUint(p.IsReading()), proto.BoolToUint(p.IsRemoved()), proto.BoolToUint(*inside.Field[uint64](p, "removalRound") > 0), proto.BoolToUint(*inside.Field[bool](p, "knowsRemoval")),
-		diskWord(p.Incarnation())}
-	for _, f := range inside.Elements(p, "inflight") {
-		words = append(words, uint64(*inside.Field[proto.Index](f, "prev")), uint64(*inside.Field[proto.Index](f, "last")), uint64(*inside.Field[int](f, "bytes")))
+func batchWords(b *proto.SaveBatch) []uint64 {
+	words := append([]uint64{uint64(b.Commit)}, entryWords(proto.RunsOf(b.Entries))...)
+	if s := b.HardState; s != nil {
+		words = append(words, uint64(s.Term), nameWord(s.VotedFor), proto.BoolToUint(s.Joined), proto.BoolToUint(s.Removed),
+			proto.BoolToUint(isSecond(s.VotedDisk)))
 	}
 	return words
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -57,8 +56,8 @@ func (s *intentScenario) changeLeader() {
 	s.restart(s.leader())
 	s.passUntil(10*electionTimeout, "the next leader", func() bool {
 		for _, id := range Without(s.ids, next) {
-			if s.up(id) {
-				inside.Set(s.core(id), "timer.deadline", s.now+electionTimeout)
+			if s.up(id) && s.core(id).Role() != proto.Leader {
+				renewWait(s.core(id), s.now)
 			}
 		}
 		return s.leader() == next

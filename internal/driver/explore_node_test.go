@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -21,13 +22,9 @@ import (
 // real ones. Nothing here depends on the other nodes, so each step from a given state is made once, however many
 // worlds contain that state.
 
-// The times of the exploration. Every step is made at stepTime. Afterwards each time in the core is reset:
-// deadlines to never, contacts to stepTime or to long ago. So time triggers nothing unless the explorer chooses
-// that.
-const (
-	stepTime = time.Hour
-	never    = 1000 * time.Hour
-)
+// bootTime is when every explored process starts. No wait ends unless the explorer chooses that, because the clock stands
+// still while a node leads, and otherwise gains a nanosecond with each step. That tells its terms of office apart.
+const bootTime = time.Hour
 
 // exploredIDs are the names of the nodes. A node's number is its place here. The last one founds nothing, and runs only
 // in scopes in which it joins.
@@ -41,6 +38,8 @@ func numberOf(id proto.NodeID) int { return int(id[0] - 'a') }
 // for each state only.
 type exploredNode struct {
 	driver  *Driver
+	now     time.Duration
+	applied proto.Index
 	storage *exploredDisk    // what is durable
 	saving  *proto.SaveBatch // the write under way
 	removed bool             // it has stopped because it was removed, or is not in the scope
@@ -99,11 +98,10 @@ const (
 	crashedLate                    // the same, but the write under way has become durable
 	timedOut                       // the election wait ends
 	beatDue                        // a leader's next round of heartbeats is due
-	lostQuorum                     // a leader has not heard from a majority for an election timeout
+	steppedDown                    // a leader has not heard from a majority for an election timeout, or is no voter any more
 	lostMessages                   // a leader considers the unanswered messages to a follower lost
 	commanded                      // a leader is given a command
 	reconfigured                   // a leader is to change the members
-	departed                       // a leader that is not a voter steps down
 	wiped                          // the process ends, and the next one starts with an empty disk
 
 	actionKinds // the number of kinds
@@ -127,16 +125,44 @@ type reaction struct {
 // process is a node while it makes a step.
 type process struct {
 	driver  *Driver
+	now     time.Duration
 	storage *exploredDisk
 	saving  *proto.SaveBatch
 	work    Work
 	applied proto.Index // by the state machine
 	removed bool
 	disk    uint64 // with which it began
-	again   bool   // the driver must step again, because a fault has changed its state
 	sent    []*envelope
 	broken  *violation
 }
+
+// copier shares the callers that wait, and the structs of package proto, which never change.
+var copier = &inside.Copier{IsShared: func(t reflect.Type) bool {
+	isCaller := t.Kind() == reflect.Pointer && t.Implements(reflect.TypeFor[core.Event]())
+	return isCaller || isOfProto(t)
+}}
+
+func isOfProto(t reflect.Type) bool {
+	return t.Kind() == reflect.Struct && t.PkgPath() == reflect.TypeFor[proto.Index]().PkgPath()
+}
+
+// resume returns a copy of the node that can make a step. It has forgotten what the hashes omit and later steps could
+// depend on: what it has drawn from its random source, and how far it is behind its leader. A backlog would prolong a wait,
+// and here waits have no length.
+func (m *exploredNode) resume() *process {
+	d, disk := inside.Copy(copier, m.driver), m.storage.hardState.Incarnation
+	inside.Each(d, func(random *rand.PCG) { random.Seed(1, disk) }) // the number of a founding depends on its leader
+	inside.Each(d, func(b *fitness.Backlog) { *b = noBacklog })
+	return &process{driver: d, now: m.now, storage: m.storage, saving: m.saving, applied: m.applied, removed: m.removed, disk: disk}
+}
+
+// noBacklog is that of a node which has caught up, and counts as current for good.
+var noBacklog = func() (b fitness.Backlog) {
+	b.Start(bootTime)
+	b.Confirm(core.BootstrapIndex)
+	b.Update(bootTime, fitness.Position{Applied: core.BootstrapIndex, HasLeader: true, LeaderHeardAt: 2 * bootTime})
+	return b
+}()
 
 // react returns the result of a choice, from the cache if possible.
 func (x *explorer) react(m *exploredNode, c choice) *reaction {
@@ -158,7 +184,7 @@ func (x *explorer) step(m *exploredNode, c choice) (r *reaction) {
 	if m.removed || c.actionKind == delivered && x.messages[c.number].isForAnother(m) {
 		return &reaction{member: x.members[m.sums[0]]}
 	}
-	p := &process{driver: clone(m.driver), storage: m.storage, saving: m.saving, applied: m.driver.applied, disk: m.storage.hardState.Incarnation}
+	p := m.resume()
 	events, batches := x.prepare(p, c)
 	x.advance(p, events, batches)
 	if !x.preVotes && p.driver.core.Role() == proto.PreCandidate {
@@ -171,13 +197,12 @@ func (x *explorer) step(m *exploredNode, c choice) (r *reaction) {
 	return &reaction{after, p.sent, p.broken}
 }
 
-// prepare carries out a choice, and returns the input for the driver. A timeout needs no event, because its
-// deadline is set to now.
+// prepare carries out a choice, and returns the input for the driver.
 func (x *explorer) prepare(p *process, c choice) (events []core.Event, batches []*CommandBatch) {
 	raftCore := p.driver.core
 	switch c.actionKind {
 	case delivered:
-		return []core.Event{x.eventOf(x.messages[c.number])}, nil
+		return []core.Event{x.eventOf(x.messages[c.number], raftCore)}, nil
 	case wroteDisk:
 		p.save()
 		return []core.Event{core.SaveDone{}}, nil
@@ -190,20 +215,14 @@ func (x *explorer) prepare(p *process, c choice) (events []core.Event, batches [
 		p.storage = x.blank(numberOf(raftCore.ID()), raftCore.Settings().Incarnation+exploredNodes)
 		x.reboot(p)
 	case timedOut:
-		inside.Set(raftCore, "timer.deadline", stepTime)
+		endWait(raftCore, p.now)
 	case beatDue:
-		inside.Set(raftCore, "heartbeatDue", stepTime)
-	case lostQuorum:
-		for _, peer := range raftCore.Peers() {
-			inside.Set(peer, "contact", 0)
-		}
-	case lostMessages:
-		peer := raftCore.Peer(exploredIDs[c.number])
-		inside.Clear(peer, "lastAck")
-		for _, oldest := range inside.Elements(peer, "inflight") {
-			inside.Clear(oldest, "sent")
-			break
-		}
+		return []core.Event{core.HeartbeatsRequested{}}, nil
+	case steppedDown:
+		return []core.Event{core.ResignationRequested{}}, nil
+	case lostMessages: // an answer to a heartbeat ends the pause that follows the loss
+		to, term := exploredIDs[c.number], raftCore.Term()
+		return []core.Event{core.AppendLost{To: to, Term: term}, heartbeatAnswered(to, term, &proto.HeartbeatResponse{Term: term}, nil)}, nil
 	case commanded:
 		b := &CommandBatch{Body: proto.AppendEntry(nil, proto.EntryCommand, []byte{'0' + byte(c.number)})}
 		b.Proposals = []Proposal{{End: len(b.Body), Caller: callerFunc(func(proto.Result, error) {})}}
@@ -213,8 +232,6 @@ func (x *explorer) prepare(p *process, c choice) (events []core.Event, batches [
 		if next, err := raftCore.PlannedChange(0, changes, nil); err == nil {
 			return []core.Event{core.ConfigurationProposed{Next: x.withDisks(next, changes)}}, nil
 		}
-	case departed:
-		inside.Set(raftCore, "departure", stepTime)
 	}
 	return nil, nil
 }
@@ -293,31 +310,30 @@ func (x *explorer) reboot(p *process) {
 	if x.ignoresDisks() {
 		settings.Incarnation = 0
 	}
-	raftCore, err := core.New(settings, state, 1, stepTime)
+	raftCore, err := core.New(settings, state, 1, bootTime)
 	if err != nil {
 		panic(err)
 	}
 	p.driver = New(raftCore, Settings{SkipsProbes: true, MaxApplyBytes: 1 << 20, MaxUnappliedBytes: 1 << 20, LogCacheBytes: 1 << 20, DiskStallLimit: 5 * electionTimeout})
-	p.driver.verify = true
-	p.saving, p.applied = nil, p.driver.applied
+	p.now, p.saving, p.applied = bootTime, nil, 0
 }
 
 // advance passes events to the driver and carries out its work, except what is left to the network and the disk.
 // The state machine and reads of the log take no time.
 func (x *explorer) advance(p *process, events []core.Event, batches []*CommandBatch) {
-	for first := true; first || len(events) > 0 || p.again; first = false {
-		p.again = false
-		p.work = p.driver.Advance(stepTime, events, batches)
+	for first := true; first || len(events) > 0; first = false {
+		if p.driver.core.Role() != proto.Leader {
+			p.now++
+		}
+		p.work = p.driver.Advance(p.now, events, batches)
 		if p.work.Save != nil {
 			p.saving = p.work.Save
 		}
 		x.post(p)
-		if x.fault != nil {
-			x.fault(x, p)
-		}
 		events, batches = p.followUp(), nil
-		stopTime(p.driver.core)
-		clearPenalties(p.driver)
+		if x.fault != nil {
+			events = append(events, x.fault(p)...)
+		}
 		switch {
 		case p.work.Failure == nil:
 		case errors.Is(p.work.Failure, proto.ErrRemoved):
@@ -346,44 +362,6 @@ func (p *process) followUp() []core.Event {
 	return events
 }
 
-// stopTime forgets when things happened, and puts off what is due.
-func stopTime(c *core.Core) {
-	inside.Set(c, "timer.deadline", never)
-	inside.Set(c, "heartbeatDue", never)
-	if c.Departure() > 0 {
-		inside.Set(c, "departure", never)
-	}
-	inside.Clear(c, "leaderContact", "followedTerm", "quietUntil", "failover", "round", "lease")
-	inside.Set(c, "writingSince", stepTime)
-	inside.Set(c, "random", *rand.NewPCG(1, c.Settings().Incarnation)) // the number of a founding depends on its leader
-	for _, p := range c.Peers() {
-		for _, name := range []string{"contact", "lastAck", "removedAt"} {
-			inside.Set(p, name, stepTime)
-		}
-		inside.Clear(p, "retryAt", "slow", "answered", "quiet", "granted") // no handover right after an election
-		for _, message := range inside.Elements(p, "inflight") {
-			inside.Set(message, "sent", stepTime)
-		}
-	}
-}
-
-// clearPenalties leaves every node fit to lead. A penalty prolongs a wait or picks a successor, and
-// here waits have no length.
-func clearPenalties(d *Driver) {
-	c := d.core
-	d.backlog = fitness.Backlog{}
-	d.backlog.Start(stepTime)
-	inside.Set(&d.backlog, "first", core.BootstrapIndex)
-	inside.Set(&d.backlog, "currentUntil", never)
-	if c.Role() != proto.Leader {
-		d.attempts = nil
-	}
-	for _, p := range d.followers {
-		p.penalty, p.mayHaveRestarted = fitness.None, false
-		inside.Clear(p.Progress, "lastError")
-	}
-}
-
 // post sends the requests and replies of a step.
 func (x *explorer) post(p *process) {
 	self := numberOf(p.driver.core.ID())
@@ -392,11 +370,7 @@ func (x *explorer) post(p *process) {
 			x.send(p, x.internMessage(envelope{from: self, to: numberOf(r.To), request: r.Message}))
 		}
 	}
-	x.postReplies(p, p.work.Replies)
-}
-
-func (x *explorer) postReplies(p *process, replies []core.Reply) {
-	for _, r := range replies {
+	for _, r := range p.work.Replies {
 		if l := x.replied(r); l != nil {
 			x.send(p, l)
 		}
@@ -412,13 +386,26 @@ func (x *explorer) send(p *process, l *envelope) {
 	}
 }
 
-// eventOf is the event of a message that arrives. What the receiver replies
-// comes out of [explorer.replied].
-func (x *explorer) eventOf(l *envelope) core.Event {
-	if l.answer != nil {
-		return endOfCall(exploredIDs[l.from], l.request, l.answer, nil)
+// eventOf is the event of a message that arrives. What the receiver replies comes out of [explorer.replied].
+func (x *explorer) eventOf(l *envelope, receiver *core.Core) core.Event {
+	from, request := exploredIDs[l.from], l.request
+	if beat, ok := l.answer.(*proto.HeartbeatResponse); ok {
+		// Rounds are not explored, and neither are the reports in an answer. Only that of a removed member counts for the
+		// last round, so that its leader forgets it.
+		plain := &proto.HeartbeatResponse{Term: beat.Term, Incarnation: beat.Incarnation}
+		if peer := receiver.Peer(from); peer != nil && peer.IsRemoved() {
+			plain.Round = receiver.Round()
+		}
+		return endOfCall(from, request, plain, nil)
 	}
-	return &core.RequestReceived{Request: l.request, Respond: func(response proto.PeerResponse, err error) {
+	if l.answer != nil {
+		return endOfCall(from, request, l.answer, nil)
+	}
+	if vote, ok := request.(*proto.VoteRequest); ok && receiver.Role() != proto.Leader {
+		urgent := *vote
+		urgent.Transfer, request = true, &urgent // the voter answers as it would after its quiet period
+	}
+	return &core.RequestReceived{Request: request, Respond: func(response proto.PeerResponse, err error) {
 		if err == nil {
 			x.reply = x.internMessage(envelope{from: l.to, to: l.from, request: l.request, answer: response})
 		}
@@ -528,7 +515,7 @@ func (x *explorer) choicesOf(m *exploredNode) []choice {
 		return list
 	}
 	add(beatDue, 0)
-	add(lostQuorum, 0)
+	add(steppedDown, 0)
 	for _, p := range c.Peers() {
 		if p.AwaitsAck() {
 			add(lostMessages, int32(numberOf(p.ID())))
@@ -542,15 +529,12 @@ func (x *explorer) choicesOf(m *exploredNode) []choice {
 			add(reconfigured, int32(n))
 		}
 	}
-	if c.Departure() > 0 {
-		add(departed, 0)
-	}
 	return list
 }
 
 // intern returns the one member of the state that a step has led to.
 func (x *explorer) intern(p *process) *exploredNode {
-	m := &exploredNode{driver: p.driver, storage: p.storage, saving: p.saving, removed: p.removed}
+	m := &exploredNode{driver: p.driver, now: p.now, applied: p.applied, storage: p.storage, saving: p.saving, removed: p.removed}
 	m.sums = x.sumsOf(m)
 	if known, ok := x.members[m.sums[0]]; ok {
 		if x.twins != nil {

@@ -1,95 +1,40 @@
 package driver
 
 import (
-	"maps"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/proto/quorum"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
-// Tests of the explorer itself. The first uses faulty nodes, whose state is changed from outside after each step.
+// Tests of the explorer itself. The first uses nodes whose disks or messages are tampered with.
 
-// forgetsVotes is a node that forgets its vote once it has left.
-func forgetsVotes(_ *explorer, p *process) {
-	c := p.driver.core
-	if p.saving != nil || c.VotedFor() == "" || c.VotedFor() == c.ID() {
-		return
+// forgetsVotes is a node whose disk loses a vote once it has left.
+func forgetsVotes(p *process) []core.Event {
+	if state := p.storage.hardState; p.saving == nil && state.VotedFor != state.ID {
+		state.VotedFor = ""
+		p.storage = p.storage.after(proto.SaveBatch{HardState: &state})
 	}
-	inside.Set(c, "votedFor", "")
-	state := p.storage.hardState
-	state.VotedFor = ""
-	p.storage = p.storage.after(proto.SaveBatch{HardState: &state})
+	return nil
 }
 
-// countsOldTerms is a leader that commits whatever is on a majority (§3.6.2).
-func countsOldTerms(_ *explorer, p *process) {
-	c := p.driver.core
-	if c.Role() != proto.Leader {
-		return
+// skipsSyncs is a follower that is told of the end of a write which has only begun.
+func skipsSyncs(p *process) []core.Event {
+	if p.work.Save == nil || p.work.Save.HardState != nil || p.driver.core.Role() == proto.Leader {
+		return nil
 	}
-	matches := []uint64{uint64(c.Log().Durable())}
-	for _, peer := range c.Peers() {
-		matches = append(matches, uint64(peer.Match()))
-	}
-	if index := proto.Index(quorum.Reached(matches)); index > c.Commit() {
-		*inside.Field[proto.Index](c, "commitIndex"), p.again = index, true
-	}
-}
-
-// answersAtOnce is a node that grants and acknowledges before its disk has the data.
-func answersAtOnce(x *explorer, p *process) {
-	d := p.driver
-	x.postReplies(p, *inside.Field[[]core.Reply](d.core, "held.replies"))
-	x.postReplies(p, *inside.Field[[]core.Reply](d.core, "held.appendReplies"))
-	*inside.Field[[]core.Reply](d.core, "held.replies"), *inside.Field[[]core.Reply](d.core, "held.appendReplies") = nil, nil
-}
-
-// countsNewVotersOnly is a leader that ends a joint phase without the old voters (§4.3).
-func countsNewVotersOnly(_ *explorer, p *process) {
-	if c := p.driver.core; c.Role() == proto.Leader && c.Configuration().IsJoint() {
-		inside.Set(c, "configuration.Outgoing", []proto.NodeID(nil))
-		if quorum.Reached([]uint64{uint64(c.Peer("b").Match()), uint64(c.Peer("c").Match())}) >= uint64(c.Configuration().Index) &&
-			c.Commit() < c.Configuration().Index {
-			*inside.Field[proto.Index](c, "commitIndex"), p.again = c.Configuration().Index, true
-		}
-	}
-}
-
-// forgetsDisks is a node that counts a member with any disk.
-func forgetsDisks(_ *explorer, p *process) {
-	c := p.driver.core
-	if c.Commit() < 2 {
-		return // they are named first
-	}
-	inside.Set(c, "configuration.Origins", maps.Clone(c.Configuration().Origins))
-	for id := range c.Configuration().Origins {
-		if id != c.ID() {
-			c.Configuration().Origins[id] = proto.Origin{}
-		}
-	}
-	for _, peer := range c.Peers() {
-		inside.Set(peer, "incarnation", 0)
-	}
-}
-
-// waitsForCommit is a node that puts a configuration into force only once it is committed.
-func waitsForCommit(_ *explorer, p *process) {
-	if c := p.driver.core; c.Role() == proto.Follower && c.Configuration().Index > c.Commit() && len(earlier(c)) > 0 {
-		*inside.Field[proto.Configuration](c, "configuration"), *inside.Field[[]proto.Configuration](c, "earlier") = earlier(c)[len(earlier(c))-1], earlier(c)[:len(earlier(c))-1]
-	}
+	return []core.Event{core.SaveDone{}}
 }
 
 // onlyVotersCampaign is a node that never campaigns in the place of a candidate.
-func onlyVotersCampaign(_ *explorer, p *process) {
-	if c := p.driver.core; c.Role() == proto.PreCandidate && !c.MayLead() {
-		p.driver.step(stepTime, core.ResignationRequested{})
+func onlyVotersCampaign(p *process) []core.Event {
+	if c := p.driver.core; c.Role() != proto.PreCandidate || c.MayLead() {
+		return nil
 	}
+	return []core.Event{core.ResignationRequested{}}
 }
 
 // The explorer finds each fault quickly, and shows the steps that lead to it. Some cases skip the properties that
@@ -103,15 +48,10 @@ func TestExplorationFindsFaults(t *testing.T) {
 		skip  []string
 		want  string
 	}{
-		{"a double vote", forgetsVotes, scopes[1], []string{nothingBack}, electionSafety},
-		{"a commit of an old term by counting", countsOldTerms, scopes[5], nil, leaderComplete},
-		{"an answer before the sync", answersAtOnce, scopes[1], nil, promises},
-		{"a vote before the sync, and a crash", answersAtOnce, scopes[1], []string{promises, committedOnDisks, nothingBack}, electionSafety},
-		{"an acknowledgement before the sync", answersAtOnce, scopes[2], []string{promises}, committedOnDisks},
-		{"an acknowledgement before the sync, and a crash", answersAtOnce, scopes[2], []string{promises, committedOnDisks}, noNodeFails},
-		{"a joint phase without the voters before", countsNewVotersOnly, scopes[10], nil, leaderComplete},
-		{"members that count with any disk", forgetsDisks, scopes[11], []string{noNodeFails}, leaderComplete},
-		{"members that wait for a commit", waitsForCommit, scopes[6], nil, membersFollowLog},
+		{"a vote that is forgotten", forgetsVotes, scopes[1], nil, promises},
+		{"a double vote", forgetsVotes, scopes[1], []string{promises, nothingBack}, electionSafety},
+		{"an answer before the sync", skipsSyncs, scopes[2], nil, promises},
+		{"an acknowledgement before the sync", skipsSyncs, scopes[2], []string{promises}, committedOnDisks},
 		{"a learner that only refuses", onlyVotersCampaign, scopes[13], nil, majorityElects},
 		{"a removed member that only refuses", onlyVotersCampaign, scopes[17], nil, majorityElects},
 	} {

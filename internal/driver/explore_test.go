@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/test/testenv"
 )
@@ -50,7 +51,8 @@ func statesToExplore() int {
 //
 //   - A voter that hears from a leader, or has restarted, refuses votes for a while. That changes neither the
 //     voter nor the candidate, unless the candidate's term is over, which any other response would show too. So
-//     it equals a lost request. A leader still refuses votes.
+//     it equals a lost request. So voters get each request as one that lifts their quiet period. A leader still
+//     refuses votes.
 //   - A leader whose messages were lost pauses before it sends again. That equals a leader that detects the loss
 //     later.
 //   - A hanging disk keeps a node from campaigning, which equals a longer wait, or from leading, which equals
@@ -94,8 +96,8 @@ type explorer struct {
 	found    *discovery
 }
 
-// fault changes the state of a node after each step.
-type fault func(*explorer, *process)
+// fault tampers with a node after each step, and returns the events that it is to get next.
+type fault func(*process) []core.Event
 
 // scope says where an exploration starts and what bounds it.
 type scope struct {
@@ -516,7 +518,7 @@ func (x *explorer) lose(w world, kind string) world {
 
 // scriptWords are what scripts call the things that happen to one node.
 var scriptWords = []string{wroteDisk: "write", crashed: "crash", timedOut: "timeout", beatDue: "beat", commanded: "command",
-	reconfigured: "change", departed: "depart", wiped: "wipe"}
+	reconfigured: "change", wiped: "wipe"}
 
 // coverage returns the number of steps by kind of action, the highest commit index, and the number of steps that
 // replaced entries.
@@ -598,9 +600,8 @@ func (h actionKind) String() string { return actionNames[h] }
 var actionNames = []string{
 	delivered: "receives a message", lostMessages: "considers messages lost", commanded: "is given a command",
 	wroteDisk: "ends its write", crashed: "crashes and restarts", crashedLate: "ends its write, crashes and restarts",
-	timedOut: "has waited for a leader in vain", beatDue: "sends heartbeats", lostQuorum: "has lost its majority",
-	reconfigured: "is to change the members", departed: "steps down, being no voter any more",
-	wiped: "loses its disk, and starts again",
+	timedOut: "has waited for a leader in vain", beatDue: "sends heartbeats", steppedDown: "steps down",
+	reconfigured: "is to change the members", wiped: "loses its disk, and starts again",
 }
 
 func (l *envelope) String() string {
@@ -814,7 +815,7 @@ func TestExploration(t *testing.T) {
 			t.Logf("highest commit index %d; of the distinct steps of a node %d replaced entries", commit, replaced)
 			for h, n := range steps {
 				t.Logf("%7d steps: a node %s", n, actionKind(h))
-				elective := actionKind(h) == commanded || actionKind(h) == departed || actionKind(h) == wiped && s.wipes == 0 ||
+				elective := actionKind(h) == commanded || actionKind(h) == wiped && s.wipes == 0 ||
 					actionKind(h) == reconfigured && len(s.changes) == 0
 				require.True(t, n > 0 || s.script == "" || elective, "no node ever %s", actionKind(h))
 			}

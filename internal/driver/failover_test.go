@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -20,18 +19,18 @@ func TestSurvivorsNeedOneElection(t *testing.T) {
 	t.Parallel()
 	for seed := range testenv.Size[uint64](16, 200) {
 		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
-		w := &walk{rig: r, random: newRandom(seed)}
+		random := newRandom(seed)
 		r.elect("a")
 		for range 3 {
-			r.block("a", w.randomNode())
+			r.block("a", r.ids[random.IntN(len(r.ids))])
 			r.propose("a", "x")
 			r.drain()
 		}
 		term := r.core("a").Term()
 		r.crash("a")
-		for _, i := range w.random.Perm(len(r.ids) - 1) {
+		for _, i := range random.Perm(len(r.ids) - 1) {
 			r.reportLeaderEnded(r.ids[i+1])
-			r.pass(time.Duration(w.random.IntN(3)) * electionTimeout / core.TurnsPerTimeout)
+			r.pass(time.Duration(random.IntN(3)) * electionTimeout / core.TurnsPerTimeout)
 		}
 		r.pass(4 * electionTimeout / core.TurnsPerTimeout)
 		require.NotEmpty(t, r.leader(), "seed %d", seed)
@@ -76,7 +75,9 @@ func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
 func TestPromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){
 		"the leader uses leases": func(r *rig, _ proto.NodeID) {
-			*inside.Field[time.Duration](r.core("a"), "settings.Lease") = electionTimeout / 2
+			r.tune = withLease
+			r.restart("a")
+			r.elect("a")
 			r.pass(heartbeatInterval)
 			r.reportLeaderEnded("b")
 			r.reportLeaderEnded("c")

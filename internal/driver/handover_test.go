@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // withReason adds a reason to the table, for one test. So that test cannot be parallel.
@@ -26,8 +25,7 @@ func sleepingLeader(t *testing.T) (*rig, *Driver) {
 	r.pass(electionTimeout)
 	d := r.driver("a")
 	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
-	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return *inside.Field[uint64](&d.sleep, "offers") > 0 })
-	r.do("a", NoticeReceived{Peer: "b", Link: 1, Term: d.core.Term(), Offer: 1, Sleeps: true})
+	r.agreeToSleep("a", "b")
 	require.True(t, d.isAsleep)
 	return r, d
 }

@@ -1,14 +1,11 @@
 package driver
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // T4: leadership is not handed over to a member that cannot lead, and a late TimeoutNow starts no election.
@@ -172,20 +169,16 @@ func TestJointPhaseEndsAfterAFailedHandover(t *testing.T) {
 // A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
 // contact.
 func TestSuccessorMustHaveAnswered(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	c := r.core("a")
-	for _, p := range c.Peers() {
-		require.Positive(t, p.Match())
-		inside.Set(p, "match", 0) // as before their first answer
-	}
-	voters := slices.DeleteFunc(slices.Clone(c.Peers()), func(p *core.Progress) bool { return !p.HasVoted() })
-	require.Len(t, voters, 1, "one vote has made it the leader")
-	require.Equal(t, voters[0].ID(), r.driver("a").bestSuccessor(r.now))
-	inside.Set(voters[0], "granted", false)
-	require.Empty(t, r.driver("a").bestSuccessor(r.now))
-	inside.Set(c.Peer("c"), "match", 1)
-	require.Equal(t, proto.NodeID("c"), r.driver("a").bestSuccessor(r.now))
+	r := leading(t, nodeState{log: "1 1", term: 2}) // by the vote of a
+	r.transfer("b", "")
+	require.Equal(t, proto.NodeID("a"), r.core("b").Handover().To())
+
+	r = leading(t, nodeState{log: "1 1", term: 2})
+	r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 0xbad}, nil))
+	require.ErrorIs(t, r.transfer("b", "").err, proto.ErrTransferFailed)
+	r.acknowledge("b", "c", 1)
+	r.transfer("b", "")
+	require.Equal(t, proto.NodeID("c"), r.core("b").Handover().To())
 }
 
 // The leader goes by its own finding, also if the member does not report it.

@@ -2,12 +2,11 @@ package driver
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // C6: the acknowledgements, heartbeat responses and votes of learners do not count.
@@ -47,13 +46,12 @@ func TestLearnersAreNotCounted(t *testing.T) {
 
 	r = learning(t)
 	r.now += electionTimeout
-	*inside.Field[time.Duration](r.core("a").Peer("d"), "contact"), *inside.Field[time.Duration](r.core("a").Peer("e"), "contact") = r.now, r.now
-	r.do("a")
+	r.do("a", core.FollowerHeard{ID: "d", At: r.now}, core.FollowerHeard{ID: "e", At: r.now})
 	require.Equal(t, proto.Follower, r.core("a").Role(), "contact")
 
 	r = learning(t)
 	r.restart("a")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("a")
 	require.Empty(t, takeSent[*proto.VoteRequest](r, "a", "d"), "learners are not asked")
 	grant := func(ids ...proto.NodeID) {

@@ -8,20 +8,17 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // A leader that removes itself has no lease from then on, although the voters that granted it still answer.
 func TestLeaderThatIsNoVoterHasNoLease(t *testing.T) {
 	r := leaseCluster(t)
-	r.hold("a", "b")
-	r.hold("a", "c")
 	r.change("a", 0, removes("a"))
-	r.release("a", "b")
-	r.release("a", "c")
-	c := r.core("a")
-	*inside.Field[uint64](c, "lease.under"), *inside.Field[bool](c, "lease.held"), *inside.Field[time.Duration](c, "lease.since") = c.Reconfigured(), true, r.now
-	require.Zero(t, c.LeaseEnd())
+	r.inFlight = nil // so the change stays uncommitted
+	r.pass(2 * heartbeatInterval)
+	require.Equal(t, "b c", r.membersOf("a"))
+	require.Equal(t, r.core("a").Round(), r.core("a").ConfirmedRound())
+	require.Zero(t, r.core("a").LeaseEnd())
 }
 
 // leaseLeader is like committedLeader, with leases.
@@ -91,11 +88,7 @@ func TestLeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
 
 // leaseCluster returns three running nodes, of which a leads and has a lease.
 func leaseCluster(t *testing.T) *rig {
-	r := newRig(t, "a b c")
-	r.tune = withLease
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c", withLease)
 	r.elect("a")
 	r.pass(2 * heartbeatInterval)
 	r.requireLease("a", true, "all have answered")
@@ -231,9 +224,7 @@ func TestLeaseNeedsBothHalves(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.tune = withLease
 	r.addJoiners("d e")
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.elect("a")
 	r.pass(2 * heartbeatInterval)
 	r.requireLease("a", true, "b and c have answered")

@@ -21,9 +21,7 @@ func withoutCache(t *testing.T) *rig {
 	r := newRig(t, "a b c")
 	r.cache = 1
 	r.tune = func(s *core.Settings) { s.MaxBatchBytes = 100 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.elect("a")
 	return r
 }
@@ -68,7 +66,7 @@ func TestSlowFollowerIsCaughtUpFromTheStorage(t *testing.T) {
 	}
 	require.Equal(t, behind, r.core("c").Log().Last())
 	reads := 0
-	r.watch = func(_ *rigNode, _ step, w Work) { reads += len(w.Reads) }
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { reads += len(w.Reads) }
 	r.node("a").readsStalled = false
 	r.pass(heartbeatInterval)
 	require.Greater(t, reads, 5, "it takes several reads")
@@ -99,14 +97,12 @@ func TestLogCacheIsBounded(t *testing.T) {
 	r := newRig(t, "a b c")
 	r.cache = 500
 	most := 0
-	r.watch = func(n *rigNode, _ step, _ Work) {
+	r.watch = func(n *rigNode, _ []core.Event, _ Work) {
 		log := n.driver.core.Log()
 		most = max(most, log.CachedBytes())
 		require.True(t, log.CachedBytes() <= r.cache || proto.RunsOf(log.Cached())[0].Last() > log.Durable(), "%d bytes in memory", log.CachedBytes())
 	}
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.elect("a")
 	requireSuccess(t, r.proposeMany("a", 50, "x"))
 	require.Positive(t, r.core("a").Log().CachedBytes(), "what fits stays in memory")

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // awaitDispensable asks a leader whether a member may give its disk up.
@@ -69,8 +69,9 @@ func TestRepairYieldsToAWaitingChange(t *testing.T) {
 	r.appoint("a")
 	r.change("a", 0, r.demotes("e"))
 	consent := r.awaitDispensable("a", "d")
+	r.do("a", core.HeartbeatsRequested{})
 	for _, id := range []proto.NodeID{"b", "c", "e"} {
-		inside.Set(r.core("a").Peer(id), "answered", r.core("a").Round()+1)
+		r.answerRound("a", id, r.core("a").Round())
 	}
 	r.acknowledge("a", "c", 1)
 	r.acknowledge("a", "b", 2)

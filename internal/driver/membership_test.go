@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -42,7 +41,7 @@ func TestNoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 			r.pass(electionTimeout) // it steps down
 
 			// b leads and reaches only c, so nothing of its term is committed.
-			r.skipQuietPeriod()
+			r.skip(electionTimeout)
 			r.timeOut("b")
 			r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
 			r.partition("a d e", "b c f")
@@ -70,7 +69,7 @@ func TestNoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 // Scenario M1.
 func TestChangeWaitsForAnOwnEntry(t *testing.T) {
 	r := withJoiners(t, "a b c", "d")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("b")
 	r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
 	add := r.change("b", 1, r.adds("d"))
@@ -89,7 +88,7 @@ func TestChangeWaitsForTheOneOfTheLeaderBefore(t *testing.T) {
 	r.change("a", 0, r.addsLearner("d"))
 	r.drainUntil(func() bool { return r.core("b").Configuration().Index == 3 && r.core("c").Configuration().Index == 3 })
 	r.isolate("a")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("b")
 	r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
 	require.Less(t, r.core("b").Commit(), proto.Index(3))
@@ -118,7 +117,7 @@ func TestConfigurationGoesWithItsEntry(t *testing.T) {
 		r.restart("b")
 		require.Equal(t, proto.Index(3), r.core("b").Configuration().Index)
 
-		r.skipQuietPeriod()
+		r.skip(electionTimeout)
 		r.timeOut("c")
 		r.drain()
 		require.Equal(t, proto.Leader, r.core("c").Role())
@@ -311,7 +310,7 @@ func eachSubset(ids []proto.NodeID, f func([]proto.NodeID)) {
 func winsInJoint(t *testing.T, others, set []proto.NodeID) bool {
 	r := inJoint(t)
 	r.restart("c")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("c")
 	for _, id := range others {
 		if r.core("c").Role() == proto.PreCandidate {
@@ -353,14 +352,14 @@ func TestBothHalvesMustAgree(t *testing.T) {
 			t.Run("elects", func(t *testing.T) {
 				r := inJoint(t)
 				r.restart("c")
-				r.skipQuietPeriod()
+				r.skip(electionTimeout)
 				r.timeOut("c")
 				for _, id := range set {
 					r.grantFrom("c", id)
 					r.finishWrite("c")
 				}
 				require.Equal(t, agree(set), r.core("c").Role() != proto.PreCandidate, "pre-votes")
-				r.skipQuietPeriod()
+				r.skip(electionTimeout)
 				r.timeOut("c")
 				for _, id := range others {
 					r.grantFrom("c", id)
@@ -376,7 +375,7 @@ func TestBothHalvesMustAgree(t *testing.T) {
 				r := inJoint(t)
 				r.now += electionTimeout
 				for _, id := range set {
-					inside.Set(r.core("c").Peer(id), "contact", r.now)
+					r.core("c").Step(r.now, core.FollowerHeard{ID: id, At: r.now})
 				}
 				r.do("c")
 				require.Equal(t, agree(set), r.core("c").Role() == proto.Leader)
@@ -440,7 +439,7 @@ func TestLeaderChangesInAChange(t *testing.T) {
 		leader := proto.NodeID("")
 		for try := 0; leader == ""; try++ {
 			require.Less(t, try, 10)
-			r.skipQuietPeriod()
+			r.skip(electionTimeout)
 			id := []proto.NodeID{"b", "c"}[(steps+try)%2]
 			r.timeOut(id)
 			for r.core(id).Role() != proto.Leader && r.runOne() {
@@ -539,9 +538,13 @@ func TestChangeEndsAlthoughTheNextBeginsInTheSameTurn(t *testing.T) {
 //
 // Scenario M2.
 func TestLaterConfigurationEndsARemoval(t *testing.T) {
-	r := withJoiners(t, "a b c", "d")
-	inside.Set(r.core("b"), "removed", true)
-	r.change("a", 0, r.demotes("c"))
-	r.drain()
+	r := withJoiners(t, "a b c", "")
+	r.change("a", 0, removes("b"))
+	r.pass(2 * heartbeatInterval)
+	require.True(t, r.hardState("b").Removed)
+	r.node("b").joins = true
+	r.restart("b")
+	r.change("a", 0, r.adds("b"))
+	r.pass(2 * heartbeatInterval)
 	require.False(t, r.hardState("b").Removed)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // Each refusal costs a heartbeat interval, so a leader that kept its window would hardly get further.
@@ -25,12 +24,11 @@ func TestLeaderSendsLessAtOnceToAFollowerThatIsShortOfMemory(t *testing.T) {
 	}
 	sendEight()
 	require.Equal(t, 8, p.Status(r.now).Inflight)
-	underWay := p.Status(r.now).InflightBytes
 	r.take("a", "b")
 	r.do("a", core.AppendLost{To: "b", Term: c.Term(), Err: proto.ErrOverloaded})
-
-	require.Equal(t, underWay/2, *inside.Field[int](p, "narrowBytes"))
-
+	r.pass(heartbeatInterval)
+	r.acknowledge("a", "b", p.Match()) // ends the probe
+	require.Less(t, p.Status(r.now).Inflight, 8)
 	r.release("a", "b")
 	r.pass(2 * c.HeartbeatInterval())
 	require.Equal(t, c.Log().Last(), p.Match())

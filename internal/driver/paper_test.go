@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the sections that complete it. A stub
@@ -322,7 +321,7 @@ func inRole(t *testing.T, role proto.Role) *rig {
 // candidacy; here, in asking whether it could be won (§9.6).
 func TestPaperFollowerCampaignsWhenItsWaitIsOver(t *testing.T) {
 	r := following(t, nodeState{log: "1 1", term: 2})
-	deadline := *inside.Field[time.Duration](r.core("b"), "timer.deadline")
+	deadline := r.core("b").ElectionDeadline()
 	r.now = deadline - 1
 	r.do("b")
 	require.Equal(t, proto.Follower, r.core("b").Role())
@@ -352,13 +351,13 @@ func TestPaperWhatRestartsTheElectionWait(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := following(t, nodeState{log: "1 1", term: 2})
-			before := *inside.Field[time.Duration](r.core("b"), "timer.deadline")
+			before := r.core("b").ElectionDeadline()
 			r.now = before - heartbeatInterval
 			r.ask("a", "b", c.request)
 			if c.restarts {
-				require.GreaterOrEqual(t, *inside.Field[time.Duration](r.core("b"), "timer.deadline"), r.now+electionTimeout)
+				require.GreaterOrEqual(t, r.core("b").ElectionDeadline(), r.now+electionTimeout)
 			} else {
-				require.Equal(t, before, *inside.Field[time.Duration](r.core("b"), "timer.deadline"))
+				require.Equal(t, before, r.core("b").ElectionDeadline())
 			}
 		})
 	}
@@ -377,7 +376,7 @@ func TestPaperCandidateAsksForVotes(t *testing.T) {
 	require.Equal(t, proto.Candidate, c.Role())
 	require.Equal(t, proto.Term(4), c.Term())
 	require.Equal(t, proto.NodeID("b"), c.VotedFor())
-	require.GreaterOrEqual(t, *inside.Field[time.Duration](c, "timer.deadline"), r.now+electionTimeout)
+	require.GreaterOrEqual(t, c.ElectionDeadline(), r.now+electionTimeout)
 	require.Empty(t, r.take("b", "a"), "its own vote is not on disk yet")
 	r.finishWrite("b")
 	for _, other := range []proto.NodeID{"a", "c"} {
@@ -439,7 +438,7 @@ func TestPaperCandidateTriesAgain(t *testing.T) {
 	r := inRole(t, proto.Candidate)
 	r.finishWrite("b")
 	require.Equal(t, proto.Term(3), r.core("b").Term())
-	r.now = *inside.Field[time.Duration](r.core("b"), "timer.deadline")
+	r.now = r.core("b").ElectionDeadline()
 	r.do("b")
 	require.Equal(t, proto.PreCandidate, r.core("b").Role())
 	r.grant("b")
@@ -685,19 +684,19 @@ func TestPaperElectionWaitIsDrawnAnewEachTime(t *testing.T) {
 	for range 50 {
 		r.now += heartbeatInterval
 		r.askHeartbeat("a", "b", proto.Heartbeat{Term: 2})
-		seen[*inside.Field[time.Duration](r.core("b"), "timer.deadline")-r.now] = true
+		seen[r.core("b").ElectionDeadline()-r.now] = true
 	}
 	for range 50 {
-		r.now = *inside.Field[time.Duration](r.core("b"), "timer.deadline")
+		r.now = r.core("b").ElectionDeadline()
 		r.do("b")
-		seen[*inside.Field[time.Duration](r.core("b"), "timer.deadline")-r.now] = true
+		seen[r.core("b").ElectionDeadline()-r.now] = true
 	}
 	require.Len(t, seen, 100)
 
 	cluster := newCluster(t, "a b c d e")
 	first := map[time.Duration]bool{}
 	for _, id := range cluster.ids {
-		first[*inside.Field[time.Duration](cluster.core(id), "timer.deadline")] = true
+		first[cluster.core(id).ElectionDeadline()] = true
 	}
 	require.Len(t, first, 5)
 }

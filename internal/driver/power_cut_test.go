@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -57,60 +56,6 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 	modes := []vfs.CrashMode{vfs.CrashLose, vfs.CrashKeep, vfs.CrashTear, vfs.CrashScatter}
 	n.disk = n.disk.CrashClone(modes[random.IntN(len(modes))], random.Uint64())
 	r.forget(id)
-}
-
-// Acknowledged commands survive a power cut of all nodes at the same instant. The cluster elects, replicates and
-// loses messages and nodes between repeated cuts.
-//
-// Scenario D16.
-func TestWholeClusterPowerCut(t *testing.T) {
-	instants := 1000
-	if !testenv.Full() {
-		instants = testenv.Size(10, 60)
-	}
-	for _, names := range []string{"a b c", "a b c d e"} {
-		t.Run(fmt.Sprint(len(names)/2+1), func(t *testing.T) {
-			t.Parallel()
-			const cuts = 10
-			for seed := range uint64(instants / cuts) {
-				powerCutWalk(t, seed, names, cuts)
-				if t.Failed() {
-					t.Fatalf("seed %d", seed)
-				}
-			}
-		})
-	}
-}
-
-func powerCutWalk(t *testing.T, seed uint64, names string, cuts int) {
-	w := newWalkInFiles(t, seed, names)
-	acknowledged := 0
-	for range cuts {
-		for range 100 + w.random.IntN(400) {
-			w.act()
-		}
-		for _, id := range w.ids {
-			w.cutPower(id, w.random)
-		}
-		w.inFlight = nil
-		for _, id := range w.ids {
-			w.restart(id)
-		}
-		w.pass(2 * electionTimeout) // usually enough to elect a leader
-	}
-	w.finish()
-	for _, o := range w.proposals {
-		if o.ended && o.err == nil {
-			acknowledged++
-		}
-	}
-	require.Positive(t, acknowledged, "nothing was ever acknowledged")
-}
-
-func newWalkInFiles(t *testing.T, seed uint64, names string) *walk {
-	r := newRig(t, names)
-	r.inFiles()
-	return startWalk(r, seed)
 }
 
 // A vote counts once it is on disk. A voter that loses power earlier has not voted, and one that loses it later

@@ -9,7 +9,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // A leader confirms reads with as few voters as suffice, and picks the fastest.
@@ -44,6 +43,18 @@ func timedLeader(t *testing.T) *rig {
 		r.answerRound("b", id, r.core("b").Round())
 	}
 	return r
+}
+
+// answerInTurn begins rounds, which the followers answer one after the other, until the leader's averages show that.
+func (r *rig) answerInTurn(leader proto.NodeID, followers string) {
+	for range 20 {
+		r.do(leader, core.HeartbeatsRequested{})
+		for id := range strings.FieldsSeq(followers) {
+			r.now += time.Millisecond / 2
+			r.answerRound(leader, proto.NodeID(id), r.core(leader).Round())
+		}
+	}
+	r.heartbeatReceivers(leader)
 }
 
 func TestReadsAskTheFastestVoter(t *testing.T) {
@@ -84,7 +95,7 @@ func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
 	r.now += 2 * core.HedgeAfter
 	r.do("b")
 	require.Empty(t, r.heartbeatReceivers("b"), "the round is confirmed")
-	require.Zero(t, *inside.Field[time.Duration](r.core("b"), "hedgeAt"))
+	require.Equal(t, r.core("b").HeartbeatDue(), r.driver("b").Deadline())
 }
 
 // A distant voter gets the time that it needs before the others are asked.
@@ -96,19 +107,24 @@ func TestReadsGiveFarVotersTheirTime(t *testing.T) {
 	}
 	r.readIndex("b")
 	require.Equal(t, "a", r.heartbeatReceivers("b"))
-	require.Equal(t, r.now+20*time.Millisecond, *inside.Field[time.Duration](r.core("b"), "hedgeAt"))
+	r.pass(20*time.Millisecond - 1)
+	require.Empty(t, r.heartbeatReceivers("b"))
+	r.pass(1)
+	require.Equal(t, "c", r.heartbeatReceivers("b"))
 }
 
 // A member that returns after a long silence is not considered slow.
 func TestSilenceIsNotTakenForSlowness(t *testing.T) {
 	r := timedLeader(t)
-	for range 600 {
-		r.now += heartbeatInterval
+	for range 100 {
+		r.do("b", core.HeartbeatsRequested{})
+		r.now += heartbeatInterval / 2
 		r.answerRound("b", "c", r.core("b").Round())
-		r.do("b")
 	}
 	r.answerRound("b", "a", r.core("b").Round())
-	require.LessOrEqual(t, *inside.Field[time.Duration](r.core("b").Peer("a"), "took"), heartbeatInterval)
+	r.heartbeatReceivers("b")
+	r.readIndex("b")
+	require.Equal(t, "a", r.heartbeatReceivers("b"))
 }
 
 // A cluster of real members loses either follower amid reads.
@@ -132,10 +148,6 @@ func TestReadsOutliveEitherFollower(t *testing.T) {
 func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
-	r.drain()
-	for _, p := range r.core("a").Peers() {
-		inside.Set(p, "took", time.Millisecond)
-	}
 	o := r.readIndex("a")
 	require.Len(t, strings.Fields(r.heartbeatReceivers("a")), 2)
 	r.now += core.HedgeAfter
@@ -150,15 +162,12 @@ func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 func TestReadRoundsResendNoEntries(t *testing.T) {
 	r := timedLeader(t)
 	r.readIndex("b")
-	later := r.now + time.Hour
-	p := r.core("b").Peer("a")
-	inside.Set(p, "retryAt", later)
-	r.answerRound("b", "a", r.core("b").Round())
-	require.Equal(t, later, *inside.Field[time.Duration](p, "retryAt"))
-	r.now += heartbeatInterval
-	r.do("b")
-	r.answerRound("b", "a", r.core("b").Round())
-	require.Equal(t, r.now, *inside.Field[time.Duration](p, "retryAt"))
+	r.do("b", core.AppendLost{To: "c", Term: r.core("b").Term()})
+	r.answerRound("b", "c", r.core("b").Round())
+	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "c"))
+	r.do("b", core.HeartbeatsRequested{})
+	r.answerRound("b", "c", r.core("b").Round())
+	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "c"), 1)
 }
 
 // Rounds for reads do not replace those that keep followers from campaigning.
@@ -181,10 +190,7 @@ func TestReadsAskNoMoreThanAMajority(t *testing.T) {
 	r := withJoiners(t, "a b c d e", "f")
 	r.change("a", 0, r.addsLearner("f"))
 	r.pass(2 * heartbeatInterval) // until all have answered a heartbeat
-	for _, p := range r.core("a").Peers() {
-		inside.Set(p, "took", time.Millisecond)
-	}
-	inside.Set(r.core("a").Peer("f"), "took", 0)
+	r.answerInTurn("a", "f b c d e")
 	o := r.readIndex("a")
 	asked := strings.Fields(r.heartbeatReceivers("a"))
 	require.Len(t, asked, 2)
@@ -199,13 +205,7 @@ func TestReadsAskBothHalves(t *testing.T) {
 	for quickest, asked := range map[string]string{"d b e c": "b d", "d e b c": "b d e", "b c e d": "b c e"} {
 		r := jointLeader(t)
 		r.heal()
-		r.core("a").Step(r.now, core.HeartbeatsRequested{})
-		r.do("a")
-		for i, id := range strings.Fields(quickest) {
-			p := r.core("a").Peer(proto.NodeID(id))
-			*inside.Field[uint64](p, "answered"), *inside.Field[uint64](p, "timed"), *inside.Field[time.Duration](p, "took") = p.Asked(), p.Asked(), time.Duration(i)*time.Millisecond
-		}
-		r.heartbeatReceivers("a")
+		r.answerInTurn("a", quickest)
 		r.readIndex("a")
 		require.Equal(t, asked, r.heartbeatReceivers("a"), "%s", quickest)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // Reads that do not go through the log (thesis §6.4): see R and LS in
@@ -76,9 +75,9 @@ func TestPartitionedLeaderDoesNotAnswer(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
 	r.isolate("a")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	for _, p := range r.core("a").Peers() {
-		inside.Set(p, "contact", r.now) // otherwise it would step down by its clock alone
+		r.core("a").Step(r.now, core.FollowerHeard{ID: p.ID(), At: r.now}) // otherwise it would step down by its clock alone
 	}
 	r.timeOut("b")
 	r.drain()
@@ -465,9 +464,9 @@ func TestFollowerOfAPartitionedLeader(t *testing.T) {
 	r := newCluster(t, "a b c d e")
 	r.elect("a")
 	r.partition("a b", "c d e")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	for _, p := range r.core("a").Peers() {
-		inside.Set(p, "contact", r.now) // otherwise it would step down by its clock alone
+		r.core("a").Step(r.now, core.FollowerHeard{ID: p.ID(), At: r.now}) // otherwise it would step down by its clock alone
 	}
 	r.timeOut("c")
 	r.drain()

@@ -56,7 +56,7 @@ func TestRemovedMemberDoesNotCampaign(t *testing.T) {
 	r.change("a", 0, removes("d"))
 	r.drain()
 	require.Equal(t, proto.Index(3), r.core("d").Commit())
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("d")
 	require.Equal(t, proto.Follower, r.core("d").Role())
 	for _, question := range takeSent[*proto.VoteRequest](r, "d", "a") { // for a dismissal
@@ -135,11 +135,7 @@ func TestVoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
 //
 // Scenario M2.
 func TestRemovedMemberReadsUpToTheLeader(t *testing.T) {
-	r := newRig(t, "a b c d")
-	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c d", func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 })
 	r.elect("a")
 	r.isolate("d")
 	r.change("a", 0, removes("d"))
@@ -250,9 +246,7 @@ func TestVoterThatWasAddedAgainVotes(t *testing.T) {
 	for seed := range testenv.Size[uint64](2, 10) {
 		r := newRig(t, "a b c d")
 		r.seed = seed
-		for _, id := range r.ids {
-			r.start(id)
-		}
+		r.startAll()
 		r.elect("a")
 		r.change("a", 0, removes("d"))
 		r.pass(11 * electionTimeout)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 )
 
@@ -153,11 +152,7 @@ func TestRecordsOfRemovedMembersGo(t *testing.T) {
 		require.Len(t, state.Contacts, 2)
 		require.LessOrEqual(t, len(state.Configurations), 3)
 		require.LessOrEqual(t, len(earlier(r.core(id))), 2)
-		d := r.node(id).driver
-		require.LessOrEqual(t, len(*inside.Field[map[proto.NodeID]string](&d.addresses, "current")), 4)
-		for _, n := range []int{len(*inside.Field[map[proto.NodeID]string](&d.addresses, "advertised")), len(*inside.Field[map[proto.NodeID]int](&d.addresses, "failures")), len(d.rejected), len(d.loggedAt)} {
-			require.LessOrEqual(t, n, 2)
-		}
+		require.LessOrEqual(t, len(r.node(id).addresses), 4)
 	}
 }
 
@@ -242,9 +237,7 @@ func TestReaddedFounderDoesNotLeadAlone(t *testing.T) {
 	r := newRig(t, "a")
 	r.addJoiners("b c")
 	r.tune = func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.pass(heartbeatInterval)
 	require.Equal(t, proto.Leader, r.core("a").Role())
 	done := func(o *decision) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 	"github.com/raft/raft/internal/test/testenv"
 	"github.com/raft/raft/internal/wire"
 )
@@ -36,7 +35,7 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 
 	sent := 0
 	r.restart("a")
-	r.watch = func(n *rigNode, _ step, w Work) {
+	r.watch = func(n *rigNode, _ []core.Event, w Work) {
 		for _, request := range w.Requests {
 			if m, ok := request.Message.(*proto.AppendEntries); ok && request.To == "a" {
 				sent += m.Entries.Len()
@@ -48,55 +47,35 @@ func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
 	require.LessOrEqual(t, sent, 3)
 }
 
-// A follower that exceeds the usual timeout gets a longer one and smaller batches, until it acknowledges faster.
+// A follower that exceeds the usual timeout gets a longer one, until it acknowledges faster.
 func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
-	r.drain()
-	c := r.core("b")
-	p := c.Peer("a")
-	stuck := func() time.Duration { // until a new stream is asked for
-		began := r.now
-		for streams := 0; streams == 0; r.now += heartbeatInterval {
-			r.watch = func(_ *rigNode, _ step, w Work) {
-				for _, id := range w.Resets {
-					if id == "a" {
-						streams++
-					}
-				}
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	var slowness time.Duration // by which the last entries for b may exceed the time that a slow link needs
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) {
+		for _, request := range w.Requests {
+			if m, ok := request.Message.(*proto.AppendEntries); ok && request.To == "b" && m.Entries.Len() > 0 {
+				slowness = (request.Timeout - 2*electionTimeout) / core.SlowLinkTime(m.Entries.Size())
 			}
-			for _, id := range []proto.NodeID{"a", "c"} {
-				r.do("b", heartbeatAnswered(id, c.Term(), &proto.HeartbeatResponse{Term: c.Term(), Incarnation: r.node(id).incarnation}, nil))
-			}
-			r.acknowledge("b", "c", c.Log().Last())
-			require.Less(t, r.now, began+time.Minute)
 		}
-		return r.now - began
 	}
-	first := stuck()
-	require.InDelta(t, 2*electionTimeout, first, float64(2*heartbeatInterval))
-	require.Contains(t, r.peerTrouble("b", "a"), "were not acknowledged for")
-	require.Equal(t, 1, *inside.Field[int](p, "slow"))
-	second := stuck()
-	require.InDelta(t, 2*electionTimeout, second, float64(2*heartbeatInterval), "what is small does not wait for longer")
-	require.Equal(t, 2, *inside.Field[int](p, "slow"))
-	inside.Set(p, "slow", 4)
-
-	// It acknowledges fast: once for each step back.
-	for n := 4; n > 0; n-- {
-		require.Equal(t, n, *inside.Field[int](p, "slow"))
-		r.propose("b", fmt.Sprint("x", n))
-		r.do("b")
-		r.acknowledge("b", "a", c.Log().Last())
+	r.stall("b")
+	r.propose("a", "x")
+	for _, want := range []int{2, 4} {
+		r.pass(2*electionTimeout + heartbeatInterval)
+		require.EqualValues(t, want, slowness)
 	}
-	require.Zero(t, *inside.Field[int](p, "slow"))
-	require.Empty(t, r.peerTrouble("b", "a"))
+	require.Contains(t, r.peerTrouble("a", "b"), "were not acknowledged for")
+	r.resume("b")
+	r.proposeMany("a", 3, "fast")
+	require.EqualValues(t, 1, slowness)
+	require.Empty(t, r.peerTrouble("a", "b"))
 }
 
 // Entries that a full stream had no room for are sent once it has room. Those already in the stream are kept.
 func TestFullStreamHoldsBackOnly(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	r.drain()
-	inside.Set(r.core("b"), "settings.MaxBatchBytes", 1)
 	c := r.core("b")
 	p := c.Peer("a")
 	r.acknowledge("b", "a", c.Log().Last())
@@ -108,26 +87,23 @@ func TestFullStreamHoldsBackOnly(t *testing.T) {
 	r.do("b")
 	last := c.Log().Last()
 	require.Equal(t, 4, p.Status(r.now).Inflight)
+	underWay := p.Status(r.now).InflightBytes
 	takeSent[*proto.AppendEntries](r, "b", "a")
 
 	r.do("b", core.AppendUnsent{To: "a", Term: c.Term() - 1, Prev: last - 2})
 	require.Equal(t, 4, p.Status(r.now).Inflight, "that was another leadership's")
 	r.do("b", core.AppendUnsent{To: "a", Term: c.Term(), Prev: last - 2}, core.AppendUnsent{To: "a", Term: c.Term(), Prev: last - 1})
 	require.Equal(t, 2, p.Status(r.now).Inflight)
-	underWay := 0
-	for _, message := range inside.Elements(p, "inflight") {
-		underWay += *inside.Field[int](message, "bytes")
-	}
-	require.Equal(t, underWay, p.Status(r.now).InflightBytes, "what was not sent takes no room of the window")
+	require.Equal(t, underWay/2, p.Status(r.now).InflightBytes, "what was not sent takes no room of the window")
 	require.Equal(t, last-1, p.Next())
 	require.False(t, p.IsProbing())
 	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "there is no room yet")
 	r.acknowledge("b", "a", last-3)
 	sent := takeSent[*proto.AppendEntries](r, "b", "a")
-	require.Len(t, sent, 2, "now there is")
+	require.Len(t, sent, 1, "now there is")
 	require.Equal(t, last-2, sent[0].PrevLogIndex)
-	require.Equal(t, last-1, sent[1].PrevLogIndex)
-	require.Equal(t, 3, p.Status(r.now).Inflight)
+	require.Equal(t, last, proto.LastIndex(sent[0].Entries))
+	require.Equal(t, 2, p.Status(r.now).Inflight)
 }
 
 // peerTrouble returns what a leader's status says about a peer.
@@ -237,7 +213,7 @@ func TestLostEntriesAreSentAgainAfterAPause(t *testing.T) {
 func TestUnansweredEntriesAreSentAgain(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
 	var resets []proto.NodeID
-	r.watch = func(_ *rigNode, _ step, w Work) { resets = append(resets, w.Resets...) }
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { resets = append(resets, w.Resets...) }
 	end := r.now + 2*electionTimeout + time.Duration(wire.EntrySize(0))*time.Second/(512<<10) // for the no-op
 	for ; r.now < end; r.now += heartbeatInterval {
 		for _, id := range []proto.NodeID{"a", "c"} {

@@ -10,11 +10,7 @@ import (
 )
 
 func newRepairing(t *testing.T) *rig {
-	r := newRig(t, "a b c")
-	r.tune = func(s *core.Settings) { s.Repairs = true }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c", func(s *core.Settings) { s.Repairs = true })
 	r.elect("a")
 	return r
 }

@@ -52,11 +52,7 @@ func (r *rig) supply(id proto.NodeID, call *rigRestore, isLast bool) {
 }
 
 func restoringCluster(t *testing.T) *rig {
-	r := newRig(t, "a b c")
-	r.tune = func(s *core.Settings) { s.Lease = electionTimeout / 2 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c", func(s *core.Settings) { s.Lease = electionTimeout / 2 })
 	r.elect("a")
 	r.propose("a", "x")
 	r.drain()

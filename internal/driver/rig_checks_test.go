@@ -11,7 +11,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // The checks G1 to G8 of internal/test/scenarios.md. They run on a node after each of its steps, because the other
@@ -35,7 +34,7 @@ func (n *rigNode) inspect() {
 	if n.lastInspection != nil {
 		r.must(c.Commit() >= n.lastInspection.commitIndex, "G6: commit index of %s", n.id)
 	}
-	n.lastInspection = &inspection{c.Commit(), c.Reconfigured(), *inside.Copy(copier, c.Log())}
+	n.lastInspection = &inspection{c.Commit(), c.Reconfigured(), *c.Log()}
 }
 
 // must is for the checks after each step, because require is slow even when it passes.
@@ -334,5 +333,6 @@ func configurationEntries(c *core.Core) (entries []proto.ConfigurationEntry) {
 
 // earlier returns the configurations before the one in force.
 func earlier(c *core.Core) []proto.Configuration {
-	return *inside.Field[[]proto.Configuration](c, "earlier")
+	known := slices.Collect(c.KnownConfigurations)
+	return known[:len(known)-1]
 }

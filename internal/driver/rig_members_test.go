@@ -4,13 +4,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // Changes of the members and of the leader, step by step: failures of other implementations that must not happen
@@ -38,24 +36,12 @@ func (r *rig) drainUntil(holds func() bool) {
 	}
 }
 
-// skipQuietPeriod advances the clock until all nodes may vote, without letting any of them campaign.
-func (r *rig) skipQuietPeriod() {
-	r.now += electionTimeout
-	for _, id := range r.ids {
-		if r.up(id) {
-			inside.Set(r.core(id), "timer.deadline", max(*inside.Field[time.Duration](r.core(id), "timer.deadline"), r.now+electionTimeout))
-		}
-	}
-}
-
 // withJoiners returns a cluster of founding members, the first of which leads, and of
 // nodes that wait to be added.
 func withJoiners(t *testing.T, members, joiners string) *rig {
 	r := newRig(t, members)
 	r.addJoiners(joiners)
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.elect(r.ids[0])
 	return r
 }

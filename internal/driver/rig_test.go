@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -48,7 +49,7 @@ type rig struct {
 	held              map[link]bool
 	delay             func() time.Duration                 // how long a message takes; nil: no time
 	tune              func(*core.Settings)                 // changes the settings of nodes started from now on
-	watch             func(*rigNode, step, Work)           // sees every advance, if set
+	watch             func(*rigNode, []core.Event, Work)   // sees every advance, if set
 	sent              func(*packet)                        // sees every message that leaves, if set
 	ended             func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
 	maxUnappliedBytes int                                  // MaxUnappliedBytes
@@ -134,6 +135,7 @@ type rigNode struct {
 
 	frozen bool // the process is paused: it gets no events and no ticks
 
+	addresses      map[proto.NodeID]string // of the others, as its transport was told
 	failure        error
 	logLines       []core.LogLine
 	lastInspection *inspection // at the last inspection
@@ -195,23 +197,28 @@ func newRig(t *testing.T, names string) *rig {
 	return r
 }
 
-// newCluster returns a cluster of which every member was started for the first
-// time.
-func newCluster(t *testing.T, names string) *rig {
+// newCluster returns a cluster of which every member was started for the first time.
+func newCluster(t *testing.T, names string) *rig { return newTunedCluster(t, names, nil) }
+
+// newTunedCluster is newCluster with other settings.
+func newTunedCluster(t *testing.T, names string, tune func(*core.Settings)) *rig {
 	r := newRig(t, names)
+	r.tune = tune
+	r.startAll()
+	return r
+}
+
+func (r *rig) startAll() {
 	for _, id := range r.ids {
 		r.start(id)
 	}
-	return r
 }
 
 // newFounding is newCluster where the log does not name the founding members yet.
 func newFounding(t *testing.T, names string) *rig {
 	r := newRig(t, names)
 	r.founding = true
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	return r
 }
 
@@ -298,12 +305,16 @@ func (r *rig) startAt(id proto.NodeID, s nodeState) {
 
 // warm puts the whole log into memory, as if it had come from a leader.
 func (n *rigNode) warm() {
-	log, runs := n.driver.core.Log(), slices.Clip(proto.RunsOf(storedEntries(n.storage)))
-	inside.Set(log, "runs", runs)
-	for _, r := range runs {
-		*inside.Field[int](log, "cachedBytes") += len(r.Body) + raftlog.RunBytes
+	state := loaded(n.storage)
+	cached := raftlog.New(proto.StorageState{Compacted: state.Compacted, Last: state.Compacted.Index})
+	for _, run := range proto.RunsOf(storedEntries(n.storage)) {
+		cached.AppendRun(run)
 	}
-	n.lastInspection.log = *inside.Copy(copier, log)
+	for !cached.IsSubmitted() {
+		cached.NextWrite()
+		cached.Written()
+	}
+	inside.Each(n.driver, func(log *raftlog.Log) { *log = cached })
 }
 
 // log returns a log of those terms, from index 1 on.
@@ -357,10 +368,8 @@ func (n *rigNode) boot(restarted bool) {
 	c, err := core.New(settings, state, n.rig.seed*1000+uint64(n.run), n.rig.now)
 	require.NoError(n.rig.t, err)
 	if !restarted { // its start is long ago
-		*inside.Field[time.Duration](c, "quietUntil") = 0
-		if c.SoleVoter() {
-			inside.Set(c, "timer.deadline", n.rig.now)
-		}
+		endWait(c, n.rig.now)
+		renewWait(c, n.rig.now)
 	}
 	require.GreaterOrEqual(n.rig.t, c.Term(), n.used, "G6: %s comes back in a term before one that it has used", n.id)
 	store.SnapshotsOf(n).Options.SyncBytes = n.rig.syncBytes
@@ -429,13 +438,15 @@ func (n *rigNode) advance(events []core.Event, batches []*CommandBatch) {
 	if n.driver == nil {
 		return
 	}
-	deadline := *inside.Field[time.Duration](n.driver.core, "timer.deadline")
 	w := n.driver.Advance(n.rig.now, events, batches)
 	store.SnapshotsOf(n).SetFingerprint(n.driver.core.Settings().Fingerprint) // it may have just been added to a cluster
 	if n.rig.watch != nil {
-		n.rig.watch(n, step{n.rig.now, deadline, events, batches}, w)
+		n.rig.watch(n, events, w)
 	}
 	n.logLines = append(n.logLines, w.LogLines...)
+	if w.Peers != nil {
+		n.addresses = maps.Clone(w.Peers)
+	}
 	if w.Save != nil {
 		n.rig.must(n.saving == nil, "a write is handed out while one is under way")
 		n.saving = w.Save
@@ -628,28 +639,44 @@ func (r *rig) passUntil(limit time.Duration, what string, holds func() bool) {
 	}
 }
 
+// endWait makes an election wait end now. The node's start, and so the quiet period after it, moves back as far.
+func endWait(c *core.Core, now time.Duration) { c.StartClock(min(now-c.ElectionDeadline(), 0)) }
+
+// renewWait begins a new election wait, as a pause of the process does. A sole voter has none.
+func renewWait(c *core.Core, now time.Duration) {
+	early := max(c.ElectionDeadline()-now, 0)
+	c.StartClock(-early - 1) // a pause renews only a wait that is over, and none that an earlier pause has set
+	c.Step(now, core.ProcessPaused{})
+	c.StartClock(early)
+	c.Finish(now) // drops the warning
+}
+
+// skip advances the clock at once, and lets no election wait end within an election timeout from then.
+func (r *rig) skip(d time.Duration) {
+	r.now += d
+	for _, id := range r.ids {
+		if r.up(id) && r.core(id).Role() != proto.Leader && r.core(id).ElectionDeadline() < r.now+electionTimeout {
+			renewWait(r.core(id), r.now)
+		}
+	}
+}
+
 // timeOut ends a node's election wait.
 func (r *rig) timeOut(id proto.NodeID) {
 	c := r.core(id)
 	letsOthersCampaign := c.Role() == proto.Follower && c.Leader() != "" && r.driver(id).penalty > fitness.None && c.MayLead() && !c.IsInstalling() &&
 		!r.driver(id).diskHangs(r.now, electionTimeout)
-	inside.Set(c, "timer.deadline", r.now)
+	endWait(c, r.now)
 	r.do(id)
 	if letsOthersCampaign && r.up(id) && c.Role() == proto.Follower {
-		inside.Set(c, "timer.deadline", r.now)
+		endWait(c, r.now)
 		r.do(id)
 	}
 }
 
 // elect makes a node campaign after the quiet period of all others, and requires that it wins.
 func (r *rig) elect(id proto.NodeID) {
-	r.now += electionTimeout
-	for _, other := range r.ids {
-		if r.up(other) {
-			c := r.core(other)
-			inside.Set(c, "timer.deadline", max(*inside.Field[time.Duration](c, "timer.deadline"), r.now+electionTimeout))
-		}
-	}
+	r.skip(electionTimeout)
 	r.timeOut(id)
 	r.drain()
 	require.Equal(r.t, proto.Leader, r.core(id).Role(), "%s", r)

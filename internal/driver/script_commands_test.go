@@ -5,14 +5,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // The commands of scripts. First, those that set up the cluster.
@@ -121,15 +119,7 @@ func (s *script) startGiven() {
 
 func (s *script) pass() { s.rig.pass(s.time()) }
 
-func (s *script) skip() {
-	s.rig.now += s.time()
-	for _, id := range s.rig.ids {
-		if s.rig.up(id) && s.rig.core(id).Role() != proto.Leader {
-			c := s.rig.core(id)
-			inside.Set(c, "timer.deadline", max(*inside.Field[time.Duration](c, "timer.deadline"), s.rig.now+electionTimeout))
-		}
-	}
-}
+func (s *script) skip() { s.rig.skip(s.time()) }
 
 func (s *script) tick() { s.rig.do(s.running()) }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -496,8 +497,8 @@ func (s *script) print(format string, args ...any) {
 }
 
 // printStep prints the results of a node's step, except its messages.
-func (s *script) printStep(n *rigNode, happened step, w Work) {
-	for _, event := range happened.events {
+func (s *script) printStep(n *rigNode, events []core.Event, w Work) {
+	for _, event := range events {
 		if e, ok := event.(SnapshotRestored); ok && !s.hidden["notes"] {
 			s.print("%s restores %d@%d", n.id, e.ID.Index, e.ID.Term)
 		}

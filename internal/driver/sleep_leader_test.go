@@ -2,14 +2,22 @@ package driver
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
+
+// agreeToSleep waits until a leader offers sleep to a follower, and agrees in its place.
+func (r *rig) agreeToSleep(leader, follower proto.NodeID) {
+	isOffered := false
+	r.watch = func(n *rigNode, _ []core.Event, w Work) {
+		isOffered = isOffered || n.id == leader && len(w.Notices) > 0
+	}
+	r.passUntil(2*electionTimeout, "an offer of sleep", func() bool { return isOffered })
+	r.do(leader, NoticeReceived{Peer: follower, Link: 1, Term: r.core(leader).Term(), Offer: 1, Sleeps: true})
+}
 
 // A sleeper has no alarm that could be late, so it gets no ProcessPaused.
 func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
@@ -19,8 +27,7 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	members, d := r.membersOf("a"), r.node("a").driver
 	d.settings.RemoveDeadAfter = 20 * electionTimeout
 	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
-	r.passUntil(2*electionTimeout, "a offers sleep", func() bool { return *inside.Field[uint64](&d.sleep, "offers") > 0 })
-	r.do("a", NoticeReceived{Peer: "b", Link: 1, Term: d.core.Term(), Offer: 1, Sleeps: true})
+	r.agreeToSleep("a", "b")
 	require.Equal(t, core.Never, d.Deadline())
 
 	r.now += 30 * electionTimeout
@@ -50,9 +57,11 @@ func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
 	require.Equal(t, 6, rounds())
 	r.driver("a").allowance.IsBusy = true
 	require.Equal(t, 3, rounds())
-	*inside.Field[time.Duration](c, "settings.ElectionTimeout") *= 2
+	r.tune = func(s *core.Settings) { s.ElectionTimeout -= interval }
+	r.restart("b")
 	require.Equal(t, 6, rounds(), "for a follower with a shorter timeout")
-	*inside.Field[time.Duration](c, "settings.ElectionTimeout") /= 2
+	r.tune = nil
+	r.restart("b")
 	links.Out[0].ID = 0
 	require.Equal(t, 6, rounds(), "without a link")
 }
@@ -70,7 +79,7 @@ func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
 	require.NotEmpty(t, d.follower("b").LastError())
 
 	sent := 0
-	r.watch = func(_ *rigNode, _ step, w Work) { sent += len(w.Requests) }
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { sent += len(w.Requests) }
 	for range 3 * electionTimeout / heartbeatInterval {
 		r.propose("a", "x")
 		r.pass(heartbeatInterval)

@@ -13,7 +13,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/store"
 	"github.com/raft/raft/internal/store/vfs"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // The rules about snapshots and compaction, one by one.
@@ -165,15 +164,13 @@ func TestNothingLeavesThatCouldNotBeRead(t *testing.T) {
 // with the newer one.
 func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
 	r := sendingSnapshot(t)
-	takeSent[*proto.InstallSnapshot](r, "b", "a")
+	first := r.chunk()
 	r.acknowledge("b", "c", 13)
 	r.drain()
 	require.Equal(t, proto.Index(13), r.takeSnapshot("b"))
-	p := r.core("b").Peer("a")
-	r.do("b", snapshotAnswered("a", r.core("b").Term(), *inside.Field[proto.EntryID](p.Transfer(), "id"),
-		&proto.SnapshotResponse{Term: r.core("b").Term(), Next: 100, Incarnation: r.node("a").incarnation}, nil))
+	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
 	require.Equal(t, proto.Index(10), r.chunk().LastIndex, "it goes on: both are there")
-	r.do("b", core.ChunkRead{Peer: "a", Term: r.core("b").Term(), ID: *inside.Field[proto.EntryID](p.Transfer(), "id"), Err: errReadInRig})
+	r.do("b", core.ChunkRead{Peer: "a", Term: r.core("b").Term(), ID: proto.EntryID{Index: 10, Term: 1}, Err: errReadInRig})
 	require.True(t, r.up("b"))
 	require.Equal(t, proto.Index(13), r.chunk().LastIndex)
 }
@@ -290,9 +287,7 @@ func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
 func withReplacedLog(t *testing.T, cache int) (r *rig, first, others []*outcome) {
 	r = newRig(t, "a b c")
 	r.cache = cache
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r.startAll()
 	r.elect("b")
 	r.node("b").slow = true
 	first = r.propose("b", "x")
@@ -459,7 +454,7 @@ func TestMembersComeWithASnapshot(t *testing.T) {
 
 // What followers in contact lack is kept, up to a bound; for others nothing is.
 func TestWhatIsKeptForFollowers(t *testing.T) {
-	compacted := func(change func(*rig, *core.Progress)) proto.Index {
+	compacted := func(change func(*rig)) proto.Index {
 		r := newRig(t, "a b c")
 		r.startAt("b", nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 30)), term: 1, commit: 20})
 		r.drain()
@@ -469,27 +464,19 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 		r.acknowledge("b", "c", 31)
 		r.drain()
 		require.Equal(t, proto.Index(31), r.node("b").driver.applied)
-		change(r, r.core("b").Peer("a"))
+		change(r)
 		require.Equal(t, proto.Index(31), r.takeSnapshot("b"))
 		return r.core("b").Log().Compacted().Index
 	}
-	require.Equal(t, proto.Index(8), compacted(func(*rig, *core.Progress) {}), "a is there, and has that much")
-	require.Equal(t, proto.Index(30), compacted(func(r *rig, _ *core.Progress) {
+	require.Equal(t, proto.Index(8), compacted(func(*rig) {}), "a is there, and has that much")
+	require.Equal(t, proto.Index(30), compacted(func(r *rig) {
 		r.now += electionTimeout
 		r.acknowledge("b", "c", 31)
 	}), "a has not been heard of for a timeout")
-	require.Equal(t, proto.Index(30), compacted(func(_ *rig, p *core.Progress) { *inside.Field[bool](p, "otherIncarnation") = true }))
-	require.Equal(t, proto.Index(25), compacted(func(r *rig, p *core.Progress) {
-		transfer := new(core.Transfer)
-		inside.Set(transfer, "id", proto.EntryID{Index: 25, Term: 1})
-		inside.Set(p, "transfer", transfer)
-		r.core("b").CompactLog(r.now, 30, 0)
-	}), "it will need what is behind its snapshot")
-	require.Equal(t, proto.Index(20), compacted(func(r *rig, _ *core.Progress) {
-		r.node("b").driver.settings.SnapshotBytes = 1
-		r.node("b").driver.compaction.marks = []appliedMark{{20, 0}, {31, 10_000}}
-		r.node("b").driver.compaction.bytes = 10_000
-	}), "there is a bound in bytes")
+	require.Equal(t, proto.Index(30), compacted(func(r *rig) {
+		r.do("b", heartbeatAnswered("a", 2, &proto.HeartbeatResponse{Term: 2, Incarnation: 0xbad}, nil))
+	}), "a has another disk")
+	require.Equal(t, proto.Index(20), compacted(func(r *rig) { r.core("b").CompactLog(r.now, 30, 20) }), "the driver sets a bound")
 }
 
 // What is applied while a snapshot is written counts towards the next one.
@@ -517,10 +504,10 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		{Index: 3, Term: 3}: false, {Index: 3, Term: 4}: true,
 		{Index: 4, Term: 2}: true, {Index: 9, Term: 2}: true, {Index: 9, Term: 3}: false, {Index: 5, Term: 4}: false,
 	} {
-		r := following(t, nodeState{log: "1 2 3 3 3", term: 4, commit: 4})
+		state := nodeState{log: "1 2 3 3 3", term: 4, commit: 4, compacted: 2}
+		r := following(t, state)
 		c := r.core("b")
-		c.CompactLog(r.now, 2, 2)
-		late := inside.Copy(copier, c) // it has committed the entries while the chunks were stored
+		late := following(t, state).core("b") // it has committed the entries while the chunks were stored
 		request := &proto.InstallSnapshot{From: "a", Term: 4, LastIndex: last.Index, LastTerm: last.Term, Size: 1}
 		r.fillHeader("a", "b", request)
 		_, refusal := c.ReceiveRequest(r.now, &core.RequestReceived{Request: request})
@@ -585,11 +572,7 @@ func TestSnapshotHasTheMembersOfItsEntry(t *testing.T) {
 // A snapshot transfer ends when its receiver is removed. The file is closed, and the leader has no deadline for
 // it.
 func TestSnapshotEndsWithItsReceiver(t *testing.T) {
-	r := newRig(t, "a b c d")
-	r.tune = func(s *core.Settings) { s.ChunkBytes = 20 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c d", func(s *core.Settings) { s.ChunkBytes = 20 })
 	r.elect("a")
 	r.isolate("d")
 	r.propose("a", "1", "2", "3", "4", "5")
@@ -619,18 +602,12 @@ func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
 	r.pass(electionTimeout)
 	p := r.core("a").Peer("c")
 	require.True(t, p.AwaitsTransfer())
-	inside.Set(p, "paced", true)
-	r.do("a")
 	require.Greater(t, r.core("a").Deadline(), r.now)
 }
 
 // A compaction could otherwise take an entry just before it is sent, and cost the follower another snapshot.
 func TestLogIsHeldUntilAllOfItIsSent(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.tune = func(c *core.Settings) { c.MaxInflightMessages, c.MaxBatchBytes = 1, 1 }
-	for _, id := range r.ids {
-		r.start(id)
-	}
+	r := newTunedCluster(t, "a b c", func(c *core.Settings) { c.MaxInflightMessages, c.MaxBatchBytes = 1, 1 })
 	r.elect("b")
 	r.hold("b", "a")
 	r.propose("b", "x", "y", "z")

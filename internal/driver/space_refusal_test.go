@@ -5,9 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
@@ -22,12 +20,12 @@ func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
 		}
 		r.stall("b")
 		if isInThatWrite {
-			inside.Field[raftlog.Log](r.core("b"), "log").Compact(to)
+			r.core("b").CompactLog(r.now, to.Index, to.Index)
 		}
 		answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(21, 10)), LeaderCommit: 20})
 		require.Equal(t, isInThatWrite, refuse().Compacted == to)
 		if !isInThatWrite {
-			inside.Field[raftlog.Log](r.core("b"), "log").Compact(to)
+			r.core("b").CompactLog(r.now, to.Index, to.Index)
 		}
 
 		r.measure(512<<10, "b")

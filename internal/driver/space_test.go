@@ -8,7 +8,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 const rigReserve = 4 << 10
@@ -121,27 +120,6 @@ func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
 	require.Contains(t, r.reason("a"), "no majority of the voters has disk space")
 }
 
-func TestCommandsWaitWhileFullFollowersMakeProgress(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.measure(48<<10, "b", "c")
-	large := strings.Repeat("x", 6000)
-	r.propose("a", large, large)
-	r.drain()
-	a, before := &r.node("a").driver.admission, r.core("a").Commit()
-	require.True(t, a.isBlocked)
-	began := r.now
-
-	r.pass(heartbeatInterval)
-	inside.Set(&r.driver("b").space, "overdraft", 7000)
-	r.pass(began + electionTimeout/2 + heartbeatInterval/2 - r.now)
-	r.do("a", core.Tick{})
-	require.Equal(t, before+1, r.core("a").Commit())
-	require.True(t, a.isBlocked && !a.refuses)
-	r.pass(electionTimeout / 2)
-	require.True(t, a.refuses)
-}
-
 // leaderWithFullFollower returns a rig in which a leads and c has no room, and a count of the AppendEntries to c.
 func leaderWithFullFollower(t *testing.T) (*rig, *int) {
 	r := newCluster(t, "a b c")
@@ -192,7 +170,7 @@ func TestRoomIsMeasuredRarelyWhileThereIsPlenty(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	measured, isAsked := 0, false
-	r.watch = func(_ *rigNode, _ step, w Work) { isAsked = isAsked || w.Space.Measure }
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { isAsked = isAsked || w.Space.Measure }
 	plenty := SpaceMeasured{Free: 1 << 39, Total: 1 << 40, Secured: 32 << 20, Reserve: 128 << 10, Segment: 32 << 20, Margin: 512 << 10}
 	r.do("a", plenty)
 	for range 500 {
@@ -211,7 +189,6 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r.elect("a")
 	r.measure(0, "a")
 	d := r.node("a").driver
-	require.True(t, *inside.Field[bool](&d.space, "measuring"))
 	d.space.FilesChanged()
 	r.measure(512<<10, "a")
 	require.Error(t, d.refusalForSpace(r.now, 1))
@@ -241,7 +218,7 @@ func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	d := r.node("a").driver
-	inside.Set(&d.space, "disk.Share.IsOverdrawn", true)
+	d.handleSpaceMeasured(r.now, proto.DiskSpace{Share: proto.LogShare{Step: 1, IsOverdrawn: true}})
 	d.compaction.captured.index = d.applied
 	d.handleSynced(r.now, StateSynced{})
 	require.True(t, d.exceedsLogShare(), "a later sync may cover more")

@@ -9,7 +9,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/inside"
 )
 
 // withWitness returns a cluster that a leads, and in which the witness w votes.
@@ -75,7 +74,7 @@ func TestMemberIsRemovedFromFiveVotersWhileAnotherIsDown(t *testing.T) {
 func TestNewLeaderWaitsForTheReportOfItsWitness(t *testing.T) {
 	r := withWitness(t, "a b", 1<<20)
 	r.crash("a")
-	r.skipQuietPeriod()
+	r.skip(electionTimeout)
 	r.timeOut("b")
 	r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
 	r.hold("w", "b")
@@ -93,7 +92,7 @@ func TestCommandIsAcceptedOnceAFullWitnessIsSilent(t *testing.T) {
 	r.pass(electionTimeout / 2)
 	a := &r.driver("a").admission
 	a.granted, a.refuses = 0, true
-	inside.Set(r.core("a").Peer("w"), "contact", r.now-electionTimeout)
+	r.now = r.core("a").Peer("w").Contact() + electionTimeout
 	done := r.propose("a", "x")[0]
 	r.drain()
 	require.True(t, done.ended)

@@ -1,80 +1,13 @@
-// Package inside lets tests copy, compare and set up private state. It follows the types, so a new field needs no
-// change in any test.
+// Package inside lets tests copy private state, and find parts of it by their types. It knows no field by its name, so a
+// field that is new or has moved needs no change in any test.
 package inside
 
 import (
 	"fmt"
-	"hash/fnv"
-	"io"
-	"iter"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 )
-
-// Field returns a field of the struct that of points to. The path has the names of the fields that lead to it, with dots
-// between them.
-func Field[T any](of any, path string) *T { return field(of, path).Addr().Interface().(*T) }
-
-// Set assigns a field. A number is converted to its type.
-func Set(of any, path string, value any) {
-	v := field(of, path)
-	v.Set(reflect.ValueOf(value).Convert(v.Type()))
-}
-
-// Clear sets fields to zero.
-func Clear(of any, paths ...string) {
-	for _, path := range paths {
-		field(of, path).SetZero()
-	}
-}
-
-// Elements yields the keys of a field that is a slice or a map, and pointers to its values. Those of a map are copies.
-func Elements(of any, path string) iter.Seq2[any, any] {
-	return func(yield func(any, any) bool) {
-		for key, value := range field(of, path).Seq2() {
-			if !value.CanAddr() {
-				value = variable(value)
-			}
-			if !yield(key.Interface(), value.Addr().Interface()) {
-				return
-			}
-		}
-	}
-}
-
-type fieldName struct {
-	of   reflect.Type
-	path string
-}
-
-// fieldIndexes saves the searches by name, which an exploration would repeat millions of times.
-var fieldIndexes sync.Map
-
-func field(of any, path string) reflect.Value {
-	v := reflect.ValueOf(of).Elem()
-	index, ok := fieldIndexes.Load(fieldName{v.Type(), path})
-	if !ok {
-		index = indexOf(v.Type(), path)
-		fieldIndexes.Store(fieldName{v.Type(), path}, index)
-	}
-	return unlocked(v.FieldByIndex(index.([]int)))
-}
-
-func indexOf(t reflect.Type, path string) (index []int) {
-	for name := range strings.SplitSeq(path, ".") {
-		if t.Kind() == reflect.Pointer {
-			t = t.Elem()
-		}
-		f, ok := t.FieldByName(name)
-		if !ok {
-			panic(fmt.Sprintf("%v has no field %s", t, name))
-		}
-		index, t = append(index, f.Index...), f.Type
-	}
-	return index
-}
 
 // unlocked returns a variable in a form that may be read and set, also if it is private.
 func unlocked(v reflect.Value) reflect.Value {
@@ -185,42 +118,47 @@ func variable(v reflect.Value) reflect.Value {
 	return made
 }
 
-// Digest returns a hash of all that a value holds or refers to. Of a function it only counts whether there is one.
-func Digest[T any](of *T) uint64 { return digest(reflect.ValueOf(of)) }
-
-func digest(v reflect.Value) uint64 {
-	h := fnv.New64a()
-	write(h, v)
-	return h.Sum64()
+// Each calls visit with every variable of type T in a struct, and in the structs that it points to. It does not look into
+// slices, maps or interfaces. It panics if there is none, because the caller then relies on a design that has changed.
+func Each[T any](root any, visit func(*T)) {
+	v, found := reflect.ValueOf(root), false
+	for _, path := range pathsTo(reflect.TypeFor[T](), v.Type().Elem()) {
+		if field, err := v.Elem().FieldByIndexErr(path); err == nil {
+			visit(unlocked(field).Addr().Interface().(*T))
+			found = true
+		}
+	}
+	if !found {
+		panic(fmt.Sprintf("%T holds no %v", root, reflect.TypeFor[T]()))
+	}
 }
 
-func write(w io.Writer, v reflect.Value) {
-	switch v.Kind() {
-	case reflect.Struct:
-		for _, field := range v.Fields() {
-			write(w, field)
-		}
-	case reflect.Slice, reflect.Array:
-		fmt.Fprintln(w, v.Len())
-		for i := range v.Len() {
-			write(w, v.Index(i))
-		}
-	case reflect.Map:
-		var pairs [][2]uint64
-		for key, value := range v.Seq2() {
-			pairs = append(pairs, [2]uint64{digest(key), digest(value)})
-		}
-		slices.SortFunc(pairs, func(a, b [2]uint64) int { return slices.Compare(a[:], b[:]) })
-		fmt.Fprintln(w, pairs)
-	case reflect.Pointer, reflect.Interface:
-		fmt.Fprintln(w, v.IsNil())
-		if !v.IsNil() {
-			fmt.Fprintln(w, v.Elem().Type())
-			write(w, v.Elem())
-		}
-	case reflect.Func:
-		fmt.Fprintln(w, v.IsNil())
-	default:
-		fmt.Fprintf(w, "%#v\n", v)
+// knownPaths saves the searches, which an exploration would repeat millions of times.
+var knownPaths sync.Map
+
+func pathsTo(wanted, root reflect.Type) [][]int {
+	key := [2]reflect.Type{wanted, root}
+	paths, ok := knownPaths.Load(key)
+	if !ok {
+		paths = search(wanted, root, nil, nil)
+		knownPaths.Store(key, paths)
 	}
+	return paths.([][]int)
+}
+
+// search returns the paths through a type, to which path leads through the types in outer.
+func search(wanted, t reflect.Type, path []int, outer []reflect.Type) (paths [][]int) {
+	if t == wanted {
+		return [][]int{slices.Clone(path)}
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct || slices.Contains(outer, t) {
+		return nil
+	}
+	for i := range t.NumField() {
+		paths = append(paths, search(wanted, t.Field(i).Type, append(path, i), append(outer, t))...)
+	}
+	return paths
 }

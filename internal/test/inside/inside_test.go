@@ -25,31 +25,24 @@ func newWhole() *whole {
 
 var sharesText = &Copier{IsShared: func(t reflect.Type) bool { return t == reflect.TypeFor[*string]() }}
 
-func TestChangeOfACopyShowsOnlyInItsDigest(t *testing.T) {
-	for name, change := range map[string]func(*whole){
-		"field":   func(w *whole) { *Field[int](w, "own.number")++ },
-		"pointer": func(w *whole) { *Field[int](w, "first.number")++ },
-		"set":     func(w *whole) { Set(w, "first.number", uint8(7)) },
-		"clear":   func(w *whole) { Clear(w, "list") },
-		"elements": func(w *whole) {
-			for _, element := range Elements(w, "list") {
-				Clear(*element.(**part), "number")
-			}
-		},
-		"nil":     func(w *whole) { w.first = nil },
-		"element": func(w *whole) { w.list[1].number++ },
-		"length":  func(w *whole) { w.list = w.list[:1] },
-		"value":   func(w *whole) { w.byKey["a"][0]++ },
-		"key":     func(w *whole) { delete(w.byKey, "b") },
-		"array":   func(w *whole) { w.pair[0].number++ },
-	} {
-		original := newWhole()
-		copied := Copy(sharesText, original)
-		require.Equal(t, Digest(original), Digest(copied), name)
-		change(copied)
-		require.NotEqual(t, Digest(original), Digest(copied), name)
-		require.Equal(t, newWhole(), original, name)
-	}
+func TestChangeOfACopyLeavesTheOriginal(t *testing.T) {
+	original := newWhole()
+	w := Copy(sharesText, original)
+	require.Equal(t, original, w)
+	w.own.number++
+	w.first.number++
+	w.list[1].number++
+	w.byKey["a"][0]++
+	delete(w.byKey, "b")
+	w.pair[0].number++
+	require.Equal(t, newWhole(), original)
+}
+
+func TestEachFindsVariablesByType(t *testing.T) {
+	w := newWhole()
+	Each(w, func(number *int) { *number *= 10 })
+	require.Equal(t, []int{60, 10, 2}, []int{w.own.number, w.first.number, w.list[1].number})
+	require.Panics(t, func() { Each(w, func(*float64) {}) })
 }
 
 func TestCopyKeepsWhatIsTheSame(t *testing.T) {
