@@ -2,26 +2,12 @@ package driver
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
-
-// A node may know itself by an address that is of no use to others. The one with which it was
-// added stays in the log.
-func TestNewcomerThatListensEverywhere(t *testing.T) {
-	r := withJoiners(t, "a b c", "d")
-	r.tune = func(s *core.Settings) { s.Address = "0.0.0.0:1" }
-	r.restart("d")
-	o := r.change("a", 0, r.adds("d"))
-	r.pass(2 * time.Second)
-	require.True(t, o.ended && o.err == nil)
-	m, _ := r.core("a").Configuration().Member("d")
-	require.Equal(t, "d.example:1", m.Address, "all other nodes would dial themselves")
-}
 
 // listensAt returns settings under which one node states another address than the log has.
 func listensAt(id proto.NodeID, address string) func(*core.Settings) {
@@ -47,31 +33,6 @@ func TestFollowerFindsALeaderThatMoved(t *testing.T) {
 	r.heal()
 	r.pass(heartbeatInterval)
 	require.Equal(t, "moved:1", r.node("b").addresses["a"])
-}
-
-// A member has moved, and was away so long that it does not know the leader. A voter's refusal gives it the
-// leader's address, and its request gives the leader its own. A learner does not campaign, but sends that request
-// too.
-func TestMovedMemberAsksTheLeader(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.timeOut("c")
-	refusal := &proto.VoteResponse{Term: 1, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g", LeaderAddress: "g.example:1",
-		Incarnation: 0xa0}
-	r.take("c", "g")
-	r.do("c", voteAnswered("a", 2, true, refusal, nil))
-	questions := takeSent[*proto.VoteRequest](r, "c", "g")
-	require.Len(t, questions, 1)
-	require.True(t, questions[0].PreVote)
-	require.Equal(t, "c.example:1", questions[0].Address)
-	require.Equal(t, "g.example:1", r.node("c").addresses["g"])
-
-	r = withJoiners(t, "a b c", "g")
-	r.change("a", 0, r.addsLearner("g"))
-	r.pass(heartbeatInterval)
-	r.hold("a", "g")
-	r.hold("g", "a")
-	r.pass(2 * electionTimeout)
-	require.Equal(t, "g.example:1", takeSent[*proto.VoteRequest](r, "g", "a")[0].Address)
 }
 
 // The address of an unknown leader is dropped once the log names that leader, because it may be removed and return

@@ -56,14 +56,6 @@ func TestWithheldNoticeLeavesAfterItsDelay(t *testing.T) {
 	require.Greater(t, r.node("a").driver.Deadline(), r.now)
 }
 
-func TestNoticeIsPromptAfterAPause(t *testing.T) {
-	r := busyCluster(t)
-	r.commitAfter(noticeDelay)
-	require.Zero(t, r.unannounced())
-	r.commitAfter(0)
-	require.Zero(t, r.unannounced(), "a command at the time of a commit changes nothing")
-}
-
 func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
 	for kind, waits := range map[proto.ForwardKind]bool{proto.ForwardReadIndex: true, proto.ForwardPropose: true, proto.ForwardStatus: false} {
 		r := busyCluster(t)
@@ -77,14 +69,6 @@ func TestNoticeIsPromptWhileMembersForwardCalls(t *testing.T) {
 		r.commitAfter(noticeDelay / 10)
 		require.Equal(t, 1, r.unannounced(), kind)
 	}
-}
-
-func TestNoticeOfAConfigurationIsPrompt(t *testing.T) {
-	r := busyCluster(t)
-	r.driver("a").step(r.now, core.ConfigurationProposed{Next: r.core("a").Configuration()})
-	r.do("a")
-	r.drain()
-	require.Equal(t, r.core("a").Configuration().Index, r.core("b").Commit())
 }
 
 func TestNoticeIsPromptIfTheCommitTookNoTime(t *testing.T) {

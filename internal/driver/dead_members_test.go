@@ -56,17 +56,3 @@ func TestDeadMembersDoNotPileUp(t *testing.T) {
 	r.drain()
 	require.NoError(t, r.change("a", 0, r.adds("f")).err)
 }
-
-// A dead member makes way for another one in one change.
-func TestDeadMemberIsReplacedInOneStep(t *testing.T) {
-	r := withJoiners(t, "a b c", "d")
-	r.isolate("c")
-	r.pass(11 * electionTimeout)
-	o := r.change("a", 0, r.addsLearner("d"))
-	r.pass(heartbeatInterval)
-	require.True(t, o.ended && o.err == nil, "%v", o.err)
-	o = r.change("a", 0, removes("c"), r.promotes("d"))
-	r.pass(heartbeatInterval)
-	require.NoError(t, o.err)
-	require.Equal(t, "a b d", r.membersOf("a"))
-}

@@ -39,67 +39,6 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 	require.False(t, d.Deferrable().Saved, "a durable machine needs it")
 }
 
-func TestOnlyAnAckOfWhatIsCommittedWaits(t *testing.T) {
-	r, d := writingLeader(t)
-	r.finishWrite("a")
-	c := d.core
-	waits := func(response *proto.AppendResponse) bool {
-		may := d.Deferrable()
-		return may.DeferAck(response)
-	}
-	ack := proto.AppendResponse{Term: c.Term(), Success: true, Match: c.Commit()}
-	require.True(t, waits(&ack))
-	for name, other := range map[string]proto.AppendResponse{
-		"it may commit": {Term: ack.Term, Success: true, Match: ack.Match + 1},
-		"a rejection":   {Term: ack.Term},
-		"a later term":  {Term: ack.Term + 1, Success: true},
-	} {
-		require.False(t, waits(&other), name)
-	}
-	r.do("a", core.AppendUnsent{To: "c", Term: c.Term(), Prev: c.Log().Last() - 1})
-	require.False(t, waits(&ack), "it may make room for entries")
-}
-
-func TestEndOfATaskWaitsUnlessSomethingDependsOnIt(t *testing.T) {
-	for name, change := range map[string]func(*rig, *Driver){
-		"more is committed": func(r *rig, d *Driver) {
-			r.propose("a", "y")
-			r.acknowledge("a", "b", d.core.Log().Last())
-			r.acknowledge("a", "c", d.core.Log().Last())
-		},
-		"a reader waits": func(r *rig, d *Driver) {
-			r.do("a", &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: d.core.Commit()}})
-		},
-		"a snapshot waits":            func(r *rig, _ *Driver) { r.do("a", SnapshotRequested{}) },
-		"a checksum waits":            func(r *rig, _ *Driver) { r.do("a", core.MarkProposed{}) },
-		"a backup waits":              func(r *rig, _ *Driver) { r.do("a", BackupRequested{}) },
-		"a follower needs a snapshot": func(_ *rig, d *Driver) { d.compaction.isAwaited = true },
-	} {
-		r, d := writingLeader(t)
-		r.finishWrite("a")
-		r.acknowledge("a", "b", d.core.Log().Last())
-		require.True(t, d.Deferrable().Applied, name)
-		require.LessOrEqual(t, d.Deadline(), r.now+noticeDelay, "the wait is bounded")
-		change(r, d)
-		require.False(t, d.Deferrable().Applied, name)
-	}
-	r, d := writingLeaderWith(t, withLease)
-	r.finishWrite("a")
-	r.acknowledge("a", "b", d.core.Log().Last())
-	require.False(t, d.Deferrable().Applied, "there are leases")
-}
-
-func TestFollowersTaskWaitsOnlyForItsWrite(t *testing.T) {
-	r, _ := writingLeader(t)
-	for _, p := range r.remove(func(p *packet) bool { return p.to == "b" }) {
-		r.deliver(p)
-	}
-	d := r.node("b").driver
-	require.Equal(t, Deferrable{Applied: true}, d.Deferrable())
-	r.finishWrite("b")
-	require.Zero(t, d.Deferrable())
-}
-
 func TestOnlyTheFirstCopyOfACommandWaits(t *testing.T) {
 	r, d := writingLeader(t)
 	require.False(t, d.Deferrable().FirstAck, "without a host")

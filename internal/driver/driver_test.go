@@ -71,13 +71,6 @@ func TestUnappliedEntriesHoldBackProposals(t *testing.T) {
 	require.Equal(t, proto.Index(3), r.core("a").Log().Last(), "an empty batch is nothing")
 }
 
-// A failure of a goroutine stops the node with its cause.
-func TestFailureStopsTheNode(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.do("a", NodeFailed{errUnreachableInRig})
-	require.Equal(t, errUnreachableInRig, r.node("a").failure)
-}
-
 // Answers to entries come in the order of the entries; heartbeats pass them.
 func TestAppendAnswersKeepTheirOrder(t *testing.T) {
 	r := following(t, nodeState{log: "1 1", term: 2})

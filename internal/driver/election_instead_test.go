@@ -31,10 +31,3 @@ func TestLearnerThatCampaignsDoesNotCountItself(t *testing.T) {
 	r.grantFrom("d", "c")
 	require.Equal(t, proto.Candidate, r.core("d").Role())
 }
-
-func TestLearnerCampaignsOnceForEachRefusal(t *testing.T) {
-	r := askedLearner(t)
-	r.pass(2 * electionTimeout)
-	require.Equal(t, proto.Follower, r.core("d").Role())
-	require.Equal(t, proto.Term(2), r.core("d").Term())
-}

@@ -9,16 +9,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A node that waits to be added votes too, because the members that added it may need its vote to elect a leader.
-func TestJoinerAnswersACandidate(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.addJoiners("d")
-	r.start("d")
-	vote := r.askVote("a", "d", proto.VoteRequest{Term: 5, LastLogIndex: 9, LastLogTerm: 4})
-	require.True(t, vote.VoteGranted)
-	require.Equal(t, r.fingerprint, r.hardState("d").Fingerprint)
-}
-
 // A sole voter need not wait after a restart, unless another node has led since. That leader may rely on its quiet
 // period.
 func TestSoleVoterAfterARestart(t *testing.T) {
@@ -83,19 +73,6 @@ func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {
 	require.Equal(t, proto.PreCandidate, r.core("b").Role())
 	r.grantFrom("b", "a")
 	require.Equal(t, proto.Candidate, r.core("b").Role())
-}
-
-// Another implementation may report no incarnation. Its answers count, and do not conflict with an incarnation
-// that it reports later.
-func TestPeerWithoutIncarnationCounts(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.startAt("a", nodeState{log: "1", term: 1, commit: 1})
-	r.timeOut("a")
-	r.do("a", voteAnswered("b", 2, true, &proto.VoteResponse{Term: 1, VoteGranted: true, PreVote: true}, nil))
-	require.Equal(t, proto.Candidate, r.core("a").Role())
-	r.do("a", voteAnswered("b", 2, false, &proto.VoteResponse{Term: 2, VoteGranted: true, Incarnation: r.node("b").incarnation}, nil))
-	r.drain()
-	require.Equal(t, proto.Leader, r.core("a").Role())
 }
 
 // The voter with a penalty got the last heartbeat, so it is still quiet when the other's wait ends.

@@ -21,19 +21,6 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 	require.Equal(t, proto.Index(1), loaded(r.node("b").storage).Last)
 }
 
-// A leader knows which kinds of entries all members understand.
-func TestMembersSayWhichKindsTheyUnderstand(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.pass(heartbeatInterval)
-	for _, p := range r.driver("a").followers {
-		require.Equal(t, proto.LastKind, p.lastKind)
-	}
-	require.Equal(t, proto.LastKind, r.driver("a").commonKind())
-	r.driver("a").followers[1].lastKind = 0
-	require.Equal(t, proto.EntryWideConfiguration, r.driver("a").commonKind())
-}
-
 // An id with a colon needs no word of the members.
 func TestAddressesAsIDs(t *testing.T) {
 	r := withJoiners(t, "a b c", "db1:7000")

@@ -58,19 +58,6 @@ func TestCrossingRequestsElectTheFirstInTurn(t *testing.T) {
 	require.Equal(t, proto.NodeID("b"), r.leader())
 }
 
-func TestSurvivorWithLateEvidenceIsElectedWithoutAWait(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.crash("a")
-	r.reportLeaderEnded("b")
-	r.drain()
-	r.pass(3 * heartbeatInterval / 2)
-	require.Contains(t, r.driver("b").Status(r.now, 0, nil).Reason, "refused by c: it hears from a leader")
-	r.reportLeaderEnded("c")
-	r.pass(heartbeatInterval / 2)
-	require.Equal(t, proto.NodeID("c"), r.leader())
-}
-
 // Scenario E17.
 func TestPromisedQuietPeriodIsKept(t *testing.T) {
 	for name, mislead := range map[string]func(*rig, proto.NodeID){

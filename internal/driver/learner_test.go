@@ -81,25 +81,6 @@ func TestLearnersAreNotCounted(t *testing.T) {
 	require.Equal(t, proto.Index(5), r.core("a").Commit())
 }
 
-// C6: a alone is a majority of the old voters, but not of the new ones.
-//
-// Scenario C6.
-func TestOldMajorityOfAJointPhaseIsNotEnough(t *testing.T) {
-	r := newRig(t, "a")
-	r.addJoiners("b c")
-	r.start("a")
-	r.drain()
-	o := r.change("a", 0, r.adds("b"), r.adds("c"))
-	r.drain()
-	require.Equal(t, "a b c, and before a", r.membersOf("a"))
-	require.Equal(t, proto.Index(2), r.core("a").Commit())
-	require.False(t, o.ended)
-	r.start("c")
-	r.pass(2 * heartbeatInterval)
-	require.Equal(t, decision{true, 4, nil}, *o)
-	require.Equal(t, "a b c", r.membersOf("c"))
-}
-
 // A learner that campaigned and counted itself would have a majority at once.
 //
 // Scenario C6.

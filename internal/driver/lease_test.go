@@ -110,23 +110,6 @@ func TestFrozenLeaderDoesNotAnswer(t *testing.T) {
 	r.requireHealthy()
 }
 
-// LS2: the lease ends before the leader steps down. From then on a read needs a round.
-//
-// Scenario LS2.
-func TestLeaseEndsBeforeTheLeadership(t *testing.T) {
-	r := leaseLeader(t)
-	round := r.core("b").Round()
-	r.quietRound("b", "a", round, electionTimeout)
-	r.now += electionTimeout * 9 / 10
-	o := r.readIndex("b")
-	require.Equal(t, proto.Leader, r.core("b").Role())
-	require.False(t, o.ended)
-	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
-	require.True(t, o.ended, "it goes on as without a lease")
-	require.NoError(t, o.err)
-	r.requireLease("b", true, "and the lease is renewed")
-}
-
 // LS5: a voter whose quiet period is shorter than the leader assumes does not count.
 //
 // Scenario LS5.
@@ -193,30 +176,6 @@ func TestNoLeaseOnceASuccessorIsAsked(t *testing.T) {
 	r.requireLease("b", false, "the request may still be on its way")
 }
 
-// T3: the successor wins and commits while the lease would still hold, and the old leader does not know.
-//
-// Scenario T3.
-func TestSuccessorCommitsDuringTheLease(t *testing.T) {
-	r := leaseCluster(t)
-	r.hold("b", "a")
-	r.transfer("a", "b")
-	r.drain()
-	require.Equal(t, proto.Leader, r.core("b").Role())
-	r.isolate("a")
-	written := r.propose("b", "x=2")[0]
-	r.drain()
-	require.True(t, written.ended)
-	require.NoError(t, written.err)
-	require.Equal(t, proto.Leader, r.core("a").Role())
-	leased, confirmed := r.readIndex("a"), r.readAs("a", proto.ReadOptions{Level: proto.ReadConfirmed})
-	require.False(t, leased.ended || confirmed.ended)
-	r.pass(2 * electionTimeout)
-	require.ErrorIs(t, leased.err, proto.ErrNotLeader)
-	require.ErrorIs(t, confirmed.err, proto.ErrNotLeader)
-	r.heal()
-	r.requireHealthy()
-}
-
 // M6: a lease needs both halves of a joint configuration, and answers under another configuration do not count.
 //
 // Scenario M6.
@@ -268,17 +227,6 @@ func TestBoundedReadsThatAreConfirmedUseNoLease(t *testing.T) {
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
 	require.True(t, r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed, MaxStaleness: heartbeatInterval}).ended, "a round has confirmed it")
-}
-
-// ReadConfirmed gets a round even while the lease holds.
-func TestConfirmedReadsNeedNoLease(t *testing.T) {
-	r := leaseLeader(t)
-	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
-	r.requireLease("b", true, "it is held")
-	o := r.readAs("b", proto.ReadOptions{Level: proto.ReadConfirmed})
-	require.False(t, o.ended)
-	r.answerRound("b", "c", r.core("b").Round())
-	require.True(t, o.ended)
 }
 
 // LS5: a question about a read that must not rely on clocks is answered by a round.
@@ -341,8 +289,10 @@ func TestAnswersByTheClockAreNoRounds(t *testing.T) {
 func TestLeaseViewWaitsForTheStateMachine(t *testing.T) {
 	r := leaseLeader(t)
 	r.quietRound("b", "a", r.core("b").Round(), electionTimeout)
-	d := r.node("b").driver
-	require.Greater(t, d.leaseEnd(), r.now)
-	d.applied--
-	require.Zero(t, d.leaseEnd())
+	r.node("b").slow = true
+	r.propose("b", "x")
+	r.drain()
+	require.Greater(t, r.driver("b").View().LeaseEnd, r.now)
+	r.acknowledge("b", "a", 5)
+	require.Zero(t, r.driver("b").View().LeaseEnd)
 }

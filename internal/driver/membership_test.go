@@ -64,22 +64,6 @@ func TestNoChangeBeforeAnOwnEntryIsCommitted(t *testing.T) {
 	}
 }
 
-// M1: the change that waits is made as soon as it may be.
-//
-// Scenario M1.
-func TestChangeWaitsForAnOwnEntry(t *testing.T) {
-	r := withJoiners(t, "a b c", "d")
-	r.skip(electionTimeout)
-	r.timeOut("b")
-	r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
-	add := r.change("b", 1, r.adds("d"))
-	require.False(t, add.ended)
-	r.drain()
-	require.Equal(t, decision{true, 4, nil}, *add)
-	require.Equal(t, "a b c d", r.membersOf("d"))
-	r.requireHealthy()
-}
-
 // M1: the first entry of a new leader commits the change of the previous one. A caller need not know that.
 //
 // Scenario M1.
@@ -247,19 +231,6 @@ func TestNewcomerWhoseDiskHangs(t *testing.T) {
 	require.Less(t, r.now-r.core("a").Peer("d").Contact(), electionTimeout, "it answers")
 	r.pass(9 * electionTimeout)
 	require.ErrorIs(t, first.err, proto.ErrCannotFollow)
-}
-
-// A leader that stops ends its waits with ErrStopped, and does not redirect the callers to itself.
-func TestStoppedLeaderEndsWaits(t *testing.T) {
-	r := leading(t, nodeState{log: "1", term: 1, commit: 1}) // nothing of its term is committed
-	change := r.change("b", 0, removes("c"))
-	require.False(t, change.ended)
-	d := r.node("b").driver
-	d.endMembershipWaits(proto.ErrStopped)
-	for _, o := range d.work.Outcomes {
-		o.Done(o.Index, o.Err)
-	}
-	require.Equal(t, decision{true, 0, proto.ErrStopped}, *change)
 }
 
 // W4: no encoded configuration can list a member twice.

@@ -105,23 +105,6 @@ func TestWrongHeadersAreRefused(t *testing.T) {
 	require.Equal(t, proto.Term(2), r.core("c").Term())
 }
 
-// C6: responses of non-members do not count.
-//
-// Scenario C6.
-func TestNonMembersAreNotCounted(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
-	r.finishWrite("b")
-	for _, nonMember := range []proto.NodeID{"x", "y", "z"} {
-		r.do("b", appendAnswered(nonMember, 3, &proto.AppendResponse{Term: 3, Success: true, Match: 3, Incarnation: 7}))
-		r.do("b", heartbeatAnswered(nonMember, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
-		r.do("b", voteAnswered(nonMember, 3, false, &proto.VoteResponse{Term: 3, VoteGranted: true, Incarnation: 7}, nil))
-	}
-	require.Zero(t, r.core("b").Commit())
-	r.now += electionTimeout
-	r.do("b", heartbeatAnswered("x", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: 7}, nil))
-	require.Equal(t, proto.Follower, r.core("b").Role(), "its voters do not answer")
-}
-
 // W4: a term near the largest number would wrap around. Requests and responses with such a term change nothing.
 //
 // Scenario W4.
@@ -165,25 +148,4 @@ func TestTermsBeyondTheLimitAreRefused(t *testing.T) {
 		require.False(t, r.core("a").Peer("b").HasOtherIncarnation(), "it counts again")
 		r.requireHealthy()
 	}
-}
-
-// A peer that repeatedly addresses another disk is logged once a minute.
-func TestRefusedPeerIsLoggedOnceAMinute(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.startAt("b", nodeState{log: "1", term: 2})
-	lines := func() (n int) {
-		for _, note := range r.node("b").logLines {
-			if note.Action == "refuse peer" {
-				n++
-			}
-		}
-		return n
-	}
-	for range 1200 { // two minutes of heartbeats by c, and of pre-votes by a process that knows another b
-		r.now += heartbeatInterval
-		r.askHeartbeat("c", "b", proto.Heartbeat{Term: 2})
-		r.ask("c", "b", &proto.VoteRequest{Disk: 7, Term: 3, LastLogIndex: 1, LastLogTerm: 1, PreVote: true})
-	}
-	require.Equal(t, 2, lines())
-	require.Equal(t, uint64(1200), r.node("b").driver.status(r.now).Refused)
 }

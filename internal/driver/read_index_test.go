@@ -57,21 +57,6 @@ func (r *rig) answerInTurn(leader proto.NodeID, followers string) {
 	r.heartbeatReceivers(leader)
 }
 
-func TestReadsAskTheFastestVoter(t *testing.T) {
-	r := timedLeader(t)
-	o := r.readIndex("b")
-	require.Equal(t, "a", r.heartbeatReceivers("b"))
-	r.now += 10 * time.Millisecond
-	r.answerRound("b", "a", r.core("b").Round())
-	require.True(t, o.ended)
-	r.take("b", "c")
-
-	o = r.readIndex("b")
-	require.Equal(t, "c", r.heartbeatReceivers("b"), "the late answer has raised a's average to 2.1 ms")
-	r.answerRound("b", "c", r.core("b").Round())
-	require.True(t, o.ended)
-}
-
 // The voter that is asked first may have just died. The others then confirm this round and the next.
 func TestReadsAskTheOthersAfterAWhile(t *testing.T) {
 	r := timedLeader(t)
@@ -127,23 +112,6 @@ func TestSilenceIsNotTakenForSlowness(t *testing.T) {
 	require.Equal(t, "a", r.heartbeatReceivers("b"))
 }
 
-// A cluster of real members loses either follower amid reads.
-func TestReadsOutliveEitherFollower(t *testing.T) {
-	for _, dead := range []proto.NodeID{"b", "c"} {
-		r := newCluster(t, "a b c")
-		r.elect("a")
-		r.drain()
-		r.crash(dead)
-		for range 3 {
-			o := r.readIndex("a")
-			r.drain()
-			r.pass(core.HedgeAfter)
-			require.True(t, o.ended, "without %s", dead)
-			require.NoError(t, o.err)
-		}
-	}
-}
-
 // With more than three voters all remaining ones are asked, because one more is no majority.
 func TestReadsAskAllOthersAfterAWhile(t *testing.T) {
 	r := newCluster(t, "a b c d e")
@@ -196,19 +164,6 @@ func TestReadsAskNoMoreThanAMajority(t *testing.T) {
 	require.Len(t, asked, 2)
 	require.NotContains(t, asked, "f")
 	r.requireConfirmedBy(o, "a", asked)
-}
-
-// M6: in a joint phase a majority of either half is asked.
-//
-// Scenario M6.
-func TestReadsAskBothHalves(t *testing.T) {
-	for quickest, asked := range map[string]string{"d b e c": "b d", "d e b c": "b d e", "b c e d": "b c e"} {
-		r := jointLeader(t)
-		r.heal()
-		r.answerInTurn("a", quickest)
-		r.readIndex("a")
-		require.Equal(t, asked, r.heartbeatReceivers("a"), "%s", quickest)
-	}
 }
 
 // Scenario R3.

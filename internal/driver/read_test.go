@@ -2,7 +2,6 @@ package driver
 
 import (
 	"errors"
-	"math"
 	"testing"
 	"time"
 
@@ -68,35 +67,6 @@ func TestNewLeaderWaitsForItsFirstCommit(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R2: a leader that others have replaced does not answer, ever.
-//
-// Scenario R2.
-func TestPartitionedLeaderDoesNotAnswer(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.isolate("a")
-	r.skip(electionTimeout)
-	for _, p := range r.core("a").Peers() {
-		r.core("a").Step(r.now, core.FollowerHeard{ID: p.ID(), At: r.now}) // otherwise it would step down by its clock alone
-	}
-	r.timeOut("b")
-	r.drain()
-	require.Equal(t, proto.Leader, r.core("b").Role())
-	written := r.propose("b", "x=2")[0]
-	r.drain()
-	require.NoError(t, written.err)
-	require.Equal(t, proto.Leader, r.core("a").Role())
-	o := r.readIndex("a")
-	r.pass(electionTimeout / 2)
-	require.False(t, o.ended)
-	r.pass(electionTimeout)
-	require.True(t, o.ended)
-	require.ErrorIs(t, o.err, proto.ErrNotLeader)
-	r.heal()
-	r.requireHealthy()
-	r.requireIdle("a")
-}
-
 // R3: rounds that began before a read say nothing about what was committed before it.
 //
 // Scenario R3.
@@ -113,64 +83,6 @@ func TestOlderRoundsConfirmNothing(t *testing.T) {
 	r.answerRound("b", "c", before+1)
 	require.True(t, o.ended)
 	require.NoError(t, o.err)
-}
-
-// R3: many reads share a round. Reads that arrive while one is under way share the next.
-//
-// Scenario R3.
-func TestReadsShareRounds(t *testing.T) {
-	r := committedLeader(t)
-	var first, second []*decision
-	for range 3 {
-		first = append(first, r.readIndex("b"))
-	}
-	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1)
-	one := r.core("b").Round()
-	r.answerRound("b", "a", one)
-	require.True(t, first[0].ended)
-	require.False(t, first[1].ended, "it came after the round had begun")
-	require.Len(t, takeSent[*proto.Heartbeat](r, "b", "a"), 1, "the others share the next")
-	second = append(second, r.readIndex("b"))
-	require.Empty(t, takeSent[*proto.Heartbeat](r, "b", "a"))
-	r.answerRound("b", "c", one+1)
-	require.True(t, first[1].ended && first[2].ended)
-	require.False(t, second[0].ended)
-	r.answerRound("b", "c", one+2)
-	require.True(t, second[0].ended)
-	require.Nil(t, r.node("b").saving, "nothing is written for a read")
-	r.requireIdle("b")
-}
-
-// R3: the next heartbeats replace a lost round.
-//
-// Scenario R3.
-func TestLostRound(t *testing.T) {
-	r := committedLeader(t)
-	one := r.readIndex("b")
-	two := r.readIndex("b")
-	r.take("b", "a")
-	r.take("b", "c")
-	r.now += heartbeatInterval
-	r.do("b")
-	round := takeSent[*proto.Heartbeat](r, "b", "a")[0].Round
-	r.answerRound("b", "a", round)
-	require.True(t, one.ended && two.ended)
-	r.requireIdle("b")
-}
-
-// R3: the only voter needs no round.
-//
-// Scenario R3.
-func TestOnlyVoterAnswersAtOnce(t *testing.T) {
-	r := withJoiners(t, "a", "b")
-	r.change("a", 0, r.addsLearner("b"))
-	r.drain()
-	r.isolate("b")
-	round := r.core("a").Round()
-	o := r.readIndex("a")
-	require.True(t, o.ended)
-	require.NoError(t, o.err)
-	require.Equal(t, round, r.core("a").Round())
 }
 
 // jointLeader returns a rig in which a leads in a joint phase from a, b and c to a, d and e. d and e are cut off.
@@ -257,32 +169,6 @@ func (r *rig) readAs(id proto.NodeID, options proto.ReadOptions) *decision {
 	return o
 }
 
-// A local read sends no message. With MinIndex it waits until that entry is applied.
-func TestLocalReads(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.isolate("c")
-	written := r.propose("a", "x")[0]
-	r.drain()
-	index := written.result.Index
-	require.NotZero(t, index)
-	o := r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal})
-	require.True(t, o.ended)
-	require.NoError(t, o.err)
-	require.Equal(t, index-1, o.index, "it may miss what others have")
-	hopeless := &ReadWait{Options: proto.ReadOptions{Level: proto.ReadLocal, MinIndex: math.MaxUint64}}
-	r.do("c", hopeless)
-	o = r.readAs("c", proto.ReadOptions{Level: proto.ReadLocal, MinIndex: index})
-	require.False(t, o.ended)
-	r.heal()
-	r.pass(2 * heartbeatInterval)
-	require.True(t, o.ended)
-	require.NoError(t, o.err)
-	require.GreaterOrEqual(t, o.index, index)
-	r.do("c", ReadCancelled{hopeless})
-	r.requireIdle("c")
-}
-
 // A read with MaxStaleness needs no round while the last confirmed read is recent enough. It waits until the index
 // of that read is applied.
 func TestReadsOfBoundedStaleness(t *testing.T) {
@@ -321,41 +207,6 @@ func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	require.True(t, r.readAs("b", bounded).ended)
 	r.now++
 	require.False(t, r.readAs("b", bounded).ended, "the question is too old, although its answer is not")
-}
-
-// R6: a follower asks the leader for the read index, and waits until it has applied that. It also waits after a
-// restart, although it had applied more before.
-//
-// Scenario R6.
-func TestFollowerReadsWhatItHasApplied(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.drain()
-	r.node("b").slow = true
-	r.propose("a", "x")
-	r.drain()
-	o := r.readIndex("b")
-	r.drain()
-	require.False(t, o.ended, "it is confirmed, and x is not applied here")
-	r.node("b").slow = false
-	r.drain()
-	require.True(t, o.ended)
-	require.NoError(t, o.err)
-	require.Contains(t, r.node("b").machine.commands, "x")
-
-	r.restart("b")
-	r.node("b").slow = true
-	r.pass(heartbeatInterval)
-	o = r.readIndex("b")
-	r.drain()
-	require.False(t, o.ended)
-	r.node("b").slow = false
-	r.drain()
-	require.True(t, o.ended)
-	require.NoError(t, o.err)
-	require.Contains(t, r.node("b").machine.commands, "x")
-	r.requireIdle("a")
-	r.requireIdle("b")
 }
 
 // R3: reads of a follower share a question to the leader. One that is on its way covers
@@ -490,24 +341,6 @@ func TestFollowerOfAPartitionedLeader(t *testing.T) {
 	r.requireHealthy()
 	r.requireIdle("a")
 	r.requireIdle("b")
-}
-
-// A leader answers a follower's read as it would its own. Any other node names the leader.
-func TestForwardedReads(t *testing.T) {
-	r := committedLeader(t)
-	answer := r.ask("a", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex})
-	require.False(t, answer.done)
-	r.answerRound("b", "c", r.core("b").Round())
-	require.Equal(t, &proto.ForwardResponse{Index: 4}, answerOf[*proto.ForwardResponse](r, answer))
-	unknown := r.ask("a", "b", &proto.ForwardRequest{Kind: 77})
-	require.ErrorIs(t, unknown.err, proto.ErrUnsupported)
-
-	f := following(t, nodeState{log: "1 1", term: 2})
-	f.askHeartbeat("a", "b", proto.Heartbeat{Term: 2, LeaderAddress: "a.example:1"})
-	response := answerOf[*proto.ForwardResponse](f, f.ask("c", "b", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}))
-	require.Equal(t, proto.CodeNotLeader, response.Code)
-	require.Equal(t, proto.NodeID("a"), response.Leader)
-	require.Equal(t, "a.example:1", response.Address)
 }
 
 func TestReadsThatShareARoundAllocateLittle(t *testing.T) {

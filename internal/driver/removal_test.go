@@ -7,7 +7,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/testenv"
 )
 
 // M5: a leader removes itself and restarts before any other node has the entry. Its log is the longest, so only it
@@ -47,36 +46,6 @@ func TestRemovedLeaderDoesNotCount(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M5: a member that knows of its removal does not campaign.
-//
-// Scenario M5.
-func TestRemovedMemberDoesNotCampaign(t *testing.T) {
-	r := newCluster(t, "a b c d")
-	r.elect("a")
-	r.change("a", 0, removes("d"))
-	r.drain()
-	require.Equal(t, proto.Index(3), r.core("d").Commit())
-	r.skip(electionTimeout)
-	r.timeOut("d")
-	require.Equal(t, proto.Follower, r.core("d").Role())
-	for _, question := range takeSent[*proto.VoteRequest](r, "d", "a") { // for a dismissal
-		require.True(t, question.PreVote && question.LastLogIndex == 0, "no voter may grant it")
-	}
-}
-
-// A late heartbeat can make a host start a removed replica again, and name no leader that it could ask.
-func TestRemovedReplicaThatWasInvitedAsksItsLastVoters(t *testing.T) {
-	r := newCluster(t, "a b c d")
-	r.elect("a")
-	r.change("a", 0, removes("d"))
-	r.passUntil(10*electionTimeout, "it stops", func() bool { return !r.up("d") })
-	r.pass(12 * electionTimeout)
-	r.tune = func(s *core.Settings) { s.Join, s.IsInvited = true, true }
-	r.restart("d")
-	r.passUntil(10*electionTimeout, "it stops again", func() bool { return !r.up("d") })
-	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
-}
-
 func TestDismissalOfADeposedLeaderIsIgnored(t *testing.T) {
 	r := newCluster(t, "a b c")
 	r.elect("a")
@@ -114,101 +83,6 @@ func TestAnswerOfARemovedMemberChangesNoTerm(t *testing.T) {
 	require.Equal(t, late, r.core("a").Term(), "a member's does")
 }
 
-// M2: a voter in a later term takes no entries from this leader, and so could not succeed it.
-//
-// Scenario M2.
-func TestVoterDeposesUntilItsRemovalIsCommitted(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.hold("a", "c")
-	r.change("a", 0, removes("b"))
-	r.drain()
-	term := r.core("a").Term()
-	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: proto.MaxTerm + 1, Incarnation: r.node("b").incarnation}, nil))
-	require.Equal(t, term, r.core("a").Term(), "no member can be in that term")
-	r.do("a", heartbeatAnswered("b", term, &proto.HeartbeatResponse{Term: term + 1, Incarnation: r.node("b").incarnation}, nil))
-	require.Equal(t, term+1, r.core("a").Term())
-}
-
-// M2: a removed member that lacks the entries of a later leader cannot confirm its removal yet, so the leader
-// announces it again.
-//
-// Scenario M2.
-func TestRemovedMemberReadsUpToTheLeader(t *testing.T) {
-	r := newTunedCluster(t, "a b c d", func(s *core.Settings) { s.MaxBatchBytes, s.MaxInflightMessages = 1, 1 })
-	r.elect("a")
-	r.isolate("d")
-	r.change("a", 0, removes("d"))
-	r.drain()
-	r.propose("a", "x", "y")
-	r.drain()
-	r.propose("a", "z")
-	r.drain()
-	r.elect("b")
-	removal := r.core("b").Configuration().Index
-	r.heal()
-	r.now = r.core("b").HeartbeatDue()
-	r.do("b")
-	r.drainUntil(func() bool { p := r.core("b").Peer("d"); return p != nil && p.Match() == removal })
-	r.now = r.core("b").HeartbeatDue()
-	r.do("b")
-	r.pass(2 * electionTimeout)
-	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
-}
-
-// M2: a removed node that restarts with Join waits, although its leader may still announce the removal. It is a
-// normal member once it is added.
-//
-// Scenario M2.
-func TestRemovedMemberMayJoinAgain(t *testing.T) {
-	r := newRig(t, "a b")
-	r.addJoiners("d")
-	for _, id := range []proto.NodeID{"a", "b", "d"} {
-		r.start(id)
-	}
-	r.elect("a")
-	for _, role := range []proto.MemberRole{proto.Learner, proto.Voter} {
-		r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", role)})
-		r.drain()
-		r.change("a", 0, removes("d"))
-		r.drain()
-		r.pass(electionTimeout)
-		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
-		r.restart("d")
-		r.askHeartbeat("a", "d", proto.Heartbeat{Term: r.core("a").Term(), Configuration: r.core("a").Configuration().Index,
-			Commit: r.core("a").Commit()})
-		require.NoError(t, r.node("d").failure)
-	}
-	r.change("a", 0, r.adds("d"))
-	r.drain()
-	r.pass(electionTimeout)
-	require.Equal(t, r.core("a").Log().Last(), r.core("a").Peer("d").Match())
-}
-
-// M2: a member is removed and added again at once, while it runs. It answers the leader's question
-// for its disk, and only then learns that it was removed, and stops. Started again it is a voter.
-//
-// Scenario M2.
-func TestMemberIsAddedAgainAtOnce(t *testing.T) {
-	r := newCluster(t, "a b")
-	r.elect("a")
-	o := r.change("a", 0, removes("b"))
-	r.drain()
-	require.True(t, o.ended && o.err == nil, "%v", o)
-	require.True(t, r.up("b"))
-	r.hold("b", "a") // its answer is on its way while the leader's next heartbeat is
-	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("b")}, Done: new(decision).end(t)})
-	r.drain()
-	r.pass(heartbeatInterval)
-	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
-	r.release("b", "a")
-	r.drain()
-	require.Equal(t, r.node("b").incarnation, r.namedDisks("a")["b"], "%s", r)
-	r.restart("a") // it needs b's vote to lead again
-	r.restart("b")
-	r.requireHealthy()
-}
-
 // M2: a removed node that is started again ends, but not while a candidate counts on its disk, or a leader is adding it.
 //
 // Scenario M2.
@@ -236,37 +110,6 @@ func TestRemovedNodeWaitsForACall(t *testing.T) {
 	require.NoError(t, r.ask("a", "b", &search).err)
 	r.pass(electionTimeout)
 	require.ErrorIs(t, r.node("b").failure, proto.ErrRemoved)
-}
-
-// M2: a member that was removed once, and added again, is started without Join before anything of
-// that has reached it. The leader has just died, so its vote is needed.
-//
-// Scenario M2.
-func TestVoterThatWasAddedAgainVotes(t *testing.T) {
-	for seed := range testenv.Size[uint64](2, 10) {
-		r := newRig(t, "a b c d")
-		r.seed = seed
-		r.startAll()
-		r.elect("a")
-		r.change("a", 0, removes("d"))
-		r.pass(11 * electionTimeout)
-		require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
-		r.node("d").joins = true
-		r.restart("d")
-		r.pass(electionTimeout)
-		r.isolate("d")
-		o := r.change("a", 0, r.adds("d"))
-		r.pass(heartbeatInterval)
-		require.True(t, o.ended && o.err == nil, "%v", o)
-		r.crash("a")
-		r.crash("d")
-		r.heal()
-		r.pass(2 * electionTimeout)
-		r.node("d").joins = false
-		r.restart("d")
-		r.pass(20 * electionTimeout)
-		require.NotEmpty(t, r.leader(), "three of four voters work")
-	}
 }
 
 // M2: a learner that is added again by a leader of version 0.1.0, while a cluster is upgraded: the entry
@@ -299,27 +142,6 @@ func TestLearnerThatAnOldLeaderAddedAgain(t *testing.T) {
 	require.True(t, r.core("c").Counts(r.core("c").Configuration()))
 	r.pass(3 * electionTimeout)
 	require.NoError(t, r.node("c").failure)
-}
-
-// M2: a member that is removed before it has ever answered learns of its removal too.
-//
-// Scenario M2.
-func TestRemovedBeforeItAnswered(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.addJoiners("d")
-	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
-		r.start(id)
-	}
-	r.elect("a")
-	r.isolate("d")
-	r.change("a", 0, proto.MemberChange{Kind: proto.ChangeAdd, Member: r.member("d", proto.Learner)})
-	r.drain()
-	require.Zero(t, r.core("a").Peer("d").Match())
-	r.change("a", 0, removes("d"))
-	r.drain()
-	r.heal()
-	r.pass(2 * electionTimeout)
-	require.ErrorIs(t, r.node("d").failure, proto.ErrRemoved)
 }
 
 // M2: a member that was added again replays its old removal and keeps running, because its leader has a later

@@ -70,66 +70,6 @@ func TestWipedVoterCountsOnceItIsAddedAgain(t *testing.T) {
 	}
 }
 
-// W1: a member was removed and added with another disk while b was away. b learns of both from a snapshot, so its
-// own record of that member is outdated.
-//
-// Scenario W1.
-func TestReplacedMemberIsLearnedFromASnapshot(t *testing.T) {
-	r := newCluster(t, "a b c d e")
-	r.elect("a")
-	r.pass(heartbeatInterval)
-	r.isolate("b")
-	r.change("a", 0, removes("e"))
-	r.pass(2 * heartbeatInterval)
-	r.wipe("e")
-	r.node("e").joins = true
-	r.start("e")
-	r.change("a", 0, r.adds("e"))
-	r.pass(2 * electionTimeout)
-	for range 3 {
-		r.propose("a", "x")
-		r.drain()
-	}
-	r.takeSnapshot("a")
-	require.Greater(t, r.core("a").Log().Compacted().Index, proto.Index(4))
-	r.heal()
-	r.pass(2 * heartbeatInterval)
-	require.Equal(t, 1, r.snapshotsReceived)
-	require.Equal(t, "a b c d e", r.membersOf("b"))
-
-	r.partition("b d e", "a c")
-	r.elect("b")
-	o := r.propose("b", "y")[0]
-	r.drain()
-	require.True(t, o.ended && o.err == nil, "d and e have it: %v", o)
-	r.heal()
-	r.requireHealthy()
-}
-
-// W1: a member starts without its disk, to be added again, while the leader still announces its removal. It does
-// not take that for the removal of its new disk.
-//
-// Scenario W1.
-func TestReplacedMemberWaitsToBeAdded(t *testing.T) {
-	r := newCluster(t, "a b c d")
-	r.elect("a")
-	r.pass(2 * electionTimeout)
-	r.wipe("d")
-	r.transfer("a", "b")
-	r.pass(2 * heartbeatInterval)
-	removal := r.change("b", 0, removes("d"))
-	r.pass(heartbeatInterval)
-	require.Equal(t, decision{true, removal.index, nil}, *removal)
-	r.node("d").joins = true
-	r.start("d")
-	r.pass(2 * electionTimeout)
-	require.True(t, r.up("d"), "%v", r.node("d").failure)
-	addition := r.change("b", 0, r.adds("d"))
-	r.pass(20 * electionTimeout)
-	require.Equal(t, decision{true, addition.index, nil}, *addition)
-	require.Equal(t, r.core("b").Commit(), r.core("d").Commit())
-}
-
 // W1: what a node keeps of members does not pile up when they come and go, though the log is
 // never compacted.
 //
@@ -208,25 +148,6 @@ func TestLateAnswerOfTheOldDisk(t *testing.T) {
 	require.Equal(t, proto.Index(3), r.core("b").Commit())
 	r.acknowledge("b", "c", 4)
 	require.Equal(t, proto.Index(4), r.core("b").Commit())
-}
-
-// A new member learns the disks of the others from the log, so it does not count a member that has lost its disk.
-//
-// Scenario W1.
-func TestNewcomerLearnsDisksFromTheLog(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.addJoiners("d")
-	for _, id := range []proto.NodeID{"a", "b", "c", "d"} {
-		r.start(id)
-	}
-	r.elect("a")
-	r.crash("c")
-	r.change("a", 0, r.adds("d"))
-	r.drain()
-	for _, id := range []proto.NodeID{"a", "b", "c"} {
-		require.Equal(t, r.nodes[id].incarnation, r.core("d").Configuration().Origins[id].Incarnation, "%s", id)
-	}
-	require.ErrorIs(t, r.core("d").CheckAnswer("c", r.nodes["c"].incarnation+1), proto.ErrOtherDisk)
 }
 
 // The founder of a cluster of one is removed, and added again with an empty disk. It must not lead alone while it

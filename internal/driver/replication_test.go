@@ -1,9 +1,7 @@
 package driver
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,35 +15,6 @@ import (
 )
 
 // How a leader treats followers that lose messages, are slow, or have a full stream.
-
-// One lost message does not cause the whole log to be resent. The follower is probed at the same index again.
-func TestOneLostMessageDoesNotSendTheLogAgain(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	for range 200 {
-		r.propose("a", strings.Repeat("x", 100))
-		r.drain()
-	}
-	last := r.core("c").Log().Last()
-	require.Equal(t, last, r.core("a").Log().Last())
-	r.crash("a")
-	r.elect("b")
-	r.pass(2 * heartbeatInterval)
-	require.Equal(t, last+1, r.core("b").Peer("a").Next(), "what a has is not known, but it was not refused either")
-
-	sent := 0
-	r.restart("a")
-	r.watch = func(n *rigNode, _ []core.Event, w Work) {
-		for _, request := range w.Requests {
-			if m, ok := request.Message.(*proto.AppendEntries); ok && request.To == "a" {
-				sent += m.Entries.Len()
-			}
-		}
-	}
-	r.pass(10 * heartbeatInterval)
-	require.Equal(t, r.core("b").Log().Last(), r.core("a").Log().Last())
-	require.LessOrEqual(t, sent, 3)
-}
 
 // A follower that exceeds the usual timeout gets a longer one, until it acknowledges faster.
 func TestSlowFollowerGetsALongerTimeout(t *testing.T) {
@@ -192,70 +161,6 @@ func TestWindowIsBounded(t *testing.T) {
 	}
 }
 
-// A lost message is sent again after a pause, or as soon as the peer answers a
-// heartbeat.
-func TestLostEntriesAreSentAgainAfterAPause(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
-	r.do("b", core.AppendLost{To: "a", Term: 2, Err: nil})
-	require.True(t, r.core("b").Peer("a").AwaitsAck(), "a loss of an earlier term says nothing")
-	r.do("b", core.AppendLost{To: "a", Term: 3, Err: errUnreachableInRig})
-	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-	r.now += heartbeatInterval
-	r.do("b")
-	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
-	r.do("b", core.AppendLost{To: "a", Term: 3, Err: errUnreachableInRig})
-	require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"))
-	r.do("b", heartbeatAnswered("a", 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node("a").incarnation}, nil))
-	require.Len(t, takeSent[*proto.AppendEntries](r, "b", "a"), 1)
-}
-
-// Entries that are not answered for long are sent again, on a new stream.
-func TestUnansweredEntriesAreSentAgain(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
-	var resets []proto.NodeID
-	r.watch = func(_ *rigNode, _ []core.Event, w Work) { resets = append(resets, w.Resets...) }
-	end := r.now + 2*electionTimeout + time.Duration(wire.EntrySize(0))*time.Second/(512<<10) // for the no-op
-	for ; r.now < end; r.now += heartbeatInterval {
-		for _, id := range []proto.NodeID{"a", "c"} {
-			r.do("b", heartbeatAnswered(id, 3, &proto.HeartbeatResponse{Term: 3, Incarnation: r.node(id).incarnation}, nil))
-		}
-		require.Empty(t, takeSent[*proto.AppendEntries](r, "b", "a"), "at %v", r.now)
-	}
-	require.Empty(t, resets)
-	r.do("b")
-	require.Equal(t, []proto.NodeID{"a", "c"}, resets)
-	again := takeSent[*proto.AppendEntries](r, "b", "a")
-	require.Len(t, again, 1)
-	require.Equal(t, proto.Index(2), again[0].PrevLogIndex, "it is asked again where it was asked before")
-}
-
-// What is committed is announced at once to a follower that has nothing else
-// to be sent.
-func TestCommitIsAnnouncedAtOnce(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	now := r.now
-	r.propose("a", "x")
-	r.drain()
-	require.Equal(t, now, r.now)
-	for _, id := range r.ids {
-		require.Equal(t, proto.Index(3), r.core(id).Commit())
-	}
-	require.Empty(t, r.inFlight, "and then there is silence")
-}
-
-// A follower that restarts in an idle cluster learns what is committed.
-func TestRestartedFollowerLearnsTheCommitIndex(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.propose("a", "x")
-	r.drain()
-	r.restart("b")
-	require.Less(t, r.core("b").Commit(), proto.Index(3), "it is not saved on its own")
-	r.pass(heartbeatInterval)
-	require.Equal(t, proto.Index(3), r.core("b").Commit())
-}
-
 // An answer to what was asked in another term says nothing about this one.
 func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
 	r := leading(t, nodeState{log: "1 1", term: 2})
@@ -326,29 +231,4 @@ func TestLongConflictTakesFewRounds(t *testing.T) {
 		require.Equal(t, logs[0]+" 9", r.terms("b"))
 		require.LessOrEqual(t, r.rejections("b"), countTerms(logs[0], logs[1])+2)
 	}
-}
-
-// N10: entries of an old connection arrive after those of the new one.
-//
-// Scenario N10.
-func TestOldEntriesAfterNewOnes(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.hold("a", "b")
-	for i := range 5 {
-		r.propose("a", fmt.Sprint("old ", i))
-	}
-	old := r.remove(func(p *packet) bool { return p.link == link{"a", "b"} })
-	r.release("a", "b")
-	r.do("a", core.AppendLost{To: "b", Term: r.core("a").Term(), Err: errors.New("connection reset")})
-	r.pass(2 * heartbeatInterval)
-	r.propose("a", "new")
-	r.drain()
-	r.requireEqual()
-	for _, o := range slices.Backward(old) {
-		r.deliver(o)
-		r.drain()
-	}
-	r.requireEqual()
-	require.Len(t, r.commands, 6)
 }

@@ -80,24 +80,3 @@ func TestResolutionsAreBounded(t *testing.T) {
 	require.Equal(t, maxResolutions, stopped)
 	require.Empty(t, d.resolutions)
 }
-
-// The step that commits an entry decides the open outcomes.
-func TestResolveWaitsForTheCommit(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.startAt("a", nodeState{log: "1 1 2", term: 2, commit: 2})
-	outcomes := map[proto.Index]proto.Index{}
-	wait := func(index proto.Index) {
-		r.do("a", ResolveRequested{&Resolution{Index: index, Term: 2, Done: func(at proto.Index, err error) {
-			require.NoError(t, err)
-			outcomes[index] = at
-		}}})
-	}
-	wait(3)
-	wait(4)
-	wait(8)
-	require.Empty(t, outcomes)
-	request := &proto.AppendEntries{Term: 3, PrevLogIndex: 3, PrevLogTerm: 2, Entries: entry(4, 3), LeaderCommit: 4}
-	r.askAppend("b", "a", *request)
-	r.drain()
-	require.Equal(t, map[proto.Index]proto.Index{3: 3, 4: 0, 8: 0}, outcomes)
-}

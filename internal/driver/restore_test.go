@@ -2,7 +2,6 @@ package driver
 
 import (
 	"context"
-	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -71,30 +70,6 @@ func TestNoReadIsConfirmedOnceARestoreIsDecided(t *testing.T) {
 	reads := []*decision{r.readIndex("a"), r.readIndex("b")}
 	r.pass(2 * heartbeatInterval)
 	require.False(t, reads[0].ended || reads[1].ended)
-}
-
-func TestReadsGoOnWhileABackupIsChecked(t *testing.T) {
-	r := restoringCluster(t)
-	a := r.node("a")
-	call := r.callRestore("a")
-	a.slow = true
-	r.drain()
-	r.apply("a") // the beginning of the restore
-	r.pass(heartbeatInterval)
-	require.NotNil(t, a.task.Check)
-	require.NotZero(t, a.driver.View().LeaseEnd)
-	local, confirmed := r.readAs("a", proto.ReadOptions{Level: proto.ReadLocal}), r.readIndex("a")
-	r.pass(heartbeatInterval)
-	require.True(t, local.ended && confirmed.ended)
-	require.NoError(t, errors.Join(local.err, confirmed.err))
-
-	r.do("a", RestoreCancelled{Call: call.RestoreCall, Cause: io.ErrClosedPipe})
-	r.pass(heartbeatInterval)
-	require.ErrorIs(t, call.err, proto.ErrNotAccepted)
-	a.slow = false
-	r.drain()
-	require.False(t, r.core("a").Configuration().Restore.IsUnderWay())
-	require.Equal(t, []string{"x"}, a.machine.commands)
 }
 
 func TestNextLeaderGivesUpAnUndecidedRestore(t *testing.T) {

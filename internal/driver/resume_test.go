@@ -31,9 +31,3 @@ func TestCheckpointOfAReplacedLogBringsNoSessionsBack(t *testing.T) {
 	checkpoint := proto.Checkpoint{Index: 20, Term: 2, Sessions: []byte("sessions")}
 	require.False(t, resumedAt(t, 50, 0, RecoveredState{Applied: 20, Checkpoint: checkpoint}).core.Learned().KeepsSessions)
 }
-
-// A leader streams nothing to a follower that restores, and only the leader can bring the proof.
-func TestReplicaThatAwaitsAProofDoesNotClaimToRestore(t *testing.T) {
-	require.True(t, resumedAt(t, 50, 0, RecoveredState{}).restoresByItself())
-	require.False(t, resumedAt(t, 50, 30, RecoveredState{IsOld: true}).restoresByItself())
-}

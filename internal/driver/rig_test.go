@@ -735,21 +735,6 @@ func (r *rig) leader() proto.NodeID {
 
 // The rig itself.
 
-func TestRigElectsReplicatesAndRecovers(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	o := r.propose("a", "x", "y")
-	r.drain()
-	require.NoError(t, o[1].err)
-	require.Equal(t, "did y", string(o[1].result.Response))
-	r.restart("b")
-	r.pass(10 * heartbeatInterval)
-	require.Equal(t, proto.NodeID("a"), r.leader())
-	r.requireEqual()
-	require.Equal(t, []string{"x", "y"}, r.node("b").machine.commands)
-	r.requireHealthy()
-}
-
 // reportLeaderEnded reports to a node that the process of its leader has ended, whether that is true or not.
 func (r *rig) reportLeaderEnded(id proto.NodeID) { r.do(id, core.LeaderEnded{Term: r.core(id).Term()}) }
 

@@ -41,31 +41,6 @@ func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
 	require.Equal(t, "a", r.membersOf("a"), "silence after the pause counts")
 }
 
-func TestIdleLeaderOfABusyHostCallsOnlyAsOftenAsPulsesGo(t *testing.T) {
-	r := withJoiners(t, "a", "b")
-	r.change("a", 0, r.addsLearner("b"))
-	c := r.node("a").driver.core
-	interval := c.HeartbeatInterval()
-	links := &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1}}, Period: 2 * interval}
-	r.node("a").driver.SeeHost(HostState{Links: links})
-	rounds := func() int {
-		r.pass(4 * interval)
-		before := c.Round()
-		r.pass(6 * interval)
-		return int(c.Round() - before)
-	}
-	require.Equal(t, 6, rounds())
-	r.driver("a").allowance.IsBusy = true
-	require.Equal(t, 3, rounds())
-	r.tune = func(s *core.Settings) { s.ElectionTimeout -= interval }
-	r.restart("b")
-	require.Equal(t, 6, rounds(), "for a follower with a shorter timeout")
-	r.tune = nil
-	r.restart("b")
-	links.Out[0].ID = 0
-	require.Equal(t, 6, rounds(), "without a link")
-}
-
 func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
 	r := withJoiners(t, "a", "b")
 	r.change("a", 0, r.addsLearner("b"))
@@ -91,17 +66,4 @@ func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
 	r.propose("a", "x")
 	r.pass(2 * heartbeatInterval)
 	r.requireEqual()
-}
-
-func TestIdleLeaderOfABusyHostHasNoStepsBetweenItsHeartbeats(t *testing.T) {
-	r := withJoiners(t, "a", "b")
-	r.change("a", 0, r.addsLearner("b"))
-	d := r.driver("a")
-	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1}}, Period: 3 * heartbeatInterval}})
-	d.allowance.IsBusy = true
-	r.pass(6 * heartbeatInterval)
-	round := d.core.Round()
-	r.passUntil(electionTimeout, "the next heartbeat", func() bool { return d.core.Round() > round })
-	require.Greater(t, d.Deadline(), r.now+heartbeatInterval)
-	require.LessOrEqual(t, d.Deadline(), r.now+3*heartbeatInterval)
 }

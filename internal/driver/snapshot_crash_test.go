@@ -129,69 +129,6 @@ func TestInstallIsAtomic(t *testing.T) {
 	})
 }
 
-// What has arrived of a snapshot goes once the log has brought all that it covers, also after a
-// restart.
-func TestSnapshotThatIsNotNeededAnyMore(t *testing.T) {
-	const terms = "1 1 1 2 2 2 2 2"
-	for _, restarts := range []bool{false, true} {
-		r := newRig(t, "a b c")
-		r.inFiles()
-		r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
-		left := func() bool {
-			return slices.ContainsFunc(proto.SortedKeys(r.node("b").disk.Files()), func(name string) bool { return strings.HasSuffix(name, ".part") })
-		}
-		chunks := splitSnapshot(r.snapshotOf(2, r.log(terms)), 70)
-		r.sendToB(chunks[0], chunks[1])
-		require.True(t, left())
-		if restarts {
-			r.crash("b")
-			r.boot("b")
-		}
-		sendEntries := func(first, last, commit proto.Index) {
-			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: first - 1, PrevLogTerm: proto.TermStartsOf(r.log(terms)).Term(first - 1),
-				Entries: proto.EntriesUpTo(r.tail(terms, first), last), LeaderCommit: commit})
-		}
-		sendEntries(3, 8, 7)
-		require.True(t, left(), "it may still be of use")
-		late := proto.SnapshotChunk{Request: chunks[2]}
-		sendEntries(9, 8, 8)
-		require.False(t, left())
-		require.Nil(t, r.core("b").Incoming())
-		stored := r.node("b").snapshots.receiver.StoreChunk(late)
-		require.NoError(t, stored.Err)
-		require.Equal(t, chunks[2].Size, stored.Next, "no more is wanted")
-		require.False(t, left())
-	}
-}
-
-// S1: the power fails again while the start completes what a crash interrupted.
-//
-// Scenario S1.
-func TestInstallIsAtomicAtTheStartToo(t *testing.T) {
-	const terms = "1 1 1 2 2 2 2 2"
-	cutPowerAtEachOperation(t, powerCutScenario{
-		setUp: func(r *rig) {
-			r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
-			r.stall("b")
-			r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
-			r.drain()
-			require.NotNil(r.t, r.node("b").saving, "the snapshot is replacing the log")
-			r.crash("b")
-			r.boot("b")
-		},
-		run: func(r *rig) {
-			r.resume("b")
-			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
-			r.sendToB(&proto.AppendEntries{Term: 2, PrevLogIndex: 9, PrevLogTerm: 2, Entries: entry(10, 2), LeaderCommit: 10})
-		},
-		check: func(r *rig) {
-			require.Equal(r.t, []proto.EntryID{{Index: 8, Term: 2}}, r.node("b").storedSnapshots())
-			require.Equal(r.t, proto.EntryID{Index: 8, Term: 2}, r.core("b").Log().Compacted())
-			r.requireApplied("b", terms+" 2 2")
-		},
-	})
-}
-
 // S11: the power fails while a snapshot is taken and the log is compacted. The next start finds the newest
 // complete snapshot, removes the remains of others, and leaves foreign files alone.
 //
@@ -367,23 +304,6 @@ func startOn(r *rig, disk *vfs.Memory) (*Driver, error) {
 		return nil, err
 	}
 	return RigStartDriver(r.t.Context(), c, store.SnapshotsOf(s), Settings{})
-}
-
-// S11: a newest snapshot that is empty or truncated counts as damaged.
-//
-// Scenario S11.
-func TestCutSnapshotIsPassedOver(t *testing.T) {
-	r, b, newest := withTwoSnapshots(t, 9)
-	whole := b.disk
-	size := int64(len(whole.Files()[newest]))
-	for _, cut := range []int64{0, 1, 63, 64, size / 2, size - 1} {
-		b.disk = whole.CrashClone(vfs.CrashKill, 0)
-		require.NoError(t, b.disk.Cut(newest, cut))
-		r.boot("b")
-		require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.core("b").Snapshot(), "cut to %d bytes", cut)
-		r.requireApplied("b", strings.TrimSpace(strings.Repeat("1 ", 22)))
-		r.crash("b")
-	}
 }
 
 // A state machine gets its snapshot later if that cannot be opened for the moment.

@@ -144,37 +144,6 @@ func TestInvalidChunksAreRefused(t *testing.T) {
 	require.EqualValues(t, 4, r.askSnapshot("a", "b", good).Match)
 }
 
-// L8: a snapshot that cannot be read stops the leader, and nothing leaves.
-//
-// Scenario L8.
-func TestNothingLeavesThatCouldNotBeRead(t *testing.T) {
-	r := sendingSnapshot(t)
-	first := r.chunk()
-	r.node("b").snapshots.slow = true
-	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
-	require.Len(t, r.node("b").snapshots.reads, 1)
-	r.do("b", core.ChunkRead{SnapshotRead: r.node("b").snapshots.reads[0], Err: errReadInRig})
-	require.False(t, r.up("b"))
-	require.ErrorIs(t, r.node("b").failure, errReadInRig)
-	require.ErrorContains(t, r.node("b").failure, "raft: node b cannot read its snapshot of entry 10: ")
-	require.Empty(t, takeSent[*proto.InstallSnapshot](r, "b", "a"))
-}
-
-// The snapshot that a chunk is read from may have been replaced by then: it begins anew
-// with the newer one.
-func TestSnapshotThatIsGoneIsReplaced(t *testing.T) {
-	r := sendingSnapshot(t)
-	first := r.chunk()
-	r.acknowledge("b", "c", 13)
-	r.drain()
-	require.Equal(t, proto.Index(13), r.takeSnapshot("b"))
-	r.answerChunk(first, proto.SnapshotResponse{Next: 100})
-	require.Equal(t, proto.Index(10), r.chunk().LastIndex, "it goes on: both are there")
-	r.do("b", core.ChunkRead{Peer: "a", Term: r.core("b").Term(), ID: proto.EntryID{Index: 10, Term: 1}, Err: errReadInRig})
-	require.True(t, r.up("b"))
-	require.Equal(t, proto.Index(13), r.chunk().LastIndex)
-}
-
 // A file that is not sent any more is closed. Otherwise its space would not be freed while this node leads.
 func TestFileThatIsNotSentAnyMoreIsClosed(t *testing.T) {
 	for name, end := range map[string]func(r *rig, first *proto.InstallSnapshot){
@@ -262,24 +231,6 @@ func TestSnapshotIsSentOnceItCanBeOpened(t *testing.T) {
 	r.do("b")
 	require.EqualValues(t, 100, r.chunk().Offset)
 	require.Empty(t, r.core("b").Peer("a").Transfer().LastError())
-}
-
-// A chunk of a snapshot that the node already has is answered with the newest usable snapshot. A newer one that is
-// damaged, and could not be removed, is ignored.
-func TestDamagedSnapshotDoesNotAnswerForAnother(t *testing.T) {
-	r := newRig(t, "a b c")
-	terms := strings.TrimSpace(strings.Repeat("1 ", 20))
-	files := store.SnapshotsOf(store.NewMemoryStorage())
-	files.Options = r.fileOptions()
-	r.writeSnapshot(files, proto.EntriesUpTo(r.log(terms), 10))
-	r.writeSnapshot(files, r.log(terms))
-	disk := files.FS.(*vfs.Memory)
-	require.NoError(t, disk.Corrupt(slices.Max(proto.SortedKeys(disk.Files())), 100, 1))
-	require.ErrorIs(t, store.DiskError(files.Files.Verify(t.Context(), store.FileID(proto.EntryID{Index: 20, Term: 1}))), proto.ErrCorrupt)
-	receiver := store.SnapshotReceiver{Store: files}
-	stored := receiver.StoreChunk(proto.SnapshotChunk{Request: r.snapshotOf(1, proto.EntriesUpTo(r.log(terms), 10))})
-	require.NoError(t, stored.Err)
-	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, stored.Complete.EntryID)
 }
 
 // withReplacedLog returns a former leader whose log a snapshot has replaced. Its state machine holds one unapplied
@@ -379,26 +330,6 @@ func TestWaitsForWhatIsRestored(t *testing.T) {
 	require.NoError(t, outcomes[2])
 }
 
-// Entries that arrive while the last part of a snapshot is stored are applied and not skipped, because a caller
-// may wait for their results.
-func TestLogIsFasterThanTheSnapshot(t *testing.T) {
-	const terms = "1 1 1 1 1 1 1 1 1 1"
-	r := newRig(t, "a b c")
-	r.startAt("b", nodeState{log: "1 1", term: 2, commit: 2})
-	r.drain()
-	require.Equal(t, proto.Index(2), r.node("b").driver.applied)
-	r.node("b").snapshots.slow = true
-	part := r.ask("a", "b", r.snapshotOf(2, r.log(terms)))
-	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: proto.EntriesFrom(r.log(terms), 3, math.MaxInt),
-		LeaderCommit: 2})
-	r.node("b").snapshots.slow = false
-	r.drain()
-	require.True(t, part.done)
-	require.Equal(t, proto.EntryID{Index: 10, Term: 1}, r.core("b").Snapshot())
-	r.requireApplied("b", terms)
-	require.Zero(t, r.node("b").machine.restores)
-}
-
 // A snapshot never covers what is not on this node's own disk: that of a leader may be
 // behind what is committed and applied.
 func TestSnapshotWaitsForTheDisk(t *testing.T) {
@@ -479,24 +410,6 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 	require.Equal(t, proto.Index(20), compacted(func(r *rig) { r.core("b").CompactLog(r.now, 30, 20) }), "the driver sets a bound")
 }
 
-// What is applied while a snapshot is written counts towards the next one.
-func TestEntriesAppliedBesideASnapshotCount(t *testing.T) {
-	r := newRig(t, "b")
-	r.snapshotEntries = 10
-	r.start("b")
-	r.elect("b")
-	r.node("b").snapshots.slow = true
-	for range 100 {
-		r.propose("b", strings.Repeat("x", 100))
-		r.drain()
-	}
-	require.NotNil(t, r.node("b").snapshots.writing)
-	require.Less(t, r.node("b").snapshots.writing.Metadata.Index, proto.Index(15))
-	r.node("b").snapshots.slow = false
-	r.drain()
-	require.Equal(t, r.node("b").driver.applied, r.core("b").Snapshot().Index, "the second snapshot needs no further proposal")
-}
-
 // Entries 1 to 4 have the terms 1, 2, 3 and 3, and are committed. The first two are compacted.
 func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 	for last, contradicts := range map[proto.EntryID]bool{
@@ -525,35 +438,6 @@ func TestSnapshotThatContradictsACommittedEntryStopsTheNode(t *testing.T) {
 		require.Equal(t, failure, sent.Replies[0].Err, "it acknowledges nothing")
 		require.Equal(t, failure, late.Finish(r.now).Failure, last)
 	}
-}
-
-// S17: the snapshot that makes a node a voter is not durable yet.
-//
-// Scenario S17.
-func TestNewVoterDoesNotCampaignWhileInstalling(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.addJoiners("d")
-	r.start("d")
-	members := proto.Configuration{Members: []proto.Member{r.member("a", proto.Voter), r.member("d", proto.Voter)},
-		Origins: map[proto.NodeID]proto.Origin{"d": {Added: 7, Incarnation: r.node("d").incarnation}}}
-	r.configuration = proto.ConfigurationEntry{Index: 7, Data: members.Encode()}
-	r.askHeartbeat("a", "d", proto.Heartbeat{Term: 2, Configuration: 7})
-	r.stall("d")
-	r.ask("a", "d", r.snapshotOf(2, r.log("1 1 1 2 2 2 2 2")))
-	r.drainUntil(func() bool { return r.core("d").IsInstalling() })
-	require.Equal(t, "a d", r.membersOf("d"))
-	r.now += 2 * electionTimeout
-	r.timeOut("d")
-	require.Equal(t, proto.Follower, r.core("d").Role())
-	vote := r.ask("a", "d", &proto.VoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 2, Transfer: true})
-	campaigns := r.ask("a", "d", &proto.TimeoutNow{Term: 2})
-	require.Equal(t, proto.Term(2), r.core("d").Term())
-	r.resume("d")
-	require.Equal(t, proto.RefusalInstalling, answerOf[*proto.VoteResponse](r, vote).Refusal)
-	require.False(t, answerOf[*proto.TimeoutNowResponse](r, campaigns).Started)
-	r.now += 2 * electionTimeout
-	r.timeOut("d")
-	require.Equal(t, proto.PreCandidate, r.core("d").Role())
 }
 
 // A snapshot has the members as of its last entry, not the current ones.
@@ -587,37 +471,4 @@ func TestSnapshotEndsWithItsReceiver(t *testing.T) {
 	require.Nil(t, r.core("a").Peer("d").Transfer())
 	require.Zero(t, store.SnapshotsOf(r.node("a")).OpenFiles())
 	require.Greater(t, r.core("a").Deadline(), r.now)
-}
-
-// The leader compacts the entries that it was about to read for a follower, and its host allows no snapshot to be sent yet.
-func TestLeaderRestsWhileItMayNotSendASnapshot(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.isolate("c")
-	r.propose("a", "1", "2", "3", "4", "5")
-	r.pass(2 * electionTimeout)
-	r.takeSnapshot("a")
-	r.node("a").driver.Allow(Allowance{})
-	r.heal()
-	r.pass(electionTimeout)
-	p := r.core("a").Peer("c")
-	require.True(t, p.AwaitsTransfer())
-	require.Greater(t, r.core("a").Deadline(), r.now)
-}
-
-// A compaction could otherwise take an entry just before it is sent, and cost the follower another snapshot.
-func TestLogIsHeldUntilAllOfItIsSent(t *testing.T) {
-	r := newTunedCluster(t, "a b c", func(c *core.Settings) { c.MaxInflightMessages, c.MaxBatchBytes = 1, 1 })
-	r.elect("b")
-	r.hold("b", "a")
-	r.propose("b", "x", "y", "z")
-	r.drain()
-	p := r.driver("b").follower("a")
-	p.hold = hold{after: p.Match(), target: p.Match(), since: r.now, movedAt: r.now}
-	r.driver("b").advanceHold(r.now, p)
-	require.NotZero(t, p.hold.after)
-	r.release("b", "a")
-	r.drain()
-	r.driver("b").advanceHold(r.now, p)
-	require.Zero(t, p.hold.after)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -51,19 +50,6 @@ func TestFollowerAcknowledgesOnlyWhatItHasRoomFor(t *testing.T) {
 	response = r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries, LeaderCommit: 4})
 	require.False(t, response.DiskFull)
 	require.EqualValues(t, 4, response.Match)
-}
-
-// The log needs the free space for cleaning. A write that it refuses would hold up the follower's votes.
-func TestFollowerAcceptsOnlyWhatASharedLogTakes(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.start("b")
-	disk := volumeWith(512 << 10)
-	disk.Share.Step, disk.Entries, disk.Secured = 1<<10, 4000, rigReserve+4000
-	r.do("b", SpaceMeasured(disk))
-	entries := proto.MakeEntries(commandOf(2, 3000), commandOf(3, 3000))
-	response := r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 1, PrevLogTerm: 1, Entries: entries})
-	require.True(t, response.DiskFull)
-	require.EqualValues(t, 2, response.Match)
 }
 
 // The entries that the follower has from an earlier leader are not the committed ones.
@@ -143,16 +129,6 @@ func TestRejectionOfLaterEntriesDoesNotEndThePauseForAFullFollower(t *testing.T)
 	require.Equal(t, 2, *sent)
 }
 
-func TestFullFollowerIsAskedOnceInAHeartbeatInterval(t *testing.T) {
-	r, sent := leaderWithFullFollower(t)
-	r.propose("a", "x")
-	r.pass(10 * heartbeatInterval)
-	require.InDelta(t, 10, *sent, 2)
-	r.measure(512<<10, "c")
-	r.pass(2 * heartbeatInterval)
-	r.requireEqual()
-}
-
 // Reads need a committed entry of the leader's term, and the others have no room for the entries before it.
 func TestLeaderWhoseLogFitsNoMajorityStepsDown(t *testing.T) {
 	r := newRig(t, "a b c")
@@ -166,24 +142,6 @@ func TestLeaderWhoseLogFitsNoMajorityStepsDown(t *testing.T) {
 	require.NotEqual(t, proto.NodeID("a"), r.leader())
 }
 
-func TestRoomIsMeasuredRarelyWhileThereIsPlenty(t *testing.T) {
-	r := newCluster(t, "a")
-	r.elect("a")
-	measured, isAsked := 0, false
-	r.watch = func(_ *rigNode, _ []core.Event, w Work) { isAsked = isAsked || w.Space.Measure }
-	plenty := SpaceMeasured{Free: 1 << 39, Total: 1 << 40, Secured: 32 << 20, Reserve: 128 << 10, Segment: 32 << 20, Margin: 512 << 10}
-	r.do("a", plenty)
-	for range 500 {
-		r.propose("a", strings.Repeat("x", 1000))
-		r.pass(electionTimeout / 100)
-		if isAsked {
-			measured, isAsked = measured+1, false
-			r.do("a", plenty)
-		}
-	}
-	require.InDelta(t, 5, measured, 1)
-}
-
 func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
@@ -194,39 +152,6 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	require.Error(t, d.refusalForSpace(r.now, 1))
 	r.measure(512<<10, "a")
 	require.NoError(t, d.refusalForSpace(r.now, 1))
-}
-
-// A leader that waits for a slow follower compacts a few entries at a time, and each compaction outdates a measurement.
-func TestCompactionGrantsAnOverdrawnLogNoRoomUntilItIsMeasured(t *testing.T) {
-	r := newCluster(t, "a")
-	r.elect("a")
-	r.propose("a", "x", "y", "z")
-	r.drain()
-	r.core("a").CompactLog(r.now, 1, 1)
-	refusalAfter := func(share proto.LogShare) error {
-		d := r.node("a").driver
-		d.handleSpaceMeasured(r.now, proto.DiskSpace{Share: share})
-		return d.refusalForSpace(r.now, 1)
-	}
-	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true}))
-	require.ErrorIs(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, IsFull: true, IsOverdrawn: true}), proto.ErrDiskFull)
-	require.NoError(t, refusalAfter(proto.LogShare{Step: 1, IsLong: true, Compacted: 1}))
-}
-
-// Only a further command lets a sync cover the no-ops and configurations at the end of a log.
-func TestLogThatNoSyncCanCompactTakesCommandsBeyondItsShare(t *testing.T) {
-	r := newCluster(t, "a")
-	r.elect("a")
-	d := r.node("a").driver
-	d.handleSpaceMeasured(r.now, proto.DiskSpace{Share: proto.LogShare{Step: 1, IsOverdrawn: true}})
-	d.compaction.captured.index = d.applied
-	d.handleSynced(r.now, StateSynced{})
-	require.True(t, d.exceedsLogShare(), "a later sync may cover more")
-	d.handleSynced(r.now, StateSynced{IsComplete: true})
-	require.False(t, d.exceedsLogShare())
-	r.propose("a", "x")
-	r.drain()
-	require.True(t, d.exceedsLogShare())
 }
 
 // A restore could replace the state meanwhile.

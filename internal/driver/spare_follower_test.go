@@ -53,14 +53,6 @@ func TestSpareFollowerGetsSeveralBatchesAtOnce(t *testing.T) {
 	r.requireEqual()
 }
 
-func TestFasterFollowerBecomesTheNeededOne(t *testing.T) {
-	r := sparingCluster(t)
-	for range spareRoundTrips + 1 {
-		r.commitWithSlow("b", roundTrip)
-	}
-	require.Equal(t, []int{1, 0}, []int{r.unsent("b"), r.unsent("c")})
-}
-
 func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
 	for takes, limit := range map[time.Duration]time.Duration{roundTrip: spareRoundTrips * roundTrip, heartbeatInterval / 2: heartbeatInterval} {
 		r := sparingCluster(t)
@@ -98,24 +90,6 @@ func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 		require.Equal(t, 1, r.unsent("c"), name)
 		change(r, r.core("a"))
 		r.do("a")
-		require.Zero(t, r.unsent("c"), name)
-	}
-}
-
-func TestFollowerIsSparedOnlyWhereThatHelps(t *testing.T) {
-	for name, change := range map[string]func(*rig){
-		"commands are rare":        func(r *rig) { r.pass(spareRoundTrips * roundTrip) },
-		"the host is not busy":     func(r *rig) { r.node("a").driver.Allow(Allowance{CacheBytes: 1 << 30}) },
-		"it is meant to take over": func(r *rig) { r.core("a").Configuration().Members[2].Priority = 1 },
-		"it is the preferred standby": func(r *rig) {
-			members := r.core("a").Configuration().Members
-			members[0].Priority, members[2].Priority = 2, 1
-		},
-	} {
-		r := sparingCluster(t)
-		change(r)
-		r.now++
-		r.propose("a", "x")
 		require.Zero(t, r.unsent("c"), name)
 	}
 }

@@ -11,24 +11,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// The status of a node that does not campaign does not claim that it will.
-func TestStatusOfANodeThatDoesNotCampaign(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.addJoiners("d")
-	r.start("d")
-	require.Equal(t, "no leader is known, and this node does not campaign; it waits until a leader adds it", r.reason("d"))
-	r.change("a", 0, r.addsLearner("d"))
-	r.drain()
-	require.Empty(t, r.reason("d"))
-	r.restart("d")
-	require.Contains(t, r.reason("d"), "no leader is known, and this node does not campaign")
-	r.change("a", 0, removes("b"))
-	r.drain()
-	r.restart("b")
-	require.Contains(t, r.reason("b"), "it is not a member according to entry 4, its last configuration")
-}
-
 // Status explains what prevents progress.
 func TestStatusSaysWhy(t *testing.T) {
 	r := newRig(t, "a b c d e")

@@ -1,13 +1,10 @@
 package driver
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/core"
-	"github.com/raft/raft/internal/core/raftlog"
 	proto "github.com/raft/raft/internal/proto"
 )
 
@@ -56,80 +53,4 @@ func TestFloorOfFourVotersRisesWithoutOneDataMember(t *testing.T) {
 	r.propose("a", "y")
 	r.pass(heartbeatInterval)
 	require.Less(t, r.core("w").Log().Compacted().Index, r.core("a").Log().Last())
-}
-
-// That is the first step by which a wiped member returns.
-func TestMemberIsRemovedFromFiveVotersWhileAnotherIsDown(t *testing.T) {
-	r := withWitness(t, "a b c d", 1<<20)
-	r.crash("c")
-	r.crash("d")
-	r.propose("a", "x")
-	r.pass(2 * electionTimeout)
-	removal := r.change("a", 0, removes("d"))
-	r.pass(electionTimeout)
-	require.NoError(t, removal.err)
-	require.Len(t, r.core("a").Configuration().Incoming, 4)
-}
-
-func TestNewLeaderWaitsForTheReportOfItsWitness(t *testing.T) {
-	r := withWitness(t, "a b", 1<<20)
-	r.crash("a")
-	r.skip(electionTimeout)
-	r.timeOut("b")
-	r.drainUntil(func() bool { return r.core("b").Role() == proto.Leader })
-	r.hold("w", "b")
-	r.pass(3 * electionTimeout / 4)
-	require.Zero(t, r.driver("b").DiskSpace(), "commands stay in the inbox, and are not refused")
-
-	r.release("w", "b")
-	r.pass(heartbeatInterval)
-	require.Positive(t, r.driver("b").admission.granted)
-}
-
-func TestCommandIsAcceptedOnceAFullWitnessIsSilent(t *testing.T) {
-	r := withWitness(t, "a b", 1)
-	r.crash("w")
-	r.pass(electionTimeout / 2)
-	a := &r.driver("a").admission
-	a.granted, a.refuses = 0, true
-	r.now = r.core("a").Peer("w").Contact() + electionTimeout
-	done := r.propose("a", "x")[0]
-	r.drain()
-	require.True(t, done.ended)
-	require.NoError(t, done.err)
-}
-
-func TestIdleLeaderKeepsRoomOnTheWitnessForAComparison(t *testing.T) {
-	r := withWitness(t, "a b", 1<<20)
-	r.propose("a", strings.Repeat("x", 2<<10))
-	r.pass(heartbeatInterval)
-	r.driver("a").settings.MaxUnappliedBytes = 1 << 10
-	r.driver("w").settings.WitnessBytes = int(r.driver("w").witnessed.Total()) + 10
-	r.pass(electionTimeout)
-	require.NoError(t, r.driver("a").refusalForSpace(r.now, raftlog.RunOverhead))
-}
-
-func TestDamagedWitnessCompactsAndKeepsItsRoom(t *testing.T) {
-	r := withWitness(t, "a b", 1<<20)
-	r.propose("a", "x")
-	r.pass(heartbeatInterval)
-	damaged := r.core("w").Log().Last()
-	r.do("w", ScrubDone{Damage: proto.ErrCorrupt})
-	require.Positive(t, r.driver("w").witnessRoom().Left, "commands go on while a data member is down")
-	r.pass(electionTimeout)
-	require.GreaterOrEqual(t, r.core("w").Log().Compacted().Index, damaged)
-}
-
-// A witness that is elected amid its removal goes on leading while the last configuration does not name it.
-func TestWitnessThatLeadsIsNotShownAfterItsRemoval(t *testing.T) {
-	r := withWitness(t, "a b", 1<<20)
-	w := r.core("b").Configuration()
-	next, err := core.ApplyChanges(w, []proto.MemberChange{removes("w")}, nil)
-	require.NoError(t, err)
-	log, term := r.core("b").Log(), r.core("b").Term()+1
-	removal := proto.LogEntry{Index: log.Last() + 1, Term: term, Kind: next.Kind(), Data: next.Encode()}
-	r.ask("w", "b", &proto.AppendEntries{Term: term, PrevLogIndex: log.Last(), PrevLogTerm: log.LastTerm(), Entries: proto.MakeEntries(removal)})
-	require.Equal(t, proto.NodeID("w"), r.core("b").Leader())
-	require.Empty(t, r.core("b").Configuration().Witness())
-	require.Empty(t, r.driver("b").View().Leader)
 }

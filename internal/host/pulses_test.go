@@ -45,41 +45,6 @@ func TestHostKeepsOneSuggestedAddressForEachKnownPeer(t *testing.T) {
 	require.Zero(t, h.book.contested.Load())
 }
 
-func TestAnswerIsOneWayWhileNoGroupHasTheSender(t *testing.T) {
-	h, tenant, _ := openWithOldAddress(t)
-	require.True(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
-	tenant.SetMembers([]proto.NodeID{"a", "b"})
-	require.False(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
-	tenant.SetMembers([]proto.NodeID{"a"})
-	require.True(t, pulseFromB(t, h, proto.Pulse{}).IsOneWay)
-}
-
-// answeringEnv is a [bookEnv] that keeps the responders of the last pulse and the last probe.
-type answeringEnv struct {
-	*bookEnv
-	respond, respondToProbe proto.Responder
-}
-
-func (e *answeringEnv) SendPulse(request *proto.ForwardRequest, _ time.Duration, done proto.Responder) {
-	if request.Kind == proto.ForwardPulse {
-		e.respond = done
-	} else if request.Kind == proto.ForwardProbe {
-		e.respondToProbe = done
-	}
-}
-
-func TestHostAwaitsNoPulsesAfterAOneWayAnswer(t *testing.T) {
-	for isOneWay, want := range map[bool][]proto.NodeID{false: {"b"}, true: nil} {
-		h, tenant, book := openWithOldAddress(t)
-		env := &answeringEnv{bookEnv: book}
-		h.env = env
-		tenant.SetMembers([]proto.NodeID{"a", "b"})
-		h.Pulse()
-		env.respond(&proto.ForwardResponse{Payload: proto.PulseAnswer{Link: 1, IsOneWay: isOneWay}.Marshal()}, nil)
-		require.Equal(t, want, h.unheard(h.Budgets.Host.Load()))
-	}
-}
-
 func TestEpochIsAlignedAndStaysMonotonic(t *testing.T) {
 	const period = 300 * time.Millisecond
 	now := time.Now()

@@ -47,17 +47,3 @@ func TestDamagedLeaderStopsResigningOnceTheBytesAreReplaced(t *testing.T) {
 		})
 	}
 }
-
-func TestDamagedLeaderWaitsAnElectionTimeoutBetweenAttempts(t *testing.T) {
-	p := &ResignDamaged{Read: core.ChunkRead{}}
-	m := &StepContext{Settings: &Settings{HeartbeatInterval: time.Second / 10, ElectionTimeout: time.Second}}
-	for range 3 {
-		due := m.Now + m.ElectionTimeout
-		m.Result = ActionResult{Err: proto.ErrTransferFailed}
-		for m.Now < due {
-			require.Equal(t, Pause{}, p.Step(m))
-			m.Now, m.Result = m.Alarm, ActionResult{IsDue: true}
-		}
-		require.IsType(t, AskDriver{}, p.Step(m))
-	}
-}

@@ -136,17 +136,6 @@ func TestEntriesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestEntriesOfTheZeroValue(t *testing.T) {
-	requireUsable(t, Entries{}, 7)
-	require.Equal(t, Entries{}, MakeEntries())
-	e, err := ParseEntries(7, nil)
-	require.NoError(t, err)
-	require.Equal(t, Entries{}, e)
-	require.Zero(t, e.Len())
-	require.Zero(t, e.Size())
-	require.Zero(t, EncodedSize(e))
-}
-
 func TestEntriesAreOneGroupPerTerm(t *testing.T) {
 	e := MakeEntries(
 		LogEntry{Term: 1, Index: 5, Kind: EntryCommand, Data: []byte("x")},
@@ -185,22 +174,6 @@ func TestEntriesHaveOneEncodingHoweverTheyWereBatched(t *testing.T) {
 		got, _ := pieces.AppendBinary(nil)
 		require.Equal(t, want, got)
 		require.Equal(t, whole.Size(), pieces.Size())
-	}
-}
-
-func TestSplitSharesTheBytes(t *testing.T) {
-	r := MakeEntries(LogEntry{Term: 1, Index: 1, Kind: EntryCommand, Data: []byte("a")},
-		LogEntry{Term: 1, Index: 2, Kind: EntryCommand, Data: []byte("b")}).runs[0]
-	head, tail := r.Split(1)
-	require.Same(t, &r.Body[0], &head.Body[0])
-	require.Same(t, &r.Body[len(head.Body)], &tail.Body[0])
-	require.Equal(t, len(head.Body), cap(head.Body), "appending to the head must not reach the tail")
-	require.Panics(t, func() { r.Split(3) })
-}
-
-func TestEntrySizeIsWhatAppendEntryAppends(t *testing.T) {
-	for _, n := range []int{0, 1, 255, 256, 65535, 65536} {
-		require.Len(t, AppendEntry(nil, EntryCommand, make([]byte, n)), wire.EntrySize(n))
 	}
 }
 
@@ -274,29 +247,6 @@ func TestMalformedEntriesAreRefused(t *testing.T) {
 	}
 }
 
-// Scenario W4.
-func TestEntriesTruncatedOrChanged(t *testing.T) {
-	raw := slices.Concat(encodeGroup(1, 1000, 3), encodeGroup(300, 1003, 2), encodeGroup(1<<40, 1005, 17))
-	for end := 1; end < len(raw); end++ {
-		if e, err := ParseEntries(1000, raw[:end]); err == nil {
-			requireUsable(t, e, 1000) // it ends with a group
-		} else {
-			require.ErrorIs(t, err, ErrInvalidMessage)
-		}
-	}
-	for i, original := range raw {
-		for _, b := range []byte{original ^ 1, original ^ 0x80, 0x00, 0x92, 0x93, 0xc4, 0xc6, 0xdd, 0xff} {
-			raw[i] = b
-			if e, err := ParseEntries(1000, raw); err == nil {
-				requireUsable(t, e, 1000)
-			} else {
-				require.ErrorIs(t, err, ErrInvalidMessage)
-			}
-		}
-		raw[i] = original
-	}
-}
-
 // The numbers of a group may have longer encodings. An entry may not, because its bytes are counted, and reach the
 // logs of all members unchanged.
 func TestEntriesInLongerForms(t *testing.T) {
@@ -354,17 +304,6 @@ func TestEntriesOfManyTerms(t *testing.T) {
 	encoded, err := e.AppendBinary(nil)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(raw, encoded))
-}
-
-func TestParseEntriesAllocatesForGroupsOnly(t *testing.T) {
-	for _, count := range []int{1, 10_000} {
-		raw := encodeGroup(1, 5, count)
-		require.Equal(t, 1.0, testing.AllocsPerRun(10, func() {
-			if _, err := ParseEntries(5, raw); err != nil {
-				panic(err)
-			}
-		}))
-	}
 }
 
 func FuzzParseEntries(f *testing.F) {

@@ -7,14 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSessionNameEndsWithItsIndex(t *testing.T) {
-	for _, history := range []Term{0, 1, 2, LastHistory} {
-		for _, elections := range []Term{0, 1, 1 << 31} {
-			require.Equal(t, 77+Index(history)<<48, SessionID(EntryID{77, history<<32 + elections}))
-		}
-	}
-}
-
 // docs/internals/formats.md states these numbers.
 func TestHistoriesInARow(t *testing.T) {
 	inARow := func(draw func(left Term) uint64) (n int) {

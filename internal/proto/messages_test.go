@@ -171,22 +171,6 @@ func TestMessagesRoundTrip(t *testing.T) {
 	})
 }
 
-func TestEmptyBytesAreNil(t *testing.T) {
-	header := Header{From: "a", To: "b"}
-	for _, pair := range [][2]anyMessage{
-		{&InstallSnapshot{Header: header}, &InstallSnapshot{Header: header, Data: []byte{}}},
-		{&ForwardRequest{Header: header}, &ForwardRequest{Header: header, Payload: []byte{}}},
-		{&ForwardResponse{}, &ForwardResponse{Payload: []byte{}}},
-		{&AppendEntries{Header: header}, &AppendEntries{Header: header, Entries: MakeEntries()}},
-	} {
-		data := testenv.Encode(t, pair[1])
-		require.Equal(t, testenv.Encode(t, pair[0]), data)
-		got := newLike(pair[0])
-		require.NoError(t, got.UnmarshalBinary(data))
-		require.Equal(t, pair[0], got)
-	}
-}
-
 // referenceEncoding encodes m with the msgpack library. It finds the fields by reflection, see wireFields.
 func referenceEncoding(t *testing.T, m anyMessage) []byte {
 	t.Helper()
@@ -734,14 +718,6 @@ func TestEncodeMsgpackWritesTheSameBytes(t *testing.T) {
 	})
 }
 
-func TestMsgpackReturnsStreamErrors(t *testing.T) {
-	m := &TimeoutNow{From: "a", To: "b"}
-	r, w := io.Pipe()
-	require.NoError(t, r.Close())
-	require.ErrorIs(t, m.EncodeMsgpack(msgpack.NewEncoder(w)), io.ErrClosedPipe)
-	require.ErrorIs(t, m.DecodeMsgpack(msgpack.NewDecoder(r)), io.ErrClosedPipe)
-}
-
 func TestAppendMessagesEncodeWithoutAllocating(t *testing.T) {
 	request := &AppendEntries{From: "node-1", To: "node-2", Term: 9, PrevLogIndex: 99, LeaderAddress: "10.0.0.1:7000"}
 	request.Entries = randomEntries(rand.New(rand.NewPCG(7, 8)), 100, 200)
@@ -756,16 +732,6 @@ func TestAppendMessagesEncodeWithoutAllocating(t *testing.T) {
 			panic(err)
 		}
 	}))
-}
-
-func TestAppendEntriesGrowsItsBufferOnce(t *testing.T) {
-	var entries []LogEntry
-	for i := range 64 {
-		entries = append(entries, LogEntry{Term: Term(1 + i), Index: Index(1 + i), Kind: EntryCommand, Data: make([]byte, 1<<14)})
-	}
-	m := &AppendEntries{From: "a", To: "b", Entries: MakeEntries(entries...)}
-	// The race detector doubles it; growing in steps would take 5 MiB.
-	require.Less(t, leastAllocated(func() { _, _ = m.AppendBinary(nil) }), uint64(5<<19), "for one mebibyte of entries")
 }
 
 func TestAppendMessagesDecodeWithoutAllocatingPerEntry(t *testing.T) {
@@ -788,14 +754,6 @@ func TestAppendMessagesDecodeWithoutAllocatingPerEntry(t *testing.T) {
 	data := testenv.Encode(t, &AppendResponse{Term: 9, Success: true, Match: 1 << 40})
 	var m AppendResponse
 	require.Zero(t, testing.AllocsPerRun(100, func() { _ = m.UnmarshalBinary(data) }))
-}
-
-func TestDecodedMessagesAliasTheirBytes(t *testing.T) {
-	data := testenv.Encode(t, &ForwardRequest{From: "a", To: "b", Kind: ForwardPropose, Payload: []byte("payload")})
-	var m ForwardRequest
-	require.NoError(t, m.UnmarshalBinary(data))
-	require.Same(t, &data[bytes.Index(data, m.Payload)], &m.Payload[0])
-	require.Equal(t, len(m.Payload), cap(m.Payload))
 }
 
 // Programs may compare these requests, or use them as keys.

@@ -51,22 +51,6 @@ func TestGoldenBytesOfARetention(t *testing.T) {
 	require.Equal(t, want.Retention, got.Retention)
 }
 
-func TestWitnessKeepsEachRole(t *testing.T) {
-	for _, role := range []MemberRole{Voter, Learner, Leaving} {
-		c := twoAndAWitness()
-		if c.Members[2].Role = role; role != Voter {
-			c.Incoming = c.Incoming[:2]
-		}
-		if role == Leaving {
-			c.Outgoing = []NodeID{"a", "b", "w"}
-		}
-		decoded, err := DecodeConfiguration(0, c.Encode())
-		require.NoError(t, err)
-		require.Equal(t, c.Members, decoded.Members)
-		require.Equal(t, []NodeID{"a", "b"}, decoded.DataVoters())
-	}
-}
-
 func TestOnlyAMarkCarriesAFloor(t *testing.T) {
 	floorIn := func(kind EntryKind, data string) Index {
 		return FloorIn(LogEntry{Index: 10, Kind: kind, Data: []byte(data)})

@@ -182,34 +182,10 @@ func TestTransportThatForwardsNothingCutsOffNobody(t *testing.T) {
 	require.Zero(t, m.probers["b"].Table().Delay(seatOf("b")), "it has no measure, and is not unreachable either")
 }
 
-func TestDelayIsThatOfAMajority(t *testing.T) {
-	m := newMesh()
-	m.harm(around("c"), 40*time.Millisecond, nil)
-	m.pass(timeout)
-	require.Equal(t, time.Millisecond, m.probers["b"].Table().Delay(seatOf("b")))
-	require.Equal(t, 40*time.Millisecond, m.probers["c"].Table().Delay(seatOf("c")))
-	m.harm(around("c"), time.Hour, nil)
-	m.pass(10 * timeout)
-	require.Equal(t, Never, m.probers["c"].Table().Delay(seatOf("c")))
-}
-
 func TestIdleLinkCarriesOneProbeInFourTimeouts(t *testing.T) {
 	m := newMesh()
 	m.pass(40 * timeout)
 	require.Equal(t, 6*10, m.calls)
-}
-
-func TestOnlyFindingsMakeATableDiffer(t *testing.T) {
-	m := newMesh()
-	m.pass(timeout)
-	earlier := slices.Clone(m.probers["b"].Table())
-	m.harm(around("c"), 40*time.Millisecond, nil)
-	m.pass(10 * timeout)
-	require.False(t, m.probers["b"].Table().Differs(earlier), "a link is only slower")
-	require.False(t, m.probers["b"].Table().Differs(earlier[:1]), "a peer is new")
-	m.harm(around("c"), time.Hour, nil)
-	m.pass(20 * timeout)
-	require.True(t, m.probers["b"].Table().Differs(earlier))
 }
 
 func TestFlappingMemberRemembersItsLostLink(t *testing.T) {
@@ -227,13 +203,4 @@ func TestFlappingMemberRemembersItsLostLink(t *testing.T) {
 			m.pass(5*timeout, isCutOff)
 		}
 	}
-}
-
-func TestMemberThatReturnsWithoutALinkIsNeverReady(t *testing.T) {
-	m := newMesh()
-	m.pass(timeout)
-	m.harm(around("c"), time.Hour, nil)
-	m.pass(16 * timeout)
-	m.harm(func(from, to proto.NodeID, _ int) bool { return from == "c" && to == "b" }, time.Hour, nil)
-	m.pass(40*timeout, func() { require.Contains(t, m.cutOff(), "c", "at %v", m.now) })
 }

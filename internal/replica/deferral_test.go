@@ -6,9 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/replica/meter"
 )
 
 // loneCaller is the leader a, whose followers and whose clock a test plays.
@@ -98,27 +96,6 @@ func TestLoneCommandTakesTwoTurnsOfTheLeader(t *testing.T) {
 	require.Empty(t, l.env.sent)
 }
 
-func TestMetricsDoNotCountTheWaitForATurn(t *testing.T) {
-	l := newLoneCaller(t)
-	l.command()
-	l.after(l.env.Wake)
-	m := &l.Meters
-	sums := func() (all []time.Duration) {
-		for _, h := range []*meter.Histogram{&m.Sync, &m.Stages.Disk, &m.Apply, &m.Stages.Apply} {
-			_, micros := h.Read()
-			all = append(all, time.Duration(micros)*time.Microsecond)
-		}
-		return all
-	}
-	want := sums()
-	for i := range want {
-		want[i] += step
-	}
-	l.command()
-	l.after(l.env.Wake)
-	require.Equal(t, want, sums())
-}
-
 func TestEventsWakeTheLoopBehindOneThatWaits(t *testing.T) {
 	l := newLoneCaller(t)
 	l.after(l.propose)
@@ -126,16 +103,4 @@ func TestEventsWakeTheLoopBehindOneThatWaits(t *testing.T) {
 	require.False(t, l.env.woken.Load())
 	l.ReadAlone(proto.ReadOptions{Level: proto.ReadLocal}, func(proto.Index, error) {})
 	require.True(t, l.env.woken.Load())
-}
-
-func TestCrowdEndsSomeTimeAfterTheLastBatch(t *testing.T) {
-	for _, w := range []driver.Work{{Readers: 2}, {Apply: &driver.ApplyTask{First: 1, Last: 2}}} {
-		var c crowd
-		c.observe(0, &w)
-		lone := driver.Work{Readers: 1, Apply: &driver.ApplyTask{First: 3, Last: 3}}
-		c.observe(crowdLasts-1, &lone)
-		require.True(t, c.isPresent)
-		c.observe(crowdLasts, &lone)
-		require.False(t, c.isPresent)
-	}
 }

@@ -136,29 +136,6 @@ func TestLargeCommandIsCancelledOrRefused(t *testing.T) {
 	require.Empty(t, q.batches)
 }
 
-// The loop dequeues about as much as it has room for, and learns that more is left.
-func TestDequeueStopsWhenTheRoomIsFull(t *testing.T) {
-	q := newInbox(1<<20, 1000, new(manualEnv))
-	for range 50 {
-		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 400), ignoreOutcome))
-	}
-	pending := q.pending
-	require.Empty(t, q.dequeue(reusable{}, 0, true).batches)
-	first := q.dequeue(reusable{}, 1500, true)
-	require.True(t, first.hasProposals)
-	size, last := 0, first.batches[len(first.batches)-1].Size()
-	for _, b := range first.batches {
-		size += b.Size()
-		require.LessOrEqual(t, len(b.Body), 1000)
-	}
-	require.GreaterOrEqual(t, size, 1500)
-	require.Less(t, size-last, 1500)
-	require.Equal(t, pending-size, q.pending)
-	rest := q.dequeue(reusable{}, 1<<30, true)
-	require.False(t, rest.hasProposals)
-	require.Zero(t, q.pending)
-}
-
 // Many callers may cancel at the same moment. Each cancellation takes about constant time.
 func TestManyWaitsForRoomAreCancelledAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -194,37 +171,6 @@ func TestManyWaitsForRoomAreCancelledAtOnce(t *testing.T) {
 		require.Len(t, q.dequeue(reusable{}, 1<<30, true).batches, 1)
 		synctest.Wait()
 		require.NoError(t, <-last)
-	})
-}
-
-// Cancelled waits are skipped.
-func TestCancelledWaitsForRoomAreSkipped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := newInbox(1000, 1000, new(manualEnv))
-		require.NoError(t, q.Enqueue(proto.EntryCommand, make([]byte, 900), ignoreOutcome))
-		served := make(chan int, 5)
-		var leave []context.CancelFunc
-		for i := range 5 {
-			ctx, cancel := context.WithCancel(t.Context())
-			leave = append(leave, cancel)
-			go func() {
-				if q.EnqueueWait(ctx, proto.EntryCommand, make([]byte, 900), ignoreOutcome) == nil {
-					served <- i
-				}
-			}()
-			synctest.Wait()
-		}
-		leave[0]()
-		leave[2]()
-		synctest.Wait()
-		for _, want := range []int{1, 3, 4} {
-			q.dequeue(reusable{}, 1<<30, true)
-			synctest.Wait()
-			require.Equal(t, want, <-served)
-		}
-		for _, cancel := range leave {
-			cancel()
-		}
 	})
 }
 

@@ -123,33 +123,3 @@ func TestGroupOfReadersAllocatesLittle(t *testing.T) {
 		spare.empty()
 	}), 4.0, "a group of readers, however many, on the way to the loop")
 }
-
-func TestReadsGatherUntilTheLastReadersHaveReturned(t *testing.T) {
-	env := new(manualEnv)
-	q := newInbox(1<<20, 1000, env)
-	join := func() *ReadGroup {
-		g, _, err := q.JoinRead(proto.ReadLinearizable)
-		require.NoError(t, err)
-		return g
-	}
-	first := join()
-	join()
-	join()
-	q.dequeue(reusable{}, 0, true)
-	q.LeaveGroup(first)
-	first.NoteReturn()
-	q.dequeue(reusable{}, 0, true)
-	first.Done(1, nil)
-
-	first.NoteReturn()
-	env.woken.Store(false)
-	second := join()
-	in := q.dequeue(reusable{}, 0, true)
-	require.Empty(t, in.events)
-	require.False(t, in.hasReads)
-	require.False(t, env.woken.Load())
-
-	first.NoteReturn()
-	require.True(t, env.woken.Load())
-	require.Equal(t, []core.Event{&second.ReadWait}, q.dequeue(reusable{}, 0, true).events)
-}

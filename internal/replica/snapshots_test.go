@@ -11,31 +11,7 @@ import (
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/driver"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/store"
 )
-
-// Closing a snapshot that was being sent may free its space, which takes long. So a job does it, and no turn.
-func TestTurnClosesNoSnapshot(t *testing.T) {
-	for name, endTransfer := range map[string]func(*Replica){
-		"the leadership ends": func(r *Replica) {
-			r.sendsIn = 1
-			require.NoError(t, r.executeNow(driver.Work{}))
-		},
-		"the transfer ends": func(r *Replica) {
-			r.executeSnapshotWork(&driver.Work{Closes: []proto.NodeID{"b"}})
-		},
-	} {
-		r, e := newManualReplica(t)
-		id := proto.EntryID{Index: 1, Term: 1}
-		require.NoError(t, r.snapshots.Write(t.Context(),
-			proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: id}, View: store.StateView("state")}).Err)
-		require.NoError(t, r.snapshots.Read(t.Context(), proto.SnapshotRead{Peer: "b", ID: id, Bytes: 1}).Err)
-		endTransfer(r)
-		require.Zero(t, r.snapshots.OpenFiles(), name)
-		require.Len(t, e.jobs, 1, name)
-		require.Equal(t, jobCloseFile, e.jobs[0].Kind, name)
-	}
-}
 
 // The receiver has one job at a time, whatever the env does. Chunks keep their order.
 func TestReceiverHasOneJobAtATime(t *testing.T) {

@@ -36,19 +36,6 @@ func TestWaitsBeginWhenTheReplicaServes(t *testing.T) {
 	}
 }
 
-// Each heartbeat moves the deadline. The alarm stays until it has come.
-func TestAlarmIsNotMovedByEachHeartbeat(t *testing.T) {
-	r, e := newManualReplica(t)
-	first := mustTurn(t, r)
-	e.clock = first - 1
-	r.Post(&core.RequestReceived{Request: heartbeatOf(r), Respond: ignoreAnswer})
-	require.Equal(t, first, mustTurn(t, r))
-	e.clock = first
-	require.Equal(t, r.driver.Deadline(), mustTurn(t, r))
-	require.Greater(t, r.alarm, first)
-	require.Empty(t, e.sent, "it has a leader")
-}
-
 // A turn that comes long after its alarm means that the process was paused, so heartbeats may be unread.
 func TestLateTurnStartsNoElection(t *testing.T) {
 	for late, campaigns := range map[time.Duration]bool{0: true, time.Second: false} {

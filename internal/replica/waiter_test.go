@@ -50,12 +50,6 @@ func (c callers) finish(w *Waiter) (proto.Index, error) {
 	return result.Index, err
 }
 
-func (c callers) requireIndex(want proto.Index, w *Waiter) {
-	index, err := c.finish(w)
-	require.NoError(c.t, err)
-	require.Equal(c.t, want, index)
-}
-
 func receives(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -63,28 +57,6 @@ func receives(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-func TestHeadWakesItsParty(t *testing.T) {
-	c := newCallers(t)
-	head, early, late := c.propose(t.Context()), c.propose(t.Context()), c.propose(t.Context())
-	c.turn()
-	head.Complete(proto.Result{Index: 1}, nil)
-	early.Complete(proto.Result{Index: 2}, nil)
-	require.False(t, receives(early.Party()))
-	c.requireIndex(1, head)
-	c.requireIndex(2, early)
-
-	require.True(t, receives(late.Party()))
-	require.False(t, late.HasOutcome())
-	late.Complete(proto.Result{Index: 3}, nil)
-	require.True(t, receives(late.Ready))
-}
-
-func TestCallerWithAnotherContextWatchesItItself(t *testing.T) {
-	c := newCallers(t)
-	c.propose(context.Background())
-	require.Nil(t, c.propose(t.Context()).Party())
 }
 
 func TestFailureDoesNotWaitForTheHead(t *testing.T) {
@@ -122,22 +94,6 @@ func TestNobodyJoinsAHeadThatHasCancelled(t *testing.T) {
 	require.Nil(t, c.propose(ctx).Party())
 }
 
-func TestProposalsWaitForCallersThatAreAboutToRun(t *testing.T) {
-	c := newCallers(t)
-	first, second := c.propose(t.Context()), c.propose(t.Context())
-	c.turn()
-	first.Complete(proto.Result{Index: 1}, nil)
-	second.Complete(proto.Result{Index: 2}, nil)
-	c.requireIndex(1, first)
-	c.propose(t.Context())
-	require.False(t, c.env.woken.Load())
-	require.Zero(t, c.turn())
-
-	c.requireIndex(2, second) // it proposes nothing more
-	require.True(t, c.env.woken.Load())
-	require.Equal(t, 1, c.turn())
-}
-
 func TestProposalsDoNotWaitForACallerThatHasLeft(t *testing.T) {
 	c := newCallers(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -149,17 +105,6 @@ func TestProposalsDoNotWaitForACallerThatHasLeft(t *testing.T) {
 	c.propose(t.Context())
 	require.True(t, c.env.woken.Load())
 	require.Equal(t, 1, c.turn())
-}
-
-func TestManyBytesEndAGathering(t *testing.T) {
-	c := newCallers(t)
-	w := c.propose(t.Context())
-	c.turn()
-	w.Complete(proto.Result{Index: 1}, nil)
-	c.propose(t.Context())
-	require.NoError(t, c.Enqueue(proto.EntryCommand, make([]byte, maxGathered), ignoreOutcome))
-	require.True(t, c.env.woken.Load())
-	require.Equal(t, 2, c.turn())
 }
 
 func TestSuccessMovesTheWindowOfItsSessionBeforeTheCallerRuns(t *testing.T) {

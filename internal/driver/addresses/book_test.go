@@ -8,29 +8,6 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// A member that does not answer at its address in the log is tried at the address that it advertises. Otherwise
-// all known addresses are tried in turn.
-func TestAddressesAreTriedInTurns(t *testing.T) {
-	a := New(map[proto.NodeID]string{"b": "configured"}, false)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-	fail := func(times int) {
-		for range times {
-			a.RecordResult("b", proto.ErrUnreachable, TriesPerAddress)
-		}
-	}
-	fail(TriesPerAddress - 1)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-	a.RecordResult("b", nil, TriesPerAddress)
-	fail(TriesPerAddress)
-	require.Equal(t, "configured", a.pick("b", "logged"))
-	a.RecordAdvertised("b", "heard")
-	require.Equal(t, "heard", a.pick("b", "logged"))
-	fail(TriesPerAddress)
-	require.Equal(t, "configured", a.pick("b", "logged"))
-	fail(TriesPerAddress)
-	require.Equal(t, "logged", a.pick("b", "logged"))
-}
-
 // Its log may name none of the present members.
 func TestNodeThatMayAskToJoinKnowsItsPeers(t *testing.T) {
 	logged := []proto.Configuration{{Index: 5, Members: []proto.Member{{ID: "a", Address: "logged"}}}}

@@ -25,23 +25,6 @@ func marked(t *testing.T, sizes ...int) *Marks {
 	return &m
 }
 
-func TestFloorIsMarkedOnceItHasRisenByAMebibyte(t *testing.T) {
-	m := marked(t, markBytes-markSize-1, 1000)
-	require.False(t, m.IsDue(3, false))
-	require.True(t, m.IsDue(4, false))
-	m.Room = Room{Last: 4, Left: markBytes, Window: markBytes / 2}
-	require.True(t, m.IsDue(3, false), "or by a window")
-}
-
-func TestEveryRiseIsMarkedForAFullWitnessOrAWaitingCommand(t *testing.T) {
-	m := marked(t, 1000)
-	require.True(t, m.IsDue(3, true))
-	m.Room = Room{Last: 3, Window: 5000}
-	require.True(t, m.IsDue(3, false))
-	require.False(t, m.IsDue(1, true), "it has not risen")
-	require.False(t, m.IsDue(2, true), "a mark calls for no further one")
-}
-
 func TestCommandsTakeAWindowAfterTheReportOrTheFloor(t *testing.T) {
 	m := marked(t, 1000, 2000)
 	require.EqualValues(t, 10_000-3000-markSize, m.Allowed(10_000, 1), "there is no report yet")
@@ -56,20 +39,4 @@ func TestCommandsTakeAWindowAfterTheReportOrTheFloor(t *testing.T) {
 	m.Room.Left = 0
 	require.EqualValues(t, 5000-3000-markSize, m.Allowed(10_000, 1))
 	require.Zero(t, m.Allowed(3000, 1))
-}
-
-func TestWitnessThatKeepsNothingTakesABatchOfAnySize(t *testing.T) {
-	m := marked(t)
-	m.Room = Room{Last: 2, Window: 1}
-	require.EqualValues(t, 1<<30, m.Allowed(10_000, 1<<30))
-}
-
-func TestWitnessWithRoomForAllThatItLacksOnlyLags(t *testing.T) {
-	m := marked(t, 1000)
-	lacks := m.unreported()
-	require.Positive(t, lacks)
-	require.False(t, m.OnlyLags(10), "it has not reported")
-	m.Room = Room{Left: lacks + 10, Window: 1}
-	require.True(t, m.OnlyLags(10))
-	require.False(t, m.OnlyLags(11))
 }

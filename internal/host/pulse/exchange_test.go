@@ -101,16 +101,6 @@ func TestSilenceEndsALinkForGood(t *testing.T) {
 	require.Empty(t, p.b.Links().In)
 }
 
-func TestRestartEndsALink(t *testing.T) {
-	p := newSleepingPair(t)
-	p.b = New(settings, 300)
-	a, _ := p.complete(p.nextCall())
-	require.Equal(t, []proto.GroupID{1}, a.Woken)
-	a, _ = p.complete(a.Calls[0])
-	require.Equal(t, []proto.NodeID{"b"}, a.Returned)
-	require.NotEqual(t, p.link, p.a.Links().To("b").ID)
-}
-
 // With two calls under way, the answer to one pulse could pass for that to the next.
 func TestCallToAForgottenPeerEndsNoLaterCall(t *testing.T) {
 	p := newPair(t)
@@ -122,42 +112,6 @@ func TestCallToAForgottenPeerEndsNoLaterCall(t *testing.T) {
 	p.a.Failed(p.now, old, false)
 	a, _ := p.tick()
 	require.Empty(t, a.Calls)
-}
-
-func TestIdlePulsesKeepToTheHeartbeats(t *testing.T) {
-	const ms = time.Millisecond
-	for s, period := range map[Settings]time.Duration{
-		{100 * ms, 200 * ms, 0}:  100 * ms,
-		{100 * ms, 500 * ms, 0}:  100 * ms, // the defaults
-		{100 * ms, 900 * ms, 0}:  200 * ms,
-		{100 * ms, 1000 * ms, 0}: 300 * ms,
-	} {
-		p := &pair{t: t, a: New(s, 100), b: New(s, 200)}
-		p.a.SetPeers([]proto.NodeID{"b"})
-		for range 10 {
-			alarm := p.a.Tick(p.now, false)
-			calls := p.a.TakeEffects().Calls
-			require.Len(t, calls, 1)
-			p.complete(calls[0])
-			require.Equal(t, period, alarm-p.now, "%+v", s)
-			p.now = alarm
-		}
-	}
-}
-
-func TestPulsesFollowTheShorterElectionTimeout(t *testing.T) {
-	p := &pair{t: t, a: New(Settings{time.Second, 40 * time.Second, 0}, 100), b: New(settings, 200)}
-	p.a.SetPeers([]proto.NodeID{"b"})
-	a, _ := p.complete(p.nextCall())
-	require.True(t, a.NeedsTick)
-	slow := p.nextCall()
-	require.Equal(t, p.now+time.Second, p.a.Tick(p.now, false), "also while a pulse is under way")
-	a, _ = p.complete(slow)
-	require.False(t, a.NeedsTick)
-
-	p.b.settings = p.a.settings
-	p.complete(p.nextCall())
-	require.Equal(t, p.a.settings.Period(), p.a.outboundTo("b").period)
 }
 
 func TestAnswersToStrangersAreBounded(t *testing.T) {

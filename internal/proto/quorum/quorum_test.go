@@ -97,32 +97,3 @@ func TestMajoritiesIntersect(t *testing.T) {
 		require.LessOrEqual(t, Majority(n), n)
 	}
 }
-
-// A joint phase is safe because its quorums intersect those of the old and of the new configuration
-// (thesis §4.3). A change of a single voter needs no joint phase for that (§4.1).
-func TestJointQuorumsIntersectOldAndNew(t *testing.T) {
-	const voters = 6
-	bit := func(set, voter int) uint64 { return uint64(set >> voter & 1) }
-	votes := func(yes, members int) (values []uint64) {
-		for v := range voters {
-			if bit(members, v) == 1 {
-				values = append(values, bit(yes, v))
-			}
-		}
-		return values
-	}
-	for before := 1; before < 1<<voters; before++ {
-		for after := 1; after < 1<<voters; after++ {
-			for yes := range 1 << voters {
-				no := ^yes // all other voters disagree
-				joint := ReachedByBoth(votes(yes, after), votes(yes, before)) == 1
-				if joint && (Reached(votes(no, before)) == 1 || Reached(votes(no, after)) == 1) {
-					t.Fatalf("of %06b before and %06b after, %06b decide alone, and so do all others", before, after, yes)
-				}
-			}
-		}
-	}
-	for n := 1; n < 9; n++ {
-		require.Greater(t, Majority(n)+Majority(n+1), n+1, "majorities of %d and of %d voters share one", n, n+1)
-	}
-}

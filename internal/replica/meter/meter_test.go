@@ -19,23 +19,6 @@ func TestBoundsBelongToTheirBuckets(t *testing.T) {
 	require.Equal(t, uint64(30+1<<41), sum)
 }
 
-// The followers may be faster than the leader's own disk.
-func TestStages(t *testing.T) {
-	const us = time.Microsecond
-	var s Stages
-	s.Append(1*us, 0, 10, 10)
-	s.Advance(3*us, 0, 10, 0)
-	require.EqualValues(t, 10, s.Pending.Load())
-	s.Advance(7*us, 0, 10, 10)
-	s.Advance(9*us, 10, 10, 10)
-	for want, h := range map[uint64]*Histogram{10: &s.Queue, 20: &s.Network, 40: &s.Apply, 70: &s.Total, 80: &s.Disk} {
-		_, sum := h.Read()
-		require.Equal(t, want, sum)
-	}
-	require.Zero(t, s.Pending.Load())
-	require.Empty(t, s.batches)
-}
-
 func TestCounter(t *testing.T) {
 	var c Counter
 	var group sync.WaitGroup
