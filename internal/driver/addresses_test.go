@@ -39,11 +39,18 @@ func TestFollowerFindsALeaderThatMoved(t *testing.T) {
 // elsewhere.
 func TestAddressOfALeaderThatBecameKnown(t *testing.T) {
 	r := withJoiners(t, "a b c", "g")
-	r.node("c").driver.addresses.RecordNewLeader("g", "before:1")
+	r.timeOut("c")
+	r.do("c", voteAnswered("b", 3, true, &proto.VoteResponse{Term: 2, PreVote: true, Refusal: proto.RefusalHasLeader, Leader: "g",
+		LeaderAddress: "before:1", Incarnation: r.node("b").incarnation}, nil))
+	require.Equal(t, "before:1", r.node("c").addresses["g"])
 	r.change("a", 0, r.addsLearner("g"))
 	r.pass(2 * heartbeatInterval)
 	require.Equal(t, "g.example:1", r.node("c").addresses["g"])
-	require.Zero(t, r.node("c").driver.addresses.NewLeader())
+	for _, change := range []proto.MemberChange{removes("g"), r.demotes("b"), r.promotes("b")} { // until no configuration names g
+		r.change("a", 0, change)
+		r.pass(2 * heartbeatInterval)
+	}
+	require.NotContains(t, r.node("c").addresses, proto.NodeID("g"))
 }
 
 // W1: the address of a disk that does not count is not recorded.

@@ -54,8 +54,8 @@ func TestLeaderStopsAtTheCeilingOfItsHostsLogs(t *testing.T) {
 // It would otherwise wait for ever, or take a whole backlog.
 func TestFollowerWithNothingToCompactPassesTheCeilingByOneCommittedEntry(t *testing.T) {
 	r := newRig(t, "a b c")
+	r.trailingEntries = 0
 	r.start("b")
-	r.node("b").driver.settings.TrailingEntries = 0
 	r.takeSnapshot("b")
 	r.drain()
 	r.measure(512<<10, "b")

@@ -96,30 +96,6 @@ func TestRefusedVoteNamesNoFounder(t *testing.T) {
 	r.requireHealthy()
 }
 
-// W1: a founder that never answered may still have promised something. So a node that waits to be added never
-// takes its place.
-//
-// Scenario W1.
-func TestJoinerIsNoFounder(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.founding = true
-	r.start("a")
-	r.start("b")
-	r.node("c").joins = true
-	r.start("c")
-	for _, request := range []proto.PeerRequest{
-		&proto.VoteRequest{Disk: proto.AnyInitialMember, Term: 5, LastLogIndex: 9, LastLogTerm: 4},
-		&proto.Heartbeat{Disk: proto.AnyInitialMember, Term: 5},
-		&proto.AppendEntries{Disk: proto.AnyInitialMember, Term: 5},
-	} {
-		require.ErrorIs(t, r.ask("a", "c", request).err, proto.ErrOtherDisk)
-	}
-	require.Zero(t, r.core("c").Term())
-	require.Contains(t, r.reason("c"), "refuses messages from a")
-	require.True(t, r.up("c"), "it keeps waiting")
-	require.Equal(t, [16]byte{}, r.hardState("c").Fingerprint, "it belongs to no cluster yet")
-}
-
 // foundingEntry returns entry 2 of a founding with a number. It names all disks.
 func foundingEntry(r *rig, number uint64) proto.LogEntry {
 	c := r.core("b").ConfigurationAt(1)

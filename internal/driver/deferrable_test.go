@@ -25,8 +25,7 @@ func TestLeadersWriteWaitsUnlessSomethingDependsOnIt(t *testing.T) {
 		"it completes a majority": func(r *rig, d *Driver) { r.acknowledge("a", "b", d.core.Log().Last()) },
 		"more is to be written":   func(r *rig, _ *Driver) { r.propose("a", "y") },
 		"the hard state changed":  func(_ *rig, d *Driver) { d.core.NoteChange() },
-		"commands wait for room":  func(_ *rig, d *Driver) { d.settings.MaxUnappliedBytes = d.unfinishedBytes },
-		"no command may follow":   func(r *rig, d *Driver) { d.expectWaiters(r.now, "b") },
+		"no command may follow":   func(r *rig, _ *Driver) { r.ask("b", "a", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}) },
 	} {
 		r, d := writingLeader(t)
 		require.True(t, d.Deferrable().Saved, name)

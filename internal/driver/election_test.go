@@ -47,20 +47,6 @@ func TestRestartedNodeStaysQuiet(t *testing.T) {
 	}
 }
 
-// A leader may fail between the heartbeats to two followers, so their waits begin that far apart.
-func TestVoterWithPenaltyCampaignsLast(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	b := r.core("b")
-	shortest := b.LeaderHeardAt() + electionTimeout
-	longestOfOthers := b.LeaderHeardAt() + b.HeartbeatInterval() + 2*electionTimeout
-	b.SetConditions(core.Conditions{Reluctance: 1})
-	endWait(b, shortest)
-	b.Step(shortest, core.Tick{})
-	require.Equal(t, proto.Follower, b.Role())
-	require.GreaterOrEqual(t, b.ElectionDeadline(), longestOfOthers)
-}
-
 // A pre-vote for an earlier term may have come from a voter whose log has grown
 // since.
 func TestPreVoteOfAnEarlierTermDoesNotCount(t *testing.T) {

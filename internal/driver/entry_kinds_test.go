@@ -24,8 +24,7 @@ func TestUnknownKindStopsTheNode(t *testing.T) {
 // An id with a colon needs no word of the members.
 func TestAddressesAsIDs(t *testing.T) {
 	r := withJoiners(t, "a b c", "db1:7000")
-	r.pass(heartbeatInterval)
-	r.driver("a").followers[1].lastKind = 0
+	r.statesLastKind("c", 0)
 	require.NoError(t, r.change("a", 0, r.adds("db1:7000")).err)
 	r.drain()
 	for entry := range r.stored("b", 1).All() {

@@ -3,40 +3,12 @@ package driver
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
-	"github.com/raft/raft/internal/test/testenv"
 )
-
-// Whichever survivor notices first and has the longest log, one election is enough.
-//
-// Scenario E16.
-func TestSurvivorsNeedOneElection(t *testing.T) {
-	t.Parallel()
-	for seed := range testenv.Size[uint64](16, 200) {
-		r := newCluster(t, []string{"a b c", "a b c d e"}[seed%2])
-		random := newRandom(seed)
-		r.elect("a")
-		for range 3 {
-			r.block("a", r.ids[random.IntN(len(r.ids))])
-			r.propose("a", "x")
-			r.drain()
-		}
-		term := r.core("a").Term()
-		r.crash("a")
-		for _, i := range random.Perm(len(r.ids) - 1) {
-			r.reportLeaderEnded(r.ids[i+1])
-			r.pass(time.Duration(random.IntN(3)) * electionTimeout / core.TurnsPerTimeout)
-		}
-		r.pass(4 * electionTimeout / core.TurnsPerTimeout)
-		require.NotEmpty(t, r.leader(), "seed %d", seed)
-		require.Equal(t, term+1, r.core(r.leader()).Term(), "seed %d", seed)
-	}
-}
 
 // Between distant members the turns are shorter than a round trip, so the requests cross.
 //
@@ -104,12 +76,12 @@ func TestPostponedSurvivorsNeedOneElection(t *testing.T) {
 	term, survivors := r.core("a").Term(), r.ids[1:]
 	r.crash("a")
 	for _, id := range survivors {
-		r.driver(id).allowance.LacksElectionSlot = true
+		r.driver(id).Allow(Allowance{LacksElectionSlot: true})
 		r.reportLeaderEnded(id)
 	}
 	r.pass(3 * electionTimeout)
 	for _, id := range survivors {
-		r.driver(id).allowance.LacksElectionSlot = false
+		r.driver(id).Allow(Allowance{})
 		r.do(id)
 	}
 	for _, p := range r.inFlight {

@@ -26,13 +26,6 @@ func only(id proto.NodeID) func(*Driver, time.Duration, *follower) bool {
 	return func(_ *Driver, _ time.Duration, p *follower) bool { return p.ID() == id }
 }
 
-func (r *rig) timesLogged(id proto.NodeID, action string) (count int) {
-	for _, line := range r.node(id).logLines {
-		count += int(proto.BoolToUint(line.Action == action))
-	}
-	return count
-}
-
 func TestReasonWithoutSuccessorStepsDown(t *testing.T) {
 	withReason(t, handoverReason{name: "test", fact: reasonOf("a"), first: 1, abstains: true})
 	r := newCluster(t, "a b c")

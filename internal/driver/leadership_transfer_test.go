@@ -143,29 +143,6 @@ func TestSuccessorHasTheLastEntry(t *testing.T) {
 	})
 }
 
-// Scenario T4.
-func TestJointPhaseEndsAfterAFailedHandover(t *testing.T) {
-	r := newCluster(t, "a b c d e")
-	r.elect("a")
-	others := []proto.NodeID{"c", "d", "e"}
-	for _, id := range others {
-		r.hold(id, "a")
-	}
-	r.change("a", 0, r.demotes("d"), r.demotes("e"))
-	r.drain()
-	transfer := r.transfer("a", "b")
-	r.hold("a", "b")
-	for _, id := range others {
-		r.release(id, "a")
-	}
-	r.drain()
-	a := r.core("a")
-	require.True(t, a.HasAskedSuccessor() && a.Configuration().IsJoint() && a.Commit() == a.Log().Last())
-	r.pass(a.ElectionTimeout() + a.HeartbeatInterval())
-	require.ErrorIs(t, transfer.err, proto.ErrTransferFailed)
-	require.Equal(t, "a b c, learners d e", r.membersOf("a"))
-}
-
 // A leader hands over only to a voter that has answered it. Right after an election all peers seem to be in
 // contact.
 func TestSuccessorMustHaveAnswered(t *testing.T) {

@@ -48,7 +48,7 @@ func (r *rig) quietRound(leader, follower proto.NodeID, round uint64, quiet time
 // requireLease requires that a read is answered at once, or that it is not.
 func (r *rig) requireLease(id proto.NodeID, held bool, why string) {
 	r.t.Helper()
-	require.Equal(r.t, held, r.now < r.node(id).driver.leaseEnd(), "as readers see it: %s", why)
+	require.Equal(r.t, held, r.now < r.node(id).driver.View().LeaseEnd, "as readers see it: %s", why)
 	round := r.core(id).Round()
 	o := r.readIndex(id)
 	require.Equal(r.t, held, o.ended, why)
@@ -83,7 +83,7 @@ func TestLeaseCountsFromTheRoundThatIsAnswered(t *testing.T) {
 	r.do("b")
 	require.Greater(t, r.core("b").Round(), first)
 	r.quietRound("b", "a", first, electionTimeout)
-	require.Equal(t, sent+r.core("b").Settings().Lease, r.node("b").driver.leaseEnd())
+	require.Equal(t, sent+r.core("b").Settings().Lease, r.node("b").driver.View().LeaseEnd)
 }
 
 // leaseCluster returns three running nodes, of which a leads and has a lease.

@@ -390,57 +390,6 @@ func TestOneChangeAtATime(t *testing.T) {
 	r.requireHealthy()
 }
 
-// M14: the leader changes at any point of a change. The result is one of the requested configurations, and not a
-// joint one.
-//
-// Scenario M14.
-func TestLeaderChangesInAChange(t *testing.T) {
-	const before, one, two, both = "a b c, learners d e", "b c d e", "a b c d", "b c d"
-	seen := map[string]int{}
-	for steps := 0; steps < 80; steps += testenv.Size(7, 1) {
-		r := withJoiners(t, "a b c", "d e")
-		r.change("a", 0, r.addsLearner("d"), r.addsLearner("e"))
-		r.drain()
-		first := r.change("a", 0, r.promotes("d"), r.promotes("e"), removes("a"))
-		for range steps {
-			r.runOne()
-		}
-		r.isolate("a")
-		r.pass(electionTimeout)
-		leader := proto.NodeID("")
-		for try := 0; leader == ""; try++ {
-			require.Less(t, try, 10)
-			r.skip(electionTimeout)
-			id := []proto.NodeID{"b", "c"}[(steps+try)%2]
-			r.timeOut(id)
-			for r.core(id).Role() != proto.Leader && r.runOne() {
-			}
-			if r.core(id).Role() == proto.Leader {
-				leader = id
-			}
-		}
-		promoted := r.promotes("d")
-		promoted.Force = true // beside a, which does not answer
-		second := r.change(leader, 0, promoted, removes("e"))
-		r.pass(2 * electionTimeout)
-		r.heal()
-		r.pass(4 * electionTimeout)
-		r.requireHealthy()
-		members := r.membersOf(r.leader())
-		seen[members]++
-		require.True(t, second.ended)
-		require.Contains(t, []string{one, two, both}, members)
-		require.Equal(t, members != one, second.err == nil, "%v", second.err)
-		if first.ended && first.err == nil {
-			require.NotEqual(t, two, members)
-		}
-	}
-	require.Positive(t, seen[one])
-	require.Positive(t, seen[two])
-	require.Positive(t, seen[both])
-	require.Zero(t, seen[before])
-}
-
 // M16: learners stay what they are when voters change.
 //
 // Scenario M16.

@@ -149,3 +149,25 @@ func TestTermsBeyondTheLimitAreRefused(t *testing.T) {
 		r.requireHealthy()
 	}
 }
+
+// The responses, requests and losses of an unknown peer change nothing.
+func TestUnknownPeersAreHarmless(t *testing.T) {
+	for _, role := range []proto.Role{proto.Follower, proto.PreCandidate, proto.Candidate, proto.Leader} {
+		r := inRole(t, role)
+		term := r.core("b").Term()
+		r.do("b",
+			appendAnswered("x", term, &proto.AppendResponse{Term: term, Success: true, Match: 3, Incarnation: 7}),
+			heartbeatAnswered("x", term, &proto.HeartbeatResponse{Term: term}, nil),
+			heartbeatAnswered("x", term, nil, errUnreachableInRig),
+			voteAnswered("x", term, false, nil, errUnreachableInRig),
+			voteAnswered("x", term, false, &proto.VoteResponse{Term: 99, VoteGranted: true, Address: "x.example:1"}, nil),
+			core.AppendLost{To: "x", Term: term, Err: errUnreachableInRig})
+		require.Equal(t, role, r.core("b").Role())
+		require.Equal(t, term, r.core("b").Term())
+		require.NotContains(t, r.core("b").Configuration().Origins, proto.NodeID("x"))
+		require.NotContains(t, r.node("b").addresses, proto.NodeID("x"))
+		require.Zero(t, r.core("b").ReceiveResponse(r.now, heartbeatAnswered("x", term, &proto.HeartbeatResponse{Term: term}, nil)))
+		answer := r.ask("x", "b", &proto.VoteRequest{Term: 1})
+		require.Equal(t, proto.RefusalStaleTerm, answerOf[*proto.VoteResponse](r, answer).Refusal)
+	}
+}

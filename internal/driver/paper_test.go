@@ -11,7 +11,7 @@ import (
 	proto "github.com/raft/raft/internal/proto"
 )
 
-// One test per rule of figure 3.1 of Ongaro's thesis, in its order, and of the sections that complete it. A stub
+// Rules of figure 3.1 of Ongaro's thesis, and of the sections that complete it, that no script shows. A stub
 // is a member that the test answers for.
 
 // following returns a rig in which b is a follower with two stubs, a and c.
@@ -31,31 +31,6 @@ func leading(t *testing.T, s nodeState) *rig {
 	return r
 }
 
-// Figure 3.1, persistent state: votedFor is on disk before the vote leaves.
-func TestPaperVoteIsDurableBeforeItLeaves(t *testing.T) {
-	r := following(t, nodeState{log: "1 1", term: 5})
-	r.stall("b")
-	answer := r.ask("a", "b", &proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1})
-	require.Equal(t, proto.NodeID("a"), r.core("b").VotedFor())
-	require.False(t, answer.done)
-	r.resume("b")
-	require.True(t, answerOf[*proto.VoteResponse](r, answer).VoteGranted)
-	require.Equal(t, proto.NodeID("a"), r.hardState("b").VotedFor)
-}
-
-// Figure 3.1, persistent state: entries are on disk before they are
-// acknowledged.
-func TestPaperEntriesAreDurableBeforeTheyAreAcknowledged(t *testing.T) {
-	r := following(t, nodeState{log: "1 1", term: 2})
-	r.stall("b")
-	answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: entry(3, 2)})
-	require.Equal(t, "1 1 2", r.terms("b"))
-	require.False(t, answer.done)
-	r.resume("b")
-	require.Equal(t, proto.Index(3), answerOf[*proto.AppendResponse](r, answer).Match)
-	require.Equal(t, "1 1 2", r.saved("b"))
-}
-
 // Figure 3.1, AppendEntries, receiver rule 1: a leader of an earlier term is
 // refused (§3.3), and learns the term.
 func TestPaperAppendOfAnEarlierTermIsRefused(t *testing.T) {
@@ -68,45 +43,6 @@ func TestPaperAppendOfAnEarlierTermIsRefused(t *testing.T) {
 	require.Empty(t, r.core("b").Leader())
 }
 
-// Figure 3.1, AppendEntries, receiver rule 2: what does not follow an entry of
-// the own log is refused (§3.5).
-func TestPaperAppendThatDoesNotFollowIsRefused(t *testing.T) {
-	for name, prev := range map[string]entryPosition{
-		"beyond the end":  {4, 2},
-		"of a later term": {3, 2},
-		"of an earlier":   {3, 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			log := "1 1 1"
-			if prev.term == 1 {
-				log = "1 1 2"
-			}
-			r := following(t, nodeState{log: log, term: 3})
-			response := r.askAppend("a", "b",
-				proto.AppendEntries{Term: 3, PrevLogIndex: prev.index, PrevLogTerm: prev.term, Entries: entry(prev.index+1, 3), LeaderCommit: 9})
-			require.False(t, response.Success)
-			require.Equal(t, prev.index, response.PrevLogIndex)
-			require.Equal(t, log, r.terms("b"))
-			require.Zero(t, r.core("b").Commit())
-			require.Equal(t, proto.NodeID("a"), r.core("b").Leader(), "but it is the leader")
-		})
-	}
-}
-
-// Figure 3.1, RequestVote, receiver rule 2: one vote per term, the first come
-// (§3.4); the same candidate may ask again.
-func TestPaperOneVotePerTerm(t *testing.T) {
-	r := following(t, nodeState{log: "1 1", term: 5})
-	request := proto.VoteRequest{Term: 5, LastLogIndex: 2, LastLogTerm: 1}
-	require.True(t, r.askVote("a", "b", request).VoteGranted)
-	response := r.askVote("c", "b", request)
-	require.False(t, response.VoteGranted)
-	require.Equal(t, proto.RefusalVoted, response.Refusal)
-	require.True(t, r.askVote("a", "b", request).VoteGranted)
-	request.Term = 6
-	require.True(t, r.askVote("c", "b", request).VoteGranted, "a new term, a new vote")
-}
-
 // Figure 3.1, all servers: what is committed is applied, in the order of the
 // log, each entry once.
 func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
@@ -114,7 +50,7 @@ func TestPaperCommittedEntriesAreAppliedInOrder(t *testing.T) {
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 2, PrevLogTerm: 1, Entries: r.tail("1 1 2 2 2", 3), LeaderCommit: 4})
 	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@2"}, r.node("b").machine.commands)
-	require.Equal(t, proto.Index(4), r.node("b").driver.applied)
+	require.Equal(t, proto.Index(4), r.node("b").driver.View().Applied)
 	r.askAppend("a", "b", proto.AppendEntries{Term: 2, PrevLogIndex: 5, PrevLogTerm: 2, LeaderCommit: 5})
 	r.drain()
 	require.Equal(t, []string{"2@1", "3@2", "4@2", "5@2"}, r.node("b").machine.commands)
@@ -214,18 +150,6 @@ func TestPaperOwnVoteCountsOnceItIsDurable(t *testing.T) {
 	require.Contains(t, r.reason("b"), "its own vote is not on disk yet")
 	r.finishWrite("b")
 	require.Equal(t, proto.Leader, r.core("b").Role())
-}
-
-// §3.6.2 and §6.4: a new leader appends a no-op at once, so that what earlier
-// leaders left gets committed without waiting for a command.
-func TestPaperLeaderStartsWithANoop(t *testing.T) {
-	r := leading(t, nodeState{log: "1 1", term: 2})
-	var kinds []proto.EntryKind
-	for e := range r.stored("b", 1).All() {
-		kinds = append(kinds, e.Kind)
-	}
-	require.Equal(t, []proto.EntryKind{proto.EntryConfiguration, proto.EntryCommand, proto.EntryNoop}, kinds)
-	require.Equal(t, "1 1 3", r.terms("b"))
 }
 
 // §3.5, Leader Append-Only: a leader removes nothing from its log, even if another node claims to lead its term.

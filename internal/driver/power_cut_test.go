@@ -58,45 +58,6 @@ func (r *rig) cutPower(id proto.NodeID, random *rand.Rand) {
 	r.forget(id)
 }
 
-// A vote counts once it is on disk. A voter that loses power earlier has not voted, and one that loses it later
-// keeps its vote.
-//
-// Scenario E1.
-func TestVoteReplyWaitsForTheDisk(t *testing.T) {
-	for operation := 1; operation <= 3; operation++ { // the power fails before the write, before the sync, or after it
-		for _, mode := range []vfs.CrashMode{vfs.CrashLose, vfs.CrashTear, vfs.CrashScatter, vfs.CrashKeep, vfs.CrashKill} {
-			for seed := range testenv.Size[uint64](2, 20) {
-				r := newRig(t, "a b c")
-				r.inFiles()
-				r.start("b")
-				b := r.node("b")
-				r.now += 2 * electionTimeout
-				r.stall("b")
-				ask := func(candidate proto.NodeID) *pendingResponse {
-					return r.ask(candidate, "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5})
-				}
-				a := ask("a")
-				require.False(t, a.done, "it left before it was durable")
-				b.disk.FailAfter(b.disk.Operations() + operation)
-				err := b.storage.Save(*b.saving)
-				require.Equal(t, operation < 3, err != nil)
-				b.disk = b.disk.CrashClone(mode, seed)
-				r.forget("b")
-				b.boot(true)
-				r.now += 2 * electionTimeout // it is quiet at first
-				b.stalled = false
-				c := answerOf[*proto.VoteResponse](r, r.askAndDrain("c", "b", &proto.VoteRequest{Term: 6, LastLogIndex: 9, LastLogTerm: 5}))
-				voted := r.hardState("b")
-				require.Equal(t, proto.Term(6), voted.Term)
-				require.Equal(t, c.VoteGranted, voted.VotedFor == "c")
-				if operation == 3 || mode == vfs.CrashKeep && operation == 2 {
-					require.False(t, c.VoteGranted, "it voted for a, durably")
-				}
-			}
-		}
-	}
-}
-
 // C4: what a sole voter has acknowledged survives a power cut. What was only written may be lost.
 //
 // Scenario C4.

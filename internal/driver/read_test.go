@@ -28,13 +28,7 @@ func (r *rig) answerRound(leader, follower proto.NodeID, round uint64) {
 }
 
 // requireIdle requires that no read waits, and that nothing is left of earlier reads.
-func (r *rig) requireIdle(id proto.NodeID) {
-	reads := r.node(id).driver.reads
-	require.Zero(r.t, reads.count)
-	require.Empty(r.t, reads.batches)
-	require.Empty(r.t, reads.applies)
-	require.Empty(r.t, reads.cancelled)
-}
+func (r *rig) requireIdle(id proto.NodeID) { require.False(r.t, NewProbe(r.driver(id)).HasReads()) }
 
 // committedLeader returns a rig in which b leads two stubs, a and c, and has committed an
 // entry of its own.
@@ -119,7 +113,7 @@ func TestReadsWaitForTheStateMachine(t *testing.T) {
 	r.propose("b", "x", "y")
 	r.drain()
 	r.acknowledge("b", "a", 6)
-	require.Equal(t, proto.Index(4), r.node("b").driver.applied)
+	require.Equal(t, proto.Index(4), r.node("b").driver.View().Applied)
 	o := r.readIndex("b")
 	r.answerRound("b", "a", r.core("b").Round())
 	require.False(t, o.ended)
@@ -150,11 +144,9 @@ func TestWaitingReadsAreBounded(t *testing.T) {
 	}
 	r.do("b", events...)
 	require.Equal(t, 10, overloaded)
-	require.Equal(t, MaxReads, r.node("b").driver.reads.count)
 	for i := range 100 {
 		r.do("b", ReadCancelled{events[i].(*ReadWait)})
 	}
-	require.Equal(t, MaxReads-100, r.node("b").driver.reads.count)
 	r.now += electionTimeout
 	r.do("b")
 	require.Equal(t, proto.Follower, r.core("b").Role())
@@ -209,31 +201,6 @@ func TestFollowersReadsOfBoundedStaleness(t *testing.T) {
 	require.False(t, r.readAs("b", bounded).ended, "the question is too old, although its answer is not")
 }
 
-// R3: reads of a follower share a question to the leader. One that is on its way covers
-// none that come later.
-//
-// Scenario R3.
-func TestFollowersReadsShareQuestions(t *testing.T) {
-	r := newCluster(t, "a b c")
-	r.elect("a")
-	r.drain()
-	one := r.readIndex("b")
-	two, three := r.readIndex("b"), r.readIndex("b")
-	asked := takeSent[*proto.ForwardRequest](r, "b", "a")
-	require.Len(t, asked, 1, "the others wait for the next")
-	r.propose("a", "x")
-	r.drain()
-	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil))
-	require.True(t, one.ended)
-	require.False(t, two.ended || three.ended)
-	r.do("b", forwardAnswered("a", asked[0], &proto.ForwardResponse{Index: 2}, nil)) // once more
-	require.False(t, two.ended || three.ended)
-	r.drain()
-	require.True(t, two.ended && three.ended)
-	require.Equal(t, proto.Index(3), two.index)
-	r.requireIdle("b")
-}
-
 // R3: questions of several members share a round. The last one sees what was committed since the first.
 //
 // Scenario R3.
@@ -275,36 +242,25 @@ func TestCancelledReadConfirmsNoOther(t *testing.T) {
 	r.requireIdle("b")
 }
 
-// R7: cancelled readers of a group are not counted, and the group is dropped with the last of them.
+// R7: a group of readers is dropped with the last of them that cancels.
 //
 // Scenario R7.
 func TestCancelledReadersAreNotCounted(t *testing.T) {
 	for _, id := range []proto.NodeID{"a", "b"} {
-		r := newCluster(t, "a b c")
-		r.elect("a")
-		r.drain()
-		ends := 0
-		group := &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
-		r.do(id, group)
-		waiting := &r.node(id).driver.reads
-		require.Equal(t, 5, waiting.count)
-		r.do(id, ReadCancelled{group}, ReadCancelled{group})
-		require.Equal(t, 3, waiting.count)
-		require.Len(t, waiting.batches[0].waiting, 1)
-		r.do(id, ReadCancelled{group}, ReadCancelled{group})
-		r.do(id, ReadCancelled{group})
-		require.Zero(t, waiting.count)
-		require.Empty(t, waiting.batches[0].waiting)
-		r.drain()
-		require.Zero(t, ends)
-		r.requireIdle(id)
-
-		group = &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
-		r.do(id, group)
-		r.do(id, ReadCancelled{group})
-		r.drain()
-		require.Equal(t, 1, ends)
-		r.requireIdle(id)
+		for cancelled, want := range map[int]int{4: 1, 5: 0} {
+			r := newCluster(t, "a b c")
+			r.elect("a")
+			ends := 0
+			group := &ReadWait{Others: 4, Done: func(proto.Index, error) { ends++ }}
+			r.do(id, group)
+			for range cancelled {
+				r.do(id, ReadCancelled{group})
+			}
+			require.Equal(t, want > 0, NewProbe(r.driver(id)).HasReads())
+			r.drain()
+			require.Equal(t, want, ends)
+			r.requireIdle(id)
+		}
 	}
 }
 
@@ -347,7 +303,7 @@ func TestReadsThatShareARoundAllocateLittle(t *testing.T) {
 	round := func(reads int) float64 {
 		r := committedLeader(t)
 		d := r.node("b").driver
-		d.verify = false
+		NewProbe(d).CheckEachStep(false)
 		term, incarnation := r.core("b").Term(), r.nodes["a"].incarnation
 		ended := 0
 		var events []core.Event

@@ -25,7 +25,7 @@ func TestAckIsReadyOnlyIfItsWriteCausesNothingElse(t *testing.T) {
 		"the hard state changed": func(_ *rig, d *Driver) { d.core.NoteChange() },
 		"a later term has begun": func(r *rig, d *Driver) { r.ask("c", "b", &proto.Heartbeat{Term: d.core.Term() + 1}) },
 		"a snapshot waits":       func(r *rig, _ *Driver) { r.do("b", SnapshotRequested{}) },
-		"the write has no room":  func(_ *rig, d *Driver) { d.handleSaveRefused(proto.SaveBatch{}) },
+		"the write has no room":  func(r *rig, _ *Driver) { r.do("b", SaveRefused{*r.node("b").saving}) },
 		"the logs are nearly full": func(_ *rig, d *Driver) {
 			a := logAllowance(1 << 10)
 			a.IsBusy = true

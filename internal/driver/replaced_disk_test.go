@@ -257,10 +257,9 @@ func TestLateAnswerOfANewcomer(t *testing.T) {
 	r.addJoiners("d")
 	r.start("d")
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("d")}, Done: new(decision).end(t)})
-	first := r.node("a").driver.reconfiguration.incarnationQueries[0].number
+	first := r.takeDiskQueries()[0].LastLogIndex
 	r.isolate("d")
 	r.pass(11 * electionTimeout)
-	require.Empty(t, r.node("a").driver.reconfiguration.incarnationQueries)
 	before := r.node("d").incarnation
 	r.wipe("d")
 	r.start("d")

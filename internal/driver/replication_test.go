@@ -91,7 +91,7 @@ func TestFollowerAllocatesForBatchesOnly(t *testing.T) {
 	allocations := func(count int) float64 {
 		r := following(t, nodeState{log: "1 1 2", term: 2, commit: 1})
 		d, incarnation := r.node("b").driver, r.nodes["a"].incarnation
-		d.verify = false
+		NewProbe(d).CheckEachStep(false)
 		last := d.core.Log().Last()
 		runs := testenv.Size(50, 200)
 		var messages [][]byte
@@ -186,49 +186,29 @@ func TestAnswersOfAnotherTermDoNotCount(t *testing.T) {
 	require.Equal(t, proto.Index(3), r.core("b").Commit())
 }
 
-func (r *rig) rejections(id proto.NodeID) int {
-	n := 0
-	for _, note := range r.nodes[id].logLines {
-		if note.Action == "reject entries" {
-			n++
+// Each refusal costs a heartbeat interval, so a leader that kept its window would hardly get further.
+func TestLeaderSendsLessAtOnceToAFollowerThatIsShortOfMemory(t *testing.T) {
+	r := newCluster(t, "a b c")
+	r.elect("a")
+	c := r.core("a")
+	p := c.Peer("b")
+	sendEight := func() {
+		r.hold("a", "b")
+		for range 8 {
+			r.propose("a", "x")
+			r.drain()
 		}
 	}
-	return n
-}
-
-func countTerms(logs ...string) int {
-	terms := map[string]bool{}
-	for _, log := range logs {
-		for term := range strings.FieldsSeq(log) {
-			terms[term] = true
-		}
-	}
-	return len(terms)
-}
-
-// L6: long conflicting tails are found in a few rounds, not one per entry.
-//
-// Scenario L6.
-func TestLongConflictTakesFewRounds(t *testing.T) {
-	tail := func(terms ...string) string {
-		var b strings.Builder
-		b.WriteString("1")
-		for _, term := range terms {
-			b.WriteString(strings.Repeat(" "+term, 100))
-		}
-		return b.String()
-	}
-	for _, logs := range [][2]string{
-		{tail("3"), tail("2")},
-		{tail("3", "5", "7"), tail("2", "4", "6")},
-		{tail("2", "4", "6", "8"), tail("2", "3", "5", "7", "7")},
-	} {
-		r := newRig(t, "a b c")
-		r.startAt("a", nodeState{log: logs[0], term: 8, commit: 1})
-		r.startAt("b", nodeState{log: logs[1], term: 8, commit: 1})
-		r.appoint("a")
-		r.drain()
-		require.Equal(t, logs[0]+" 9", r.terms("b"))
-		require.LessOrEqual(t, r.rejections("b"), countTerms(logs[0], logs[1])+2)
-	}
+	sendEight()
+	require.Equal(t, 8, p.Status(r.now).Inflight)
+	r.take("a", "b")
+	r.do("a", core.AppendLost{To: "b", Term: c.Term(), Err: proto.ErrOverloaded})
+	r.pass(heartbeatInterval)
+	r.acknowledge("a", "b", p.Match()) // ends the probe
+	require.Less(t, p.Status(r.now).Inflight, 8)
+	r.release("a", "b")
+	r.pass(2 * c.HeartbeatInterval())
+	require.Equal(t, c.Log().Last(), p.Match())
+	sendEight()
+	require.Equal(t, 8, p.Status(r.now).Inflight, "it has caught up, and gets the whole window again")
 }

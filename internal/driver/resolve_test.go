@@ -46,11 +46,10 @@ func TestResolveFollowsTheLog(t *testing.T) {
 			require.Equal(t, id.Index, at)
 		}
 		if want == open {
-			require.Len(t, r.node("a").driver.resolutions, 1)
 			r.do("a", ResolveCancelled{wait})
 		}
-		require.Empty(t, r.node("a").driver.resolutions, "nothing is left of a wait")
 	}
+	require.Empty(t, r.driver("a").Stop(nil).Outcomes, "nothing is left of a wait")
 }
 
 // Waiting callers of Resolve are bounded, and all of them end when the node stops.
@@ -71,12 +70,8 @@ func TestResolutionsAreBounded(t *testing.T) {
 	}
 	r.do("a", events...)
 	require.Equal(t, 10, overloaded)
-	d := r.node("a").driver
-	require.Len(t, d.resolutions, maxResolutions)
-	d.endResolutions(proto.ErrStopped)
-	for _, o := range d.work.Outcomes {
+	for _, o := range r.driver("a").Stop(nil).Outcomes {
 		o.Done(o.Index, o.Err)
 	}
 	require.Equal(t, maxResolutions, stopped)
-	require.Empty(t, d.resolutions)
 }

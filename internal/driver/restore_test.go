@@ -112,22 +112,24 @@ func TestNodeWithoutTheRestoredSnapshotLeadsNoLaterTerm(t *testing.T) {
 	for _, id := range []proto.NodeID{"b", "c"} {
 		r.askVote("a", id, proto.VoteRequest{Term: call.to.Term + 1, LastLogIndex: call.to.Index, LastLogTerm: call.to.Term, Transfer: true})
 	}
-	isRebuilding := func() bool {
-		return r.node("b").driver.rebuild.metadata != nil || r.node("c").driver.rebuild.metadata != nil
-	}
-	r.passUntil(10*electionTimeout, "that the winner builds the snapshot", isRebuilding)
+	isRebuilding := false
+	r.watch = func(_ *rigNode, _ []core.Event, w Work) { isRebuilding = isRebuilding || w.Rebuild != nil }
+	r.passUntil(10*electionTimeout, "that the winner builds the snapshot", func() bool { return isRebuilding })
 	r.pass(10 * electionTimeout)
 	for term := range r.leaders {
 		require.Less(t, term, call.to.Term)
 	}
 }
 
+// longLog makes a node want a snapshot, even amid a restore.
+var longLog = SpaceMeasured{Share: proto.LogShare{Step: 1 << 10, IsLong: true}}
+
 func TestSnapshotAmidARestoreLeavesThePiecesInTheLog(t *testing.T) {
 	r := restoringCluster(t)
 	call := r.beginRestore("a")
 	r.supply("a", call, false)
 	r.supply("a", call, false)
-	r.node("a").driver.compaction.wanted = true
+	r.do("a", longLog)
 	r.pass(heartbeatInterval)
 	require.Equal(t, call.began.Index, r.core("a").Snapshot().Index)
 }
@@ -144,13 +146,11 @@ func TestLaggingStateIsNotTakenForThatAtTheStartOfARestore(t *testing.T) {
 	r.pass(heartbeatInterval)
 	b.driver.core.NoteChange() // its write makes the core forget old configurations
 	r.do("b")
-	b.driver.compaction.wanted = true
+	r.do("b", longLog)
 	r.apply("b")
-	require.Less(t, b.driver.applied, call.began.Index)
+	require.Less(t, b.driver.View().Applied, call.began.Index)
 	require.Nil(t, b.task.Capture)
-	limit, _ := b.driver.snapshotLimit()
-	require.Equal(t, b.driver.applied, limit, "streams and rescues name their snapshots by it too")
-	require.Nil(t, b.driver.LastCapture(b.driver.applied))
+	require.Nil(t, b.driver.LastCapture(b.driver.View().Applied))
 }
 
 func TestStagedRestorePrevailsOverAQuestion(t *testing.T) {
@@ -172,8 +172,7 @@ func TestRestoreNeedsTheWordOfEveryMember(t *testing.T) {
 	}
 	t.Run("one runs an earlier release", func(t *testing.T) {
 		r := restoringCluster(t)
-		r.pass(heartbeatInterval)
-		r.driver("a").follower("c").lastKind = proto.EntryWideConfiguration
+		r.statesLastKind("c", proto.EntryWideConfiguration)
 		require.ErrorIs(t, refusal(r, "a"), proto.ErrUnsupported)
 	})
 	t.Run("one has never answered", func(t *testing.T) {

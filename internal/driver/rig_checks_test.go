@@ -255,7 +255,7 @@ func (r *rig) requireEqual() {
 		require.Equal(r.t, leader.Log().Last(), c.Log().Last(), "last entry of %s\n%s", id, r)
 		require.Equal(r.t, leader.Log().LastTerm(), c.Log().LastTerm(), "last term of %s", id)
 		require.Equal(r.t, c.Log().Last(), c.Commit(), "commit index of %s\n%s", id, r)
-		require.Equal(r.t, c.Commit(), r.nodes[id].driver.applied, "applied index of %s", id)
+		require.Equal(r.t, c.Commit(), r.nodes[id].driver.View().Applied, "applied index of %s", id)
 		require.Equal(r.t, r.commands, r.nodes[id].machine.commands, "commands of %s", id)
 	}
 }

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -10,9 +9,6 @@ import (
 	"github.com/raft/raft/internal/core"
 	proto "github.com/raft/raft/internal/proto"
 )
-
-// Changes of the members and of the leader, step by step: failures of other implementations that must not happen
-// here. See internal/test/scenarios.md. More scenarios are in testdata/scripts.
 
 // partition leaves only the links within groups of nodes, which are given by their letters.
 func (r *rig) partition(groups ...string) {
@@ -98,20 +94,33 @@ func (r *rig) change(id proto.NodeID, expected proto.Index, changes ...proto.Mem
 	return o
 }
 
-// answerDiskQueries answers a leader's disk queries for the nodes that it is about to add.
+// answerDiskQueries answers a leader's disk queries for the nodes that it is about to add, also those that were lost.
 func (r *rig) answerDiskQueries(leader proto.NodeID) {
-	if !r.up(leader) {
-		return
+	for _, query := range r.takeDiskQueries() {
+		r.do(leader, diskAnswered(query.To, query.LastLogIndex, &proto.VoteResponse{PreVote: true, Incarnation: r.nodes[query.To].incarnation}))
 	}
-	r.inFlight = slices.DeleteFunc(r.inFlight, func(p *packet) bool {
-		m, is := p.request.(*proto.VoteRequest)
-		return is && m.Disk == proto.WhichIncarnation
+}
+
+func (r *rig) takeDiskQueries() (queries []*proto.VoteRequest) {
+	r.remove(func(p *packet) bool {
+		m, isVote := p.request.(*proto.VoteRequest)
+		isQuery := isVote && m.Disk == proto.WhichIncarnation
+		if isQuery {
+			queries = append(queries, m)
+		}
+		return isQuery
 	})
-	for _, q := range slices.Clone(r.node(leader).driver.reconfiguration.incarnationQueries) {
-		for _, id := range q.missing() {
-			r.do(leader, diskAnswered(id, q.number, &proto.VoteResponse{PreVote: true, Incarnation: r.nodes[id].incarnation}))
+	return queries
+}
+
+// statesLastKind makes a member's answers say that it understands entries only up to a kind.
+func (r *rig) statesLastKind(id proto.NodeID, kind proto.EntryKind) {
+	r.sent = func(p *packet) {
+		if answer, ok := p.answer.(*proto.HeartbeatResponse); ok && p.from == id {
+			answer.LastKind = kind
 		}
 	}
+	r.pass(heartbeatInterval)
 }
 
 // transfer has a leader hand over.

@@ -14,10 +14,6 @@ func (r *rig) put(p *packet) {
 	if r.sent != nil {
 		r.sent(p)
 	}
-	p.due = r.now
-	if r.delay != nil {
-		p.due += r.delay()
-	}
 	if r.blocked[p.link] {
 		r.lose(p)
 		return
@@ -32,7 +28,7 @@ func (r *rig) lose(p *packet) {
 		asker = p.to
 	}
 	if !p.lost && r.nodes[asker].started {
-		r.inFlight = append(r.inFlight, &packet{link: p.link, due: r.now, run: p.run, request: p.request, lost: true})
+		r.inFlight = append(r.inFlight, &packet{link: p.link, run: p.run, request: p.request, lost: true})
 	}
 }
 
@@ -252,5 +248,5 @@ func (r *rig) deliverable(p *packet) bool {
 	if p.lost && !p.isFrom(p.to) {
 		receiver = p.from
 	}
-	return p.due <= r.now && !r.held[p.link] && r.nodes[receiver].started && !r.nodes[receiver].frozen
+	return !r.held[p.link] && r.nodes[receiver].started && !r.nodes[receiver].frozen
 }

@@ -200,10 +200,15 @@ func (r *rig) hardState(id proto.NodeID) proto.HardState {
 
 func (r *rig) reason(id proto.NodeID) string { return r.nodes[id].driver.status(r.now).Reason }
 
-// logged reports whether a node has logged an action.
-func (r *rig) logged(id proto.NodeID, action string) bool {
-	return slices.ContainsFunc(r.nodes[id].logLines, func(n core.LogLine) bool { return n.Action == action })
+// timesLogged returns how often a node has logged an action.
+func (r *rig) timesLogged(id proto.NodeID, action string) (count int) {
+	for _, line := range r.node(id).logLines {
+		count += int(proto.BoolToUint(line.Action == action))
+	}
+	return count
 }
+
+func (r *rig) logged(id proto.NodeID, action string) bool { return r.timesLogged(id, action) > 0 }
 
 func (r *rig) String() string {
 	var b strings.Builder

@@ -200,11 +200,7 @@ func (r *rig) workOnSnapshots(id proto.NodeID) bool {
 	case len(s.chunks) > 0:
 		first := s.chunks[0]
 		s.chunks = s.chunks[1:]
-		stored := s.receiver.StoreChunk(first)
-		if stored.Complete != nil {
-			r.snapshotsReceived++
-		}
-		n.deliverUnlessPowerLost(core.ChunkStored(stored))
+		n.deliverUnlessPowerLost(core.ChunkStored(s.receiver.StoreChunk(first)))
 	default:
 		return false
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/raft/raft/internal/core"
 	"github.com/raft/raft/internal/core/raftlog"
-	"github.com/raft/raft/internal/driver/fitness"
 	proto "github.com/raft/raft/internal/proto"
 	"github.com/raft/raft/internal/proto/session"
 	"github.com/raft/raft/internal/store"
@@ -47,8 +46,8 @@ type rig struct {
 	inFlight          []*packet // in the order of sending
 	blocked           map[link]bool
 	held              map[link]bool
-	delay             func() time.Duration                 // how long a message takes; nil: no time
 	tune              func(*core.Settings)                 // changes the settings of nodes started from now on
+	tuneDriver        func(*Settings)                      // likewise
 	watch             func(*rigNode, []core.Event, Work)   // sees every advance, if set
 	sent              func(*packet)                        // sees every message that leaves, if set
 	ended             func(proto.NodeID, string, *outcome) // sees the outcome of every command, if set
@@ -63,8 +62,7 @@ type rig struct {
 
 	founding bool // the log does not name the founding members, as with a new cluster
 
-	chunks            map[proto.EntryID]proto.ReadResult // snapshots that were sent by hand
-	snapshotsReceived int                                // counts the snapshots that arrived
+	chunks map[proto.EntryID]proto.ReadResult // snapshots that were sent by hand
 
 	fingerprint [16]byte
 
@@ -99,7 +97,6 @@ type commitment struct {
 // packet is a message under way: a request, or the answer to one.
 type packet struct {
 	link
-	due     time.Duration
 	run     int // of the process that waits for the answer
 	request proto.PeerRequest
 	answer  proto.PeerResponse // nil: this is the request itself
@@ -373,11 +370,15 @@ func (n *rigNode) boot(restarted bool) {
 	}
 	require.GreaterOrEqual(n.rig.t, c.Term(), n.used, "G6: %s comes back in a term before one that it has used", n.id)
 	store.SnapshotsOf(n).Options.SyncBytes = n.rig.syncBytes
-	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), Settings{
+	own := Settings{
 		SkipsProbes: true, MaxApplyBytes: 4 << 20, MaxUnappliedBytes: n.rig.maxUnappliedBytes, LogCacheBytes: n.rig.cache,
 		DiskStallLimit: 5 * electionTimeout, SnapshotRate: math.MaxInt,
 		SnapshotEntries: n.rig.snapshotEntries, SnapshotBytes: 1 << 20, TrailingEntries: n.rig.trailingEntries,
-	})
+	}
+	if n.rig.tuneDriver != nil {
+		n.rig.tuneDriver(&own)
+	}
+	n.driver, err = RigStartDriver(n.rig.t.Context(), c, store.SnapshotsOf(n), own)
 	require.NoError(n.rig.t, err)
 	n.started = true
 	n.machine, n.task, n.saving, n.reads, n.failure, n.lastInspection = rigMachine{}, nil, nil, nil, nil, nil
@@ -613,11 +614,6 @@ func (r *rig) pass(d time.Duration) {
 				next = min(next, r.driver(id).Deadline(), r.nodes[id].chunkDeadline())
 			}
 		}
-		for _, p := range r.inFlight {
-			if p.due > r.now {
-				next = min(next, p.due)
-			}
-		}
 		r.now = max(r.now, next)
 		for _, id := range r.ids {
 			if r.awake(id) && r.driver(id).Deadline() <= r.now {
@@ -661,14 +657,12 @@ func (r *rig) skip(d time.Duration) {
 	}
 }
 
-// timeOut ends a node's election wait.
+// timeOut ends a node's election wait, and the further one with which it may let others campaign first.
 func (r *rig) timeOut(id proto.NodeID) {
-	c := r.core(id)
-	letsOthersCampaign := c.Role() == proto.Follower && c.Leader() != "" && r.driver(id).penalty > fitness.None && c.MayLead() && !c.IsInstalling() &&
-		!r.driver(id).diskHangs(r.now, electionTimeout)
+	c, before := r.core(id), r.timesLogged(id, "let others campaign first")
 	endWait(c, r.now)
 	r.do(id)
-	if letsOthersCampaign && r.up(id) && c.Role() == proto.Follower {
+	if r.timesLogged(id, "let others campaign first") > before {
 		endWait(c, r.now)
 		r.do(id)
 	}

@@ -220,8 +220,8 @@ func stateLine(r *rig, id proto.NodeID) string {
 		add("snapshot %d@%d", c.Snapshot().Index, c.Snapshot().Term)
 	}
 	add("commit %d", c.Commit())
-	if n.driver.applied != c.Commit() {
-		add("applied %d", n.driver.applied)
+	if n.driver.View().Applied != c.Commit() {
+		add("applied %d", n.driver.View().Applied)
 	}
 	return strings.Join(fields, ", ")
 }

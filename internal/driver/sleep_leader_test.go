@@ -21,11 +21,14 @@ func (r *rig) agreeToSleep(leader, follower proto.NodeID) {
 
 // A sleeper has no alarm that could be late, so it gets no ProcessPaused.
 func TestPausedSleeperRemovesNoLivingLearner(t *testing.T) {
-	r := withJoiners(t, "a", "b")
+	r := newRig(t, "a")
+	r.tuneDriver = func(s *Settings) { s.RemoveDeadAfter = 20 * electionTimeout }
+	r.addJoiners("b")
+	r.startAll()
+	r.elect("a")
 	r.change("a", 0, r.addsLearner("b"))
 	r.pass(electionTimeout)
 	members, d := r.membersOf("a"), r.node("a").driver
-	d.settings.RemoveDeadAfter = 20 * electionTimeout
 	d.SeeHost(HostState{Links: &proto.Links{Out: []proto.Link{{Peer: "b", ID: 1, HeardAt: r.now}}}})
 	r.agreeToSleep("a", "b")
 	require.Equal(t, core.Never, d.Deadline())
@@ -47,11 +50,10 @@ func TestLeaderOfABusyHostLeavesAHostThatIsDownToThePulses(t *testing.T) {
 	d := r.driver("a")
 	links := &proto.Links{Out: []proto.Link{{Peer: "b", IsAbsent: true, HeardAt: r.now}}, Period: 2 * heartbeatInterval}
 	d.SeeHost(HostState{Links: links})
-	d.allowance.IsBusy = true
-	d.addresses.RecordResult("b", nil, 1)
+	d.Allow(busyAllowance)
 	r.crash("b")
 	r.pass(2 * heartbeatInterval)
-	require.NotEmpty(t, d.follower("b").LastError())
+	require.NotEmpty(t, r.core("a").Peer("b").LastError())
 
 	sent := 0
 	r.watch = func(_ *rigNode, _ []core.Event, w Work) { sent += len(w.Requests) }

@@ -82,7 +82,7 @@ func (r *rig) sendToB(requests ...proto.PeerRequest) {
 
 // requireApplied requires that a state machine has just what the log says that it has.
 func (r *rig) requireApplied(id proto.NodeID, terms string) {
-	applied := r.node(id).driver.applied
+	applied := r.node(id).driver.View().Applied
 	require.Equal(r.t, r.core(id).Commit(), applied)
 	want := string(stateAfter(proto.EntriesUpTo(r.log(terms), applied)))
 	require.Equal(r.t, want, string(rigState(r.node(id).machine.commands)), "the state up to entry %d", applied)

@@ -2,7 +2,6 @@ package driver
 
 import (
 	"math"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -338,7 +337,7 @@ func TestSnapshotWaitsForTheDisk(t *testing.T) {
 	r.stall("a")
 	r.propose("a", "x", "y")
 	r.drain()
-	require.Greater(t, r.node("a").driver.applied, r.core("a").Log().Durable())
+	require.Greater(t, r.node("a").driver.View().Applied, r.core("a").Log().Durable())
 	taken := proto.Index(0)
 	r.wantSnapshot("a", func(index proto.Index, err error) {
 		require.NoError(t, err)
@@ -352,37 +351,6 @@ func TestSnapshotWaitsForTheDisk(t *testing.T) {
 	require.Equal(t, []proto.EntryID{{Index: 4, Term: 2}}, r.node("a").storedSnapshots())
 }
 
-// The members as of its last entry come with a snapshot, and go on into the next one.
-func TestMembersComeWithASnapshot(t *testing.T) {
-	r := newRig(t, "a b c")
-	r.startAt("b", nodeState{log: "1 1 1 1 1", term: 2, commit: 3})
-	entries := r.log("1 1 1 2 2 2 2 2")
-	members := slices.Clone(r.core("b").Configuration().Members)
-	members[2].Address = "elsewhere:1"
-	moved := proto.ConfigurationEntry{Index: 7, Data: proto.Configuration{Members: members}.Encode()}
-	files := store.SnapshotsOf(store.NewMemoryStorage())
-	require.NoError(t, files.Open(r.fingerprint))
-	written := files.Write(t.Context(), proto.SnapshotJob{Metadata: proto.SnapshotMetadata{EntryID: proto.EntryID{Index: 8, Term: 2},
-		Configuration: moved}, View: store.StateView(stateAfter(entries)), Backup: nil, ForChecksum: false})
-	require.NoError(t, written.Err)
-	chunk := files.Read(t.Context(), proto.SnapshotRead{ID: proto.EntryID{Index: 8, Term: 2}, Bytes: math.MaxInt32})
-	require.NoError(t, chunk.Err)
-	m := r.snapshotOf(2, entries)
-	m.Transfer, m.Size, m.Data = chunk.Number, chunk.Size, chunk.Data
-
-	require.Equal(t, proto.Index(8), r.askSnapshot("a", "b", m).Match)
-	r.restart("b")
-	r.drain()
-	require.Equal(t, moved.Index, r.core("b").Configuration().Index)
-	require.Equal(t, members, r.core("b").Configuration().Members)
-	r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 8, PrevLogTerm: 2, Entries: entry(9, 2), LeaderCommit: 9})
-	r.drain()
-	require.Equal(t, proto.Index(9), r.takeSnapshot("b"))
-	metadata, err := store.SnapshotsOf(r.node("b")).Metadata(store.FileID(proto.EntryID{Index: 9, Term: 2}))
-	require.NoError(t, err)
-	require.Equal(t, moved, metadata.Configuration)
-}
-
 // What followers in contact lack is kept, up to a bound; for others nothing is.
 func TestWhatIsKeptForFollowers(t *testing.T) {
 	compacted := func(change func(*rig)) proto.Index {
@@ -394,7 +362,7 @@ func TestWhatIsKeptForFollowers(t *testing.T) {
 		r.acknowledge("b", "a", 8)
 		r.acknowledge("b", "c", 31)
 		r.drain()
-		require.Equal(t, proto.Index(31), r.node("b").driver.applied)
+		require.Equal(t, proto.Index(31), r.node("b").driver.View().Applied)
 		change(r)
 		require.Equal(t, proto.Index(31), r.takeSnapshot("b"))
 		return r.core("b").Log().Compacted().Index

@@ -88,8 +88,8 @@ func TestLeaderSpendsItsRoomBetweenMeasurements(t *testing.T) {
 		require.Less(t, accepted, 100)
 	}
 	require.Equal(t, 9, accepted, "each byte counts three times")
-	require.ErrorIs(t, r.node("a").driver.refusalForSpace(r.now, 1000), proto.ErrDiskFull)
-	require.NoError(t, r.node("a").driver.refusalForSpace(r.now, 100))
+	require.ErrorIs(t, r.propose("a", strings.Repeat("x", 1000))[0].err, proto.ErrDiskFull)
+	require.NoError(t, r.propose("a", strings.Repeat("x", 50))[0].err)
 }
 
 func TestOnlyAFullMajorityRefusesCommands(t *testing.T) {
@@ -146,12 +146,11 @@ func TestMeasurementFromBeforeASnapshotGrantsNoRoom(t *testing.T) {
 	r := newCluster(t, "a")
 	r.elect("a")
 	r.measure(0, "a")
-	d := r.node("a").driver
-	d.space.FilesChanged()
+	r.do("a", SpaceChanged{})
 	r.measure(512<<10, "a")
-	require.Error(t, d.refusalForSpace(r.now, 1))
+	require.Error(t, r.propose("a", "x")[0].err)
 	r.measure(512<<10, "a")
-	require.NoError(t, d.refusalForSpace(r.now, 1))
+	require.NoError(t, r.propose("a", "x")[0].err)
 }
 
 // A restore could replace the state meanwhile.
@@ -161,7 +160,44 @@ func TestBackupWaitsForNoMeasurement(t *testing.T) {
 	r.drain()
 	r.measure(512<<10, "b")
 	r.do("b", SpaceChanged{}, BackupRequested{})
-	require.True(t, r.node("b").driver.space.IsChanging())
 	require.NotNil(t, r.node("b").task)
 	require.NotNil(t, r.node("b").task.Capture)
+}
+
+func TestCompactionOvertakesAWriteThatHasFoundNoRoom(t *testing.T) {
+	for _, isInThatWrite := range []bool{false, true} {
+		r := following(t, nodeState{log: strings.TrimSpace(strings.Repeat("1 ", 20)), term: 2, commit: 20})
+		r.drain()
+		b, to := r.node("b"), proto.EntryID{Index: 20, Term: 1}
+		refuse := func() proto.SaveBatch {
+			batch := *b.saving
+			b.saving = nil
+			r.do("b", SaveRefused{batch})
+			return batch
+		}
+		r.stall("b")
+		if isInThatWrite {
+			r.core("b").CompactLog(r.now, to.Index, to.Index)
+		}
+		answer := r.ask("a", "b", &proto.AppendEntries{Term: 2, PrevLogIndex: 20, PrevLogTerm: 1, Entries: proto.MakeEntries(commandOf(21, 10)), LeaderCommit: 20})
+		require.Equal(t, isInThatWrite, refuse().Compacted == to)
+		if !isInThatWrite {
+			r.core("b").CompactLog(r.now, to.Index, to.Index)
+		}
+
+		r.measure(512<<10, "b")
+		require.Equal(t, proto.SaveBatch{Compacted: to}, refuse(), "it may find no room either")
+		r.measure(512<<10, "b")
+		r.measure(512<<10, "b")
+		require.Equal(t, &proto.SaveBatch{Compacted: to}, b.saving)
+		r.finishWrite("b")
+		require.Nil(t, answer.response, "the entry is not durable yet")
+		require.EqualValues(t, 20, r.core("b").Log().Durable())
+
+		r.measure(512<<10, "b")
+		require.EqualValues(t, 21, b.saving.Entries.First())
+		r.finishWrite("b")
+		require.NotNil(t, answer.response)
+		require.Nil(t, b.saving)
+	}
 }

@@ -20,7 +20,6 @@ var busyAllowance = Allowance{IsBusy: true, CacheBytes: 1 << 30, MayWrite: true}
 func sparingCluster(t *testing.T) *rig {
 	r := busyCluster(t)
 	d := r.node("a").driver
-	d.settings.LogCacheBytes = 1 << 30
 	d.Allow(busyAllowance)
 	r.commitWithSlow("c", roundTrip)
 	return r
@@ -73,7 +72,7 @@ func TestCommandWaitsOnceForAFollowerThatHangs(t *testing.T) {
 func TestSpareBatchLeavesWhenSomethingNeedsIt(t *testing.T) {
 	for name, change := range map[string]func(*rig, *core.Core){
 		"it is large":         func(r *rig, _ *core.Core) { r.propose("a", strings.Repeat("x", smallBatchBytes)) },
-		"a member forwards":   func(r *rig, _ *core.Core) { r.driver("a").expectWaiters(r.now, "b") },
+		"a member forwards":   func(r *rig, _ *core.Core) { r.ask("b", "a", &proto.ForwardRequest{Kind: proto.ForwardReadIndex}) },
 		"a handover begins":   func(r *rig, _ *core.Core) { r.transfer("a", "c") },
 		"the members change":  func(r *rig, _ *core.Core) { r.change("a", 0, r.demotes("b")); r.drain() },
 		"the leader is unfit": func(r *rig, _ *core.Core) { r.do("a", RepairAsked{IsUnderWay: true}) },

@@ -15,8 +15,8 @@ func withWitness(t *testing.T, members string, witnessBytes int) *rig {
 	batch := r.firstBatch("w")
 	batch.HardState.Learned = proto.Learned{IsWitness: true}.Marshal()
 	require.NoError(t, r.node("w").storage.Save(batch))
+	r.tuneDriver = func(s *Settings) { s.WitnessBytes = witnessBytes }
 	r.node("w").boot(false)
-	r.driver("w").settings.WitnessBytes = witnessBytes
 	added := new(decision)
 	r.do("a", ChangeRequested{Changes: []proto.MemberChange{r.adds("w")}, Done: added.end(t)})
 	r.pass(electionTimeout)
