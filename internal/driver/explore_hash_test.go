@@ -154,7 +154,7 @@ func (x *explorer) sumsOf(m *exploredNode) sums {
 	facts{sums: &s, self: self}.addAll(reflect.ValueOf(m.core()).Elem(), 3)
 	for _, p := range m.core().Peers() {
 		s.add(self, 4, nameWord(p.ID()), diskWord(p.Incarnation()))
-		facts{sums: &s, self: self, peer: nameWord(p.ID()), hasRounds: true}.addAll(reflect.ValueOf(p).Elem(), 5)
+		facts{sums: &s, self: self, peer: nameWord(p.ID())}.addAll(reflect.ValueOf(p).Elem(), 5)
 	}
 	if m.saving != nil && !m.removed {
 		x.addWrites(&s, m)
@@ -181,7 +181,6 @@ func (x *explorer) addWrites(s *sums, m *exploredNode) {
 type facts struct {
 	*sums
 	self, peer uint64 // whose they are, and whom they are about, if anyone
-	hasRounds  bool   // it matters whether a number is set, such as the round that tells a member of its removal
 }
 
 // addAll adds each flag that is set and each index above 0. place stands for the way to the value.
@@ -189,7 +188,7 @@ func (f facts) addAll(v reflect.Value, place uint64) {
 	within := func(step int) uint64 { return mix(place+uint64(step)) &^ nameBit }
 	switch t := v.Type(); {
 	case isOfProto(t), slices.Contains(hashedOtherwise, t), v.IsZero():
-	case t.Kind() == reflect.Bool, t == reflect.TypeFor[uint64]() && f.hasRounds:
+	case t.Kind() == reflect.Bool:
 		f.add(f.self, f.peer, place)
 	case t == reflect.TypeFor[proto.Index]():
 		f.add(f.self, f.peer, place, v.Uint())

@@ -390,13 +390,8 @@ func (x *explorer) send(p *process, l *envelope) {
 func (x *explorer) eventOf(l *envelope, receiver *core.Core) core.Event {
 	from, request := exploredIDs[l.from], l.request
 	if beat, ok := l.answer.(*proto.HeartbeatResponse); ok {
-		// Rounds are not explored, and neither are the reports in an answer. Only that of a removed member counts for the
-		// last round, so that its leader forgets it.
-		plain := &proto.HeartbeatResponse{Term: beat.Term, Incarnation: beat.Incarnation}
-		if peer := receiver.Peer(from); peer != nil && peer.IsRemoved() {
-			plain.Round = receiver.Round()
-		}
-		return endOfCall(from, request, plain, nil)
+		// Rounds are not explored, and neither are the reports in an answer.
+		return endOfCall(from, request, &proto.HeartbeatResponse{Term: beat.Term, Incarnation: beat.Incarnation}, nil)
 	}
 	if l.answer != nil {
 		return endOfCall(from, request, l.answer, nil)

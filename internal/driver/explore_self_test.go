@@ -56,7 +56,7 @@ func TestExplorationFindsFaults(t *testing.T) {
 		{"a removed member that only refuses", onlyVotersCampaign, scopes[17], nil, majorityElects},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			if !testenv.Full() && (f.want == leaderComplete || f.want == electionSafety || f.want == noNodeFails) {
+			if !testenv.Full() && f.want == electionSafety {
 				t.Skip("needs a deep search, so only the full run has it")
 			}
 			x := newExplorer(f.scope)
@@ -106,8 +106,8 @@ func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 		plain.plain = true
 		known := map[uint64]bool{}
 		var want, got []int
-		renamed.explore(testenv.Size(400, 1000), func(string, ...any) { want = append(want, len(renamed.next)) })
-		plain.explore(testenv.Size(2000, 12_000), func(string, ...any) {
+		renamed.explore(testenv.Size(400, 3000), func(string, ...any) { want = append(want, len(renamed.next)) })
+		plain.explore(testenv.Size(2000, 30_000), func(string, ...any) {
 			known[plain.first.sums.least()] = true
 			before := len(known)
 			for _, w := range plain.next {
@@ -118,7 +118,9 @@ func TestExploredWorldsOfOtherNamesAreTheSame(t *testing.T) {
 		complete := min(len(want), len(got)) - 1
 		require.Equal(t, want[:complete], got[:complete])
 		require.Greater(t, complete, 3)
-		require.Greater(t, 2*len(plain.seen), 3*len(known))
+		if s.script == "" { // a leader knows who has elected it, which tells its followers apart
+			require.Greater(t, 2*len(plain.seen), 3*len(known))
+		}
 	}
 }
 
