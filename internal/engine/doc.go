@@ -3,7 +3,7 @@
 //
 //   - A node: node.go, run.go, start.go. What it runs on: home.go, home_own.go, home_hosted.go.
 //   - Its event loop: loop.go, runner.go, sender.go, scrub.go.
-//   - Its callers: calls.go, expected_restores.go, callbacks.go.
+//   - Its callers: expected_restores.go, callbacks.go.
 //   - Those that watch it: leadership.go, events.go, watchers.go, job_end.go.
 //   - A host: host.go, host_groups.go, host_drain.go, host_views.go.
 //   - What it has once for all replicas: host_workers.go, host_pulses.go, host_handler.go, host_events.go.

@@ -229,3 +229,28 @@ func withoutCause(ctx context.Context, timeout time.Duration) (context.Context, 
 	stop := context.AfterFunc(ctx, cancel)
 	return bare, func() { stop(); cancel() }
 }
+
+// Wait implements [replica.CallerEnv].
+func (*loop) Wait(limit time.Duration, a, b, c <-chan struct{}) <-chan struct{} {
+	var passed <-chan time.Time
+	switch {
+	case limit != replica.NoAlarm:
+		passed = time.After(limit)
+	case b == nil && c == nil: // much cheaper than a select
+		<-a
+		return a
+	}
+	select {
+	case <-a:
+		return a
+	case <-b:
+		return b
+	case <-c:
+		return c
+	case <-passed:
+		return nil
+	}
+}
+
+func (*loop) AfterFunc(ctx context.Context, f func()) func() bool { return context.AfterFunc(ctx, f) }
+func (*loop) Date() time.Time                                     { return time.Now() }

@@ -54,3 +54,15 @@ func (l *loop) CheckFiles(ctx context.Context, maxAge time.Duration) error {
 	pass, err := l.node.Scrubber.Fresh(ctx, maxAge)
 	return cmp.Or(err, pass.Err)
 }
+
+// Status is raft.Node.Status: that of the replica, with the last scrub.
+func (n *Node) Status() proto.Status {
+	s := n.Replica.RequestStatus()()
+	if pass, _ := n.Scrubber.Last(); !pass.Ended.IsZero() {
+		s.Scrub = &proto.ScrubStatus{Ended: pass.Ended, Bytes: pass.Bytes}
+		if pass.Err != nil {
+			s.Scrub.Found = proto.ErrorText(pass.Err)
+		}
+	}
+	return s
+}

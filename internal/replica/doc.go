@@ -6,9 +6,9 @@
 // implement it with a seeded scheduler. So a replica starts no goroutine and reads no clock.
 //
 //   - replica.go, start.go, turn.go, stop.go: its state and life cycle. env.go: what it needs from its owner.
-//   - calls.go: how a call blocks. read_calls.go, propose_calls.go, session_calls.go, execute.go, forwarded_calls.go: the
+//   - calls.go: how a call blocks. reads.go, propose_calls.go, session_calls.go, execute.go, requests.go: the
 //     calls, which a Node and the simulation both run. leadership.go: the leader that they know, and its jobs.
-//   - inbox.go, proposals.go, reads.go, requests.go: the way in. lease.go: reads that need no turn.
+//   - inbox.go, proposals.go: the way in. lease.go: reads that need no turn.
 //     gate.go: how readers of the state are kept apart from its replacement.
 //   - waiter.go: how a caller of Propose waits. gathering.go, crowd.go, deferral.go: when a turn is worth its cost.
 //   - forwarding.go, flight.go: how commands get to another node that leads. guests.go, guest_outcomes.go: that node's side.

@@ -37,8 +37,19 @@ type attempt struct {
 
 // propose is Propose for an entry of any kind whose outcome the applier knows.
 func (r *Replica) propose(ctx context.Context, kind proto.EntryKind, data []byte, a attempt) (proto.Result, error) {
-	w, err := r.enqueue(ctx, kind, data, a)
-	if err != nil {
+	if ctx.Err() != nil {
+		return proto.Result{}, CancelledInQueue(ctx)
+	}
+	if common := proto.EntryKind(r.commonKind.Load()); kind > common {
+		return proto.Result{}, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", proto.ErrNotAccepted, proto.ErrUnsupported, kind, common)
+	}
+	w := r.callers.waiters.Get().(*Waiter)
+	w.Term, w.ContextDone, w.InSession = r.BoundTerm(ctx), ctx.Done(), a.inSession
+	if a.forwards {
+		w.Context, w.Deadline, w.Timeouts = ctx, r.DeadlineOf(ctx), a.timeouts
+	}
+	if err := r.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
+		r.Meters.Refused.Add(1)
 		return proto.Result{}, err
 	}
 	if party := w.Party(); party != nil {
@@ -52,26 +63,6 @@ func (r *Replica) propose(ctx context.Context, kind proto.EntryKind, data []byte
 	result, err := w.TakeOutcome()
 	r.callers.waiters.Put(w)
 	return result, err
-}
-
-// enqueue leaves an entry for the loop, and returns the waiter that gets its outcome.
-func (r *Replica) enqueue(ctx context.Context, kind proto.EntryKind, data []byte, a attempt) (*Waiter, error) {
-	if ctx.Err() != nil {
-		return nil, CancelledInQueue(ctx)
-	}
-	if common := proto.EntryKind(r.commonKind.Load()); kind > common {
-		return nil, fmt.Errorf("%w: %w: an entry of kind %d, and some member understands them up to kind %d: update all members first", proto.ErrNotAccepted, proto.ErrUnsupported, kind, common)
-	}
-	w := r.callers.waiters.Get().(*Waiter)
-	w.Term, w.ContextDone, w.InSession = r.BoundTerm(ctx), ctx.Done(), a.inSession
-	if a.forwards {
-		w.Context, w.Deadline, w.Timeouts = ctx, r.DeadlineOf(ctx), a.timeouts
-	}
-	if err := r.Inbox.EnqueueWait(ctx, kind, data, w); err != nil {
-		r.Meters.Refused.Add(1)
-		return nil, err
-	}
-	return w, nil
 }
 
 func (r *Replica) checkCommand(command []byte) error {

@@ -286,3 +286,9 @@ func (r *Replica) Header() proto.Header { return *r.identity.Load() }
 
 // HasStopped reports whether the replica has stopped. Only its owner may call it.
 func (r *Replica) HasStopped() bool { return r.state == stateStopped }
+
+// Tune changes settings from the next turn on, also for the disks that follow a repair.
+func (r *Replica) Tune(t Tuning) {
+	r.tuning.Store(&t)
+	r.env.Wake()
+}
