@@ -33,6 +33,7 @@ type node struct {
 	callers     []*caller // that have had to wait
 	caller      *caller   // that runs at this moment
 	leaderJob   *job      // the last one
+	executedIn  int       // the last process on which Execute was called
 	lastContext *callContext
 
 	memberState

@@ -54,7 +54,7 @@ func (n *node) memoryUse() []sim.Held {
 	batch := dequeueBytes / wire.EntrySize(len("1.1 get k0")) * replica.ProposalSize(len("1.1 get k0"))
 	cached, most := n.driver.CachedBytes()
 	held := append(n.held[:0], []sim.Held{
-		{What: "commands in the queue", Bytes: n.replica.Probe().PendingBytes(), Most: n.settings.pending},
+		{What: "commands in the queue", Bytes: n.replica.Probe().PendingBytes(), Most: n.settings.pending + n.openingBytes()},
 		{What: "commands that are not applied", Bytes: n.driver.UnfinishedBytes(),
 			Most: n.settings.unapplied + min(max(batch, n.settings.largestProposal()), n.settings.pending)},
 		{What: "entries that are on its disk", Bytes: cached, Most: most},

@@ -89,11 +89,21 @@ func (c *client) closeSession(n *node) {
 // execute proposes a command in the session that a node keeps for itself.
 func (c *client) execute(n *node) {
 	op, answered := c.oracle.Begin(c.number, n.number, c.world.Now(), c.command()), c.awaitAnswers(1)
+	n.executedIn = n.process
 	n.call(c.patience(), func(ctx context.Context, r *replica.Replica) {
 		result, err := r.Execute(ctx, []byte(op.Command))
 		c.recordInSession(op, result, err)
 		answered()
 	})
+}
+
+// openingBytes returns what the entry takes that opens the session of Execute. One such entry may enter a full queue.
+func (n *node) openingBytes() int {
+	if n.executedIn != n.process {
+		return 0
+	}
+	const mostData = 1 + 2*9 // two numbers
+	return replica.ProposalSize(mostData)
 }
 
 func mustMarshal(m interface{ Marshal() ([]byte, error) }) []byte {
