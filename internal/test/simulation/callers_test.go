@@ -6,8 +6,13 @@ import (
 	"fmt"
 	"iter"
 	"runtime/debug"
+	"runtime/pprof"
 	"slices"
+	"strings"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/raft/raft/internal/replica"
 )
@@ -217,5 +222,15 @@ func endCallers(clusters ...*simulation) {
 				c.unwind()
 			}
 		}
+	}
+}
+
+// A goroutine that a run leaves behind would keep its memory, and a long sweep would run out of that.
+func TestRunsLeaveNoCaller(t *testing.T) {
+	for _, kind := range []*workload{plainNodes, wholeHosts} {
+		require.NoError(t, kind.newRun(1, nil).run())
+		var stacks strings.Builder
+		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		require.NotContains(t, stacks.String(), "(*caller).run", kind.test)
 	}
 }

@@ -183,7 +183,7 @@ func (m *hostMachine) insertEmptyDisk() {
 
 // run simulates both phases, and returns the first broken invariant, or nil.
 func (r *hostRun) run() error {
-	defer endCallers(r.groups...)
+	defer func() { endCallers(r.groups...) }()
 	r.addMachines()
 	for _, m := range r.machines {
 		r.world.After(m.upTo(heartbeatInterval), m.start)

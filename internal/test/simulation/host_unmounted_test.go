@@ -23,7 +23,7 @@ func (r *hostRun) loseAllDirectories() error {
 	again := newHostRun(r.seed, sim.Plan{}).hosts
 	again.sizes, again.settings, again.shelf = r.sizes, r.settings, r.shelf
 	again.addMachines()
-	defer endCallers(again.groups...)
+	defer func() { endCallers(again.groups...) }()
 	heirs := map[*node]*node{}
 	r.machines[0].excuseLoss()
 	for i, m := range r.machines {
