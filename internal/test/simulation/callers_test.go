@@ -227,10 +227,14 @@ func endCallers(clusters ...*simulation) {
 
 // A goroutine that a run leaves behind would keep its memory, and a long sweep would run out of that.
 func TestRunsLeaveNoCaller(t *testing.T) {
-	for _, kind := range []*workload{plainNodes, wholeHosts} {
-		require.NoError(t, kind.newRun(1, nil).run())
+	callers := func() int {
 		var stacks strings.Builder
-		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
-		require.NotContains(t, stacks.String(), "(*caller).run", kind.test)
+		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 2))
+		return strings.Count(stacks.String(), "(*caller).run")
+	}
+	for _, kind := range []*workload{plainNodes, wholeHosts} {
+		before := callers() // a test that steps its own run may have left some
+		require.NoError(t, kind.newRun(1, nil).run())
+		require.Equal(t, before, callers(), kind.test)
 	}
 }
