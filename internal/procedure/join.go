@@ -45,6 +45,7 @@ type joinCluster struct {
 	hasSlot   bool         // one of its host's, until its next pause
 	isGranted bool         // the last answer says that the node is the wanted member
 	asked     proto.NodeID // whose answer it waits for; empty: it pauses
+	askedIn   [16]byte     // its fingerprint then; once it has another, a refusal is out of date
 	silent    proto.NodeID // it has not answered the last question
 	answered  proto.NodeID // the status shows its answer
 	warnAt    time.Duration
@@ -149,6 +150,7 @@ func (p *joinCluster) contacts(m *StepContext) (ids []proto.NodeID) {
 // ask asks a peer to admit this node. The leader continues even if the call times out.
 func (p *joinCluster) ask(m *StepContext, peer proto.NodeID) Action {
 	header := m.headerTo(peer)
+	p.askedIn = m.Header.Fingerprint
 	header.Disk, header.Founding = 0, cmp.Or(header.Founding, p.founding)
 	p.request.Incarnation, p.request.MayBeCopy = header.Incarnation, m.MayBeCopy
 	if !p.request.IsReturning { // the leader refuses the request if the node was removed since
@@ -194,7 +196,7 @@ func (p *joinCluster) handleResponse(m *StepContext) Action {
 	isTelling := m.Result.Response != nil && response.Incarnation == 0 // neither silence nor an empty node hides what a member has answered
 	if p.answered == "" || p.answered == peer || isTelling {
 		m.setBlockedReason("")
-		if err != nil {
+		if err != nil && p.askedIn == m.Header.Fingerprint {
 			m.setBlockedReason(fmt.Sprintf("it asked %s to join: %s", peer, proto.ErrorText(err)))
 		}
 		if p.answered = peer; !isTelling {

@@ -51,8 +51,7 @@ func TestCauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.StartFilled(t, 3, fixture.Options{})
-		// If b has completed the first start before a, it has refused a's last question, which shows until a would ask again.
-		c.Eventually(2*electionTimeout, "no causes", func() bool { return len(c.Status("a").Causes) == 0 })
+		require.Empty(t, c.Status("a").Causes)
 		c.Network.Isolate("c")
 		c.Join("d")
 		c.Disk("b").Stall()
